@@ -17,14 +17,14 @@ fn main() {
     println!("cargo::rustc-check-cfg=cfg(curve25519_dalek_backend, values(\"avx512\"))");
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     if std::env::var_os(COMMIT).is_none()
-        && let Some(commit) = commit_of_checkout(&workspace)
+        && let Some(commit) = checkout_commit(&workspace)
     {
         println!("cargo::rustc-env={COMMIT}={commit}");
     }
 }
 
 /// Returns the commit of `folder` if it is a Cargo checkout, otherwise `None`.
-pub(crate) fn commit_of_checkout(folder: &Path) -> Option<String> {
+pub(crate) fn checkout_commit(folder: &Path) -> Option<String> {
     let git = folder.join(".git");
     let read = |name: &str| fs::read_to_string(git.join(name)).ok();
     if !folder.join(MARK).exists() {

@@ -37,7 +37,7 @@ pub fn compute_update(
     let original = original.ok_or(ComputeUpdateError::NoOriginalGroup)?;
     let updated = updated.channel_group.as_ref();
     let updated = updated.ok_or(ComputeUpdateError::NoUpdatedGroup)?;
-    let sets = Sets::of(original, updated).ok_or(ComputeUpdateError::NoDifference)?;
+    let sets = Sets::diff(original, updated).ok_or(ComputeUpdateError::NoDifference)?;
     Ok(ConfigUpdate {
         channel_id: channel_id.to_owned(),
         read_set: Some(sets.read),
@@ -54,13 +54,13 @@ struct Sets {
 
 impl Sets {
     /// Returns `None` if the groups are equal.
-    fn of(original: &ConfigGroup, updated: &ConfigGroup) -> Option<Self> {
-        let values = Members::of(&original.values, &updated.values);
-        let policies = Members::of(&original.policies, &updated.policies);
-        let groups = Members::of(&original.groups, &updated.groups);
+    fn diff(original: &ConfigGroup, updated: &ConfigGroup) -> Option<Self> {
+        let values = Members::diff(&original.values, &updated.values);
+        let policies = Members::diff(&original.policies, &updated.policies);
+        let groups = Members::diff(&original.groups, &updated.groups);
         let members_changed = values.set_changed || policies.set_changed || groups.set_changed;
         if members_changed || original.mod_policy != updated.mod_policy {
-            return Some(Self::of_whole_group(original, updated, values, policies, groups));
+            return Some(Self::for_whole_group(original, updated, values, policies, groups));
         }
         let same = values.written.is_empty() && policies.written.is_empty() && groups.written.is_empty();
         (!same).then(|| Self {
@@ -78,7 +78,7 @@ impl Sets {
     }
 
     /// The group itself changes, so both sets list every remaining member: the write set defines its new members.
-    fn of_whole_group(
+    fn for_whole_group(
         original: &ConfigGroup,
         updated: &ConfigGroup,
         values: Members<ConfigValue>,
@@ -119,7 +119,7 @@ struct Members<T> {
 }
 
 impl<T: Element> Members<T> {
-    fn of(original: &BTreeMap<String, T>, updated: &BTreeMap<String, T>) -> Self {
+    fn diff(original: &BTreeMap<String, T>, updated: &BTreeMap<String, T>) -> Self {
         let mut members = Self {
             unchanged: BTreeMap::new(),
             read: BTreeMap::new(),
@@ -242,7 +242,7 @@ impl Element for ConfigGroup {
     }
 
     fn change_to(&self, updated: &Self) -> Option<Change<Self>> {
-        Sets::of(self, updated).map(|sets| Change {
+        Sets::diff(self, updated).map(|sets| Change {
             read: Some(sets.read),
             write: sets.write,
         })

@@ -251,12 +251,12 @@ mod tests {
     fn a_raft_channel_needs_options_and_consenters() {
         let read = |metadata: &[u8]| RaftMetadata::read(metadata, Severity::Intake);
         assert_eq!(read(&[]), Err(ConsensusMetadataError::NoOptions));
-        let nobody = ConfigMetadata {
+        let no_consenters = ConfigMetadata {
             consenters: vec![],
             options: Some(options()),
         };
         assert_eq!(
-            read(&nobody.encode_to_vec()),
+            read(&no_consenters.encode_to_vec()),
             Err(ConsensusMetadataError::NoConsenters)
         );
     }

@@ -27,13 +27,13 @@ pub struct Explanation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangedElement {
     pub key: Key,
-    pub fate: ElementChange,
+    pub change: ElementChange,
     /// The version before the update. `None` if the element is added.
     pub old_version: Option<u64>,
     /// The version after the update. `None` if the element no longer exists.
     pub new_version: Option<u64>,
     /// The policy that governs the change.
-    pub policy: AskedPolicy,
+    pub policy: GoverningPolicy,
 }
 
 /// The effect of an update on an element.
@@ -50,7 +50,7 @@ pub enum ElementChange {
 
 /// The policy that governs a change to an element.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AskedPolicy {
+pub enum GoverningPolicy {
     /// No policy applies, because adding or removing an element also changes the group that lists the element.
     None,
     /// The policy at this path in [`Explanation::policies`].
@@ -62,7 +62,7 @@ pub enum AskedPolicy {
 impl Explanation {
     /// Returns true if the signatures authorize every change.
     pub fn is_allowed(&self) -> bool {
-        let is_missing = |element: &ChangedElement| matches!(element.policy, AskedPolicy::Missing(_));
+        let is_missing = |element: &ChangedElement| matches!(element.policy, GoverningPolicy::Missing(_));
         self.policies.values().all(|policy| policy.satisfied) && !self.elements.iter().any(is_missing)
     }
 }
@@ -80,7 +80,7 @@ pub fn explain(update: &Update, current: &Bundle) -> Result<Explanation, UpdateE
     let mut elements = Vec::with_capacity(delta.len());
     for change in &delta {
         let is_lost = outcome.lost.contains(change.key);
-        let policy = asked(change, current, &signers, &mut policies);
+        let policy = governing_policy(change, current, &signers, &mut policies);
         elements.push(changed(change, is_lost, policy));
     }
     let root = outcome.config.channel_group.as_ref();
@@ -103,34 +103,34 @@ pub fn explain(update: &Update, current: &Bundle) -> Result<Explanation, UpdateE
 }
 
 /// Finds the policy that governs a change, and records its state.
-fn asked(
+fn governing_policy(
     change: &Change<'_>,
     current: &Bundle,
     signers: &Signers,
     policies: &mut BTreeMap<String, PolicyState>,
-) -> AskedPolicy {
+) -> GoverningPolicy {
     match change.governed_by(current.policies()) {
-        None => AskedPolicy::None,
-        Some((path, None)) => AskedPolicy::Missing(path),
+        None => GoverningPolicy::None,
+        Some((path, None)) => GoverningPolicy::Missing(path),
         Some((_, Some(policy))) => {
             let path = policy.path().to_owned();
             policies
                 .entry(path.clone())
                 .or_insert_with(|| policy.state_for(&signers.accepted));
-            AskedPolicy::Known(path)
+            GoverningPolicy::Known(path)
         }
     }
 }
 
-fn changed(change: &Change<'_>, is_lost: bool, policy: AskedPolicy) -> ChangedElement {
-    let fate = match change.old {
+fn changed(change: &Change<'_>, is_lost: bool, policy: GoverningPolicy) -> ChangedElement {
+    let outcome = match change.old {
         _ if is_lost => ElementChange::Lost,
         None => ElementChange::Added,
         Some(_) => ElementChange::Changed,
     };
     ChangedElement {
         key: change.key.clone(),
-        fate,
+        change: outcome,
         old_version: change.old.map(|old| old.version),
         new_version: (!is_lost).then_some(change.new.version),
         policy,
@@ -141,10 +141,10 @@ fn removed(before: &Tree, after: &Tree) -> impl Iterator<Item = ChangedElement> 
     let gone = before.iter().filter(|(key, _)| after.get(key).is_none());
     gone.map(|(key, old)| ChangedElement {
         key: key.clone(),
-        fate: ElementChange::Removed,
+        change: ElementChange::Removed,
         old_version: Some(old.version),
         new_version: None,
-        policy: AskedPolicy::None,
+        policy: GoverningPolicy::None,
     })
 }
 
@@ -174,11 +174,11 @@ mod tests {
         };
         assert_eq!(element.key, Key::value("/Channel/Orderer/BatchSize"));
         assert_eq!(
-            (element.fate, element.old_version, element.new_version),
+            (element.change, element.old_version, element.new_version),
             (ElementChange::Changed, Some(0), Some(1))
         );
         let path = "/Channel/Orderer/Admins";
-        assert_eq!(element.policy, AskedPolicy::Known(path.to_owned()));
+        assert_eq!(element.policy, GoverningPolicy::Known(path.to_owned()));
         let policy = &explanation.policies[path];
         assert!(!policy.satisfied && !explanation.is_allowed());
         assert_eq!(policy.could_sign(), ["OrdererMSP.admin"]);
@@ -203,7 +203,12 @@ mod tests {
             set.as_mut().unwrap().groups = [("Application".to_owned(), group)].into();
         }
         let explanation = explained(&update, &[&org1_admin()]);
-        let of = |fate: ElementChange| explanation.elements.iter().filter(move |one| one.fate == fate);
+        let of = |change: ElementChange| {
+            explanation
+                .elements
+                .iter()
+                .filter(move |one| one.change == change)
+        };
         assert_eq!(of(ElementChange::Changed).count(), 1);
         assert!(of(ElementChange::Removed).any(|one| one.key == Key::group("/Channel/Application/Org2")));
         assert!(of(ElementChange::Removed).any(|one| one.key == Key::value("/Channel/Application/Org2/MSP")));
@@ -223,7 +228,7 @@ mod tests {
             .policies
             .insert("Orphan".to_owned(), policy);
         let explanation = explained(&update, &[]);
-        assert_eq!(explanation.elements[0].fate, ElementChange::Lost);
-        assert_eq!(explanation.elements[0].policy, AskedPolicy::None);
+        assert_eq!(explanation.elements[0].change, ElementChange::Lost);
+        assert_eq!(explanation.elements[0].policy, GoverningPolicy::None);
     }
 }

@@ -81,8 +81,8 @@ fn open_join_block(block: &Block) -> Result<Bundle, InvalidJoinBlock> {
         return Err(InvalidJoinBlock::DataHash);
     }
     let read = ConfigBlock::read(block).map_err(BundleError::from)?;
-    let not_of_applications = read.config.channel_group.as_ref().and_then(find_other_kind);
-    match (Bundle::from_config_block(read), not_of_applications) {
+    let other_kind = read.config.channel_group.as_ref().and_then(find_other_kind);
+    match (Bundle::from_config_block(read), other_kind) {
         // Tools expect the error about the channel type even if the orderer group is also missing.
         (Ok(_) | Err(BundleError::Structure(StructureError::NoOrdererGroup)), Some(other)) => Err(other),
         (bundle, _) => Ok(bundle?),

@@ -120,7 +120,7 @@ pub fn check(old: &Bundle, new: &Bundle, update: &Update) -> Result<(), Maintena
         return check_without_maintenance(old.orderer(), new.orderer());
     }
     if before.state != after.state {
-        check_alone(update).map_err(|found| MaintenanceError::NotAlone {
+        check_only_state_changes(update).map_err(|found| MaintenanceError::NotAlone {
             from: before.state,
             to: after.state,
             found,
@@ -149,7 +149,7 @@ fn check_without_maintenance(old: &OrdererConfig, new: &OrdererConfig) -> Result
 }
 
 /// Checks every element of the write set, changed or not. The error names the disallowed element.
-fn check_alone(update: &Update) -> Result<(), WriteSetError> {
+fn check_only_state_changes(update: &Update) -> Result<(), WriteSetError> {
     let root = format!("/{ROOT}");
     let channel = written_members(update, &root).ok_or(WriteSetError::Empty)?;
     if let Some(value) = channel.values.first() {

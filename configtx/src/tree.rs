@@ -212,7 +212,7 @@ impl Tree {
         let Some(Content::Group(members)) = self.get(&group).map(|element| &element.content) else {
             return false;
         };
-        members.of(key.kind).contains(name) && self.lists(&group)
+        members.by_kind(key.kind).contains(name) && self.lists(&group)
     }
 
     /// Builds the nested form from the root down. Elements that no group lists are left out.
@@ -270,7 +270,7 @@ impl Tree {
 
 impl Members {
     /// The names of one kind.
-    pub fn of(&self, kind: Kind) -> &BTreeSet<String> {
+    pub fn by_kind(&self, kind: Kind) -> &BTreeSet<String> {
         match kind {
             Kind::Group => &self.groups,
             Kind::Value => &self.values,

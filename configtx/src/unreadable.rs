@@ -54,12 +54,12 @@ fn parts<'a>(
     bundle: &'a Bundle,
     consenters: &'a [(String, Certificate)],
 ) -> impl Iterator<Item = (String, DerObject<'a>)> {
-    let of_org = |(path, msp): (&'a str, &'a Msp)| msp.parts().map(move |part| (path.to_owned(), part));
-    let of_consenter = |(address, certificate): &'a (String, Certificate)| {
+    let org_parts = |(path, msp): (&'a str, &'a Msp)| msp.parts().map(move |part| (path.to_owned(), part));
+    let consenter_part = |(address, certificate): &'a (String, Certificate)| {
         (address.clone(), DerObject::Certificate(certificate.der()))
     };
-    let orgs = bundle.msps().orgs().flat_map(of_org);
-    orgs.chain(consenters.iter().map(of_consenter))
+    let orgs = bundle.msps().orgs().flat_map(org_parts);
+    orgs.chain(consenters.iter().map(consenter_part))
 }
 
 /// Returns the consenter certificates that parse. The consenter's own checks report the others.

@@ -35,6 +35,6 @@ impl BatchTimer {
 }
 
 /// Completes when the chain is asked to halt or is dropped.
-pub(crate) async fn asked_to_halt(halt: &mut watch::Receiver<bool>) {
+pub(crate) async fn halt_requested(halt: &mut watch::Receiver<bool>) {
     let _ = halt.wait_for(|halt| *halt).await;
 }

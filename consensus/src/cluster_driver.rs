@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 
 use crate::backlog::{Backlog, SUBMITTED_AT_ONCE_MAX};
-use crate::batch_timer::{BatchTimer, asked_to_halt};
+use crate::batch_timer::{BatchTimer, halt_requested};
 use crate::chain::{ChainFailure, Ended, Submission, SubmissionKind};
 use crate::lifecycle::{DriverExit, NO_CONSENTER, OTHER_TYPE};
 use crate::shell::DriverLink;
@@ -141,7 +141,7 @@ pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
     let io = driver.io();
     tokio::select! {
         _ = io.serving.wait_for(|serving| *serving) => {}
-        () = asked_to_halt(&mut io.halt) => {}
+        () = halt_requested(&mut io.halt) => {}
     }
     let tick = driver.begin();
     let mut ticks = interval_at(Instant::now() + tick, tick);

@@ -18,16 +18,22 @@ const SUBMISSION_OVERHEAD_BYTES: usize = 256;
 /// Creates the sending and receiving halves of a mailbox.
 pub(crate) fn mailbox() -> (Mailbox, MailboxReceiver) {
     let (sender, receiver) = mpsc::unbounded_channel();
-    let room = Arc::new(Semaphore::new(MAILBOX_BYTES_MAX as usize));
-    let ours = Arc::clone(&room);
-    (Mailbox { sender, room }, MailboxReceiver { receiver, room: ours })
+    let capacity = Arc::new(Semaphore::new(MAILBOX_BYTES_MAX as usize));
+    let ours = Arc::clone(&capacity);
+    (
+        Mailbox { sender, capacity },
+        MailboxReceiver {
+            receiver,
+            capacity: ours,
+        },
+    )
 }
 
-/// The sending half. The channel is unbounded; the `room` semaphore enforces the limit.
+/// The sending half. The channel is unbounded; the `capacity` semaphore enforces the limit.
 #[derive(Debug)]
 pub(crate) struct Mailbox {
     sender: mpsc::UnboundedSender<Offer>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 /// The submissions of one call.
@@ -47,7 +53,7 @@ impl Mailbox {
     /// Enqueues all submissions atomically, waiting for capacity.
     pub(crate) async fn offer(&self, submissions: Vec<Submission>) -> Result<Tickets, Closed> {
         let charge = charge(&submissions);
-        let room = self.room.acquire_many(charge).await.map_err(|_| Closed)?;
+        let permit = self.capacity.acquire_many(charge).await.map_err(|_| Closed)?;
         let (completion, tickets) = ticket::tickets(submissions.len());
         let offer = Offer {
             submissions,
@@ -56,7 +62,7 @@ impl Mailbox {
             charge,
         };
         self.sender.send(offer).map_err(|_| Closed)?;
-        room.forget(); // the receiver releases the permits
+        permit.forget(); // the receiver releases the permits
         Ok(tickets)
     }
 }
@@ -64,8 +70,8 @@ impl Mailbox {
 impl Mailbox {
     /// Returns the queued bytes, including per-submission overhead.
     pub(crate) fn waiting_bytes(&self) -> u64 {
-        let room = u64::try_from(self.room.available_permits()).unwrap_or(u64::MAX);
-        u64::from(MAILBOX_BYTES_MAX).saturating_sub(room)
+        let available = u64::try_from(self.capacity.available_permits()).unwrap_or(u64::MAX);
+        u64::from(MAILBOX_BYTES_MAX).saturating_sub(available)
     }
 }
 
@@ -82,7 +88,7 @@ fn charge(submissions: &[Submission]) -> u32 {
 #[derive(Debug)]
 pub(crate) struct MailboxReceiver {
     receiver: mpsc::UnboundedReceiver<Offer>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 impl MailboxReceiver {
@@ -98,18 +104,18 @@ impl MailboxReceiver {
 
     /// Releases the space of an offer that is being processed.
     pub(crate) fn release(&self, offer: &Offer) {
-        self.room.add_permits(offer.charge as usize);
+        self.capacity.add_permits(offer.charge as usize);
     }
 
     /// Rejects new offers. Queued offers can still be received.
     pub(crate) fn close(&mut self) {
-        self.room.close();
+        self.capacity.close();
         self.receiver.close();
     }
 }
 
 impl Drop for MailboxReceiver {
     fn drop(&mut self) {
-        self.room.close();
+        self.capacity.close();
     }
 }

@@ -68,8 +68,8 @@ impl Member {
 
     fn read(consenter: &Consenter, config: &Bundle) -> Self {
         let msp = config.msps().msp(&consenter.msp_id);
-        let authorities = msp.map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));
-        let tls_roots: String = authorities
+        let cas = msp.map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));
+        let tls_roots: String = cas
             .into_iter()
             .flatten()
             .map(|certificate| certificate.to_pem())
@@ -134,7 +134,7 @@ pub trait Membership: Send + Sync {
     fn check_block(
         &self,
         _number: BlockNumber,
-        _carried: &ConsenterMetadata,
+        _metadata: &ConsenterMetadata,
         _before: &ConsenterMetadata,
         _config: &Bundle,
     ) -> Vec<String> {

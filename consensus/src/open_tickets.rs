@@ -22,7 +22,7 @@ struct Call {
     first: u64,
     count: usize,
     /// Number of tickets not yet resolved by [`OpenTickets::resolve_listed`].
-    left: usize,
+    unresolved: usize,
     /// Number of tickets resolved by [`OpenTickets::resolve`].
     resolved: usize,
     completion: Completion,
@@ -60,7 +60,7 @@ impl OpenTickets {
         self.calls.push_back(Call {
             first,
             count,
-            left: count,
+            unresolved: count,
             resolved: 0,
             completion,
             at,
@@ -94,11 +94,11 @@ impl OpenTickets {
     /// consecutive tickets.
     pub(crate) fn resolve_listed(&mut self, tickets: &[TicketId], outcome: &Outcome) {
         let Some(lowest) = tickets.first() else { return };
-        let mut place = self.calls.partition_point(|call| call.end() <= lowest.0);
+        let mut index = self.calls.partition_point(|call| call.end() <= lowest.0);
         let mut rest = tickets;
-        while let (Some(TicketId(first)), Some(call)) = (rest.first().copied(), self.calls.get_mut(place)) {
+        while let (Some(TicketId(first)), Some(call)) = (rest.first().copied(), self.calls.get_mut(index)) {
             if call.end() <= first {
-                place += 1;
+                index += 1;
                 continue;
             }
             let consecutive = (first..call.end())
@@ -109,10 +109,10 @@ impl OpenTickets {
                 call.completion.resolve(start..start + count, outcome);
                 record_latency(&*self.meter, call.at, count, outcome);
             }
-            call.left -= count;
+            call.unresolved -= count;
             rest = &rest[count..];
         }
-        while self.calls.front().is_some_and(|call| call.left == 0) {
+        while self.calls.front().is_some_and(|call| call.unresolved == 0) {
             self.calls.pop_front();
         }
     }

@@ -10,11 +10,11 @@ use crate::wal::{Cause, EngineLog, LogError, StoppedWal};
 /// A consensus type's log for all channels of a node. Performs blocking I/O.
 pub trait StoppedLog {
     /// Checks the log against a channel's complete ledger.
-    fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck;
+    fn check(&self, end: &LedgerEnd<'_>) -> LogCheck;
 
     /// Durably starts a new log after the end of the ledger, and returns its first index. Safe only if *all* members of
     /// the channel are stopped, have the same blocks, and never use their old logs again.
-    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError>;
+    fn reset(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError>;
 
     /// Durably accepts a copied log as the original for all channels, so that the node votes again. Safe only if the
     /// copy is up to date. Returns the channels that were marked as copied.
@@ -100,7 +100,7 @@ mod tests {
             members: &[],
             own: None,
         };
-        let error = |log: &dyn StoppedLog| log.begin_anew(&end).unwrap_err().to_string();
+        let error = |log: &dyn StoppedLog| log.reset(&end).unwrap_err().to_string();
         let missing = StoppedWal::new(None);
         assert_eq!(error(&StoppedBft(Arc::clone(&missing))), "the node has no log");
         assert_eq!(error(&StoppedRaft(missing)), "the node has no raft log");

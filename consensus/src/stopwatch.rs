@@ -17,7 +17,7 @@ use crate::meter::ChainMeter;
 pub(crate) struct Stopwatch {
     meter: Arc<dyn ChainMeter>,
     /// Arrival time of the first envelope in the cutter; `None` if the cutter is empty.
-    fill_began: Option<Instant>,
+    fill_started_at: Option<Instant>,
     /// The batch timer runs, so the cutter is not empty.
     is_pending: bool,
     /// Submission times of the oldest and newest local envelopes that are not yet cut.
@@ -54,7 +54,7 @@ impl Stopwatch {
     pub(crate) fn new(meter: Arc<dyn ChainMeter>) -> Self {
         Self {
             meter,
-            fill_began: None,
+            fill_started_at: None,
             is_pending: false,
             oldest: None,
             newest: None,
@@ -74,8 +74,8 @@ impl Stopwatch {
     }
 
     /// Resets the cutter timings while blocks are not cut on this node.
-    pub(crate) fn cuts_nothing(&mut self) {
-        (self.oldest, self.newest, self.fill_began, self.is_pending) = (None, None, None, false);
+    pub(crate) fn reset_cut_times(&mut self) {
+        (self.oldest, self.newest, self.fill_started_at, self.is_pending) = (None, None, None, false);
     }
 
     /// Records whether the batch timer is armed, meaning that envelopes are waiting in the cutter.
@@ -85,8 +85,8 @@ impl Stopwatch {
 
     /// Called after each step of the core. Starts the fill timer if the first envelope of the next block has arrived.
     pub(crate) fn settled(&mut self) {
-        if self.is_pending && self.fill_began.is_none() {
-            self.fill_began = Some(Instant::now());
+        if self.is_pending && self.fill_started_at.is_none() {
+            self.fill_started_at = Some(Instant::now());
             self.oldest = self.oldest.or(self.newest);
         }
     }
@@ -100,7 +100,7 @@ impl Stopwatch {
     fn take_cut(&mut self, now: Instant) -> Cut {
         Cut {
             filled: self
-                .fill_began
+                .fill_started_at
                 .take()
                 .map_or_else(Default::default, |at| now - at),
             waited: self.oldest.take().map(|at| now - at),
@@ -114,13 +114,13 @@ impl Stopwatch {
         }
     }
 
-    /// Records the start of a log write containing `entries`, which were either cut locally (`cut_here`) or received
+    /// Records the start of a log write containing `entries`, which were either cut locally (`is_cut_locally`) or received
     /// from the leader.
-    pub(crate) fn write_began<'a>(
+    pub(crate) fn write_started<'a>(
         &mut self,
         write: u64,
         entries: impl Iterator<Item = &'a Bytes>,
-        cut_here: bool,
+        is_cut_locally: bool,
     ) {
         let at = Instant::now();
         self.writes.push_back((write, at));
@@ -129,7 +129,7 @@ impl Stopwatch {
             while self.proposed.back().is_some_and(|last| last.number >= number) {
                 self.proposed.pop_back();
             }
-            let cut = cut_here.then(|| self.take_cut(at));
+            let cut = is_cut_locally.then(|| self.take_cut(at));
             self.proposed.push_back(ProposedBlock { number, at, cut });
         }
     }
@@ -203,7 +203,7 @@ mod tests {
         }
     }
 
-    fn watch() -> (Arc<RecordingMeter>, Stopwatch) {
+    fn recording_stopwatch() -> (Arc<RecordingMeter>, Stopwatch) {
         let recorder = Arc::<RecordingMeter>::default();
         (Arc::clone(&recorder), Stopwatch::new(recorder))
     }
@@ -221,43 +221,43 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn fill_time_starts_at_first_envelope_or_overflow_cut() {
-        let (recorder, mut watch) = watch();
+        let (recorder, mut stopwatch) = recording_stopwatch();
         let offered = Instant::now();
         pass(1).await;
-        watch.submitted(offered);
-        watch.pending(true);
-        watch.settled();
+        stopwatch.submitted(offered);
+        stopwatch.pending(true);
+        stopwatch.settled();
         pass(2).await;
-        watch.submitted(Instant::now());
-        watch.cut(); // the new envelope stays in the cutter
-        watch.settled();
+        stopwatch.submitted(Instant::now());
+        stopwatch.cut(); // the new envelope stays in the cutter
+        stopwatch.settled();
         assert_eq!(recorder.take(), [("filled", 2), ("cut", 3)]);
         pass(4).await;
-        watch.pending(false);
-        watch.cut();
-        watch.settled();
+        stopwatch.pending(false);
+        stopwatch.cut();
+        stopwatch.settled();
         assert_eq!(recorder.take(), [("filled", 4), ("cut", 4)]);
-        watch.cut(); // this envelope filled its block immediately
+        stopwatch.cut(); // this envelope filled its block immediately
         assert_eq!(recorder.take(), [("filled", 0)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn blocks_are_timed_from_log_write_to_commit() {
-        let (recorder, mut watch) = watch();
-        watch.write_began(1, [&entry(5), &Bytes::new()].into_iter(), true);
+        let (recorder, mut stopwatch) = recording_stopwatch();
+        stopwatch.write_started(1, [&entry(5), &Bytes::new()].into_iter(), true);
         pass(1).await;
-        watch.write_began(2, [&entry(6), &entry(7)].into_iter(), true);
+        stopwatch.write_started(2, [&entry(6), &entry(7)].into_iter(), true);
         pass(1).await;
-        watch.write_ended(1);
+        stopwatch.write_ended(1);
         assert_eq!(recorder.take(), [("written", 2)]);
-        watch.committed(BlockNumber(5), false);
+        stopwatch.committed(BlockNumber(5), false);
         assert_eq!(recorder.take(), [("committed", 2), ("filled", 0)]);
-        watch.committed(BlockNumber(6), true);
+        stopwatch.committed(BlockNumber(6), true);
         assert_eq!(recorder.take(), [("committed", 1)]);
-        watch.write_began(3, std::iter::once(&entry(7)), false); // from another leader
+        stopwatch.write_started(3, std::iter::once(&entry(7)), false); // from another leader
         pass(3).await;
-        watch.write_ended(3);
-        watch.committed(BlockNumber(7), false);
+        stopwatch.write_ended(3);
+        stopwatch.committed(BlockNumber(7), false);
         assert_eq!(
             recorder.take(),
             [("written", 4), ("written", 3), ("committed", 3)]
@@ -266,13 +266,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn blocks_cut_by_other_nodes_are_not_timed() {
-        let (recorder, mut watch) = watch();
-        watch.submitted(Instant::now());
-        watch.cuts_nothing();
+        let (recorder, mut stopwatch) = recording_stopwatch();
+        stopwatch.submitted(Instant::now());
+        stopwatch.reset_cut_times();
         pass(5).await;
-        watch.submitted(Instant::now());
+        stopwatch.submitted(Instant::now());
         pass(1).await;
-        watch.cut();
+        stopwatch.cut();
         assert_eq!(recorder.take(), [("filled", 0), ("cut", 1)]);
     }
 }

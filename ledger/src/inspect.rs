@@ -15,7 +15,7 @@ use crate::disk::{Directory, File};
 use crate::kept;
 use crate::reader::ReadError;
 use crate::segment::record::RecordFault;
-use crate::segment::recover::{Damage, ReadFault, read_head, read_record};
+use crate::segment::recover::{CorruptRecord, ReadFault, read_head, read_record};
 use crate::segment::search::next_head;
 use crate::segment::{self, FolderFault, RecordLocation, file_name};
 
@@ -43,11 +43,11 @@ pub enum InspectedRecord {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedPart {
     /// The expected block and the fault.
-    pub damage: Damage,
+    pub corruption: CorruptRecord,
     /// Its length in bytes.
     pub bytes: u64,
     /// The block at which reading resumes. `None` at the end of the newest file.
-    pub goes_on_with: Option<BlockNumber>,
+    pub resumes_at: Option<BlockNumber>,
     /// Whether the part is in the newest file, where it may be an incomplete write: see [`Inspection::known_durable`].
     pub is_in_newest_file: bool,
 }
@@ -62,7 +62,7 @@ pub struct Inspection {
     kept: BTreeSet<BlockNumber>,
     entered: usize,
     current: Option<OpenSegment>,
-    due: BlockNumber,
+    expected: BlockNumber,
     known_durable: Height,
 }
 
@@ -85,7 +85,7 @@ impl Inspection {
             kept: listing.kept,
             entered: 0,
             current: None,
-            due: listing.first,
+            expected: listing.first,
             known_durable: Height::EMPTY,
         })
     }
@@ -154,8 +154,8 @@ impl Inspection {
     /// Opens the next file, and reports a gap or overlap at its start.
     fn enter(&mut self, first: BlockNumber) -> Result<Option<InspectedRecord>, ReadError> {
         let file = self.folder.path().join(file_name(first));
-        if first > self.due {
-            let from = std::mem::replace(&mut self.due, first);
+        if first > self.expected {
+            let from = std::mem::replace(&mut self.expected, first);
             return Ok(Some(InspectedRecord::Missing {
                 file,
                 from,
@@ -170,14 +170,14 @@ impl Inspection {
             file: file.clone(),
             source,
         })?;
-        if first < self.due {
-            let damage = Damage {
+        if first < self.expected {
+            let corruption = CorruptRecord {
                 file,
                 offset: 0,
-                block: self.due,
+                block: self.expected,
                 fault: RecordFault::WrongNumber { found: first },
             };
-            return Ok(Some(self.damaged(damage, len, None)));
+            return Ok(Some(self.damaged(corruption, len, None)));
         }
         self.current = Some(OpenSegment {
             segment: first,
@@ -189,10 +189,10 @@ impl Inspection {
     }
 
     fn record(&mut self, mut current: OpenSegment) -> Result<InspectedRecord, ReadError> {
-        let fault = match current.read(self.due) {
+        let fault = match current.read(self.expected) {
             Ok((block, location, durable)) => {
                 self.known_durable = self.known_durable.max(durable);
-                self.due = self.due.next();
+                self.expected = self.expected.next();
                 current.offset = location.end();
                 self.current = Some(current);
                 return Ok(InspectedRecord::Block { block, location });
@@ -200,13 +200,13 @@ impl Inspection {
             Err(ReadFault::Disk(source)) => return Err(self.disk(&current, source)),
             Err(ReadFault::Record(fault)) => fault,
         };
-        let damage = Damage {
+        let corruption = CorruptRecord {
             file: self.folder.path().join(file_name(current.segment)),
             offset: current.offset,
-            block: self.due,
+            block: self.expected,
             fault,
         };
-        let next = match next_head(&*current.file, current.offset, current.len, self.due) {
+        let next = match next_head(&*current.file, current.offset, current.len, self.expected) {
             Ok(next) => next,
             Err(source) => return Err(self.disk(&current, source)),
         };
@@ -214,35 +214,40 @@ impl Inspection {
         let bytes = end - current.offset;
         if let Some((offset, head)) = next {
             self.known_durable = self.known_durable.max(head.durable);
-            self.due = head.number;
+            self.expected = head.number;
             current.offset = offset;
             self.current = Some(current);
         }
         let in_file = next.map(|(_, head)| head.number);
-        let goes_on_with = in_file.or_else(|| self.skip_to_next_file());
-        Ok(self.damaged(damage, bytes, goes_on_with))
+        let resumes_at = in_file.or_else(|| self.skip_to_next_file());
+        Ok(self.damaged(corruption, bytes, resumes_at))
     }
 
     /// An unreadable region at the end of a file extends to the first block of the next file.
     fn skip_to_next_file(&mut self) -> Option<BlockNumber> {
         let first = self.segments.get(self.entered).copied();
-        let first = first.filter(|first| *first > self.due)?;
-        self.due = first;
+        let first = first.filter(|first| *first > self.expected)?;
+        self.expected = first;
         Some(first)
     }
 
-    fn damaged(&self, damage: Damage, bytes: u64, goes_on_with: Option<BlockNumber>) -> InspectedRecord {
+    fn damaged(
+        &self,
+        corruption: CorruptRecord,
+        bytes: u64,
+        resumes_at: Option<BlockNumber>,
+    ) -> InspectedRecord {
         InspectedRecord::Damaged(DamagedPart {
-            damage,
+            corruption,
             bytes,
-            goes_on_with,
+            resumes_at,
             is_in_newest_file: self.entered == self.segments.len(),
         })
     }
 
     fn disk(&self, current: &OpenSegment, source: io::Error) -> ReadError {
         ReadError::Disk {
-            block: self.due,
+            block: self.expected,
             file: self.folder.path().join(file_name(current.segment)),
             source,
         }
@@ -296,7 +301,7 @@ mod tests {
         let disk = SimDisk::new(1);
         let mut writer = SegmentWriter::resume(disk.root(), segment_bytes_max, None, Height::EMPTY);
         for block in chain(10) {
-            let head = Head::of(block.number(), writer.durable(), block.bytes()).unwrap();
+            let head = Head::for_block(block.number(), writer.durable(), block.bytes()).unwrap();
             writer.append(&head, block.bytes()).unwrap();
             writer.sync().unwrap();
         }
@@ -311,8 +316,8 @@ mod tests {
                 InspectedRecord::Block { block, .. } => blocks.push(block.number().0),
                 InspectedRecord::Damaged(part) => others.push(format!(
                     "{} goes on with {:?}",
-                    part.damage,
-                    part.goes_on_with.map(|number| number.0)
+                    part.corruption,
+                    part.resumes_at.map(|number| number.0)
                 )),
                 InspectedRecord::Missing { from, to, .. } => others.push(format!("missing {from} to {to}")),
             }
@@ -365,12 +370,15 @@ mod tests {
             })
             .collect();
         assert_eq!(parts.len(), 1);
-        assert!(parts[0].is_in_newest_file && parts[0].goes_on_with.is_none());
-        assert_eq!((parts[0].damage.block.0, inspection.known_durable().0), (9, 8));
+        assert!(parts[0].is_in_newest_file && parts[0].resumes_at.is_none());
+        assert_eq!(
+            (parts[0].corruption.block.0, inspection.known_durable().0),
+            (9, 8)
+        );
     }
 
     #[test]
-    fn a_file_that_begins_too_early_is_damaged() {
+    fn file_that_begins_too_early_is_corrupt() {
         let disk = disk(1);
         let folder = disk.root();
         let bytes = {

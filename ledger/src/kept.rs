@@ -16,7 +16,7 @@ use protos::{BlockNumber, Height, SealedBlock};
 use crate::disk::{Directory, clear, replace};
 use crate::reader::ReadError;
 use crate::segment::record::Head;
-use crate::segment::recover::{Damage, ReadFault, read_head, read_record};
+use crate::segment::recover::{CorruptRecord, ReadFault, read_head, read_record};
 use crate::segment::{self, Listing};
 
 /// The name of a kept block until it is durable.
@@ -27,7 +27,7 @@ pub(crate) fn file_name(number: BlockNumber) -> String {
 }
 
 /// The block that a file of this name holds.
-pub(crate) fn number_of(name: &str) -> Option<BlockNumber> {
+pub(crate) fn parse_number(name: &str) -> Option<BlockNumber> {
     let number = BlockNumber(name.strip_prefix("kept-")?.strip_suffix(".v1")?.parse().ok()?);
     (file_name(number) == name).then_some(number)
 }
@@ -41,7 +41,7 @@ pub(crate) fn read(folder: &dyn Directory, block: BlockNumber) -> Result<SealedB
         let file = folder.path().join(file_name(block));
         match fault {
             ReadFault::Disk(source) => ReadError::Disk { block, file, source },
-            ReadFault::Record(fault) => ReadError::Damaged(Damage {
+            ReadFault::Record(fault) => ReadError::Damaged(CorruptRecord {
                 file,
                 offset: 0,
                 block,
@@ -61,7 +61,7 @@ pub(crate) fn read_file(folder: &dyn Directory, block: BlockNumber) -> Result<Se
 /// Writes a kept block. Its name becomes durable with the next sync of the folder.
 pub(crate) fn write(folder: &dyn Directory, block: &SealedBlock) -> io::Result<()> {
     let number = block.number();
-    let head = Head::of(number, Height(number.0), block.bytes());
+    let head = Head::for_block(number, Height(number.0), block.bytes());
     let head = head.ok_or_else(|| io::Error::other("the block is too large"))?;
     replace(
         folder,

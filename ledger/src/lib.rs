@@ -24,7 +24,7 @@
 //! | [`factory`] | [`LedgerFactory`]: the data folder, with all channels |
 //! | [`inspect`] | reads a channel's whole folder, continuing past corruption |
 //! | [`foreign`] | detects Fabric's data folders |
-//! | [`mod@reference`] | reads Fabric's block files for import |
+//! | [`mod@fabric`] | reads Fabric's block files for import |
 //! | [`suite`] | the tests any disk must pass |
 //!
 //! Invariants, which also hold across crashes:
@@ -45,13 +45,13 @@
 pub mod archive;
 pub mod cursor;
 pub mod disk;
+pub mod fabric;
 pub mod factory;
 pub mod foreign;
 pub mod index;
 pub mod inspect;
 pub mod notify;
 pub mod reader;
-pub mod reference;
 pub mod segment;
 pub mod store;
 pub mod suite;
@@ -62,16 +62,16 @@ mod locator;
 mod spare;
 
 pub use cursor::{Cursor, SeekStatus, Step};
+pub use fabric::{FabricBlocks, FabricError};
 pub use factory::{
     ChainImport, FactoryError, HookError, ImportError, IndexState, LedgerFactory, LedgerOptions, OpenError,
     RemovalHook, RemoveError,
 };
 pub use inspect::{DamagedPart, InspectedRecord, Inspection};
-pub use notify::{DamageWatcher, HeightWatcher, UnreadableBlock};
+pub use notify::{CorruptionWatcher, HeightWatcher, UnreadableBlock};
 pub use reader::{BlockReader, Blocks, ReadError, Segment};
-pub use reference::{ReferenceBlocks, ReferenceError};
 pub use segment::record::RecordFault;
-pub use segment::recover::{Damage, TornTail};
+pub use segment::recover::{CorruptRecord, TornTail};
 pub use segment::{FolderFault, RecordLocation};
 pub use store::{
     AppendError, BlockStore, Gap, PruneError, Recovery, RepairError, SegmentRepair, StoreError, SyncError,

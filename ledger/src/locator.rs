@@ -139,20 +139,20 @@ impl RecordLocator {
         let recent = number.0.checked_sub(newest.first.0);
         let recent = recent.and_then(|position| usize::try_from(position).ok());
         if let Some(location) = recent.and_then(|position| newest.recent.get(position)) {
-            return RecordStart::of(number, location);
+            return RecordStart::at(number, location);
         }
         drop(newest);
-        let beginning = RecordStart::beginning(self.segment_of(number));
-        let is_on_the_way =
-            |start: &RecordStart| start.segment == beginning.segment && start.number <= number;
-        let read = last(self.recent_reads().iter().copied().filter(is_on_the_way));
+        let segment_start = RecordStart::segment_start(self.segment_containing(number));
+        let is_usable_start =
+            |start: &RecordStart| start.segment == segment_start.segment && start.number <= number;
+        let read = last(self.recent_reads().iter().copied().filter(is_usable_start));
         if let Some(start) = read.filter(|start| start.number == number) {
             return start;
         }
         let indexed = self.index.nearest(&self.channel, number).ok().flatten();
-        let indexed = indexed.map(|(number, location)| RecordStart::of(number, &location));
-        let indexed = indexed.filter(is_on_the_way);
-        last(read.into_iter().chain(indexed)).unwrap_or(beginning)
+        let indexed = indexed.map(|(number, location)| RecordStart::at(number, &location));
+        let indexed = indexed.filter(is_usable_start);
+        last(read.into_iter().chain(indexed)).unwrap_or(segment_start)
     }
 
     /// Notes where the record after a read block begins, for a read of the next block.
@@ -169,7 +169,7 @@ impl RecordLocator {
     }
 
     /// First block of the segment file that holds block `number`.
-    pub(crate) fn segment_of(&self, number: BlockNumber) -> BlockNumber {
+    pub(crate) fn segment_containing(&self, number: BlockNumber) -> BlockNumber {
         self.segments_around(number).0
     }
 

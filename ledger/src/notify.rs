@@ -5,7 +5,7 @@ use std::sync::{PoisonError, RwLock};
 
 use protos::{BlockNumber, Height};
 
-use crate::segment::recover::Damage;
+use crate::segment::recover::CorruptRecord;
 
 /// Called with each new height, in order, on the thread that synced. Must not block or panic.
 pub type HeightWatcher = Box<dyn Fn(Height) + Send + Sync>;
@@ -18,17 +18,17 @@ pub struct UnreadableBlock {
     pub reason: String,
 }
 
-impl From<&Damage> for UnreadableBlock {
-    fn from(damage: &Damage) -> Self {
+impl From<&CorruptRecord> for UnreadableBlock {
+    fn from(corruption: &CorruptRecord) -> Self {
         Self {
-            number: damage.block,
-            reason: damage.to_string(),
+            number: corruption.block,
+            reason: corruption.to_string(),
         }
     }
 }
 
 /// Called each time a read fails, on the thread that read. Must not block or panic.
-pub type DamageWatcher = Box<dyn Fn(UnreadableBlock) + Send + Sync>;
+pub type CorruptionWatcher = Box<dyn Fn(UnreadableBlock) + Send + Sync>;
 
 type Watcher<T> = Box<dyn Fn(T) + Send + Sync>;
 

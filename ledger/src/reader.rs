@@ -11,9 +11,9 @@ use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 use crate::cache::RecentBlocks;
 use crate::disk::{Directory, File};
 use crate::locator::RecordLocator;
-use crate::notify::{DamageWatcher, HeightWatcher, UnreadableBlock, Watchers};
+use crate::notify::{CorruptionWatcher, HeightWatcher, UnreadableBlock, Watchers};
 use crate::segment::record::Head;
-use crate::segment::recover::{Damage, ReadFault, read_record};
+use crate::segment::recover::{CorruptRecord, ReadFault, read_record};
 use crate::segment::search::{SearchFault, find_record};
 use crate::segment::{RecordLocation, RecordStart, file_name};
 use crate::{kept, spare};
@@ -26,7 +26,7 @@ const OPEN_FILES_MAX: usize = 8;
 pub enum ReadError {
     /// The block's record is corrupt.
     #[error(transparent)]
-    Damaged(#[from] Damage),
+    Damaged(#[from] CorruptRecord),
     #[error("cannot read block {block} from {file}: {source}")]
     Disk {
         block: BlockNumber,
@@ -46,7 +46,7 @@ impl ReadError {
     /// Returns the number of the unreadable block, or `None` if the block was pruned or the channel was removed.
     pub fn block(&self) -> Option<BlockNumber> {
         match self {
-            Self::Damaged(damage) => Some(damage.block),
+            Self::Damaged(corruption) => Some(corruption.block),
             Self::Disk { block, .. } => Some(*block),
             Self::Pruned { .. } | Self::Removed { .. } => None,
         }
@@ -64,7 +64,7 @@ pub(crate) struct Shared {
     height: AtomicU64,
     removed: AtomicBool,
     watchers: Watchers<Height>,
-    damage_watchers: Watchers<UnreadableBlock>,
+    corruption_watchers: Watchers<UnreadableBlock>,
     files: OpenFiles,
 }
 
@@ -84,7 +84,7 @@ impl Shared {
             height: AtomicU64::new(0),
             removed: AtomicBool::new(false),
             watchers: Watchers::default(),
-            damage_watchers: Watchers::default(),
+            corruption_watchers: Watchers::default(),
             files: OpenFiles::new(folder),
         }
     }
@@ -104,7 +104,7 @@ impl Shared {
     pub(crate) fn mark_removed(&self) {
         self.removed.store(true, Ordering::Release);
         self.watchers.clear();
-        self.damage_watchers.clear();
+        self.corruption_watchers.clear();
     }
 
     /// Records that the segment file that begins with `first` was rewritten. Only the channel's writer calls this.
@@ -167,7 +167,8 @@ impl Shared {
         read.inspect_err(|error| {
             if let Some(number) = error.block() {
                 let reason = error.to_string();
-                self.damage_watchers.notify(&UnreadableBlock { number, reason });
+                self.corruption_watchers
+                    .notify(&UnreadableBlock { number, reason });
             }
         })
     }
@@ -175,9 +176,10 @@ impl Shared {
     fn read_in_segment(&self, number: BlockNumber) -> Result<SealedBlock, ReadError> {
         let read = match self.read_from(self.locator.find(number), number) {
             // The index may be wrong even if the files are intact.
-            Err((_, ReadFault::Record(_))) => {
-                self.read_from(RecordStart::beginning(self.locator.segment_of(number)), number)
-            }
+            Err((_, ReadFault::Record(_))) => self.read_from(
+                RecordStart::segment_start(self.locator.segment_containing(number)),
+                number,
+            ),
             other => other,
         };
         read.map_err(|(at, fault)| self.error(at, fault))
@@ -212,7 +214,7 @@ impl Shared {
         let (block, file) = (at.number, self.files.folder.path().join(file_name(at.segment)));
         match fault {
             ReadFault::Disk(source) => ReadError::Disk { block, file, source },
-            ReadFault::Record(fault) => ReadError::Damaged(Damage {
+            ReadFault::Record(fault) => ReadError::Damaged(CorruptRecord {
                 file,
                 offset: at.offset,
                 block,
@@ -379,8 +381,8 @@ impl BlockReader {
     }
 
     /// Calls `watcher` for each failed read of any reader, for as long as the channel is open.
-    pub fn on_damage(&self, watcher: DamageWatcher) {
-        self.0.damage_watchers.add(watcher);
+    pub fn on_corruption(&self, watcher: CorruptionWatcher) {
+        self.0.corruption_watchers.add(watcher);
     }
 }
 

@@ -25,14 +25,14 @@ pub(crate) fn read(folder: &dyn Directory) -> Option<SealedBlock> {
 
 /// Reads the copy, if it is block `number`.
 pub(crate) fn read_block(folder: &dyn Directory, number: BlockNumber) -> Option<SealedBlock> {
-    let is_there = open(folder).is_some_and(|(_, head)| head.number == number);
-    is_there.then(|| read(folder))?
+    let exists = open(folder).is_some_and(|(_, head)| head.number == number);
+    exists.then(|| read(folder))?
 }
 
 /// Replaces the previous copy.
 pub(crate) fn write(folder: &dyn Directory, block: &SealedBlock) -> io::Result<()> {
     let number = block.number();
-    let head = Head::of(number, Height(number.0), block.bytes());
+    let head = Head::for_block(number, Height(number.0), block.bytes());
     let head = head.ok_or_else(|| io::Error::other("the block is too large"))?;
     clear(folder, UNFINISHED);
     let file = folder.create(UNFINISHED)?;

@@ -20,16 +20,16 @@ pub type DiskTest = (&'static str, fn(&Arc<dyn Directory>));
 pub const TESTS: [DiskTest; 11] = [
     (
         "a file is written in parts and read back",
-        parts_are_written_in_a_row,
+        parts_are_written_contiguously,
     ),
-    ("a read stops at the end of the file", a_read_ends_with_the_file),
+    ("a read stops at the end of the file", read_stops_at_end_of_file),
     (
         "a file is truncated and extended with zeros",
-        a_file_is_cut_and_extended,
+        file_can_be_truncated_and_extended,
     ),
     (
         "a name can be created once and is then listed",
-        a_name_is_taken_once,
+        existing_name_is_refused,
     ),
     (
         "a rename replaces an existing file",
@@ -37,16 +37,16 @@ pub const TESTS: [DiskTest; 11] = [
     ),
     (
         "a removed file remains readable through open handles",
-        a_removed_file_stays_readable,
+        removed_file_stays_readable,
     ),
     ("folders nest and can be removed when empty", folders_nest),
-    ("a lock is exclusive", a_lock_has_one_holder),
-    ("a chain is read back after a restart", a_chain_survives_a_restart),
+    ("a lock is exclusive", lock_is_exclusive),
+    ("a chain is read back after a restart", chain_survives_restart),
     (
         "a removed channel can be recreated",
         removed_channel_can_be_recreated,
     ),
-    ("channels are independent", channels_do_not_notice_each_other),
+    ("channels are independent", channels_are_independent),
 ];
 
 /// Runs all tests, each in a new folder from `make`.
@@ -72,7 +72,7 @@ fn kind<T>(result: io::Result<T>) -> Option<io::ErrorKind> {
     result.err().map(|error| error.kind())
 }
 
-fn parts_are_written_in_a_row(disk: &Arc<dyn Directory>) {
+fn parts_are_written_contiguously(disk: &Arc<dyn Directory>) {
     let file = disk.create("f").expect("create");
     assert!(file.is_empty().expect("length"));
     file.write_at(0, &[b"ab", b"", b"c"]).expect("write");
@@ -84,7 +84,7 @@ fn parts_are_written_in_a_row(disk: &Arc<dyn Directory>) {
     assert_eq!(content(&*disk.open("f").expect("open")), b"aBcdef");
 }
 
-fn a_read_ends_with_the_file(disk: &Arc<dyn Directory>) {
+fn read_stops_at_end_of_file(disk: &Arc<dyn Directory>) {
     let file = disk.create("f").expect("create");
     file.write_at(0, &[b"abcd"]).expect("write");
     let mut buffer = [0; 3];
@@ -94,7 +94,7 @@ fn a_read_ends_with_the_file(disk: &Arc<dyn Directory>) {
     assert_eq!(file.read_at(9, &mut buffer).expect("read past the end"), 0);
 }
 
-fn a_file_is_cut_and_extended(disk: &Arc<dyn Directory>) {
+fn file_can_be_truncated_and_extended(disk: &Arc<dyn Directory>) {
     let file = disk.create("f").expect("create");
     file.write_at(0, &[b"abcd"]).expect("write");
     file.truncate(2).expect("cut");
@@ -105,7 +105,7 @@ fn a_file_is_cut_and_extended(disk: &Arc<dyn Directory>) {
     assert_eq!(content(&*file), b"ab\0e");
 }
 
-fn a_name_is_taken_once(disk: &Arc<dyn Directory>) {
+fn existing_name_is_refused(disk: &Arc<dyn Directory>) {
     assert_eq!(kind(disk.open("f")), Some(io::ErrorKind::NotFound));
     assert_eq!(kind(disk.remove_file("f")), Some(io::ErrorKind::NotFound));
     disk.create("f").expect("create");
@@ -141,7 +141,7 @@ fn rename_replaces_existing_file(disk: &Arc<dyn Directory>) {
     assert_eq!(kind(disk.rename("new", "old")), Some(io::ErrorKind::NotFound));
 }
 
-fn a_removed_file_stays_readable(disk: &Arc<dyn Directory>) {
+fn removed_file_stays_readable(disk: &Arc<dyn Directory>) {
     let file = disk.create("f").expect("create");
     file.write_at(0, &[b"abc"]).expect("write");
     disk.remove_file("f").expect("remove");
@@ -165,7 +165,7 @@ fn folders_nest(disk: &Arc<dyn Directory>) {
     assert_eq!(outer.path(), disk.path().join("outer"));
 }
 
-fn a_lock_has_one_holder(disk: &Arc<dyn Directory>) {
+fn lock_is_exclusive(disk: &Arc<dyn Directory>) {
     let held = disk.lock("l").expect("lock");
     assert_eq!(kind(disk.lock("l")), Some(io::ErrorKind::WouldBlock));
     drop(held);
@@ -211,7 +211,7 @@ fn read(store: &BlockStore) -> Vec<SealedBlock> {
     blocks.collect::<Result<_, _>>().expect("read")
 }
 
-fn a_chain_survives_a_restart(disk: &Arc<dyn Directory>) {
+fn chain_survives_restart(disk: &Arc<dyn Directory>) {
     let blocks = chain(60);
     for until in [20, 60] {
         let factory = factory(disk);
@@ -252,7 +252,7 @@ fn removed_channel_can_be_recreated(disk: &Arc<dyn Directory>) {
     assert_eq!(read(&store), chain(3));
 }
 
-fn channels_do_not_notice_each_other(disk: &Arc<dyn Directory>) {
+fn channels_are_independent(disk: &Arc<dyn Directory>) {
     let factory = factory(disk);
     let mut one = factory.open_channel(&channel("one")).expect("open one");
     let mut two = factory.open_channel(&channel("two")).expect("open two");

@@ -125,8 +125,8 @@ impl World {
             0..=5 => self.append_some(store),
             6..=9 => self.seen = store.sync().unwrap_or(self.seen).max(self.seen),
             10 => {
-                let room = self.disk.used() + self.chance.below(2000);
-                self.disk.set_capacity(Some(room));
+                let capacity = self.disk.used() + self.chance.below(2000);
+                self.disk.set_capacity(Some(capacity));
             }
             _ => self.disk.set_capacity(None),
         }
@@ -182,7 +182,7 @@ fn published_blocks_survive_crashes_as_one_chain() {
 }
 
 /// Picks a file of the channel and a byte in that file.
-fn place_for_a_flip(world: &mut World) -> (PathBuf, u64, usize) {
+fn pick_flip_position(world: &mut World) -> (PathBuf, u64, usize) {
     let folder = world.disk.root().folder("chains").unwrap().folder("one").unwrap();
     let files = folder.list().unwrap();
     let which = usize::try_from(world.chance.below(files.len() as u64)).unwrap();
@@ -215,7 +215,7 @@ fn flipped_bit_is_reported_or_loses_only_last_group() {
         drop((store, factory));
         let vouched = world.index.height(&channel()).unwrap();
         let index_kept = world.chance.below(2) == 0;
-        let (file, offset, files_behind) = place_for_a_flip(&mut world);
+        let (file, offset, files_behind) = pick_flip_position(&mut world);
         world
             .disk
             .flip_bit(&file, offset, u32::try_from(seed % 8).unwrap())
@@ -225,18 +225,18 @@ fn flipped_bit_is_reported_or_loses_only_last_group() {
         }
         match world.factory().open_channel(&channel()) {
             Err(OpenError::Store {
-                source: StoreError::Damaged(damage),
+                source: StoreError::Damaged(corruption),
                 ..
             }) => {
                 named += 1;
-                assert_eq!(damage.file, file, "seed {seed}");
-                assert!(damage.offset <= offset, "seed {seed}");
+                assert_eq!(corruption.file, file, "seed {seed}");
+                assert!(corruption.offset <= offset, "seed {seed}");
             }
             Ok(store) if !store.recovery().damaged.is_empty() => {
                 named += 1;
-                let damage = &store.recovery().damaged[0];
-                assert_eq!(damage.file, file, "seed {seed}");
-                assert!(damage.offset <= offset, "seed {seed}");
+                let corruption = &store.recovery().damaged[0];
+                assert_eq!(corruption.file, file, "seed {seed}");
+                assert!(corruption.offset <= offset, "seed {seed}");
                 assert_eq!(store.height(), vouched, "seed {seed}");
             }
             Ok(store) if index_kept => {

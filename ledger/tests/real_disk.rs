@@ -235,11 +235,11 @@ fn damaged_channel_does_not_affect_other_channels() {
     fs::write(&file, &bytes).unwrap();
     let factory = open(folder.path());
     let bad = factory.open_channel(&channel("bad")).unwrap();
-    let [damage] = &bad.recovery().damaged[..] else {
+    let [corruption] = &bad.recovery().damaged[..] else {
         panic!("{:?}", bad.recovery());
     };
-    assert_eq!(damage.file, file);
-    assert!((1000 - 300..=1000).contains(&damage.offset));
+    assert_eq!(corruption.file, file);
+    assert!((1000 - 300..=1000).contains(&corruption.offset));
     assert_eq!(bad.height(), Height(50));
     drop(bad);
     assert_eq!(read(&factory.open_channel(&channel("good")).unwrap()), 50);
@@ -270,7 +270,7 @@ fn lost_channel_is_reported_until_index_forgets_it() {
 }
 
 #[test]
-fn a_removal_that_an_earlier_process_began_is_finished() {
+fn interrupted_removal_is_finished_on_open() {
     let folder = tempfile::tempdir().unwrap();
     grow(
         &mut open(folder.path()).open_channel(&channel("one")).unwrap(),

@@ -63,7 +63,7 @@ impl Drop for RunningTask {
 }
 
 /// Completes when `stopping` becomes true. Never completes if the sender is dropped first.
-pub async fn stop_begun(stopping: &mut watch::Receiver<bool>) {
+pub async fn stop_requested(stopping: &mut watch::Receiver<bool>) {
     if stopping.wait_for(|stopping| *stopping).await.is_err() {
         std::future::pending::<()>().await;
     }

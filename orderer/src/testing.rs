@@ -80,7 +80,7 @@ pub(crate) fn orderer_admin() -> SigningIdentity {
 }
 
 /// A client of Org3, which is not in the channels.
-pub(crate) fn stranger() -> SigningIdentity {
+pub(crate) fn non_member() -> SigningIdentity {
     identity(
         "Org3MSP",
         "peerOrganizations/org3.vec.test/users/User1@org3.vec.test",

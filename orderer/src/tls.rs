@@ -33,12 +33,12 @@ impl OwnPairs {
     pub fn read(general: &General) -> Result<Self, TlsError> {
         let listener = general.cluster.listener.as_ref();
         let known = |files| OwnPair::known_by_key(files, KNOWN_BY_KEY).map(Arc::new);
-        let of_general = |tls: &ServerTls| match listener {
-            Some(_) => OwnPair::of_listener(tls).map(Arc::new),
+        let general_pair = |tls: &ServerTls| match listener {
+            Some(_) => OwnPair::for_listener(tls).map(Arc::new),
             None => known(tls.pair()),
         };
         let mut pairs = Self {
-            general: general.tls.as_ref().map(of_general).transpose()?,
+            general: general.tls.as_ref().map(general_pair).transpose()?,
             cluster: listener.map(|listener| known(listener.tls.pair())).transpose()?,
             client: None,
         };
@@ -56,7 +56,7 @@ impl OwnPairs {
     }
 
     /// Whether a gRPC listener uses this certificate.
-    pub fn is_of_listener(&self, certificate: &[u8]) -> bool {
+    pub fn is_listener_certificate(&self, certificate: &[u8]) -> bool {
         let mut listeners = self.general.iter().chain(&self.cluster);
         listeners.any(|pair| *pair.certificate() == *certificate)
     }

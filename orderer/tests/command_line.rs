@@ -46,20 +46,20 @@ fn version_names_version_commit_and_platform() {
 fn version_json_has_the_same_fields() {
     let output = orderer(folder().path(), &["version", "--json"], &[]);
     assert_eq!(output.status.code(), Some(0));
-    let said: serde_json::Value = serde_json::from_str(&stdout(&output)).expect("JSON");
+    let printed: serde_json::Value = serde_json::from_str(&stdout(&output)).expect("JSON");
     let lines = stdout(&orderer(folder().path(), &["version"], &[]));
     for (key, line) in [
         ("Version", " Version: "),
         ("CommitSHA", " Commit SHA: "),
         ("Ed25519", " Ed25519: "),
     ] {
-        let value = said[key].as_str().expect(key);
+        let value = printed[key].as_str().expect(key);
         assert!(
             lines.contains(&format!("{line}{value}\n")),
             "{key}: {value} in {lines}"
         );
     }
-    let platform = format!(" OS/Arch: {}/{}\n", said["OS"], said["Arch"]).replace('"', "");
+    let platform = format!(" OS/Arch: {}/{}\n", printed["OS"], printed["Arch"]).replace('"', "");
     assert!(lines.contains(&platform), "{platform} in {lines}");
 }
 
@@ -72,16 +72,12 @@ fn commit_is_detected_only_in_cargo_checkouts() {
     std::fs::create_dir_all(git.join("refs/heads")).expect("a folder");
     std::fs::write(git.join("HEAD"), "ref: refs/heads/master\n").expect("written");
     std::fs::write(git.join("refs/heads/master"), format!("{COMMIT}\n")).expect("written");
-    assert_eq!(build::commit_of_checkout(checkout.path()), None, "a working tree");
+    assert_eq!(build::checkout_commit(checkout.path()), None, "a working tree");
     std::fs::write(checkout.path().join(".cargo-ok"), "").expect("written");
-    let found = build::commit_of_checkout(checkout.path());
+    let found = build::checkout_commit(checkout.path());
     assert_eq!(found.as_deref(), Some(COMMIT));
     std::fs::remove_file(git.join("refs/heads/master")).expect("removed");
-    assert_eq!(
-        build::commit_of_checkout(checkout.path()),
-        None,
-        "nothing to read"
-    );
+    assert_eq!(build::checkout_commit(checkout.path()), None, "nothing to read");
 }
 
 #[test]
@@ -106,10 +102,10 @@ fn man_pages_are_written_or_the_folder_is_named() {
     std::fs::write(work.path().join("file"), "").expect("written");
     let output = orderer(work.path(), &["man-pages", "file"], &[]);
     assert_eq!(output.status.code(), Some(1));
-    let said = stderr(&output);
+    let printed = stderr(&output);
     assert!(
-        said.contains("the folder file: ") && said.contains("next: "),
-        "{said}"
+        printed.contains("the folder file: ") && printed.contains("next: "),
+        "{printed}"
     );
 }
 

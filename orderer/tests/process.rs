@@ -19,7 +19,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// How long a node may take for one step.
-const STEP_TIME_MAX: Duration = Duration::from_secs(15);
+const STEP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A certificate and its key, in PEM.
 struct Pair {
@@ -27,7 +27,7 @@ struct Pair {
     key: String,
 }
 
-fn authority() -> CertifiedIssuer<'static, KeyPair> {
+fn new_ca() -> CertifiedIssuer<'static, KeyPair> {
     let mut params = CertificateParams::default();
     params
         .distinguished_name
@@ -36,14 +36,14 @@ fn authority() -> CertifiedIssuer<'static, KeyPair> {
     CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("an authority")
 }
 
-fn issue(authority: &CertifiedIssuer<'static, KeyPair>) -> Pair {
-    issue_for(authority, &KeyPair::generate().expect("a key"))
+fn issue(ca: &CertifiedIssuer<'static, KeyPair>) -> Pair {
+    issue_for(ca, &KeyPair::generate().expect("a key"))
 }
 
-fn issue_for(authority: &CertifiedIssuer<'static, KeyPair>, key: &KeyPair) -> Pair {
+fn issue_for(ca: &CertifiedIssuer<'static, KeyPair>, key: &KeyPair) -> Pair {
     let names = ["localhost".to_owned(), "127.0.0.1".to_owned()];
     let params = CertificateParams::new(names).expect("names");
-    let certificate = params.signed_by(key, authority).expect("a certificate");
+    let certificate = params.signed_by(key, ca).expect("a certificate");
     Pair {
         certificate: certificate.pem(),
         key: key.serialize_pem(),
@@ -60,7 +60,7 @@ struct Node {
 }
 
 impl Node {
-    fn new(authority: &CertifiedIssuer<'static, KeyPair>) -> Self {
+    fn new(ca: &CertifiedIssuer<'static, KeyPair>) -> Self {
         let node = Self {
             folder: tempfile::tempdir().expect("a folder"),
             general_port: free_port(),
@@ -68,8 +68,8 @@ impl Node {
             environment: Vec::new(),
             process: None,
         };
-        node.write("ca.crt", &authority.pem());
-        node.replace(&issue(authority));
+        node.write("ca.crt", &ca.pem());
+        node.replace(&issue(ca));
         node.write("orderer.yaml", &node.settings());
         node
     }
@@ -128,9 +128,13 @@ Admin:
 
     /// Waits until `text` is in the log `times` times.
     fn wait_for(&self, text: &str, times: usize) {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         while self.log().matches(text).count() < times {
-            assert!(begun.elapsed() < STEP_TIME_MAX, "no {text:?} in\n{}", self.log());
+            assert!(
+                started_at.elapsed() < STEP_TIMEOUT,
+                "no {text:?} in\n{}",
+                self.log()
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -142,13 +146,13 @@ Admin:
     }
 
     fn wait_for_end(&mut self) -> ExitStatus {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let process = self.process.as_mut().expect("a process");
         loop {
             if let Some(status) = process.try_wait().expect("a state") {
                 return status;
             }
-            assert!(begun.elapsed() < STEP_TIME_MAX, "still running");
+            assert!(started_at.elapsed() < STEP_TIMEOUT, "still running");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -169,8 +173,8 @@ fn free_port() -> u16 {
 }
 
 /// Returns the certificate that the gRPC listener presents to clients.
-async fn shown(authority: &CertifiedIssuer<'static, KeyPair>, port: u16) -> CertificateDer<'static> {
-    let stream = handshake(authority, port).await.expect("a handshake");
+async fn presented_certificate(ca: &CertifiedIssuer<'static, KeyPair>, port: u16) -> CertificateDer<'static> {
+    let stream = handshake(ca, port).await.expect("a handshake");
     let (_, session) = stream.get_ref();
     assert_eq!(session.alpn_protocol(), Some(&b"h2"[..]));
     session.peer_certificates().expect("a certificate")[0]
@@ -179,11 +183,11 @@ async fn shown(authority: &CertifiedIssuer<'static, KeyPair>, port: u16) -> Cert
 }
 
 async fn handshake(
-    authority: &CertifiedIssuer<'static, KeyPair>,
+    ca: &CertifiedIssuer<'static, KeyPair>,
     port: u16,
 ) -> std::io::Result<TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
-    roots.add(authority.der().clone()).expect("a root");
+    roots.add(ca.der().clone()).expect("a root");
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -204,40 +208,40 @@ fn der(pair: &Pair) -> CertificateDer<'static> {
 
 #[tokio::test]
 async fn sighup_reloads_valid_tls_files_and_ignores_invalid_ones() {
-    let authority = authority();
-    let mut node = Node::new(&authority);
+    let ca = new_ca();
+    let mut node = Node::new(&ca);
     node.start();
     node.wait_for("Beginning to serve requests", 1);
 
     let key = std::fs::read_to_string(node.path("server.key")).expect("a key");
-    let next = issue_for(&authority, &KeyPair::from_pem(&key).expect("a key"));
+    let next = issue_for(&ca, &KeyPair::from_pem(&key).expect("a key"));
     node.replace(&next);
-    assert_ne!(shown(&authority, node.general_port).await, der(&next));
+    assert_ne!(presented_certificate(&ca, node.general_port).await, der(&next));
     node.signal("HUP");
     node.wait_for("listener were reloaded", 2);
-    assert_eq!(shown(&authority, node.general_port).await, der(&next));
+    assert_eq!(presented_certificate(&ca, node.general_port).await, der(&next));
 
     // Other orderers also call this listener, and identify the node by its key.
-    node.replace(&issue(&authority));
+    node.replace(&issue(&ca));
     node.signal("HUP");
     node.wait_for("takes effect on the next start", 1);
     node.wait_for("listener were reloaded", 4);
-    assert_eq!(shown(&authority, node.general_port).await, der(&next));
+    assert_eq!(presented_certificate(&ca, node.general_port).await, der(&next));
 
     node.write("server.key", "no key");
     node.signal("HUP");
     node.wait_for("listener could not be reloaded; the old files remain in use", 2);
-    assert_eq!(shown(&authority, node.general_port).await, der(&next));
+    assert_eq!(presented_certificate(&ca, node.general_port).await, der(&next));
 }
 
 #[tokio::test]
 async fn admin_listener_serves_clients_of_its_ca() {
-    let authority = authority();
-    let mut node = Node::new(&authority);
+    let ca = new_ca();
+    let mut node = Node::new(&ca);
     node.start();
     node.wait_for("Beginning to serve requests", 1);
 
-    let pair = issue(&authority);
+    let pair = issue(&ca);
     let certificate = ClientCertificate {
         certificate: pair.certificate.as_bytes(),
         key: pair.key.as_bytes(),
@@ -246,7 +250,7 @@ async fn admin_listener_serves_clients_of_its_ca() {
         .parse()
         .expect("an address");
     let list = async |certificate| {
-        let tls = ClientTls::new(authority.pem().as_bytes(), certificate).expect("good files");
+        let tls = ClientTls::new(ca.pem().as_bytes(), certificate).expect("good files");
         AdminClient::new(&address, Some(&tls))
             .expect("a client")
             .list()
@@ -264,7 +268,7 @@ async fn admin_listener_serves_clients_of_its_ca() {
 
 #[test]
 fn signals_are_handled_and_shutdown_is_clean() {
-    let mut node = Node::new(&authority());
+    let mut node = Node::new(&new_ca());
     node.start();
     node.wait_for("Beginning to serve requests", 1);
 
@@ -295,7 +299,7 @@ fn signals_are_handled_and_shutdown_is_clean() {
 
 #[test]
 fn report_lists_threads_listeners_and_tasks() {
-    let mut node = Node::new(&authority());
+    let mut node = Node::new(&new_ca());
     node.start();
     node.wait_for("Beginning to serve requests", 1);
     node.signal("USR1");
@@ -321,25 +325,25 @@ fn report_lists_threads_listeners_and_tasks() {
 
 #[tokio::test]
 async fn client_rejecting_an_expired_certificate_is_logged() {
-    let authority = authority();
-    let mut node = Node::new(&authority);
+    let ca = new_ca();
+    let mut node = Node::new(&ca);
     let key = KeyPair::generate().expect("a key");
     let mut params = CertificateParams::new(["localhost".to_owned()]).expect("names");
     (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2021, 1, 1));
-    let certificate = params.signed_by(&key, &authority).expect("a certificate");
+    let certificate = params.signed_by(&key, &ca).expect("a certificate");
     node.replace(&Pair {
         certificate: certificate.pem(),
         key: key.serialize_pem(),
     });
     node.start();
     node.wait_for("Beginning to serve requests", 1);
-    assert!(handshake(&authority, node.general_port).await.is_err());
+    assert!(handshake(&ca, node.general_port).await.is_err());
     node.wait_for("tls: bad certificate", 1);
 }
 
 #[test]
 fn quit_leaves_a_report_and_exit_status_2() {
-    let mut node = Node::new(&authority());
+    let mut node = Node::new(&new_ca());
     node.start();
     node.wait_for("Beginning to serve requests", 1);
     node.signal("QUIT");
@@ -354,7 +358,7 @@ fn quit_leaves_a_report_and_exit_status_2() {
 
 #[test]
 fn the_format_of_the_log_is_chosen_by_the_environment() {
-    let mut node = Node::new(&authority());
+    let mut node = Node::new(&new_ca());
     node.environment = vec![("FABRIC_LOGGING_FORMAT", "json")];
     node.start();
     node.wait_for("Beginning to serve requests", 1);
@@ -380,15 +384,15 @@ fn the_format_of_the_log_is_chosen_by_the_environment() {
     node.environment = vec![("FABRIC_LOGGING_FORMAT", "%{pid} %{message}")];
     node.start();
     assert_eq!(node.wait_for_end().code(), Some(2));
-    let told = "invalid logging format '%{pid} %{message}': unknown verb 'pid'";
-    assert!(node.log().contains(told), "{}", node.log());
+    let expected = "invalid logging format '%{pid} %{message}': unknown verb 'pid'";
+    assert!(node.log().contains(expected), "{}", node.log());
 }
 
 #[test]
 fn log_entries_are_counted_by_level_in_the_metrics() {
     use std::io::{Read as _, Write as _};
 
-    let mut node = Node::new(&authority());
+    let mut node = Node::new(&new_ca());
     node.environment = vec![("ORDERER_METRICS_PROVIDER", "prometheus")];
     node.start();
     node.wait_for("Beginning to serve requests", 1);
@@ -420,17 +424,17 @@ fn log_entries_are_counted_by_level_in_the_metrics() {
 
 #[test]
 fn invalid_logging_spec_exits_with_2() {
-    let mut node = Node::new(&authority());
+    let mut node = Node::new(&new_ca());
     node.environment = vec![("FABRIC_LOGGING_SPEC", "loud")];
     node.start();
     assert_eq!(node.wait_for_end().code(), Some(2));
-    let told = "invalid logging specification 'loud': bad segment 'loud'";
-    assert!(node.log().contains(told), "{}", node.log());
+    let expected = "invalid logging specification 'loud': bad segment 'loud'";
+    assert!(node.log().contains(expected), "{}", node.log());
 }
 
 #[test]
 fn trace_folders_are_created_only_when_configured() {
-    let mut node = Node::new(&authority());
+    let mut node = Node::new(&new_ca());
     node.start();
     node.wait_for("Beginning to serve requests", 1);
     node.signal("TERM");
@@ -443,16 +447,16 @@ fn trace_folders_are_created_only_when_configured() {
     node.start();
     node.wait_for("Beginning to serve requests", 1);
     node.wait_for("request is saved to a file in traces/", 2);
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !node.path("traces/broadcast").exists() || !node.path("traces/deliver").exists() {
-        assert!(begun.elapsed() < STEP_TIME_MAX, "no folders");
+        assert!(started_at.elapsed() < STEP_TIMEOUT, "no folders");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
 #[test]
 fn port_in_use_exits_with_1() {
-    let mut node = Node::new(&authority());
+    let mut node = Node::new(&new_ca());
     let _taken = TcpListener::bind(("127.0.0.1", node.general_port)).expect("the port");
     node.start();
     assert_eq!(node.wait_for_end().code(), Some(1));

@@ -95,8 +95,8 @@ impl World {
         let first = folder.join("source-0");
         let bytes = chain::write(&network, &first, blocks, &envelopes(&network, kib));
         let [msp, tls] = network.node_folders();
-        let authority = fs::read(tls.join("ca.crt")).expect("the CA should be readable");
-        let authority = pem::parse(authority).expect("a certificate").into_contents();
+        let ca = fs::read(tls.join("ca.crt")).expect("the CA should be readable");
+        let ca = pem::parse(ca).expect("a certificate").into_contents();
         let (mut nodes, mut endpoints) = (Vec::new(), Vec::new());
         for source in 0..SOURCES {
             let data = folder.join(format!("source-{source}"));
@@ -111,7 +111,7 @@ impl World {
                 .expect("the address should be valid");
             endpoints.push(Endpoint {
                 address,
-                authorities: vec![Bytes::from(authority.clone())],
+                root_cas: vec![Bytes::from(ca.clone())],
             });
         }
         Self {
@@ -147,9 +147,9 @@ impl World {
             anchor: None,
             has_quorum: false,
         };
-        let began = Instant::now();
+        let started_at = Instant::now();
         drive(job, &mut NoWatcher).await.expect("all blocks");
-        let rate = self.megabytes / began.elapsed().as_secs_f64();
+        let rate = self.megabytes / started_at.elapsed().as_secs_f64();
         assert_eq!(ledger.reader().height(), self.height);
         drop(ledger);
         fs::remove_dir_all(&data).expect("the folder should be removable");

@@ -59,30 +59,30 @@ fn main() {
         let ordering = order(&network, ordered);
         let (times, ()) = tokio::join!(seek(&network, blocks), ordering);
         let (middle, last) = (times[times.len() / 2], times[times.len() - 1]);
-        tell(
+        print_report(
             &network,
             &format!("{ordered} blocks ordered, {SEEKS} old ones fetched meanwhile"),
         );
         println!("    median {middle:.1?}, maximum {last:.1?}");
-        let began = Instant::now();
+        let started_at = Instant::now();
         read_all(&network, blocks).await;
-        tell(
+        print_report(
             &network,
-            &format!("the whole chain read in {:.1?}", began.elapsed()),
+            &format!("the whole chain read in {:.1?}", started_at.elapsed()),
         );
     });
 }
 
 fn start(network: &mut Network, what: &str) {
-    let began = Instant::now();
+    let started_at = Instant::now();
     network.node.launch();
     network.node.wait_for(READY, TIMEOUT);
-    let took = began.elapsed();
-    let used = CpuTimes::of(network.node.id()).total();
-    tell(network, &format!("{what}: {took:.2?}, {used:.2?} of a core"));
+    let elapsed = started_at.elapsed();
+    let used = CpuTimes::for_process(network.node.id()).total();
+    print_report(network, &format!("{what}: {elapsed:.2?}, {used:.2?} of a core"));
 }
 
-fn tell(network: &Network, what: &str) {
+fn print_report(network: &Network, what: &str) {
     let process = network.node.id();
     let (now, peak) = (
         memory::resident_bytes(process) >> 20,
@@ -106,11 +106,11 @@ async fn seek(network: &Network, blocks: u64) -> Vec<Duration> {
     let mut times = Vec::new();
     for step in 0..SEEKS {
         let number = Position::Number(BlockNumber(step * SEEK_STEP % blocks));
-        let began = Instant::now();
+        let started_at = Instant::now();
         let seek = Seek::one(number);
         let mut stream = DeliverStream::new(&connection, network.signer(), seek, Resume::NEVER);
         stream.next().await.expect("a stream").expect("a block");
-        times.push(began.elapsed());
+        times.push(started_at.elapsed());
     }
     times.sort();
     times

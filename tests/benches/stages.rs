@@ -77,9 +77,9 @@ fn stage<T, R>(
     let best = (0..ROUNDS)
         .map(|_| {
             let input = prepare();
-            let began = thread_time();
+            let started_at = thread_time();
             let output = run(black_box(input));
-            let used = thread_time().saturating_sub(began);
+            let used = thread_time().saturating_sub(started_at);
             black_box(output);
             used
         })
@@ -324,12 +324,7 @@ fn block_stages(network: &Network) {
     }
     let best = |times: &[Duration]| times.iter().min().copied().unwrap_or_default();
     print_row("ledger: append", Some("ledger"), BLOCK_ENVELOPES, best(&append));
-    print_row(
-        "ledger: sync, processor time",
-        None,
-        BLOCK_ENVELOPES,
-        best(&sync_cpu),
-    );
+    print_row("ledger: sync, CPU time", None, BLOCK_ENVELOPES, best(&sync_cpu));
     sync.sort();
     print_row(
         "ledger: sync, median by the clock",
@@ -375,9 +370,9 @@ fn deliver_stages(store: &BlockStore, entries: &[Bytes]) {
 
 /// Returns the CPU time and the wall-clock time of `run`.
 fn timed<R>(run: impl FnOnce() -> R) -> (Duration, Duration) {
-    let (began, clock) = (thread_time(), Instant::now());
+    let (started_at, clock) = (thread_time(), Instant::now());
     black_box(run());
-    (thread_time().saturating_sub(began), clock.elapsed())
+    (thread_time().saturating_sub(started_at), clock.elapsed())
 }
 
 /// Generates consecutive blocks.

@@ -136,7 +136,7 @@ impl Run {
         let progress = Arc::new(Progress::default());
         let before = tokio::spawn(after_signing(progress.clone(), options.envelopes, [node, own]));
         let report = load::run(&options.load(network, level), &progress).await;
-        let after = [node, own].map(CpuTimes::of);
+        let after = [node, own].map(CpuTimes::for_process);
         let before = before.await.expect("reading /proc does not panic");
         let [node, load] = [0, 1].map(|i: usize| after[i].since(&before[i]));
         Self {
@@ -164,7 +164,7 @@ impl Run {
             );
         }
         println!(
-            "  processor   node {:.2} s, load {:.2} s, in {:.2} s",
+            "  CPU time    node {:.2} s, load {:.2} s, in {:.2} s",
             node.total().as_secs_f64(),
             load.total().as_secs_f64(),
             report.seconds
@@ -184,7 +184,7 @@ async fn after_signing(progress: Arc<Progress>, envelopes: usize, processes: [u3
     while progress.signed.load(Ordering::Relaxed) < envelopes as u64 {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    processes.map(CpuTimes::of)
+    processes.map(CpuTimes::for_process)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^52")]

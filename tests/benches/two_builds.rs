@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use client::broadcast::Acknowledge;
 use client::load::LoadSpec;
-use tests::fixture::candidate::{Candidate, Figures, NO_TIME_MAX, Program, Terms};
+use tests::fixture::candidate::{Candidate, Figures, NO_TIME_LIMIT, Program, Terms};
 use tests::fixture::cpu;
 use tests::fixture::variables::{choice, number};
 
@@ -41,7 +41,7 @@ type Column = (&'static str, &'static str, fn(&Figures) -> f64);
 const COLUMNS: [Column; 4] = [
     ("rate", "/s", |figures| figures.rate),
     ("p50", " ms", |figures| figures.p50_ms),
-    ("processor", " us", |figures| figures.processor_us),
+    ("CPU time", " us", |figures| figures.cpu_us),
     ("load", " us", |figures| figures.load_us),
 ];
 
@@ -70,7 +70,7 @@ impl Options {
         }
     }
 
-    fn told(&self) -> String {
+    fn describe(&self) -> String {
         let Self { terms, load, .. } = self;
         let streams = if load.one_by_one {
             "a stream for each"
@@ -110,7 +110,7 @@ async fn compare(options: &Options, [a, b]: &[Program; 2]) {
         "A {}\nB {}\n{}",
         a.path.display(),
         b.path.display(),
-        options.told()
+        options.describe()
     );
     let candidates = [
         Candidate::start(options.terms, a).await,
@@ -146,7 +146,7 @@ async fn compare(options: &Options, [a, b]: &[Program; 2]) {
             geometric_mean(&times)
         };
         let nodes: Vec<_> = (0..options.terms.nodes).map(of_node).collect();
-        println!("processor of each node of {name}, the busiest first: {nodes:.1?} us");
+        println!("CPU time of each node of {name}, the busiest first: {nodes:.1?} us");
     }
 }
 
@@ -165,7 +165,7 @@ async fn measure_pair(options: &Options, [a, b]: &[Candidate; 2], pair: usize) -
 }
 
 async fn measure(options: &Options, candidate: &Candidate) -> Figures {
-    candidate.measure(&options.load, NO_TIME_MAX).await
+    candidate.measure(&options.load, NO_TIME_LIMIT).await
 }
 
 fn line([a, b]: &[Figures; 2]) -> String {

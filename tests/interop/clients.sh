@@ -54,7 +54,7 @@ works "the chain" "$INTEROP_ORDAIN" deliver -c "$network/connection.json" --json
 for client in python node; do
     equal "submissions of $client" "$(grep '^submitted' "$network/$client.log")" "submitted $count"
     while read -r _ tx_id text; do
-        found=$(grep -o "\"tx_id\":\"[0-9a-f]*\"[^}]*\"data\":\"$(printf '%s' "$text" | base64 -w0)\"" <<<"$said" | cut -d'"' -f4)
+        found=$(grep -o "\"tx_id\":\"[0-9a-f]*\"[^}]*\"data\":\"$(printf '%s' "$text" | base64 -w0)\"" <<<"$output" | cut -d'"' -f4)
         equal "transactions with $text" "$found" "$tx_id"
     done < <(grep '^signed' "$network/$client.log")
 done

@@ -35,8 +35,8 @@ orders() {
 }
 
 start
-said 'Registrar initializing without a system channel'
-said 'Beginning to serve requests'
+wait_for_log 'Registrar initializing without a system channel'
+wait_for_log 'Beginning to serve requests'
 
 rest "$channels" "${as_operator[@]}"
 equal "status of the list" "$status" 200
@@ -44,8 +44,8 @@ fails "no channel is listed" grep -q '"name"' <<<"$body"
 rest "$channels" "${as_operator[@]}" --form "config-block=@$vectors/blocks/$channel.block"
 equal "status of the join" "$status" 201
 matches "body of the join" "$body" '"consensusRelation":"consenter","status":"active","height":1[,}]'
-said "Raft leader changed: 0 -> 1 channel=$channel node=1" 60
-said "Start accepting requests as Raft leader at block [0] channel=$channel node=1" 60
+wait_for_log "Raft leader changed: 0 -> 1 channel=$channel node=1" 60
+wait_for_log "Start accepting requests as Raft leader at block [0] channel=$channel node=1" 60
 rest "$channels" "${as_operator[@]}" --form "config-block=@$vectors/blocks/$channel.block"
 equal "status of a second join" "$status" 405
 equal "text of a second join" "$body" '{"error":"cannot join: channel already exists"}'
@@ -61,22 +61,22 @@ matches "response to an envelope for an unknown channel" "$hex" '089003'
 matches "its text" "$(tr -d '\0' <"$INTEROP_FOLDER/broadcast.answer")" 'channel'
 
 kill -USR1 "$pid"
-said 'Received signal: 10 (user defined signal 1)'
-said 'Go routines report'
+wait_for_log 'Received signal: 10 (user defined signal 1)'
+wait_for_log 'Go routines report'
 ends TERM
-said 'Received signal: 15 (terminated)'
+wait_for_log 'Received signal: 15 (terminated)'
 
 # Restart immediately with the same ports and directories.
 start
-said 'Registrar initializing without a system channel, number of application channels: 1, with 1 consensus.Chain(s) and 0 follower.Chain(s)'
-said 'Beginning to serve requests'
-said "Raft leader changed: 0 -> 1 channel=$channel node=1" 60
-said "Start accepting requests as Raft leader at block [1] channel=$channel node=1" 60
+wait_for_log 'Registrar initializing without a system channel, number of application channels: 1, with 1 consensus.Chain(s) and 0 follower.Chain(s)'
+wait_for_log 'Beginning to serve requests'
+wait_for_log "Raft leader changed: 0 -> 1 channel=$channel node=1" 60
+wait_for_log "Start accepting requests as Raft leader at block [1] channel=$channel node=1" 60
 orders 3
 kill -KILL "$pid"
 wait "$pid" 2>/dev/null || true
 start
-said 'Beginning to serve requests'
+wait_for_log 'Beginning to serve requests'
 orders 4
 
 rest "$channels/$channel" "${as_operator[@]}" --request DELETE

@@ -9,7 +9,7 @@ launch fabric-sdk ORDERER_GENERAL_LISTENPORT="${port[0]}" ORDERER_GENERAL_TLS_EN
     ORDERER_ADMIN_TLS_PRIVATEKEY="$own_node/tls/server.key" ORDERER_ADMIN_TLS_CERTIFICATE="$own_node/tls/server.crt" \
     ORDERER_ADMIN_TLS_ROOTCAS="[$own_ca]" ORDERER_ADMIN_TLS_CLIENTROOTCAS="[$own_ca]" \
     ORDERER_OPERATIONS_LISTENADDRESS="127.0.0.1:${port[2]}" ORDERER_METRICS_PROVIDER=prometheus
-said 'Beginning to serve requests'
+wait_for_log 'Beginning to serve requests'
 
 users=$vectors/crypto/peerOrganizations/org1.vec.test/users
 works "the client of fabric-sdk" env \
@@ -19,5 +19,5 @@ works "the client of fabric-sdk" env \
     CHANNEL=raft-one GENESIS="$vectors/blocks/raft-one.block" USER_ORG=Org1 \
     USER_MSP_ID=Org1MSP USER_MSP="$users/User1@org1.vec.test/msp" USER_ADMIN_MSP="$users/Admin@org1.vec.test/msp" \
     "$INTEROP_FABRIC_SDK"
-checks=$((checks + $(sed -n 's/^checks: //p' <<<"$said")))
+checks=$((checks + $(sed -n 's/^checks: //p' <<<"$output")))
 ends TERM

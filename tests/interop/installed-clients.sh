@@ -56,8 +56,8 @@ works "the Node.js package" node "$project/installed.mjs" "$network"
 for _ in 1 2 3; do
     works "Python exits without close()" timeout 30 "$python" -c \
         "from ordain_client import Client; client = Client('$network/connection.json'); print(client.submit('x'))"
-    matches "it prints only the id" "${said//$'\n'/ }" '^[0-9a-f]{64}$'
+    matches "it prints only the id" "${output//$'\n'/ }" '^[0-9a-f]{64}$'
 done
 works "Node.js exits without close()" timeout 30 env -C "$project" node -e \
     "new (require('ordain-client').Client)('$network/connection.json').submit('x').then(console.log)"
-matches "it prints only the id" "${said//$'\n'/ }" '^[0-9a-f]{64}$'
+matches "it prints only the id" "${output//$'\n'/ }" '^[0-9a-f]{64}$'

@@ -48,7 +48,7 @@ combine() {
 serve() {
     log_at=0
     launch "listeners-$combination" "${settings[@]}"
-    said 'Beginning to serve requests'
+    wait_for_log 'Beginning to serve requests'
 }
 
 # grpc WHO SCHEME PORT CURL_ARGUMENTS... : checks that a hand-built gRPC call gets a response. curl needs a flag for

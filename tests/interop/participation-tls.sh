@@ -12,8 +12,8 @@ refused_with() {
     local what=$1
     shift
     fails "$what" curl --silent --show-error --max-time 20 --cacert "$ca" --write-out 'status %{http_code}' "$@" "$url"
-    matches "answer $what" "$said" 'status 000'
-    matches "error $what" "$said" 'alert|SSL'
+    matches "answer $what" "$output" 'status 000'
+    matches "error $what" "$output" 'alert|SSL'
 }
 
 works "an administrator is accepted" curl --silent --show-error --fail --max-time 20 "${as_admin[@]}" "$url"

@@ -23,7 +23,7 @@ for listener in "${listeners[@]}"; do
     for name in localhost "$node.example.com"; do
         works "certificate of $address for $name" \
             handshake "$address" -CAfile "$ca" -verify_hostname "$name" -servername "$name"
-        matches "verdict on $address" "$said" 'Verify return code: 0 \(ok\)'
+        matches "verdict on $address" "$output" 'Verify return code: 0 \(ok\)'
     done
     works "certificate of $address for its IP address" handshake "$address" -CAfile "$ca" -verify_ip 127.0.0.1
     fails "certificate of $address for another name" \
@@ -31,19 +31,19 @@ for listener in "${listeners[@]}"; do
     fails "certificate of $address under another CA" handshake "$address" -CAfile "$other_ca"
 
     works "TLS 1.3 on $address" handshake "$address" -CAfile "$ca" -tls1_3
-    matches "version on $address" "$said" 'TLSv1.3'
+    matches "version on $address" "$output" 'TLSv1.3'
     works "TLS 1.2 on $address" handshake "$address" -CAfile "$ca" -tls1_2
-    matches "version on $address" "$said" 'TLSv1.2'
+    matches "version on $address" "$output" 'TLSv1.2'
     # Security level 0, so that the server is the side that rejects.
     fails "TLS 1.1 on $address" handshake "$address" -CAfile "$ca" -tls1_1 -cipher DEFAULT@SECLEVEL=0
-    matches "who refuses TLS 1.1 on $address" "$said" 'alert protocol version|alert handshake failure'
+    matches "who refuses TLS 1.1 on $address" "$output" 'alert protocol version|alert handshake failure'
     fails "TLS 1.0 on $address" handshake "$address" -CAfile "$ca" -tls1 -cipher DEFAULT@SECLEVEL=0
     # A session that is resumed would skip the check of the client's certificate.
     works "TLS 1.2 on $address, once more" handshake "$address" -CAfile "$ca" -tls1_2 -reconnect
-    equal "sessions resumed on $address" "$(grep -c '^Reused' <<<"$said" || true)" 0
+    equal "sessions resumed on $address" "$(grep -c '^Reused' <<<"$output" || true)" 0
 done
 
 for address in "$INTEROP_OPEN" "$INTEROP_MUTUAL"; do
     works "HTTP/2 is negotiated on $address" handshake "$address" -CAfile "$ca" -alpn h2,http/1.1
-    matches "protocol of $address" "$said" 'ALPN protocol: h2'
+    matches "protocol of $address" "$output" 'ALPN protocol: h2'
 done

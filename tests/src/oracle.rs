@@ -11,11 +11,11 @@ use protos::{BlockNumber, SealedBlock};
 /// Records the outcome of every envelope and every block that clients received. Shared by all tasks of a test.
 #[derive(Default)]
 pub struct Oracle {
-    noted: Mutex<Noted>,
+    records: Mutex<Records>,
 }
 
 #[derive(Default)]
-struct Noted {
+struct Records {
     /// The sent envelopes, each with its position in the send order.
     sent: HashMap<Bytes, usize>,
     acknowledged: HashSet<Bytes>,
@@ -41,10 +41,10 @@ pub struct Counts {
 impl Oracle {
     /// Records that an envelope was written to a stream. Each envelope may be sent only once.
     pub fn sent(&self, envelope: &Bytes) {
-        let mut noted = self.noted();
-        let place = noted.sent.len();
+        let mut records = self.records();
+        let position = records.sent.len();
         assert!(
-            noted.sent.insert(envelope.clone(), place).is_none(),
+            records.sent.insert(envelope.clone(), position).is_none(),
             "an envelope was sent twice"
         );
     }
@@ -52,48 +52,55 @@ impl Oracle {
     /// Records that the node acknowledged an envelope with SUCCESS, which guarantees that the envelope will be in a
     /// block.
     pub fn acknowledged(&self, envelope: &Bytes) {
-        self.noted().acknowledged.insert(envelope.clone());
+        self.records().acknowledged.insert(envelope.clone());
     }
 
     /// Records that the node rejected an envelope with a message that guarantees that the envelope is not in any block.
     pub fn refused(&self, envelope: &Bytes, info: &str) {
-        self.noted().refused.insert(envelope.clone(), info.to_owned());
+        self.records().refused.insert(envelope.clone(), info.to_owned());
     }
 
     /// Records a block received on a deliver stream. Two different blocks with the same number are a violation.
     pub fn delivered(&self, block: &SealedBlock) {
-        let mut noted = self.noted();
-        let known = *noted.delivered.entry(block.number()).or_insert(*block.hash());
+        let mut records = self.records();
+        let known = *records.delivered.entry(block.number()).or_insert(*block.hash());
         if known != *block.hash() {
-            noted
-                .contradictions
-                .push(format!("block {} came with two hashes", block.number()));
+            records.contradictions.push(format!(
+                "block {} was delivered with two different hashes",
+                block.number()
+            ));
         }
     }
 
     /// Returns the counts of the events recorded so far.
     pub fn counts(&self) -> Counts {
-        let noted = self.noted();
+        let records = self.records();
         Counts {
-            sent: noted.sent.len(),
-            acknowledged: noted.acknowledged.len(),
-            refused: noted.refused.len(),
-            delivered: noted.delivered.len(),
+            sent: records.sent.len(),
+            acknowledged: records.acknowledged.len(),
+            refused: records.refused.len(),
+            delivered: records.delivered.len(),
         }
     }
 
-    /// Returns the number of envelopes that were sent while [`Counts::sent`] was within `places` and have no response.
-    pub fn unanswered(&self, places: Range<usize>) -> usize {
-        let noted = self.noted();
-        let asked = noted.sent.iter().filter(|(_, place)| places.contains(place));
-        asked
-            .filter(|(envelope, _)| !noted.acknowledged.contains(*envelope))
+    /// Returns the number of envelopes that were sent while [`Counts::sent`] was within `positions` and have no response.
+    pub fn unacknowledged(&self, positions: Range<usize>) -> usize {
+        let records = self.records();
+        let in_range = records
+            .sent
+            .iter()
+            .filter(|(_, position)| positions.contains(position));
+        in_range
+            .filter(|(envelope, _)| !records.acknowledged.contains(*envelope))
             .count()
     }
 
     /// Returns the number of the newest block that a client has received.
     pub fn newest_delivered(&self) -> Option<BlockNumber> {
-        self.noted().delivered.last_key_value().map(|(number, _)| *number)
+        self.records()
+            .delivered
+            .last_key_value()
+            .map(|(number, _)| *number)
     }
 
     /// Checks all recorded events against a complete chain that starts at block 0. Returns the violations of these
@@ -102,11 +109,11 @@ impl Oracle {
     /// - Every acknowledged envelope is in a block, and no envelope appears twice.
     /// - Every delivered block is still in the chain, unchanged.
     /// - The chain contains no envelope that was rejected or never sent.
-    pub fn judge(&self, chain: &[SealedBlock]) -> Vec<String> {
-        let noted = self.noted();
-        let mut wrong = noted.contradictions.clone();
-        let occurrences = occurrences(chain, &mut wrong);
-        let lost = noted
+    pub fn check(&self, chain: &[SealedBlock]) -> Vec<String> {
+        let records = self.records();
+        let mut violations = records.contradictions.clone();
+        let occurrences = occurrences(chain, &mut violations);
+        let lost = records
             .acknowledged
             .iter()
             .filter(|envelope| !occurrences.contains_key(*envelope))
@@ -114,45 +121,47 @@ impl Oracle {
         let twice = occurrences.values().filter(|count| **count > 1).count();
         let unsent = occurrences
             .keys()
-            .filter(|envelope| !noted.sent.contains_key(*envelope))
+            .filter(|envelope| !records.sent.contains_key(*envelope))
             .count();
-        let refused = noted
+        let refused = records
             .refused
             .iter()
             .filter(|(envelope, _)| occurrences.contains_key(*envelope));
-        wrong
-            .extend(refused.map(|(_, info)| format!("an envelope is in the chain that was refused: {info}")));
-        let gone = noted
+        violations.extend(refused.map(|(_, info)| format!("the chain contains a rejected envelope: {info}")));
+        let changed = records
             .delivered
             .iter()
-            .filter(|(number, hash)| !has(chain, **number, hash));
-        wrong.extend(gone.map(|(number, _)| format!("block {number} was delivered and is gone or changed")));
+            .filter(|(number, hash)| !contains_block(chain, **number, hash));
+        violations.extend(
+            changed
+                .map(|(number, _)| format!("block {number} was delivered but is now missing or different")),
+        );
         for (count, what) in [
-            (lost, "acknowledged envelopes are in no block"),
+            (lost, "acknowledged envelopes are missing from the chain"),
             (twice, "envelopes are in the chain more than once"),
-            (unsent, "envelopes are in the chain that nobody sent"),
+            (unsent, "envelopes in the chain were never sent"),
         ] {
             if count > 0 {
-                wrong.push(format!("{count} {what}"));
+                violations.push(format!("{count} {what}"));
             }
         }
-        wrong
+        violations
     }
 
-    fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn records(&self) -> MutexGuard<'_, Records> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn has(chain: &[SealedBlock], number: BlockNumber, hash: &Hash) -> bool {
-    let place = usize::try_from(number.0).unwrap_or(usize::MAX);
+fn contains_block(chain: &[SealedBlock], number: BlockNumber, hash: &Hash) -> bool {
+    let index = usize::try_from(number.0).unwrap_or(usize::MAX);
     chain
-        .get(place)
+        .get(index)
         .is_some_and(|block| block.number() == number && block.hash() == hash)
 }
 
 /// Counts the occurrences of each envelope in the data blocks of `chain`.
-fn occurrences(chain: &[SealedBlock], wrong: &mut Vec<String>) -> HashMap<Bytes, usize> {
+fn occurrences(chain: &[SealedBlock], violations: &mut Vec<String>) -> HashMap<Bytes, usize> {
     let mut found = HashMap::new();
     for sealed in chain {
         match sealed.decode() {
@@ -162,7 +171,7 @@ fn occurrences(chain: &[SealedBlock], wrong: &mut Vec<String>) -> HashMap<Bytes,
                     *found.entry(entry).or_default() += 1;
                 }
             }
-            Err(error) => wrong.push(format!("block {} does not decode: {error}", sealed.number())),
+            Err(error) => violations.push(format!("block {} does not decode: {error}", sealed.number())),
         }
     }
     found
@@ -204,22 +213,22 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_that_keeps_every_promise_passes() {
+    fn chain_without_violations_passes() {
         let chain = chain(&[&["a"], &["b", "c"]]);
         let oracle = oracle(&["a", "b", "c", "d"], &["a", "b"], &chain);
-        assert_eq!(oracle.judge(&chain), Vec::<String>::new());
-        assert_eq!(oracle.unanswered(0..4), 2);
-        assert_eq!(oracle.unanswered(1..3), 1);
+        assert_eq!(oracle.check(&chain), Vec::<String>::new());
+        assert_eq!(oracle.unacknowledged(0..4), 2);
+        assert_eq!(oracle.unacknowledged(1..3), 1);
     }
 
     #[test]
-    fn each_broken_promise_is_told() {
-        let told = chain(&[&["a"], &["b"]]);
-        let oracle = oracle(&["a", "b", "c"], &["a", "b", "c"], &told);
+    fn each_violation_is_reported() {
+        let delivered = chain(&[&["a"], &["b"]]);
+        let oracle = oracle(&["a", "b", "c"], &["a", "b", "c"], &delivered);
         for (found, expected) in [
             (
                 chain(&[&["a"], &["b"]]),
-                "1 acknowledged envelopes are in no block",
+                "1 acknowledged envelopes are missing from the chain",
             ),
             (
                 chain(&[&["a"], &["b"], &["c"], &["c"]]),
@@ -227,18 +236,21 @@ mod tests {
             ),
             (
                 chain(&[&["a"], &["b"], &["c", "x"]]),
-                "1 envelopes are in the chain that nobody sent",
+                "1 envelopes in the chain were never sent",
             ),
             (
                 chain(&[&["a"], &["c", "b"]]),
-                "block 1 was delivered and is gone or changed",
+                "block 1 was delivered but is now missing or different",
             ),
-            (chain(&[&["a"]]), "block 1 was delivered and is gone or changed"),
+            (
+                chain(&[&["a"]]),
+                "block 1 was delivered but is now missing or different",
+            ),
         ] {
-            let wrong = oracle.judge(&found);
+            let violations = oracle.check(&found);
             assert!(
-                wrong.iter().any(|line| line == expected),
-                "{expected:?} is not among {wrong:?}"
+                violations.iter().any(|line| line == expected),
+                "{expected:?} is not among {violations:?}"
             );
         }
     }
@@ -247,6 +259,9 @@ mod tests {
     fn two_blocks_at_one_number_contradict_each_other() {
         let oracle = oracle(&["a", "b"], &[], &chain(&[&["a"]]));
         oracle.delivered(&chain(&[&["b"]])[0]);
-        assert_eq!(oracle.judge(&chain(&[&["a"]])), ["block 0 came with two hashes"]);
+        assert_eq!(
+            oracle.check(&chain(&[&["a"]])),
+            ["block 0 was delivered with two different hashes"]
+        );
     }
 }

@@ -38,13 +38,13 @@ pub fn register() -> Result<(), RegisterError> {
 }
 
 /// Resolves relative paths in a listener's settings against `folder`. Affects only the listeners of this crate.
-pub fn beside(folder: &Path, listener: &str, mut settings: Settings) -> Settings {
+pub fn resolve_paths(folder: &Path, listener: &str, mut settings: Settings) -> Settings {
     let files = match listener {
         ethereum::NAME => &ethereum::FILES[..],
         webhook::NAME => &webhook::FILES[..],
         _ => &[],
     };
-    settings::beside(folder, files, &mut settings);
+    settings::resolve_paths(folder, files, &mut settings);
     settings
 }
 
@@ -80,7 +80,7 @@ mod tests {
         }
         check("another", &Settings::new()).unwrap();
         let settings = Settings::from([("secret".to_owned(), "webhook.secret".to_owned())]);
-        let settings = beside(Path::new("/etc/agent"), "webhook", settings);
+        let settings = resolve_paths(Path::new("/etc/agent"), "webhook", settings);
         assert_eq!(settings["secret"], "/etc/agent/webhook.secret");
     }
 }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use configtx::duration::GoDuration;
-use settings::likely::nearest;
+use settings::suggest::nearest;
 
 /// Invalid settings of a listener.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,7 +26,7 @@ impl<'a> RawSettings<'a> {
         let is_known = |name: &str| known.iter().any(|known| known.eq_ignore_ascii_case(name));
         let unknown = settings.keys().filter(|name| !is_known(name));
         let problem = |name: &String| match nearest(name, known.iter().copied()) {
-            Some(meant) => format!("unknown setting {name}; did you mean {meant}?"),
+            Some(suggestion) => format!("unknown setting {name}; did you mean {suggestion}?"),
             None => format!("unknown setting {name}; valid settings are {}", known.join(", ")),
         };
         Self {
@@ -104,7 +104,7 @@ fn elements(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Resolves relative paths in the settings `files` against `folder`.
-pub(crate) fn beside(folder: &Path, files: &[&str], settings: &mut BTreeMap<String, String>) {
+pub(crate) fn resolve_paths(folder: &Path, files: &[&str], settings: &mut BTreeMap<String, String>) {
     for (name, text) in settings {
         if files.iter().any(|file| file.eq_ignore_ascii_case(name)) {
             let paths = elements(text).map(|path| folder.join(path).display().to_string());
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn relative_paths_resolve_against_the_settings_folder() {
         let mut settings = settings(&[("keys", "new.key, /old/old.key"), ("Asset", "eth"), ("other", "")]);
-        beside(Path::new("/etc/my agent"), &["Keys", "Other"], &mut settings);
+        resolve_paths(Path::new("/etc/my agent"), &["Keys", "Other"], &mut settings);
         assert_eq!(settings["keys"], "/etc/my agent/new.key, /old/old.key");
         assert_eq!((&settings["Asset"][..], &settings["other"][..]), ("eth", ""));
         let texts = RawSettings::new(&settings, &["Keys", "Asset", "Other"]);

@@ -21,11 +21,11 @@ pub(crate) fn to_json(name: &str, data: &[u8]) -> Option<Json> {
 /// Omits unset fields.
 fn object(message: &DynamicMessage) -> Json {
     let fields = message.fields();
-    let fields = fields.map(|(field, value)| (field.name().to_owned(), of_field(&field, value)));
+    let fields = fields.map(|(field, value)| (field.name().to_owned(), field_to_json(&field, value)));
     Json::Object(fields.collect())
 }
 
-fn of_field(field: &FieldDescriptor, value: &Value) -> Json {
+fn field_to_json(field: &FieldDescriptor, value: &Value) -> Json {
     if let (Kind::Enum(names), Value::EnumNumber(number)) = (field.kind(), value)
         && let Some(name) = names.get_value(*number)
     {

@@ -13,13 +13,15 @@ use tokio::time::timeout;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An orderer with its height, or an error.
-pub(crate) type Answer = (String, Result<u64, String>);
+pub(crate) type HeightResult = (String, Result<u64, String>);
 
 /// Queries all orderers in a connection file concurrently.
-pub(crate) async fn heights(file: &ConnectionFile) -> Result<Vec<Answer>, ConnectionFileError> {
+pub(crate) async fn heights(file: &ConnectionFile) -> Result<Vec<HeightResult>, ConnectionFileError> {
     let signer = file.signer()?;
     let targets = file.targets()?;
-    let asked = targets.into_iter().map(|target| ask(target, signer.clone()));
+    let asked = targets
+        .into_iter()
+        .map(|target| query_height(target, signer.clone()));
     Ok(join_all(asked).await)
 }
 
@@ -33,10 +35,10 @@ pub(crate) fn advice(reason: &str) -> &'static str {
     }
 }
 
-async fn ask(target: Target, signer: EnvelopeSigner) -> Answer {
-    let answer = timeout(RESPONSE_TIMEOUT, height(&target, signer)).await;
+async fn query_height(target: Target, signer: EnvelopeSigner) -> HeightResult {
+    let response = timeout(RESPONSE_TIMEOUT, height(&target, signer)).await;
     let late = |_| Err(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()));
-    (target.address.to_string(), answer.unwrap_or_else(late))
+    (target.address.to_string(), response.unwrap_or_else(late))
 }
 
 async fn height(target: &Target, signer: EnvelopeSigner) -> Result<u64, String> {

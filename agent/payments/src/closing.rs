@@ -33,7 +33,7 @@ const EVENTS_MAX: usize = 1000;
 /// Capacity of the arbitrator's queue, and the maximum number of concurrent closes.
 const CLOSING_MAX: usize = 64;
 /// Delay before retrying a failed state read.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A payment channel to close, and the caller that waits for it.
 pub(super) type CloseRequest = (Id, oneshot::Sender<Result<(), PaymentError>>);
@@ -66,7 +66,7 @@ impl Payments {
         }
         // Pending payments no longer wait for a guard.
         handle.closing.cancel();
-        self.ask_to_close(id).await?;
+        self.request_close(id).await?;
         // The replica may be stale until it is ready.
         self.ready().await;
         self.wait_until(id, |channel| {
@@ -76,11 +76,11 @@ impl Payments {
     }
 
     /// Returns once the arbitrator has stored its decision to close the payment channel.
-    pub(super) async fn ask_to_close(&self, id: &Id) -> Result<(), PaymentError> {
-        let (answer, answered) = oneshot::channel();
-        let sent = self.0.closer.wanted.send((id.clone(), answer)).await;
+    pub(super) async fn request_close(&self, id: &Id) -> Result<(), PaymentError> {
+        let (response, responded) = oneshot::channel();
+        let sent = self.0.closer.wanted.send((id.clone(), response)).await;
         sent.map_err(|_| PaymentError::Stopping)?;
-        answered.await.map_err(|_| PaymentError::Stopping)?
+        responded.await.map_err(|_| PaymentError::Stopping)?
     }
 
     /// Passes swap channels and close requests to the arbitrator. Must be called once. A failing close does not delay
@@ -91,14 +91,14 @@ impl Payments {
         };
         self.0.swaps.arbitrator.send_replace(arbitrator.downgrade());
         let wanted = stream::poll_fn(move |context| wanted.poll_recv(context));
-        let closing = wanted.for_each_concurrent(CLOSING_MAX, move |(id, answer)| {
+        let closing = wanted.for_each_concurrent(CLOSING_MAX, move |(id, response)| {
             let arbitrator = arbitrator.clone();
             async move {
                 let closed = match arbitrator.force_close_contract(id.clone()).await {
                     Ok(()) | Err(ArbError::AlreadyClosed) => Ok(()),
                     Err(error) => Err(to_payment_error(error, &id)),
                 };
-                let _ = answer.send(closed); // the caller may have stopped waiting
+                let _ = response.send(closed); // the caller may have stopped waiting
             }
         });
         closing.await;
@@ -109,7 +109,7 @@ impl Payments {
     pub(super) fn close_soon(&self, id: Id) {
         let payments = self.clone();
         self.0.task_group.spawn(async move {
-            if let Err(error) = payments.ask_to_close(&id).await {
+            if let Err(error) = payments.request_close(&id).await {
                 tracing::warn!("cannot close payment channel {}: {error}", hex::encode(&id));
             }
         });
@@ -261,7 +261,7 @@ impl Payments {
 
 pub(super) async fn wait_for_state(error: &StoreError) {
     tracing::warn!("payment channels are paused until the ordering channel replica is readable: {error}");
-    sleep(PAUSE).await;
+    sleep(RETRY_DELAY).await;
 }
 
 fn to_payment_error(error: ArbError, id: &Id) -> PaymentError {

@@ -134,7 +134,7 @@ pub enum PaymentError {
 
 impl PaymentError {
     /// Converts a verdict to the caller's error, or `None` if the request is applied.
-    pub(super) fn of(verdict: Verdict) -> Option<Self> {
+    pub(super) fn from_verdict(verdict: Verdict) -> Option<Self> {
         match verdict {
             Verdict::Good => None,
             Verdict::Poor => Some(Self::Poor),

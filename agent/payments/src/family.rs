@@ -28,7 +28,7 @@ pub struct Family {
 }
 
 impl Family {
-    pub(super) fn of(pair: &Pair) -> Self {
+    pub(super) fn from_pair(pair: &Pair) -> Self {
         let record = pair.record();
         Self {
             params: record.params.clone().unwrap_or_default(),

@@ -24,7 +24,7 @@ use state::account::Account;
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Reconnect delay for a refused agent. Longer than the normal delay, so that the first agent reconnects first after
 /// the partner restarts.
-pub(super) const REFUSED_PAUSE: Duration = Duration::from_secs(10);
+pub(super) const REFUSED_DELAY: Duration = Duration::from_secs(10);
 /// How long a partner's notice stays valid. A refused agent receives it again on each connection.
 const NOTICE_LIFETIME: Duration = Duration::from_secs(30);
 const INSTANCE_BYTES: usize = 16;
@@ -64,7 +64,7 @@ impl Instances {
         messages: &mut Vec<PairMessage>,
         alive: &watch::Sender<()>,
     ) -> io::Result<Vec<PairMessage>> {
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         let mut refused = None;
         messages.retain(|message| match &message.kind {
             Some(Kind::Alive(_)) => {
@@ -74,7 +74,7 @@ impl Instances {
             Some(Kind::OtherInstance(other)) => {
                 self.note(partner, other);
                 refused = Some(&other.address).filter(|_| other.is_refused).cloned();
-                answer.push(self::message(Kind::Alive(Alive {})));
+                response.push(self::message(Kind::Alive(Alive {})));
                 false
             }
             _ => true,
@@ -86,7 +86,7 @@ impl Instances {
         if !messages.is_empty() {
             self.accepted_by(partner);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     fn note(&self, partner: Account, other: &OtherInstance) {

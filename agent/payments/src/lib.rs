@@ -84,7 +84,7 @@ use crate::preimages::{Hash, Preimages};
 use crate::watch::Ct;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{Finish, Pay, Verdict};
-use callers::Answers;
+use callers::CallResults;
 pub use error::PaymentError;
 pub use family::Family;
 pub use gate::ReplicaFault;
@@ -296,10 +296,10 @@ impl Payments {
 
     /// Makes a batch of payments. Assets are given as indices into the payment channel's assets.
     pub async fn pay_all(&self, id: &Id, payments: Vec<Pay>) -> Vec<Result<(), PaymentError>> {
-        self.pay_together(id, None, payments).await
+        self.pay_batch(id, None, payments).await
     }
 
-    async fn pay_together(
+    async fn pay_batch(
         &self,
         id: &Id,
         sub: Option<&Id>,
@@ -308,7 +308,7 @@ impl Payments {
         let count = payments.len();
         let changes = payments.into_iter().map(Change::Pay).collect();
         match self.request_changes(id, sub, changes).await {
-            Ok((_, answers)) => answers,
+            Ok((_, responses)) => responses,
             Err(error) => vec![Err(error); count],
         }
     }
@@ -378,8 +378,10 @@ impl Payments {
 
     /// Whether an incoming lock with this hash is in a state that may be enforced.
     pub fn has_incoming(&self, hash: &Hash) -> bool {
-        let places = self.0.locks.case(hash).places;
-        places.iter().any(|(_, place)| place.lock.is_incoming)
+        let channel_locks = self.0.locks.case(hash).places;
+        channel_locks
+            .iter()
+            .any(|(_, channel_lock)| channel_lock.lock.is_incoming)
     }
 
     /// Requests changes in a payment channel, or in one of its sub-channels.
@@ -388,27 +390,30 @@ impl Payments {
         id: &Id,
         sub: Option<&Id>,
         changes: Vec<Change>,
-    ) -> Result<Answers, PaymentError> {
+    ) -> Result<CallResults, PaymentError> {
         let handle = self.handle(id)?;
         if !changes.is_empty() {
             self.check_records(&handle)?;
         }
-        let (answer, answers) = oneshot::channel();
+        let (reply, responses) = oneshot::channel();
         let request = ChangeRequest {
             sub: sub.cloned(),
             changes,
-            answer,
+            reply,
         };
         let sent = handle.commands.send(Command::Request(Box::new(request))).await;
         sent.map_err(|_| PaymentError::Stopping)?;
-        answers.await.map_err(|_| PaymentError::Stopping)
+        responses.await.map_err(|_| PaymentError::Stopping)
     }
 
     /// Requests one change and returns its number.
     async fn request_change(&self, id: &Id, sub: Option<&Id>, change: Change) -> Result<u64, PaymentError> {
-        let (number, answers) = self.request_changes(id, sub, vec![change]).await?;
-        let answer = answers.into_iter().next().unwrap_or(Err(PaymentError::Stopping));
-        answer.map(|()| number)
+        let (number, responses) = self.request_changes(id, sub, vec![change]).await?;
+        let response = responses
+            .into_iter()
+            .next()
+            .unwrap_or(Err(PaymentError::Stopping));
+        response.map(|()| number)
     }
 
     fn handle(&self, id: &Id) -> Result<Arc<ChannelHandle>, PaymentError> {
@@ -421,8 +426,8 @@ impl ChannelHandle {
     /// The index of an asset in the payment channel.
     fn asset(&self, name: &str) -> Option<u32> {
         let family = self.family.borrow();
-        let place = family.params.assets.iter().position(|asset| asset == name)?;
-        u32::try_from(place).ok()
+        let index = family.params.assets.iter().position(|asset| asset == name)?;
+        u32::try_from(index).ok()
     }
 }
 

@@ -213,16 +213,16 @@ mod tests {
         let channel = ChannelTag([1; 32]);
         let (alice, bob) = (key(1), key(2));
         let client = async {
-            let met = meet(here, &alice, &channel, true).await.unwrap();
-            let mut stream = met.into_stream();
+            let peer = meet(here, &alice, &channel, true).await.unwrap();
+            let mut stream = peer.into_stream();
             stream.write_all(b"guard me").await.unwrap();
             stream
         };
-        let (_client, met) = tokio::join!(client, meet(there, &bob, &channel, false));
-        let met = met.unwrap();
-        assert!(met.asks_for_guard);
+        let (_client, peer) = tokio::join!(client, meet(there, &bob, &channel, false));
+        let peer = peer.unwrap();
+        assert!(peer.asks_for_guard);
         let mut sent = [0; 8];
-        met.into_stream().read_exact(&mut sent).await.unwrap();
+        peer.into_stream().read_exact(&mut sent).await.unwrap();
         assert_eq!(&sent, b"guard me");
     }
 

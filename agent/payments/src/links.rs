@@ -29,7 +29,7 @@ use state::life::TaskGroup;
 
 /// Timeout for the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(100);
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// Backoff after failed connection attempts.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 /// Capacity of a member's outgoing queue. When it is full the connection is dropped, and pending messages are resent on
@@ -233,26 +233,26 @@ impl Links {
                 if partner.is_some_and(|partner| links.is_connected(partner)) {
                     // The other side connected first. Dialling now would make the two sides keep replacing each other's
                     // connections.
-                    sleep(PAUSE).await;
+                    sleep(RECONNECT_DELAY).await;
                     continue;
                 }
-                let pause = match links.dial(&address, &known).await {
+                let delay = match links.dial(&address, &known).await {
                     Ok(()) => {
                         backoff.reset();
-                        PAUSE
+                        RECONNECT_DELAY
                     }
                     Err(error) => {
                         tracing::debug!("cannot connect to the agent at {address}: {error}");
                         let partner = *known.borrow();
                         if partner.is_some_and(|partner| links.0.instances.refused_by(partner).is_some()) {
-                            instances::REFUSED_PAUSE
+                            instances::REFUSED_DELAY
                         } else {
                             backoff.next_pause()
                         }
                     }
                 };
                 // Jitter, so that both sides do not connect at the same time.
-                sleep(with_jitter(pause)).await;
+                sleep(with_jitter(delay)).await;
             }
         });
         Ok(account)
@@ -298,17 +298,17 @@ impl Links {
         address: String,
         guarded: &ServeGuardedAccount,
     ) -> io::Result<()> {
-        let met = self.meet(connection, false).await?;
-        if !met.asks_for_guard {
+        let peer = self.meet(connection, false).await?;
+        if !peer.asks_for_guard {
             return self
-                .serve(met, (organisation.unwrap_or_default(), address), None)
+                .serve(peer, (organisation.unwrap_or_default(), address), None)
                 .await;
         }
         let Some(organisation) = organisation else {
-            return remote::refuse(met.into_stream(), UNKNOWN_TO_GUARD).await;
+            return remote::refuse(peer.into_stream(), UNKNOWN_TO_GUARD).await;
         };
-        let account = met.account;
-        guarded(Box::new(met.into_stream()), organisation, account).await;
+        let account = peer.account;
+        guarded(Box::new(peer.into_stream()), organisation, account).await;
         Ok(())
     }
 
@@ -359,11 +359,11 @@ impl Links {
     /// Returns when the connection has closed. Fails if it could not be established.
     async fn dial(&self, address: &sdk::Address, known: &watch::Sender<Option<Account>>) -> io::Result<()> {
         let (certificate, stream) = self.open(address).await?;
-        let met = self.meet(stream, false).await?;
+        let peer = self.meet(stream, false).await?;
         let config = Arc::clone(&self.0.config.borrow());
         let organisation = certificate.and_then(|certificate| organisation_of(&certificate, &config));
         let from = (organisation.unwrap_or_default(), address.to_string());
-        match self.serve(met, from, Some(known)).await {
+        match self.serve(peer, from, Some(known)).await {
             // The partner keeps its connection to another instance.
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Err(error),
             Err(error) => tracing::debug!("connection to the agent at {address} closed: {error}"),
@@ -375,15 +375,15 @@ impl Links {
     /// Transfers messages both ways until the connection breaks.
     async fn serve<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
         &self,
-        met: PeerConnection<S>,
+        peer: PeerConnection<S>,
         (organisation, address): (String, String),
         known: Option<&watch::Sender<Option<Account>>>,
     ) -> io::Result<()> {
-        let (account, instance) = (met.account, met.instance.clone());
+        let (account, instance) = (peer.account, peer.instance.clone());
         if let Some(first) = self.other_instance(account, &instance, &address).await {
-            return refuse(met, first).await;
+            return refuse(peer, first).await;
         }
-        let (mut outgoing, mut incoming) = met.split();
+        let (mut outgoing, mut incoming) = peer.split();
         let (messages, mut waiting) = mpsc::channel(WAITING_MAX);
         let (is_alive, alive) = watch::channel(());
         let number = rand::random();
@@ -416,8 +416,8 @@ impl Links {
         let receiving = async {
             loop {
                 let mut messages = incoming.messages().await?;
-                let answer = self.0.instances.receive(account, &mut messages, &is_alive)?;
-                self.say(account, answer);
+                let response = self.0.instances.receive(account, &mut messages, &is_alive)?;
+                self.say(account, response);
                 self.0
                     .event_sender
                     .send(PeerEvent::Said(account, messages))
@@ -467,14 +467,14 @@ impl Links {
             link.messages.try_send(notice).ok()?;
             (alive, link.address.clone())
         };
-        let answered = timeout(instances::RESPONSE_TIMEOUT, alive.changed()).await;
-        matches!(answered, Ok(Ok(()))).then_some(first)
+        let responded = timeout(instances::RESPONSE_TIMEOUT, alive.changed()).await;
+        matches!(responded, Ok(Ok(()))).then_some(first)
     }
 }
 
 /// Closes the connection of an agent whose account is already connected from `first`.
-async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(met: PeerConnection<S>, first: String) -> io::Result<()> {
-    let (mut outgoing, mut incoming) = met.split();
+async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(peer: PeerConnection<S>, first: String) -> io::Result<()> {
+    let (mut outgoing, mut incoming) = peer.split();
     outgoing.say(vec![instances::other_instance(first, true)]).await?;
     // Wait for the peer to close, because closing here could discard data that it has not read yet.
     let closed = async { while incoming.messages().await.is_ok() {} };

@@ -48,9 +48,9 @@ impl Payments {
     /// Opens a payment channel and returns its ID once it is in a block. The opening continues even if the caller stops
     /// waiting.
     pub async fn open(&self, opening: Opening) -> Result<Id, PaymentError> {
-        let (payments, (answer, opened)) = (self.clone(), oneshot::channel());
+        let (payments, (response, opened)) = (self.clone(), oneshot::channel());
         self.0.task_group.spawn(async move {
-            let _ = answer.send(payments.offer(opening).await);
+            let _ = response.send(payments.offer(opening).await);
         });
         opened.await.map_err(|_| PaymentError::Stopping)?
     }
@@ -74,16 +74,16 @@ impl Payments {
         // Store the record before sending the offer, because the partner may submit both signatures at any time.
         self.write(&id, &record).await?;
         self.add(record);
-        let (answer, answered) = oneshot::channel();
-        self.0.offers.lock().insert(id.clone(), answer);
+        let (response, responded) = oneshot::channel();
+        self.0.offers.lock().insert(id.clone(), response);
         let offer = Offer {
             params: Some(params),
             signature: leader.clone(),
         };
-        self.say(partner, &id, pair_message::Kind::Offer(Box::new(offer)));
-        let answer = timeout(RESPONSE_TIMEOUT, answered).await;
+        self.send_to(partner, &id, pair_message::Kind::Offer(Box::new(offer)));
+        let response = timeout(RESPONSE_TIMEOUT, responded).await;
         self.0.offers.lock().remove(&id);
-        match answer {
+        match response {
             Ok(Ok(Ok(follower))) => {
                 let signed = Signed {
                     body,
@@ -137,7 +137,7 @@ impl Payments {
     async fn withdraw(&self, partner: Account, id: &Id, reason: &str) {
         self.send_command(id, Command::Gone).await;
         let reason = reason.to_owned();
-        self.say(partner, id, pair_message::Kind::Decline(Decline { reason }));
+        self.send_to(partner, id, pair_message::Kind::Decline(Decline { reason }));
     }
 
     /// Removes payment channels that were offered before a restart and will not open.
@@ -167,7 +167,7 @@ impl Payments {
     /// signatures, and could exceed the limits if the record were removed.
     pub(super) fn declined(&self, from: Account, id: &Id, reason: String) {
         if self.0.offers.lock().contains_key(id) {
-            return self.answered(id, Err(reason));
+            return self.on_response(id, Err(reason));
         }
         if let Ok(handle) = self.handle(id)
             && handle.partner == from
@@ -255,12 +255,12 @@ impl Payments {
         });
         let follower = match signed {
             Ok(signature) => signature,
-            Err(reason) => return self.say(from, &id, pair_message::Kind::Decline(Decline { reason })),
+            Err(reason) => return self.send_to(from, &id, pair_message::Kind::Decline(Decline { reason })),
         };
         let accept = pair_message::Kind::Accept(Accept { signature: follower });
         // A repeated offer must not reset a payment channel that is in use.
         if self.handle(&id).is_ok() {
-            return self.say(from, &id, accept);
+            return self.send_to(from, &id, accept);
         }
         let record = Record {
             params: Some(params),
@@ -278,7 +278,7 @@ impl Payments {
             }
             payments.0.accepting.lock().remove(&id);
             match written {
-                Ok(()) => payments.say(from, &id, accept),
+                Ok(()) => payments.send_to(from, &id, accept),
                 Err(error) => tracing::error!("{error}"),
             }
         });
@@ -328,11 +328,11 @@ impl Payments {
 
     /// Limits how far away the opening deadline may be, because signed terms are stored until they expire.
     fn validate_times(&self, params: &Params) -> Result<(), String> {
-        let farthest = self.0.replica.read(|state| {
+        let horizon = self.0.replica.read(|state| {
             let setup = setup::current(state);
             clock::beat(state) + beats(&setup, MAX_OPEN_PERIOD)
         });
-        if params.open_until > farthest.map_err(|error| error.to_string())? {
+        if params.open_until > horizon.map_err(|error| error.to_string())? {
             return Err(
                 "the deadline for opening the payment channel must be at most 20 minutes in the future"
                     .to_owned(),
@@ -347,9 +347,9 @@ impl Payments {
         known.map_or_else(|| account.to_string(), |(name, _)| name.clone())
     }
 
-    pub(super) fn answered(&self, id: &Id, answer: Result<Bytes, String>) {
+    pub(super) fn on_response(&self, id: &Id, response: Result<Bytes, String>) {
         if let Some(offer) = self.0.offers.lock().remove(id) {
-            let _ = offer.send(answer);
+            let _ = offer.send(response);
         }
     }
 
@@ -358,7 +358,7 @@ impl Payments {
         self.0.replica.read(|state| payment_channel(state, id))
     }
 
-    pub(super) fn say(&self, to: Account, id: &Id, kind: pair_message::Kind) {
+    pub(super) fn send_to(&self, to: Account, id: &Id, kind: pair_message::Kind) {
         let message = PairMessage {
             id: id.clone(),
             kind: Some(kind),

@@ -33,7 +33,7 @@ struct Shared {
     store: Store,
     known: Mutex<Cache>,
     /// Number of preimages added since startup.
-    learnt: watch::Sender<usize>,
+    added: watch::Sender<usize>,
 }
 
 /// The most recently learnt or read preimages.
@@ -81,7 +81,7 @@ impl Preimages {
         Ok(Self(Arc::new(Shared {
             store,
             known: Mutex::new(known),
-            learnt: watch::Sender::new(0),
+            added: watch::Sender::new(0),
         })))
     }
 
@@ -99,7 +99,7 @@ impl Preimages {
         writes.insert(key(&[RECORDS, &hash]), Some(preimage.to_vec()));
         self.0.store.write(writes).await?;
         self.0.known.lock().insert(hash, preimage);
-        self.0.learnt.send_modify(|count| *count += 1);
+        self.0.added.send_modify(|count| *count += 1);
         Ok(())
     }
 
@@ -115,7 +115,7 @@ impl Preimages {
         }
         writes.insert(key(&[RECEIPTS, &hash]), Some(preimage.to_vec()));
         self.0.store.write(writes).await?;
-        self.0.learnt.send_modify(|count| *count += 1);
+        self.0.added.send_modify(|count| *count += 1);
         Ok(())
     }
 
@@ -182,7 +182,7 @@ impl Preimages {
 
     /// Returns a receiver that is notified of each new preimage.
     pub fn changes(&self) -> watch::Receiver<usize> {
-        self.0.learnt.subscribe()
+        self.0.added.subscribe()
     }
 }
 

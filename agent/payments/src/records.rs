@@ -70,9 +70,12 @@ impl Payments {
             partner_name: record.partner.clone(),
             organisation: record.organisation.clone(),
             window,
-            family: watch::Sender::new(Arc::new(Family::of(&pair))),
-            guarded: self.0.guards.of(record, pair.shown_subs(), closing.clone(), self),
-            resumed: ResumedPayments::of(&pair),
+            family: watch::Sender::new(Arc::new(Family::from_pair(&pair))),
+            guarded: self
+                .0
+                .guards
+                .for_channel(record, pair.shown_subs(), closing.clone(), self),
+            resumed: ResumedPayments::from_pair(&pair),
             is_open: AtomicBool::new(is_open),
             is_restored: AtomicBool::new(record.is_restored),
             added: Instant::now(),
@@ -83,7 +86,7 @@ impl Payments {
         self.0.handles.lock().insert(id.clone(), Arc::clone(&handle));
         self.0.opened.send_modify(|count| *count += 1);
         if record.is_restored {
-            self.ask_guards(&id);
+            self.query_guards(&id);
         }
         Some(task::run(self.clone(), id, handle, pair, inbox))
     }
@@ -109,7 +112,7 @@ impl Payments {
                 PeerEvent::Connected(account) => {
                     let handles: Vec<_> = self.0.handles.lock().values().cloned().collect();
                     for handle in handles.into_iter().filter(|handle| handle.partner == account) {
-                        self.hand_over(&handle, Command::Connected);
+                        self.send_without_blocking(&handle, Command::Connected);
                     }
                 }
                 PeerEvent::Said(account, messages) => {
@@ -124,7 +127,7 @@ impl Payments {
     /// Passes a command to a payment channel's task without blocking, so that a full queue cannot delay other payment
     /// channels. If the queue is full, the connection is closed, and pending messages are resent on the next
     /// connection.
-    fn hand_over(&self, handle: &ChannelHandle, command: Command) {
+    fn send_without_blocking(&self, handle: &ChannelHandle, command: Command) {
         // A closed queue is ignored, because its task has finished.
         if let Err(TrySendError::Full(_)) = handle.commands.try_send(command) {
             self.0.links.hang_up_on(handle.partner);
@@ -143,13 +146,13 @@ impl Payments {
         };
         match kind {
             pair_message::Kind::Offer(offer) => self.offered(from, *offer),
-            pair_message::Kind::Accept(accept) => self.answered(&id, Ok(accept.signature)),
+            pair_message::Kind::Accept(accept) => self.on_response(&id, Ok(accept.signature)),
             pair_message::Kind::Decline(decline) => self.declined(from, &id, decline.reason),
             kind => {
                 let handle = self.0.handles.lock().get(&id).cloned();
                 if handle.is_none() && matches!(kind, pair_message::Kind::Recall(_)) {
                     let reason = "unknown payment channel".to_owned();
-                    return self.say(from, &id, pair_message::Kind::Decline(Decline { reason }));
+                    return self.send_to(from, &id, pair_message::Kind::Decline(Decline { reason }));
                 }
                 let Some(handle) = handle.filter(|handle| handle.partner == from) else {
                     return;
@@ -158,7 +161,7 @@ impl Payments {
                     pair_message::Kind::Recall(_) => {
                         // Respond here, because the task may be waiting for a guard.
                         let newest = handle.family.borrow().newest();
-                        return self.say(from, &id, pair_message::Kind::Newest(newest));
+                        return self.send_to(from, &id, pair_message::Kind::Newest(newest));
                     }
                     pair_message::Kind::Newest(newest) => Command::Found(Box::new(newest)),
                     kind => Command::PeerMessage(Box::new(PeerMessage {
@@ -166,7 +169,7 @@ impl Payments {
                         kind,
                     })),
                 };
-                self.hand_over(&handle, command);
+                self.send_without_blocking(&handle, command);
             }
         }
     }
@@ -177,7 +180,7 @@ impl ChannelHandle {
     pub(super) fn share(&self, pair: &Pair) {
         self.is_restored
             .store(pair.record().is_restored, Ordering::Relaxed);
-        self.family.send_replace(Arc::new(Family::of(pair)));
+        self.family.send_replace(Arc::new(Family::from_pair(pair)));
         self.resumed.remove_decided(pair);
     }
 }

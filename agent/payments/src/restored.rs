@@ -30,7 +30,7 @@ use state::store::{Store, StoreError};
 use state::wire::settlement::LedgerState;
 
 /// Delay before retrying a guard that failed to respond.
-const PAUSE: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long to wait for partners before adopting a guard's record. Only partners know whether the original agent is
 /// still running.
 const PARTNERS_TIME: Duration = Duration::from_secs(3);
@@ -89,18 +89,18 @@ impl Payments {
     }
 
     /// Asks the remote guards for the newest states of a restored payment channel.
-    pub(super) fn ask_guards(&self, id: &Id) {
+    pub(super) fn query_guards(&self, id: &Id) {
         for guard in self.0.guards.elsewhere.clone() {
             let (payments, id) = (self.clone(), id.clone());
             self.0.task_group.spawn(async move {
-                if let Some(kept) = payments.ask_guard(&guard, &id).await {
+                if let Some(kept) = payments.query_guard(&guard, &id).await {
                     payments.recover(id, kept).await;
                 }
             });
         }
     }
 
-    async fn ask_guard(&self, guard: &remote::Watcher, id: &Id) -> Option<Watched> {
+    async fn query_guard(&self, guard: &remote::Watcher, id: &Id) -> Option<Watched> {
         let mut logged = None;
         while self.handle(id).is_ok() {
             match guard.kept(Ct::new(), id.clone()).await {
@@ -112,7 +112,7 @@ impl Payments {
                     logged = Some(error);
                 }
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
         None
     }
@@ -126,7 +126,7 @@ impl Payments {
         };
         let until = Instant::now() + REFUSAL_TIMEOUT;
         while self.0.links.instances().refused_by(partner).is_some() && Instant::now() < until {
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
         if let Err(error) = self.found(&id, kept).await {
             tracing::warn!("cannot adopt a guard's record of a payment channel: {error}");

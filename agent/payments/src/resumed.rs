@@ -19,7 +19,7 @@ struct ResumedPayment {
 }
 
 impl ResumedPayments {
-    pub(super) fn of(pair: &Pair) -> Self {
+    pub(super) fn from_pair(pair: &Pair) -> Self {
         let mut payments = Vec::new();
         for sub in std::iter::once(None).chain(pair.subs().map(Some)) {
             for request in undecided(pair, sub) {

@@ -16,11 +16,11 @@ impl Payments {
     /// Opens a sub-channel funded with these amounts from both balances. Returns its ID once it is usable.
     pub async fn open_sub(&self, id: &Id, asset: &str, own: u64, theirs: u64) -> Result<Id, PaymentError> {
         let family = self.handle(id)?.family.borrow().clone();
-        let place = family.params.assets.iter().position(|name| name == asset);
-        let place = place.ok_or(RequestError::Malformed)?;
+        let index = family.params.assets.iter().position(|name| name == asset);
+        let index = index.ok_or(RequestError::Malformed)?;
         let only = |amount: u64| {
             let mut amounts = vec![0; family.params.assets.len()];
-            amounts[place] = amount;
+            amounts[index] = amount;
             amounts
         };
         let (leader, follower) = match family.part {
@@ -57,7 +57,7 @@ impl Payments {
 
     /// Makes a batch of payments in a sub-channel. Assets are given as indices into the payment channel's assets.
     pub async fn pay_all_in(&self, id: &Id, sub: &Id, payments: Vec<Pay>) -> Vec<Result<(), PaymentError>> {
-        self.pay_together(id, Some(sub), payments).await
+        self.pay_batch(id, Some(sub), payments).await
     }
 
     /// Returns a sub-channel's money to the balances of the payment channel.

@@ -59,18 +59,18 @@ impl Payments {
     /// Returns the remote guards that are not accepting states.
     pub fn guard_troubles(&self) -> Vec<GuardTrouble> {
         let guards = &self.0.guards;
-        let troubles = guards.elsewhere.iter().filter_map(|guard| {
+        let problems = guards.elsewhere.iter().filter_map(|guard| {
             Some(GuardTrouble {
                 guard: guard.name().to_owned(),
                 reason: guard.trouble()?,
                 holds_up: false,
             })
         });
-        let mut troubles: Vec<_> = troubles.collect();
-        let holds_up = guards.without == WithoutGuard::Wait && troubles.len() == guards.elsewhere.len();
-        for trouble in &mut troubles {
-            trouble.holds_up = holds_up;
+        let mut problems: Vec<_> = problems.collect();
+        let holds_up = guards.without == WithoutGuard::Wait && problems.len() == guards.elsewhere.len();
+        for problem in &mut problems {
+            problem.holds_up = holds_up;
         }
-        troubles
+        problems
     }
 }

@@ -33,7 +33,7 @@ impl Piece {
     }
 
     /// Returns how many of the `next` bytes fit in a piece of the given `age` that already has `sent` bytes.
-    pub(crate) fn room(self, sent: u64, age: Duration, next: usize) -> usize {
+    pub(crate) fn fitting_bytes(self, sent: u64, age: Duration, next: usize) -> usize {
         match self {
             Self::Bytes(most) => {
                 let left = most.saturating_sub(sent);
@@ -98,8 +98,8 @@ mod tests {
             assert_eq!(address, format!("https://shop.example:9054#piece={text}"));
             assert_eq!(Piece::of_offer(&address), Some(piece));
             let uri: Uri = address.parse().unwrap();
-            let place = (uri.host(), uri.port_u16(), uri.path(), uri.query());
-            assert_eq!(place, (Some("shop.example"), Some(9054), "/", None));
+            let parts = (uri.host(), uri.port_u16(), uri.path(), uri.query());
+            assert_eq!(parts, (Some("shop.example"), Some(9054), "/", None));
         }
         assert_eq!(Piece::of_offer("https://shop.example"), None);
         for text in ["", "10", "0s", "15KB", "-1s", "10m", "KB", "99999999999KB"] {
@@ -109,13 +109,22 @@ mod tests {
 
     #[test]
     fn data_after_a_full_piece_belongs_to_the_next() {
-        let (young, old) = (Duration::from_secs(9), Duration::from_secs(10));
+        let (recent, old) = (Duration::from_secs(9), Duration::from_secs(10));
         let bytes = Piece::Bytes(100);
-        assert_eq!(bytes.room(0, old, 70), 70);
-        assert_eq!(bytes.room(70, old, 70), 30);
-        assert_eq!(bytes.room(100, old, 1), 0);
-        assert_eq!((TEN.room(100, young, 70), TEN.room(100, old, 70)), (70, 0));
-        assert_eq!((bytes.is_full(99, old), bytes.is_full(100, young)), (false, true));
-        assert_eq!((TEN.is_full(0, young), TEN.is_full(0, old)), (false, true));
+        assert_eq!(bytes.fitting_bytes(0, old, 70), 70);
+        assert_eq!(bytes.fitting_bytes(70, old, 70), 30);
+        assert_eq!(bytes.fitting_bytes(100, old, 1), 0);
+        assert_eq!(
+            (
+                TEN.fitting_bytes(100, recent, 70),
+                TEN.fitting_bytes(100, old, 70)
+            ),
+            (70, 0)
+        );
+        assert_eq!(
+            (bytes.is_full(99, old), bytes.is_full(100, recent)),
+            (false, true)
+        );
+        assert_eq!((TEN.is_full(0, recent), TEN.is_full(0, old)), (false, true));
     }
 }

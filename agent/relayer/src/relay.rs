@@ -118,7 +118,7 @@ impl RelayRequest {
 
     /// Decodes a request that arrived over any transport with a payload of this hash. Does not verify the signature.
     pub fn received(signed: Signed, payload_hash: Hash) -> Result<Self, RelayError> {
-        let request = Self::of_signed(signed)?;
+        let request = Self::from_signed(signed)?;
         Ok(Self {
             payload_hash: Some(payload_hash),
             ..request
@@ -130,10 +130,10 @@ impl RelayRequest {
         let header = headers
             .get(&RELAY)
             .ok_or(RelayError::Signature("the request is not signed"))?;
-        Self::of_signed(read(header).ok_or(UNREADABLE)?)
+        Self::from_signed(read(header).ok_or(UNREADABLE)?)
     }
 
-    fn of_signed(signed: Signed) -> Result<Self, RelayError> {
+    fn from_signed(signed: Signed) -> Result<Self, RelayError> {
         let request = Request::decode(signed.body.clone()).map_err(|_| UNREADABLE)?;
         // Rejects other encodings of the same request, which the channel would not accept.
         if request.encode_to_vec() != signed.body {

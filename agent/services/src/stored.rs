@@ -30,7 +30,7 @@ const CHANNEL: &str = "mychannel";
 const STATE: &str = "state.redb";
 const ORGANISATION: &str = "BankMSP";
 const TIMEOUT: Duration = Duration::from_secs(20);
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn stored() -> TempDir {
     let folder = tempfile::tempdir().unwrap();
@@ -66,7 +66,7 @@ fn read_blocks(file: &Path) -> Vec<SealedBlock> {
 async fn open(file: &Path) -> Store {
     loop {
         match Store::open(file) {
-            Err(error) if error.is_in_use() => sleep(PAUSE).await,
+            Err(error) if error.is_in_use() => sleep(POLL_INTERVAL).await,
             opened => return opened.unwrap(),
         }
     }
@@ -79,7 +79,7 @@ fn records(store: &Store) -> BTreeMap<Vec<u8>, Vec<u8>> {
 
 /// Compares state, events, digests and outcomes.
 #[tokio::test]
-async fn an_agent_writes_what_the_first_release_has_written() {
+async fn agent_writes_same_records_as_first_release() {
     let folder = stored();
     let agent = folder.path().join("agent");
     let stored = records(&open(&agent.join(CHANNEL).join(STATE)).await);
@@ -90,8 +90,8 @@ async fn an_agent_writes_what_the_first_release_has_written() {
     let identity = msp_folder::signing_identity(&agent.join("msp"), ORGANISATION).unwrap();
     let store = open(&folder.path().join(STATE)).await;
     let own = identity.serialized().clone();
-    let keeper = BlockApplier::open(store.clone(), &blocks[0], Rules::default(), own);
-    keeper.expect("a keeper").take(blocks).await.unwrap();
+    let applier = BlockApplier::open(store.clone(), &blocks[0], Rules::default(), own);
+    applier.expect("a keeper").take(blocks).await.unwrap();
     let written = records(&store);
     for (key, value) in &stored {
         assert_eq!(written.get(key), Some(value), "{}", key.escape_ascii());
@@ -180,7 +180,7 @@ async fn start(folder: &Path) -> (Arc<FakeOrderer>, Result<Member, MemberError>)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_goes_on_with_the_folder_of_the_first_release_and_leaves_it_open_to_that() {
+async fn first_release_folder_opens_and_stays_compatible() {
     let folder = stored();
     let (_orderer, member) = start(&folder.path().join("agent")).await;
     let member = member.expect("it starts");
@@ -199,7 +199,7 @@ async fn an_agent_goes_on_with_the_folder_of_the_first_release_and_leaves_it_ope
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_does_not_start_without_a_record_that_it_cannot_read() {
+async fn unreadable_record_prevents_startup() {
     let folder = stored();
     let agent = folder.path().join("agent");
     let own = agent.join(CHANNEL).join(OWN);
@@ -213,8 +213,8 @@ async fn an_agent_does_not_start_without_a_record_that_it_cannot_read() {
         };
         set(vec![0xff]).await.unwrap();
         let (_orderer, started) = start(&agent).await;
-        let told = started.err().expect("startup should fail").to_string();
-        assert!(told.contains(&format!("the record {area}")), "{told}");
+        let message = started.err().expect("startup should fail").to_string();
+        assert!(message.contains(&format!("the record {area}")), "{message}");
         set(kept[&key].clone()).await.unwrap();
     }
 }

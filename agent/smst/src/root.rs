@@ -44,17 +44,17 @@ impl Root {
     }
 
     /// Returns the root of the node with these children, or `None` if the sum or count exceeds 2^64 - 1.
-    pub(crate) fn of_children(left: &Self, right: &Self) -> Option<Self> {
+    pub(crate) fn from_children(left: &Self, right: &Self) -> Option<Self> {
         let sum = left.sum().checked_add(right.sum())?;
         let count = left.count().checked_add(right.count())?;
         let node = [&[1], &left.0[..], &right.0, &totals(sum, count)].concat();
         Some(Self::new(&Sha256::digest(node).into(), sum, count))
     }
 
-    /// Like `of_children`, for the node at `depth` on `path`, given the child on the path and its sibling.
+    /// Like `from_children`, for the node at `depth` on `path`, given the child on the path and its sibling.
     pub(crate) fn above(path: &Path, depth: usize, child: &Self, sibling: &Self) -> Option<Self> {
         let (left, right) = sides(path, depth, child, sibling);
-        Self::of_children(left, right)
+        Self::from_children(left, right)
     }
 }
 

@@ -297,13 +297,13 @@ impl Chain {
         let codes: Vec<Code> = folded.codes.into_iter().map(|(_, code)| code).collect();
         self.codes.push(codes.clone());
         if let Some(folder) = std::env::var_os(KEPT_IN) {
-            self.keep(Path::new(&folder));
+            self.save_vector(Path::new(&folder));
         }
         codes
     }
 
     /// Saves the test's chain for later versions. See `tests/vectors/README.md`.
-    fn keep(&self, folder: &Path) {
+    fn save_vector(&self, folder: &Path) {
         let thread = std::thread::current();
         let name = thread.name().unwrap_or_default().replace("::", "-");
         let write = |file: String, content: &[u8]| std::fs::write(folder.join(file), content).unwrap();

@@ -38,9 +38,9 @@ pub(super) struct Events {
     types: Arc<Types>,
     jobs: mpsc::Sender<Job>,
     /// Limits the number of events.
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     /// Wakes the voter.
-    pub(super) news: Arc<Notify>,
+    pub(super) notify: Arc<Notify>,
 }
 
 /// The ID of a finished event, and whether the event was retracted. The entry is ignored if a listener has since
@@ -98,8 +98,8 @@ impl Events {
             replica,
             types,
             jobs,
-            room: Arc::new(Semaphore::new(0)),
-            news: Arc::default(),
+            capacity: Arc::new(Semaphore::new(0)),
+            notify: Arc::default(),
         };
         let (mut count, mut from) = (0, Vec::new());
         loop {
@@ -110,14 +110,18 @@ impl Events {
             count += page.len();
             from = [&last[..], &[0]].concat();
         }
-        events.room.add_permits(EVENTS_MAX.saturating_sub(count));
-        task_group.spawn(write_all(events.store.clone(), Arc::clone(&events.room), queue));
+        events.capacity.add_permits(EVENTS_MAX.saturating_sub(count));
+        task_group.spawn(write_all(
+            events.store.clone(),
+            Arc::clone(&events.capacity),
+            queue,
+        ));
         Ok(events)
     }
 
     /// Number of undecided events.
     pub(super) fn count(&self) -> usize {
-        EVENTS_MAX.saturating_sub(self.room.available_permits())
+        EVENTS_MAX.saturating_sub(self.capacity.available_permits())
     }
 
     /// Returns up to `max` events in ID order, starting at `from`.
@@ -166,10 +170,10 @@ impl Events {
             body: Bytes::copy_from_slice(body),
             ..Waiting::default()
         };
-        let room = Arc::clone(&self.room).acquire_owned().await;
-        let room = room.map_err(|_| EventError::Cancelled)?;
-        self.change(Change::Want(id, event, room)).await?;
-        self.news.notify_one();
+        let permit = Arc::clone(&self.capacity).acquire_owned().await;
+        let permit = permit.map_err(|_| EventError::Cancelled)?;
+        self.change(Change::Want(id, event, permit)).await?;
+        self.notify.notify_one();
         Ok(())
     }
 
@@ -177,20 +181,20 @@ impl Events {
     pub(super) async fn take_back(&self, kind: &str, body: &[u8]) -> Result<(), EventError> {
         let id = self.check(kind, body)?;
         self.change(Change::TakeBack(id)).await?;
-        self.news.notify_one();
+        self.notify.notify_one();
         Ok(())
     }
 
     /// Stores votes before they are sent, and removes finished events.
     pub(super) async fn settle(
         &self,
-        said: Vec<(Bytes, Cast)>,
+        sent_votes: Vec<(Bytes, Cast)>,
         over: Vec<FinishedEvent>,
     ) -> Result<(), StoreError> {
-        if said.is_empty() && over.is_empty() {
+        if sent_votes.is_empty() && over.is_empty() {
             return Ok(());
         }
-        self.change(Change::Settle(said, over)).await
+        self.change(Change::Settle(sent_votes, over)).await
     }
 
     /// Checks type and body, and returns the id.
@@ -210,25 +214,25 @@ impl Events {
 
     async fn change(&self, change: Change) -> Result<(), StoreError> {
         let stopping = || self.store.error("the agent is stopping".to_owned());
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         let sent = self.jobs.send(Job { change, done }).await;
         sent.map_err(|_| stopping())?;
-        answer.await.map_err(|_| stopping())?
+        response.await.map_err(|_| stopping())?
     }
 }
 
-async fn write_all(store: Store, room: Arc<Semaphore>, mut queue: mpsc::Receiver<Job>) {
+async fn write_all(store: Store, capacity: Arc<Semaphore>, mut queue: mpsc::Receiver<Job>) {
     let mut jobs = Vec::new();
     while queue.recv_many(&mut jobs, QUEUE_MAX).await > 0 {
-        let (changes, answers): (Vec<_>, Vec<_>) = jobs.drain(..).map(|job| (job.change, job.done)).unzip();
-        let written = write(&store, &room, changes).await;
-        for answer in answers {
-            let _ = answer.send(written.clone()); // the caller may have stopped waiting
+        let (changes, responses): (Vec<_>, Vec<_>) = jobs.drain(..).map(|job| (job.change, job.done)).unzip();
+        let written = write(&store, &capacity, changes).await;
+        for response in responses {
+            let _ = response.send(written.clone()); // the caller may have stopped waiting
         }
     }
 }
 
-async fn write(store: &Store, room: &Semaphore, changes: Vec<Change>) -> Result<(), StoreError> {
+async fn write(store: &Store, capacity: &Semaphore, changes: Vec<Change>) -> Result<(), StoreError> {
     let (writes, taken, freed) = {
         let view = store.view()?;
         let mut draft = Draft {
@@ -246,7 +250,7 @@ async fn write(store: &Store, room: &Semaphore, changes: Vec<Change>) -> Result<
         store.write(writes).await?;
     }
     taken.into_iter().for_each(OwnedSemaphorePermit::forget);
-    room.add_permits(freed);
+    capacity.add_permits(freed);
     Ok(())
 }
 
@@ -266,10 +270,10 @@ impl Draft<'_> {
 
     fn apply(&mut self, change: Change) -> Result<(), SourceError> {
         match change {
-            Change::Want(id, event, room) => match self.get(&id)? {
+            Change::Want(id, event, permit) => match self.get(&id)? {
                 None => {
                     self.put(&id, &event);
-                    self.taken.push(room);
+                    self.taken.push(permit);
                 }
                 Some(kept) => self.set_taken_back(&id, kept, false),
             },
@@ -278,11 +282,17 @@ impl Draft<'_> {
                     self.set_taken_back(&id, kept, true);
                 }
             }
-            Change::Settle(said, over) => {
-                for (id, cast) in said {
+            Change::Settle(sent_votes, over) => {
+                for (id, cast) in sent_votes {
                     if let Some(kept) = self.get(&id)? {
-                        let said = Some(cast);
-                        self.put(&id, &Waiting { said, ..kept });
+                        let sent_votes = Some(cast);
+                        self.put(
+                            &id,
+                            &Waiting {
+                                said: sent_votes,
+                                ..kept
+                            },
+                        );
                     }
                 }
                 for (id, is_taken_back) in over {

@@ -37,9 +37,9 @@ use state::store::{Store, StoreError};
 use state::submit::Submitter;
 
 /// Minimum and maximum delay before a failed listener is restarted.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_mins(5);
-const BACKOFF: Backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
+const RESTART_DELAY_MAX: Duration = Duration::from_mins(5);
+const BACKOFF: Backoff = Backoff::new(RESTART_DELAY_MIN, RESTART_DELAY_MAX);
 /// How long a cancelled listener has to stop.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -169,7 +169,7 @@ impl Listeners {
             return Err(NoListener::Unknown(name.to_owned(), known.join(", ")));
         };
         let name = name.to_ascii_lowercase();
-        let told = RunningListener {
+        let running = RunningListener {
             state: ListenerState::Waiting,
             progress: Progress::default(),
         };
@@ -177,10 +177,10 @@ impl Listeners {
         if listeners.contains_key(&name) {
             return Err(NoListener::Running(name));
         }
-        listeners.insert(name.clone(), told);
+        listeners.insert(name.clone(), running);
         self.0
             .task_group
-            .spawn(self.clone().keep(name, listener, settings));
+            .spawn(self.clone().supervise(name, listener, settings));
         Ok(())
     }
 
@@ -188,7 +188,7 @@ impl Listeners {
     /// may still have to sign the new voter list.
     pub fn service(&self, name: &str, settings: Settings) -> Service {
         let listeners = self.0.listeners.lock();
-        let progress = listeners.get(name).map(|told| told.progress.clone());
+        let progress = listeners.get(name).map(|running| running.progress.clone());
         Service {
             progress: progress.unwrap_or_default(),
             log: tracing::info_span!("listener", name),
@@ -202,12 +202,12 @@ impl Listeners {
     /// The status of each listener, by name.
     pub fn states(&self) -> Vec<ListenerInfo> {
         let listeners = self.0.listeners.lock();
-        let infos = listeners.iter().map(|(name, told)| ListenerInfo {
+        let infos = listeners.iter().map(|(name, running)| ListenerInfo {
             name: name.clone(),
-            state: told.state.clone(),
-            behind: told.progress.behind().filter(|_| told.state.is_reading()),
-            warnings: match told.state {
-                ListenerState::Running => told.progress.warnings(),
+            state: running.state.clone(),
+            behind: running.progress.behind().filter(|_| running.state.is_reading()),
+            warnings: match running.state {
+                ListenerState::Running => running.progress.warnings(),
                 _ => Vec::new(),
             },
         });
@@ -250,7 +250,7 @@ impl Listeners {
     }
 
     /// Runs a listener whenever it is allowed to run.
-    async fn keep(self, name: String, listener: ListenFunc, settings: Settings) {
+    async fn supervise(self, name: String, listener: ListenFunc, settings: Settings) {
         let mut is_ready = self.0.is_ready.clone();
         let mut times = 0;
         loop {
@@ -261,10 +261,10 @@ impl Listeners {
             self.set_state(&name, ListenerState::Running);
             let since = Instant::now();
             let ended = self.call(&name, &listener, &settings, &mut is_ready).await;
-            if since.elapsed() > PAUSE_MAX {
+            if since.elapsed() > RESTART_DELAY_MAX {
                 times = 0;
             }
-            let pause = match ended {
+            let delay = match ended {
                 // The listener was cancelled, and restarts once it may run again.
                 None => continue,
                 Some(Ok(())) => {
@@ -279,9 +279,9 @@ impl Listeners {
                     Some(BACKOFF.pause_after(times))
                 }
             };
-            match pause {
+            match delay {
                 None => until_over(&mut is_ready).await,
-                Some(pause) => drop(timeout(pause, until_over(&mut is_ready)).await),
+                Some(delay) => drop(timeout(delay, until_over(&mut is_ready)).await),
             }
         }
     }
@@ -316,8 +316,8 @@ impl Listeners {
     }
 
     fn set_state(&self, name: &str, state: ListenerState) {
-        if let Some(told) = self.0.listeners.lock().get_mut(name) {
-            told.state = state;
+        if let Some(running) = self.0.listeners.lock().get_mut(name) {
+            running.state = state;
         }
     }
 }

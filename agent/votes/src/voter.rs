@@ -33,7 +33,7 @@ const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// Interval between checks. Events that arrive in between are batched into shared messages.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay after a rejected message.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The state of an event on the channel.
 #[derive(Clone, Debug, Default)]
@@ -89,12 +89,12 @@ pub fn decide(event: &Waiting, known: &EventState) -> Step {
     let Some(term) = known.term else {
         return Step::Rest;
     };
-    let stands = !known.is_closed() && kept.is_vote(attempt.number, term);
-    let said = event.said.unwrap_or_default();
+    let is_counted = !known.is_closed() && kept.is_vote(attempt.number, term);
+    let cast = event.said.unwrap_or_default();
     let next = if event.is_taken_back {
-        let is_silent = said.turn == 0 && (kept.turn == 0 || kept.is_taken_back);
-        let is_heard = said.is_taken_back && kept.turn >= said.turn;
-        if is_silent || is_heard {
+        let is_silent = cast.turn == 0 && (kept.turn == 0 || kept.is_taken_back);
+        let is_recorded = cast.is_taken_back && kept.turn >= cast.turn;
+        if is_silent || is_recorded {
             return Step::Forget;
         }
         Cast {
@@ -102,7 +102,7 @@ pub fn decide(event: &Waiting, known: &EventState) -> Step {
             ..Cast::default()
         }
     } else {
-        if stands || (known.is_closed() && known.beat < attempt.next_from) {
+        if is_counted || (known.is_closed() && known.beat < attempt.next_from) {
             return Step::Rest;
         }
         Cast {
@@ -112,13 +112,13 @@ pub fn decide(event: &Waiting, known: &EventState) -> Step {
         }
     };
     // A resent vote keeps its number. A changed vote gets a higher number than all earlier ones.
-    let is_same = said.turn > 0 && Cast { turn: 0, ..said } == next;
+    let is_same = cast.turn > 0 && Cast { turn: 0, ..cast } == next;
     let turn = if is_same {
-        said.turn
+        cast.turn
     } else {
         // Under the first rules version, another holder of the organisation's certificates may have used up all
         // numbers.
-        said.turn.max(kept.turn).saturating_add(1)
+        cast.turn.max(kept.turn).saturating_add(1)
     };
     Step::Say(Cast { turn, ..next })
 }
@@ -142,7 +142,7 @@ struct PendingVotes {
     term: u64,
     items: Vec<(Bytes, Item)>,
     take_backs: Vec<TakeBack>,
-    said: Vec<(Bytes, Cast)>,
+    votes: Vec<(Bytes, Cast)>,
     over: Vec<FinishedEvent>,
     /// Whether the voter may open more resolutions. Resolutions above the limit are rejected, and their votes are
     /// resent.
@@ -161,15 +161,15 @@ impl Voter {
             let (voter, begin) = (self.clone(), from.clone());
             let checked = tokio::task::spawn_blocking(move || voter.check(&begin)).await;
             let checked = checked.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
-            let said = match checked {
-                Ok(found) => self.say(found).await,
+            let sent = match checked {
+                Ok(found) => self.send_votes(found).await,
                 Err(error) => Err(error),
             };
-            let next = match said {
+            let next = match sent {
                 Ok(next) => next,
                 Err(error) => {
                     tracing::warn!("votes from {} are delayed: {error}", self.organisation);
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                     Some(from)
                 }
             };
@@ -183,7 +183,7 @@ impl Voter {
                             return;
                         }
                     }
-                    () = self.events.news.notified() => {}
+                    () = self.events.notify.notified() => {}
                 }
             }
         }
@@ -231,8 +231,8 @@ impl Voter {
     }
 
     /// Sends the votes, and returns where to continue.
-    async fn say(&self, found: PendingVotes) -> Result<Option<Bytes>, StoreError> {
-        self.events.settle(found.said, found.over).await?;
+    async fn send_votes(&self, found: PendingVotes) -> Result<Option<Bytes>, StoreError> {
+        self.events.settle(found.votes, found.over).await?;
         for items in batches(found.items) {
             let (ids, items): (Vec<_>, Vec<_>) = items.into_iter().unzip();
             let term = found.term;
@@ -257,11 +257,11 @@ impl Voter {
                 Ok(Code::Ok | Code::Poor) => {}
                 Ok(code) => {
                     tracing::debug!("votes from {} were rejected: {code}", voter.organisation);
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
                 Err(error) => {
                     tracing::warn!("cannot send votes for {}: {error}", voter.organisation);
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
             let mut in_flight = voter.in_flight.lock();
@@ -270,14 +270,14 @@ impl Voter {
                     in_flight.remove(id);
                 }
             }
-            voter.events.news.notify_one();
+            voter.events.notify.notify_one();
         });
     }
 }
 
 impl PendingVotes {
     fn add(&mut self, id: Bytes, event: &Waiting, cast: Cast, (opens, can_open): (bool, bool)) {
-        if self.said.len() >= MAX_IN_FLIGHT {
+        if self.votes.len() >= MAX_IN_FLIGHT {
             return;
         }
         if cast.is_taken_back {
@@ -308,7 +308,7 @@ impl PendingVotes {
             };
             self.items.push((id.clone(), item));
         }
-        self.said.push((id, cast));
+        self.votes.push((id, cast));
     }
 }
 

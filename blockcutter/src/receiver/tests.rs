@@ -54,7 +54,7 @@ fn limits(words: &[&str]) -> BatchLimits {
 }
 
 /// Executes one command and returns its output.
-fn answer(receiver: &mut Receiver, command: &str) -> String {
+fn execute(receiver: &mut Receiver, command: &str) -> String {
     let words: Vec<_> = command.split_whitespace().collect();
     let batches: Vec<_> = match words[0] {
         "limits" => {
@@ -92,7 +92,7 @@ fn run_transcript(text: &str) {
         assert_eq!(expected.first(), Some(&"----"), "after {command}");
         let expected = expected[1..].join("\n");
         assert_eq!(
-            answer(&mut receiver, command),
+            execute(&mut receiver, command),
             expected.trim_end(),
             "after {command}"
         );

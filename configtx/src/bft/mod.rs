@@ -12,8 +12,8 @@ use protos::wire::common::{
 };
 use protos::wire::msp::SerializedIdentity;
 
-pub use nonce::{made_for, made_together, nonce};
-pub use options::{BftOptionsError, check_options, options_in_force};
+pub use nonce::{nonce, proof_sets, signed_view};
+pub use options::{BftOptionsError, check_options, effective_options};
 
 /// Returns the maximum number of Byzantine nodes tolerated: fewer than a third of `consenters`.
 pub fn faulty_max(consenters: usize) -> usize {

@@ -45,7 +45,7 @@ pub fn check_options(metadata: &[u8]) -> Result<Options, BftOptionsError> {
 
 /// Decodes and validates the metadata of a BFT channel. The batch limits in the metadata are ignored and may be
 /// missing. The limits of `batch_size` replace them in the returned options (`docs/spec/bft.md` §4.1).
-pub fn options_in_force(metadata: &[u8], batch_size: &BatchSize) -> Result<Options, BftOptionsError> {
+pub fn effective_options(metadata: &[u8], batch_size: &BatchSize) -> Result<Options, BftOptionsError> {
     let mut options = Options::decode(metadata).map_err(BftOptionsError::Decode)?;
     check_batch_size(&options, batch_size)?;
     options.request_batch_max_count = u64::from(batch_size.max_message_count);
@@ -220,7 +220,7 @@ mod tests {
         };
         let mut options = bft_options();
         let check = |options: &Options, size: BatchSize| {
-            let result = options_in_force(&options.encode_to_vec(), &size);
+            let result = effective_options(&options.encode_to_vec(), &size);
             result.map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(check(&options, size(10_240, 10_240)), Ok(()));
@@ -244,7 +244,7 @@ mod tests {
         let metadata = options.encode_to_vec();
         assert!(check_options(&metadata).is_err());
         assert_eq!(
-            options_in_force(&metadata, &size)
+            effective_options(&metadata, &size)
                 .unwrap()
                 .request_batch_max_count,
             500

@@ -40,7 +40,7 @@ struct Signer<'a> {
     is_canonical: bool,
     is_by_number: bool,
     /// The view of a BFT channel, if the signature names one.
-    made_for: Option<u64>,
+    view: Option<u64>,
 }
 
 /// A signature after verification.
@@ -48,7 +48,7 @@ struct Checked {
     /// Index in the slot.
     index: usize,
     is_by_number: bool,
-    made_for: Option<u64>,
+    view: Option<u64>,
     signer: Result<AnyIdentity, RejectedSignature>,
 }
 
@@ -86,7 +86,7 @@ pub(super) fn proof(
         checked.push(Checked {
             index,
             is_by_number: signer.is_by_number,
-            made_for: signer.made_for,
+            view: signer.view,
             signer: verified_signer(bundle.msps(), &claim),
         });
     }
@@ -132,9 +132,9 @@ fn satisfying<'a>(checked: &'a [Checked], bundle: &Bundle) -> Result<Vec<&'a Che
     let policy = policy.ok_or_else(|| PolicyError::Unknown {
         policy: BLOCK_VALIDATION_PATH.to_owned(),
     })?;
-    let views: Vec<_> = checked.iter().map(|one| one.made_for).collect();
+    let views: Vec<_> = checked.iter().map(|one| one.view).collect();
     let mut verdict = Ok(Vec::new());
-    for positions in bft::made_together(&views) {
+    for positions in bft::proof_sets(&views) {
         let together: Vec<_> = positions.into_iter().map(|position| &checked[position]).collect();
         verdict = evaluate(policy, &together);
         if verdict.is_ok() {
@@ -175,7 +175,7 @@ fn signer<'a>(
             header_bytes: &signature.signature_header,
             is_canonical: header.encoded_len() == signature.signature_header.len(),
             is_by_number: false,
-            made_for: None,
+            view: None,
         }));
     };
     let header = IdentifierHeader::decode(signature.identifier_header.clone())?;
@@ -185,6 +185,6 @@ fn signer<'a>(
         header_bytes: &signature.identifier_header,
         is_canonical: header.encoded_len() == signature.identifier_header.len(),
         is_by_number,
-        made_for: bft::made_for(&header.nonce),
+        view: bft::signed_view(&header.nonce),
     }))
 }

@@ -255,12 +255,12 @@ fn block_with_excess_signatures_is_rejected() {
             }
         });
         if verify_signatures(&block, &bundle).is_ok() {
-            let places: usize = bft::made_together(&views).iter().map(Vec::len).sum();
+            let index_count: usize = bft::proof_sets(&views).iter().map(Vec::len).sum();
             taken.push(format!(
                 "{} signatures, a block of {} bytes, lists of {} bytes",
                 views.len(),
                 block.encoded_len(),
-                places * size_of::<usize>()
+                index_count * size_of::<usize>()
             ));
         }
     }
@@ -383,7 +383,7 @@ fn consenter_that_signed_twice_keeps_signature_with_id() {
 }
 
 #[test]
-fn identifier_header_beside_signature_header_is_ignored_and_dropped() {
+fn identifier_header_with_signature_header_is_ignored_and_dropped() {
     let mut block = block("ecdsa/chain/raft-three/o1-001.block");
     let original = block::metadata(&block, SLOT_SIGNATURES).unwrap();
     rewrite_slot(&mut block, |slot| {
@@ -439,14 +439,14 @@ fn raft_block_without_surplus_signatures_keeps_its_encoding() {
 proptest! {
     #[test]
     fn corrupt_block_never_panics(
-        damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)
+        corruption in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)
     ) {
         let genesis = block("ecdsa/chain/bft-four/o1-000.block");
         let bundle = Bundle::from_block(&genesis).unwrap();
         let mut bytes = std::fs::read(vectors().join("ecdsa/chain/bft-four/o1-001.block")).unwrap();
-        for (place, value) in damage {
-            let place = place.index(bytes.len());
-            bytes[place] = value;
+        for (index, value) in corruption {
+            let index = index.index(bytes.len());
+            bytes[index] = value;
         }
         if let Ok(damaged) = Block::decode(&bytes[..]) {
             let _ = verify_block(genesis.header.as_ref().unwrap(), &damaged, &bundle);

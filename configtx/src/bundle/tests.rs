@@ -347,9 +347,9 @@ proptest! {
     }
 
     #[test]
-    fn corrupt_config_block_never_panics(damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)) {
+    fn corrupt_config_block_never_panics(corruption in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)) {
         let mut bytes = vector_bytes("ecdsa/blocks/raft-one.block").to_vec();
-        for (position, value) in damage {
+        for (position, value) in corruption {
             let position = position.index(bytes.len());
             bytes[position] = value;
         }

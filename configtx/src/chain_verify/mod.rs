@@ -99,7 +99,7 @@ pub struct CheckedBlock {
     pub faults: Vec<ChainError>,
     /// The config that the block contains.
     pub config: Option<Arc<Bundle>>,
-    brings_config: bool,
+    is_config: bool,
     block: Option<Block>,
     /// The config that validates the signatures. `None` for block 0, or if it is unknown.
     signing_config: Option<Arc<Bundle>>,
@@ -112,8 +112,8 @@ impl CheckedBlock {
     }
 
     /// True for a config block, even if its config is invalid.
-    pub fn brings_config(&self) -> bool {
-        self.brings_config
+    pub fn is_config(&self) -> bool {
+        self.is_config
     }
 
     /// Returns false if the block's signatures cannot be checked, because the preceding config is missing or the block
@@ -135,7 +135,7 @@ impl CheckedBlock {
 
 impl ChainVerifier {
     /// Starts before block 0. If `channel` is `None`, any channel is accepted.
-    pub fn of(channel: Option<ChannelId>) -> Self {
+    pub fn for_channel(channel: Option<ChannelId>) -> Self {
         Self {
             channel,
             ..Self::default()
@@ -234,7 +234,7 @@ impl ChainVerifier {
         CheckedBlock {
             faults,
             config,
-            brings_config: decoded.as_ref().is_some_and(|block| brings_config(number, block)),
+            is_config: decoded.as_ref().is_some_and(|block| is_config_at(number, block)),
             block: decoded,
             signing_config,
         }
@@ -292,21 +292,25 @@ impl ChainVerifier {
 
     /// Both slots must name the newest config block. After a gap, this confirms that the known config is still current.
     fn check_last_config(&mut self, number: BlockNumber, block: &Block, faults: &mut Vec<ChainError>) {
-        let named = match block::last_config(block) {
-            Ok(named) => named,
+        let actual = match block::last_config(block) {
+            Ok(actual) => actual,
             Err(source) => return faults.push(ChainError::NoLastConfig { number, source }),
         };
-        let brings_one = brings_config(number, block);
-        let due = match &mut self.config {
-            _ if brings_one => Some(number),
+        let is_config = is_config_at(number, block);
+        let expected = match &mut self.config {
+            _ if is_config => Some(number),
             Some(config) => {
-                config.is_certain |= config.number == named;
+                config.is_certain |= config.number == actual;
                 config.is_certain.then_some(config.number)
             }
             None => None,
         };
-        if let Some(due) = due.filter(|due| *due != named) {
-            faults.push(ChainError::LastConfig { number, named, due });
+        if let Some(expected) = expected.filter(|expected| *expected != actual) {
+            faults.push(ChainError::LastConfig {
+                number,
+                named: actual,
+                due: expected,
+            });
         }
         let slots = block.metadata.as_ref();
         // A missing slot is reported by the check of the slot count.
@@ -315,7 +319,7 @@ impl ChainVerifier {
             .is_none_or(|slot| {
                 let repeated =
                     SlotOutline::decode(slot.clone()).and_then(|slot| LastConfig::decode(slot.value));
-                repeated.is_ok_and(|repeated| repeated.index == named.0)
+                repeated.is_ok_and(|repeated| repeated.index == actual.0)
             });
         if !repeats {
             faults.push(ChainError::LastConfigs { number });
@@ -336,7 +340,7 @@ impl ChainVerifier {
         block: &Block,
         faults: &mut Vec<ChainError>,
     ) -> Option<Arc<Bundle>> {
-        if !brings_config(number, block) {
+        if !is_config_at(number, block) {
             return None;
         }
         let bundle = match self.config_before(number) {
@@ -367,6 +371,6 @@ impl ChainVerifier {
     }
 }
 
-fn brings_config(number: BlockNumber, block: &Block) -> bool {
+fn is_config_at(number: BlockNumber, block: &Block) -> bool {
     number == BlockNumber::GENESIS || is_config_block(block)
 }

@@ -116,7 +116,7 @@ fn fabric_chains_verify() {
             let checked = strict.check(block);
             let config = checked.unwrap_or_else(|error| panic!("{:?}: {error}", strict.channel()));
             let mut taken = whole.take(block);
-            assert_eq!(config.is_some(), taken.brings_config());
+            assert_eq!(config.is_some(), taken.is_config());
             assert_eq!(taken.has_signers(), block.number() != BlockNumber::GENESIS);
             taken.finish();
             assert!(taken.faults.is_empty(), "{:?}", taken.faults);
@@ -167,7 +167,7 @@ fn wrong_last_config_index_is_rejected() {
 #[test]
 fn last_config_index_confirms_known_config_after_gap() {
     let chain = chain("ecdsa/chain/raft-three");
-    let mut verifier = ChainVerifier::of(Some(ChannelId::parse("raft-three").unwrap()));
+    let mut verifier = ChainVerifier::for_channel(Some(ChannelId::parse("raft-three").unwrap()));
     verifier.take(&chain[0]);
     verifier.skip();
     let mut taken = verifier.take(&chain[2]);

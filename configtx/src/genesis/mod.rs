@@ -249,15 +249,15 @@ fn block(group: ConfigGroup, channel: &str, nonce: [u8; NONCE_BYTES], now: Syste
         payload: payload.encode_to_vec().into(),
         signature: Bytes::new(),
     };
-    let mut made = block::next(
+    let mut genesis = block::next(
         protos::BlockNumber::GENESIS,
         &[0; 32],
         vec![entry.encode_to_vec().into()],
     );
-    if let Some(header) = &mut made.header {
+    if let Some(header) = &mut genesis.header {
         header.previous_hash = Bytes::new();
     }
-    if let Some(metadata) = &mut made.metadata {
+    if let Some(metadata) = &mut genesis.metadata {
         let value = block::orderer_metadata_value(protos::BlockNumber::GENESIS, Bytes::new());
         let signatures = Metadata {
             value,
@@ -265,7 +265,7 @@ fn block(group: ConfigGroup, channel: &str, nonce: [u8; NONCE_BYTES], now: Syste
         };
         metadata.metadata[SLOT_SIGNATURES] = signatures.encode_to_vec().into();
     }
-    made
+    genesis
 }
 
 fn header(channel: &str, nonce: [u8; NONCE_BYTES], now: SystemTime) -> Header {

@@ -85,14 +85,14 @@ fn profile() -> Profile {
     }
 }
 
-fn made(profile: &Profile) -> Result<Block, GenesisError> {
+fn build(profile: &Profile) -> Result<Block, GenesisError> {
     let now = SystemTime::UNIX_EPOCH + Duration::from_millis(1_700_000_000_900);
     genesis_block(profile, "solo-channel", [7; NONCE_BYTES], now)
 }
 
 #[test]
 fn small_profile_produces_expected_bytes() {
-    let block = made(&profile()).unwrap();
+    let block = build(&profile()).unwrap();
     let header = block.header.as_ref().unwrap();
     assert!(header.number == 0 && header.previous_hash.is_empty());
     assert_eq!(
@@ -116,7 +116,7 @@ fn small_profile_produces_expected_bytes() {
 
 #[test]
 fn the_block_is_a_valid_config_with_the_usual_defaults() {
-    let bundle = Bundle::from_block(&made(&profile()).unwrap()).unwrap();
+    let bundle = Bundle::from_block(&build(&profile()).unwrap()).unwrap();
     assert_eq!(bundle.channel_id().as_str(), "solo-channel");
     assert_eq!(bundle.check_supported(), Ok(()));
     let orderer = bundle.orderer();
@@ -130,7 +130,7 @@ fn the_block_is_a_valid_config_with_the_usual_defaults() {
 
 #[test]
 fn header_has_config_type_whole_seconds_and_tx_id() {
-    let block = made(&profile()).unwrap();
+    let block = build(&profile()).unwrap();
     let entry = block.data.unwrap().data.remove(0);
     let opened = protos::envelope::Opened::open(entry).unwrap();
     let header = &opened.channel_header;
@@ -145,7 +145,7 @@ fn header_has_config_type_whole_seconds_and_tx_id() {
 }
 
 /// Reconstructs a profile from a Fabric block.
-fn profile_of(block: &Block) -> Profile {
+fn profile_from_block(block: &Block) -> Profile {
     let config = ConfigBlock::read(block).unwrap().config;
     let bundle = Bundle::from_block(block).unwrap();
     let root = config.channel_group.unwrap();
@@ -227,7 +227,7 @@ fn fabric_genesis_blocks_are_reproduced() {
         ] {
             let block = vector(&format!("{set}/blocks/{name}.block"));
             let expected = ConfigBlock::read(&block).unwrap().config.channel_group.unwrap();
-            let group = channel_group(&profile_of(&block)).unwrap();
+            let group = channel_group(&profile_from_block(&block)).unwrap();
             assert_eq!(group, expected, "{set} {name}");
         }
     }
@@ -235,7 +235,7 @@ fn fabric_genesis_blocks_are_reproduced() {
 
 #[test]
 fn bft_overrides_given_block_validation_policy() {
-    let mut profile = profile_of(&vector("ecdsa/blocks/bft-four.block"));
+    let mut profile = profile_from_block(&vector("ecdsa/blocks/bft-four.block"));
     let computed = channel_group(&profile).unwrap();
     let given = implicit(Rule::Any, "Writers");
     profile.orderer.policies.insert("BlockValidation".into(), given);
@@ -306,7 +306,7 @@ fn incomplete_profile_reports_missing_part() {
     for (change, expected) in cases {
         let mut changed = profile();
         change(&mut changed);
-        assert_eq!(made(&changed).unwrap_err().to_string(), expected);
+        assert_eq!(build(&changed).unwrap_err().to_string(), expected);
     }
 }
 
@@ -315,7 +315,7 @@ fn system_channel_block_can_be_built() {
     let mut profile = profile();
     let organizations = profile.application.take().unwrap().organizations;
     profile.consortiums = Some(BTreeMap::from([("Sample".to_owned(), organizations)]));
-    let bundle = Bundle::from_block(&made(&profile).unwrap()).unwrap();
+    let bundle = Bundle::from_block(&build(&profile).unwrap()).unwrap();
     assert!(bundle.has_consortiums() && bundle.application().is_none());
 }
 

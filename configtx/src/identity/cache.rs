@@ -36,8 +36,8 @@ impl IdentityCache {
 
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
-        let (young, old) = self.0.len();
-        young + old
+        let (current, old) = self.0.len();
+        current + old
     }
 }
 
@@ -49,7 +49,7 @@ impl Default for IdentityCache {
 
 impl fmt::Debug for IdentityCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (young, old) = self.0.len();
-        write!(f, "IdentityCache({young} young, {old} old)")
+        let (current, old) = self.0.len();
+        write!(f, "IdentityCache({current} young, {old} old)")
     }
 }

@@ -317,9 +317,9 @@ fn issuer_fault(issuer: &Certificate, chain: &Chain) -> Option<LinkFault> {
         .basic_constraints
         .as_ref()
         .and_then(|found| found.path_len_constraint);
-    let authorities_below = chain.len() - 1;
+    let cas_below = chain.len() - 1;
     path_length
-        .is_some_and(|most| authorities_below > usize::try_from(most).unwrap_or(usize::MAX))
+        .is_some_and(|most| cas_below > usize::try_from(most).unwrap_or(usize::MAX))
         .then_some(LinkFault::PathLength)
 }
 
@@ -335,14 +335,12 @@ fn allows(chain: &Chain, usage: Usage) -> bool {
 /// Returns true if a CA has name constraints and the leaf has no alternative names and a common name that looks like a
 /// host name.
 fn is_unconstrained_host(chain: &Chain) -> bool {
-    let Some((leaf, authorities)) = chain.split_first() else {
+    let Some((leaf, cas)) = chain.split_first() else {
         return false;
     };
     leaf.extensions().subject_names.is_none()
         && looks_like_host(leaf.common_name())
-        && authorities
-            .iter()
-            .any(|authority| authority.extensions().name_constraints.is_some())
+        && cas.iter().any(|ca| ca.extensions().name_constraints.is_some())
 }
 
 /// Returns true if each label consists of letters, digits, `-` (except as the first character), `_` and `:`. The first

@@ -17,23 +17,23 @@ pub(super) struct GenerationCache<T> {
 }
 
 struct Generations<T> {
-    young: Generation<T>,
+    current: Generation<T>,
     old: Generation<T>,
 }
 
 impl<T: Clone> GenerationCache<T> {
     pub(super) fn new(generation_max: usize) -> Self {
-        let (young, old) = Default::default();
+        let (current, old) = Default::default();
         Self {
             generation_max,
-            generations: RwLock::new(Generations { young, old }),
+            generations: RwLock::new(Generations { current, old }),
         }
     }
 
     /// Returns `None` if the entry was not used recently.
     pub(super) fn get(&self, key: &[u8]) -> Option<T> {
         let generations = self.read();
-        if let Some(value) = generations.young.get(key) {
+        if let Some(value) = generations.current.get(key) {
             return Some(value.clone());
         }
         let value = generations.old.get(key)?.clone();
@@ -45,16 +45,16 @@ impl<T: Clone> GenerationCache<T> {
     /// Copies the bytes, which may be a slice of a large buffer.
     pub(super) fn insert(&self, key: &[u8], value: T) {
         let mut generations = self.generations.write().unwrap_or_else(PoisonError::into_inner);
-        if generations.young.len() >= self.generation_max {
-            generations.old = std::mem::take(&mut generations.young);
+        if generations.current.len() >= self.generation_max {
+            generations.old = std::mem::take(&mut generations.current);
         }
-        generations.young.insert(key.into(), value);
+        generations.current.insert(key.into(), value);
     }
 
     /// Returns the sizes of the young and old generations.
     pub(super) fn len(&self) -> (usize, usize) {
         let generations = self.read();
-        (generations.young.len(), generations.old.len())
+        (generations.current.len(), generations.old.len())
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Generations<T>> {

@@ -77,7 +77,7 @@ impl<'a> Body<'a> {
             Some(trailer) if !has_headers => (&self.begin[..0], trailer),
             _ => self.parts?,
         };
-        if !is_end_of(label, trailer) {
+        if !is_end_line(label, trailer) {
             return None;
         }
         let content = decode(base64);
@@ -95,7 +95,7 @@ fn after_begin(text: &[u8]) -> Option<&[u8]> {
 }
 
 /// Whether `trailer`, which follows `-----END `, ends a block with this label.
-fn is_end_of(label: &[u8], trailer: &[u8]) -> bool {
+fn is_end_line(label: &[u8], trailer: &[u8]) -> bool {
     let suffix = trailer
         .strip_prefix(label)
         .and_then(|rest| rest.strip_prefix(DASHES));
@@ -235,9 +235,12 @@ mod tests {
             ("-----BEGIN A:-----\n", "AAAAA\n-----END A:-----\n"),
         ] {
             let text = begin.repeat(100_000) + end;
-            let began = std::time::Instant::now();
+            let started_at = std::time::Instant::now();
             assert_eq!(block(&text), None);
-            assert!(began.elapsed() < std::time::Duration::from_secs(10), "{begin}");
+            assert!(
+                started_at.elapsed() < std::time::Duration::from_secs(10),
+                "{begin}"
+            );
         }
     }
 

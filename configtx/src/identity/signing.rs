@@ -51,15 +51,19 @@ impl SigningIdentity {
                 subject: certificate.subject().to_owned(),
             });
         }
-        Ok(Self::of(msp_id, certificate, Key::Local(Box::new(signer))))
+        Ok(Self::from_parts(
+            msp_id,
+            certificate,
+            Key::Local(Box::new(signer)),
+        ))
     }
 
     /// `key` must match the certificate.
     pub fn with_external_key(msp_id: &str, certificate: Certificate, key: Arc<dyn ExternalKey>) -> Self {
-        Self::of(msp_id, certificate, Key::External(AssertUnwindSafe(key)))
+        Self::from_parts(msp_id, certificate, Key::External(AssertUnwindSafe(key)))
     }
 
-    fn of(msp_id: &str, certificate: Certificate, key: Key) -> Self {
+    fn from_parts(msp_id: &str, certificate: Certificate, key: Key) -> Self {
         let identity = SerializedIdentity {
             mspid: msp_id.to_owned(),
             id_bytes: certificate.to_pem().into(),

@@ -225,7 +225,7 @@ impl Spec {
         }
     }
 
-    pub(crate) fn authority(name: &'static str) -> Self {
+    pub(crate) fn ca(name: &'static str) -> Self {
         Self {
             units: Vec::new(),
             ca: Some(true),
@@ -328,7 +328,7 @@ impl Issuer {
         }
     }
 
-    pub(crate) fn issue_authority(&self, spec: &Spec, key: TestKey) -> Self {
+    pub(crate) fn issue_ca(&self, spec: &Spec, key: TestKey) -> Self {
         Self {
             der: self.issue(spec, &key),
             subject: spec.subject(),
@@ -349,14 +349,14 @@ impl Issuer {
         certificate_pem(&self.der)
     }
 
-    /// A revocation list in this issuer's name, signed with `key`. Without `authority`, it has no authority key
+    /// A revocation list in this issuer's name, signed with `key`. Without `ca`, it has no authority key
     /// identifier.
-    pub(crate) fn revocation_list(&self, serials: &[u8], key: &TestKey, authority: Option<&Self>) -> Vec<u8> {
+    pub(crate) fn revocation_list(&self, serials: &[u8], key: &TestKey, ca: Option<&Self>) -> Vec<u8> {
         let time = encode(GENERALIZED_TIME, &[b"20260101000000Z"]);
         let entry = |serial: &u8| encode(SEQUENCE, &[&[INTEGER, 1, *serial], &time]);
         let entries: Vec<u8> = serials.iter().flat_map(entry).collect();
-        let id = authority.map(|authority| {
-            let value = encode(SEQUENCE, &[&encode(0x80, &[&key_id(&authority.key)])]);
+        let id = ca.map(|ca| {
+            let value = encode(SEQUENCE, &[&encode(0x80, &[&key_id(&ca.key)])]);
             let list = encode(SEQUENCE, &[&extension(&[0x55, 0x1d, 35], false, &value)]);
             encode(0xa0, &[&list])
         });

@@ -8,15 +8,15 @@
 //! |---|---|
 //! | `signature` | n-of trees over principals, each identity used once |
 //! | `implicit` | any, all or the majority of the sub-groups' policies |
-//! | `lack` | why some signers do not satisfy a policy |
+//! | `unsatisfied` | why some signers do not satisfy a policy |
 //! | `state` | [`PolicyState`]: which signatures a policy has, and which it lacks |
 //! | `tree` | [`PolicyTree`]: the policies of a configuration by path |
 
 mod implicit;
-mod lack;
 mod signature;
 mod state;
 mod tree;
+mod unsatisfied;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -25,10 +25,10 @@ use std::sync::Arc;
 use crate::identity::{AnyIdentity, Identity, MspManager, Principal};
 
 use implicit::ImplicitMeta;
-pub(crate) use lack::RejectedSignature;
 use signature::SignaturePolicy;
-pub use state::{Asks, PolicyState, SignerName};
+pub use state::{PolicyState, Requirement, SignerName};
 pub use tree::{PolicyFault, PolicyTree, PolicyTreeError};
+pub(crate) use unsatisfied::RejectedSignature;
 
 /// A signature as received.
 #[derive(Clone, Copy, Debug)]
@@ -117,11 +117,11 @@ impl Policy {
 
     /// Returns the MSP IDs in this policy's own rule that belong to no organisation.
     fn unknown_msp_ids(&self) -> Vec<&str> {
-        let mut asked = Vec::new();
+        let mut referenced = Vec::new();
         if let Rule::Signature(rule) = &self.rule {
-            rule.add_asked(&mut asked);
+            rule.add_referenced_principals(&mut referenced);
         }
-        let named = asked.into_iter().flat_map(Principal::msp_ids);
+        let named = referenced.into_iter().flat_map(Principal::msp_ids);
         named.filter(|msp_id| !self.msps.contains(msp_id)).collect()
     }
 

@@ -55,9 +55,9 @@ impl SignaturePolicy {
     }
 
     /// Appends the principals that the rule refers to, which may be a subset of all.
-    pub(super) fn add_asked<'a>(&'a self, asked: &mut Vec<&'a Principal>) {
+    pub(super) fn add_referenced_principals<'a>(&'a self, referenced: &mut Vec<&'a Principal>) {
         let indices = self.rule.principals();
-        asked.extend(indices.iter().map(|index| &self.principals[*index]));
+        referenced.extend(indices.iter().map(|index| &self.principals[*index]));
     }
 
     fn describe(&self, rule: &Rule) -> String {
@@ -95,7 +95,7 @@ impl SignaturePolicy {
                     .count();
                 let holds = usize::try_from(*n).is_ok_and(|n| holding >= n) || *n <= 0;
                 if !holds {
-                    used_up.give_back(before);
+                    used_up.rollback(before);
                 }
                 holds
             }
@@ -151,7 +151,7 @@ impl UsedIdentities {
         self.order.push(index);
     }
 
-    fn give_back(&mut self, keep: usize) {
+    fn rollback(&mut self, keep: usize) {
         self.order
             .drain(keep..)
             .for_each(|position| self.used[position] = false);

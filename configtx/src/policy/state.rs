@@ -13,12 +13,12 @@ pub struct PolicyState {
     pub path: String,
     /// Whether the signers satisfy it.
     pub satisfied: bool,
-    pub asks: Asks,
+    pub requirement: Requirement,
 }
 
 /// The requirements of a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asks {
+pub enum Requirement {
     Signatures {
         /// The rule in words, like `1 of [Org1MSP.admin]`.
         rule: String,
@@ -76,9 +76,9 @@ impl std::fmt::Display for SignerName {
 impl PolicyState {
     /// Returns the distinct signers that count towards the policy or its sub-policies.
     pub fn signed(&self) -> Vec<SignerName> {
-        let mut names = match &self.asks {
-            Asks::Signatures { signed, .. } => signed.clone(),
-            Asks::SubPolicies { parts, .. } => parts.iter().flat_map(Self::signed).collect(),
+        let mut names = match &self.requirement {
+            Requirement::Signatures { signed, .. } => signed.clone(),
+            Requirement::SubPolicies { parts, .. } => parts.iter().flat_map(Self::signed).collect(),
         };
         names.sort();
         names.dedup();
@@ -90,9 +90,9 @@ impl PolicyState {
         if self.satisfied {
             return Vec::new();
         }
-        let mut principals = match &self.asks {
-            Asks::Signatures { open, .. } => open.clone(),
-            Asks::SubPolicies { parts, .. } => parts.iter().flat_map(Self::could_sign).collect(),
+        let mut principals = match &self.requirement {
+            Requirement::Signatures { open, .. } => open.clone(),
+            Requirement::SubPolicies { parts, .. } => parts.iter().flat_map(Self::could_sign).collect(),
         };
         principals.sort();
         principals.dedup();
@@ -110,7 +110,7 @@ impl Policy {
         PolicyState {
             path: self.path().to_owned(),
             satisfied: self.holds(identities),
-            asks: match &self.rule {
+            requirement: match &self.rule {
                 Rule::Signature(rule) => signatures(rule, identities),
                 Rule::ImplicitMeta(rule) => sub_policies(rule, identities),
             },
@@ -118,17 +118,17 @@ impl Policy {
     }
 }
 
-fn signatures(rule: &SignaturePolicy, identities: &[AnyIdentity]) -> Asks {
+fn signatures(rule: &SignaturePolicy, identities: &[AnyIdentity]) -> Requirement {
     let principals = rule.principals();
-    let is_asked = |identity: &&AnyIdentity| principals.iter().any(|one| identity.satisfies(one));
+    let is_referenced = |identity: &&AnyIdentity| principals.iter().any(|one| identity.satisfies(one));
     let is_open = |principal: &&crate::identity::Principal| {
         !identities.iter().any(|identity| identity.satisfies(principal))
     };
-    Asks::Signatures {
+    Requirement::Signatures {
         rule: rule.to_string(),
         signed: identities
             .iter()
-            .filter(is_asked)
+            .filter(is_referenced)
             .map(AnyIdentity::name)
             .collect(),
         open: principals
@@ -139,9 +139,9 @@ fn signatures(rule: &SignaturePolicy, identities: &[AnyIdentity]) -> Asks {
     }
 }
 
-fn sub_policies(rule: &ImplicitMeta, identities: &[AnyIdentity]) -> Asks {
+fn sub_policies(rule: &ImplicitMeta, identities: &[AnyIdentity]) -> Requirement {
     let parts = rule.policies().iter();
-    Asks::SubPolicies {
+    Requirement::SubPolicies {
         needed: rule.needed(),
         sub_groups: rule.sub_groups(),
         parts: parts.map(|policy| policy.state_for(identities)).collect(),

@@ -51,7 +51,7 @@ pub enum PolicyRuleError {
         found: String,
     },
     /// A signature rule that does not follow the grammar.
-    #[error("signature rule {:?}, column {column}: {fault}", around(rule, *column))]
+    #[error("signature rule {:?}, column {column}: {fault}", excerpt(rule, *column))]
     Signature {
         rule: String,
         /// One-based position of the error, in characters.
@@ -90,7 +90,7 @@ pub enum Fault {
 }
 
 /// Shortens a long rule to the text around the error.
-fn around(rule: &str, column: usize) -> String {
+fn excerpt(rule: &str, column: usize) -> String {
     let count = rule.chars().count();
     if count <= SHOWN_MAX {
         return rule.to_owned();

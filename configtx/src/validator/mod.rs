@@ -150,7 +150,7 @@ pub fn propose_config_update(current: &Bundle, data: Bytes) -> Result<Proposal, 
     let bundle = Bundle::new(current.channel_id().clone(), outcome.config)?;
     bundle.check_supported()?;
     transition::check(current, &bundle)?;
-    refuse_harm(current, &bundle)?;
+    refuse_harmful_update(current, &bundle)?;
     Ok(Proposal { update, bundle })
 }
 
@@ -164,7 +164,7 @@ fn refuse_loss(update: &Update, lost: Vec<Key>, current: &Bundle) -> Result<(), 
     field.map_or(Ok(()), |field| Err(IntakeRefusal::UnknownField { field }))
 }
 
-fn refuse_harm(current: &Bundle, new: &Bundle) -> Result<(), IntakeRefusal> {
+fn refuse_harmful_update(current: &Bundle, new: &Bundle) -> Result<(), IntakeRefusal> {
     if let Some(policy) = new.policies().with_unknown_rule().next() {
         let policy = policy.path().to_owned();
         return Err(IntakeRefusal::UnknownRule { policy });

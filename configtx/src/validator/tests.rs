@@ -163,7 +163,7 @@ fn removing_block_validation_fails_intake_but_commits() {
 fn with_odd_root(current: &Bundle) -> ConfigUpdate {
     let spec = Spec {
         raw_serial: Some(&[0x80, 1]),
-        ..Spec::authority("odd")
+        ..Spec::ca("odd")
     };
     let odd = Issuer::root(&spec, p256());
     with_orderer_group(current, |orderer| {

@@ -52,7 +52,7 @@ pub(super) fn open(
 
 impl Protocol for BftProtocol {
     fn refusal(&self, envelope: &Envelope) -> Option<&'static str> {
-        let request = RequestId::of_submitted(envelope.entry(), &mut lock(&self.creators))?;
+        let request = RequestId::from_submitted(envelope.entry(), &mut lock(&self.creators))?;
         self.ordered.contains(&request).then_some(ALREADY_PROCESSED)
     }
 
@@ -73,7 +73,7 @@ impl Protocol for BftProtocol {
         message: ClusterMessage,
     ) -> Result<(), ReceiveError> {
         lifecycle.check_running()?;
-        self.inbox.put_when_room(from, message).await
+        self.inbox.put_or_wait(from, message).await
     }
 
     fn message_bytes_max(&self) -> usize {

@@ -76,7 +76,7 @@ impl Inbox {
     }
 
     /// Queues a message, waiting for capacity if necessary.
-    pub(super) async fn put_when_room(
+    pub(super) async fn put_or_wait(
         &self,
         from: ConsenterId,
         message: ClusterMessage,
@@ -315,7 +315,7 @@ mod tests {
     fn envelope_sender_waits_for_capacity() {
         let inbox = Inbox::default();
         inbox.put(ONE, submit("first", ENVELOPES_BYTES_MAX)).unwrap();
-        let mut late = Box::pin(inbox.put_when_room(ONE, submit("late", 10)));
+        let mut late = Box::pin(inbox.put_or_wait(ONE, submit("late", 10)));
         assert_eq!((&mut late).now_or_never(), None);
         assert!(inbox.ready(false).now_or_never().is_none());
         assert_eq!(inbox.take_envelopes(10).len(), 1);

@@ -47,7 +47,7 @@ pub fn is_truncated(
     // All of these blocks are in the ledger, so its last sequence is no limit.
     let reach = LogReach::from_records(&records, u64::MAX);
     let mut blocks = newest.iter().rev();
-    blocks.any(|block| reach.lacks_vote_for(block, own, &verify))
+    blocks.any(|block| reach.is_missing_vote_for(block, own, &verify))
 }
 
 /// Returns the write that marks a log as incomplete. The mark is needed because the block that proves the loss may no
@@ -70,7 +70,7 @@ pub fn kept(log: &LogState) -> VoteHistory {
         Some(identity) if identity.lost.is_some() || log.retired.is_some() => return VoteHistory::Nothing,
         Some(_) => {}
     }
-    if log.checkpoint.is_some() || log.entries.iter().any(is_of_raft) {
+    if log.checkpoint.is_some() || log.entries.iter().any(is_raft_entry) {
         return VoteHistory::OtherType;
     }
     let records = log.entries.iter().map(|entry| Record::decode(&entry.data));
@@ -80,7 +80,7 @@ pub fn kept(log: &LogState) -> VoteHistory {
 }
 
 /// A Raft log contains blocks, membership changes and empty entries.
-fn is_of_raft(entry: &LogEntry) -> bool {
+fn is_raft_entry(entry: &LogEntry) -> bool {
     let is_block = |data: &Bytes| Block::decode(data.clone()).is_ok_and(|block| block.header.is_some());
     entry.kind == EntryKind::ConfChange
         || entry.data.is_empty()
@@ -109,7 +109,7 @@ pub struct StoppedBft(pub StoppedWal);
 const LOG_NAME: &str = "log";
 
 impl StoppedLog for StoppedBft {
-    fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
+    fn check(&self, end: &LedgerEnd<'_>) -> LogCheck {
         let log = match &*self.0 {
             None => LogState::default(),
             Some(Err(error)) => return LogCheck::Loss(format!("the log cannot be opened: {error}")),
@@ -124,12 +124,12 @@ impl StoppedLog for StoppedBft {
                  more blocks; if all members were moved or restored, run `orderer ledger accept-copy`"
                     .to_owned(),
             ),
-            VoteHistory::Nothing if lacks_votes(&log, end) => LogCheck::Note(
+            VoteHistory::Nothing if is_missing_votes(&log, end) => LogCheck::Note(
                 "this node is a consenter without a vote log: it will resume voting once the other members \
                  have decided more blocks"
                     .to_owned(),
             ),
-            _ if lacks_votes(&log, end) => LogCheck::Loss(
+            _ if is_missing_votes(&log, end) => LogCheck::Loss(
                 "the newest records are missing from the vote log: this member will resume voting once the \
                  other members have decided more blocks"
                     .to_owned(),
@@ -141,13 +141,13 @@ impl StoppedLog for StoppedBft {
 
     fn accept_loss(&self, end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
         let found = open_log(&self.0, LOG_NAME)?.load(end.channel)?;
-        if !lacks_votes(&found, end) {
+        if !is_missing_votes(&found, end) {
             return Ok(false);
         }
-        self.begin_anew(end).map(|_| true)
+        self.reset(end).map(|_| true)
     }
 
-    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError> {
+    fn reset(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError> {
         let log = open_log(&self.0, LOG_NAME)?;
         let own = end.own.ok_or(RepairError::NotMember)?;
         let found = log.load(end.channel)?;
@@ -181,7 +181,7 @@ impl StoppedLog for StoppedBft {
 }
 
 /// Whether this node is one of several members, and its log is missing, unreadable or truncated.
-fn lacks_votes(log: &LogState, end: &LedgerEnd<'_>) -> bool {
+fn is_missing_votes(log: &LogState, end: &LedgerEnd<'_>) -> bool {
     let Some(own) = end.own.filter(|_| end.members.len() > 1) else {
         return false;
     };
@@ -226,7 +226,7 @@ fn check_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
 /// View and sequence of the newest block, as the core reads them.
 fn last_decision(end: &LedgerEnd<'_>) -> ViewMetadata {
     // The config sequence does not affect the metadata.
-    let decision = Decision::of_block(end.newest, ConfigSeq(0));
+    let decision = Decision::from_block(end.newest, ConfigSeq(0));
     let metadata = decision.map(|decision| decision.metadata()).unwrap_or_default();
     ViewMetadata {
         view_id: metadata.view_id,
@@ -355,7 +355,7 @@ mod tests {
             members: &members,
             own: members.first(),
         };
-        assert_eq!(StoppedBft(Some(log).into()).begin_anew(&end).unwrap(), 1);
+        assert_eq!(StoppedBft(Some(log).into()).reset(&end).unwrap(), 1);
     }
 
     #[test]
@@ -398,7 +398,7 @@ mod tests {
         let mut first = votes();
         first.entries[0].index = 2;
         log.write(&[(channel.clone(), first)]).unwrap();
-        let anew = log.load(&channel).unwrap();
-        assert_eq!(kept(&anew), VoteHistory::Records(vec![commit(7)]));
+        let reset = log.load(&channel).unwrap();
+        assert_eq!(kept(&reset), VoteHistory::Records(vec![commit(7)]));
     }
 }

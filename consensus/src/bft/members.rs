@@ -38,11 +38,11 @@ impl Membership for BftValidator {
     fn check_block(
         &self,
         number: BlockNumber,
-        carried: &ConsenterMetadata,
+        recorded: &ConsenterMetadata,
         before: &ConsenterMetadata,
         _config: &Bundle,
     ) -> Vec<String> {
-        let Some(metadata) = read(carried) else {
+        let Some(metadata) = read(recorded) else {
             return Vec::new(); // ordered by the previous consensus type
         };
         let before = read(before).unwrap_or_default();

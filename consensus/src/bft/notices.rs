@@ -152,7 +152,7 @@ impl Notices {
             }
             Notice::GivenUp { count, reason } => log!(self warn CHAIN:
                 "Abandoned {count} accepted envelopes that were not found in any block: {reason}"),
-            Notice::TakenUp { waiting } => log!(self info CHAIN:
+            Notice::Restored { waiting } => log!(self info CHAIN:
                 "Resuming with {waiting} envelopes that were accepted before the last shutdown"),
             Notice::SyncStarted => log!(self debug CHAIN: "BFT Sync initiated"),
             Notice::SyncFinished { fetched, first, last } => log!(self info CHAIN:
@@ -192,7 +192,7 @@ impl Notices {
     }
 
     /// Logs that pending envelopes were saved at the end of the chain.
-    pub(super) fn left(&self, waiting: usize, when: &str) {
+    pub(super) fn log_saved(&self, waiting: usize, when: &str) {
         log!(self warn CHAIN:
             "{waiting} accepted envelopes are not in a block yet: they were saved and will be ordered {when}");
     }

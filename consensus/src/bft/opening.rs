@@ -243,7 +243,7 @@ fn waiting(support: &(impl StoredChannel + ?Sized), left: SavedEnvelopes) -> Vec
             }
         };
         for entry in data.iter().flat_map(|data| &data.data) {
-            if let Some(id) = RequestId::of(entry) {
+            if let Some(id) = RequestId::from_entry(entry) {
                 waiting.remove(&id);
             }
         }
@@ -307,7 +307,7 @@ pub fn tip(support: &(impl StoredChannel + ?Sized), config: &BftConfig) -> Resul
 fn tip_of(newest: &Block, config: &BftConfig) -> Result<Tip, OpenError> {
     let number = number_of(newest);
     let header = newest.header.as_ref().ok_or(OpenError::NoHeader(number))?;
-    let decision = Decision::of_block(newest, config.sequence);
+    let decision = Decision::from_block(newest, config.sequence);
     Ok(Tip {
         number,
         hash: header_hash(header),

@@ -57,7 +57,7 @@ impl BftConfig {
         own_id: Option<ConsenterId>,
     ) -> Result<Self, BftOptionsError> {
         let orderer = bundle.orderer();
-        let options = bft::options_in_force(&orderer.consensus_type.metadata, &orderer.batch_size)?;
+        let options = bft::effective_options(&orderer.consensus_type.metadata, &orderer.batch_size)?;
         members.sort_by_key(|member| member.id);
         let batch_bytes_max = orderer.batch_size.absolute_max_bytes as usize;
         Ok(Self {
@@ -110,7 +110,7 @@ impl BftConfig {
     }
 }
 
-/// Parses a duration that [`bft::options_in_force`] has validated.
+/// Parses a duration that [`bft::effective_options`] has validated.
 fn duration(text: &str) -> Duration {
     let parsed = text.parse::<GoDuration>().ok();
     parsed.and_then(GoDuration::to_std).unwrap_or_default()

@@ -196,7 +196,7 @@ fn check_requests(
         if opened.channel_header.r#type == HeaderType::Config as i32 && !is_config {
             return Err(BadProposal::ConfigAmongOthers { index });
         }
-        let request = RequestId::of_opened(&opened, &mut creators).ok_or(BadProposal::Request { index })?;
+        let request = RequestId::from_opened(&opened, &mut creators).ok_or(BadProposal::Request { index })?;
         if !seen.insert(request) {
             let request = RequestInfo(entry.clone());
             return Err(BadProposal::Twice { request });
@@ -276,7 +276,7 @@ impl Decision {
     ///
     /// The proposal depends only on signed bytes: a Byzantine member may have served the block, with anything in its other
     /// metadata slots and with extra signatures. Unreadable signatures are skipped, and the others are not verified.
-    pub fn of_block(block: &Block, config_seq: ConfigSeq) -> Result<Self, BadProposal> {
+    pub fn from_block(block: &Block, config_seq: ConfigSeq) -> Result<Self, BadProposal> {
         let unreadable = |part| BadProposal::Unreadable { part };
         let header = block.header.as_ref().ok_or(unreadable("header"))?;
         let data = block.data.as_ref().ok_or(unreadable("data"))?;

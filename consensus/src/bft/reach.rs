@@ -9,7 +9,7 @@ use protos::wire::common::{Block, IdentifierHeader, MetadataSignature, OrdererBl
 use protos::wire::smartbftprotos::{Signature, ViewMetadata};
 
 use super::records::Record;
-use super::signature::{from_stored, made_for, signs_same_block};
+use super::signature::{from_stored, signed_view, signs_same_block};
 use crate::member::{Member, MemberIdentity};
 
 /// The block signatures that a log accounts for.
@@ -67,14 +67,14 @@ impl LogReach {
         }
         if let Record::Commit(commit) = record {
             self.newest.clone_from(&commit.signature);
-            let signed_for = commit.signature.as_ref().and_then(made_for);
+            let signed_for = commit.signature.as_ref().and_then(signed_view);
             self.dropped_below = self.dropped_below.max(signed_for.unwrap_or(commit.view));
         }
     }
 
     /// Whether `block` has a valid signature of `own` that the log cannot account for. An attacker can add an invalid
     /// signature to a copy of a block, so `verify` must check it.
-    pub(super) fn lacks_vote_for(
+    pub(super) fn is_missing_vote_for(
         &self,
         block: &Block,
         own: &Member,
@@ -108,16 +108,16 @@ impl LogReach {
 
     /// Whether the log accounts for a signature for the sequence after `decided`. `all` are the signatures of its block.
     fn covers_next(&self, signature: &Signature, proposed_in: u64, all: &[MetadataSignature]) -> bool {
-        let view = made_for(signature).unwrap_or(proposed_in);
+        let view = signed_view(signature).unwrap_or(proposed_in);
         // A member that finishes a proposal in a later view signs it again, and keeps only that Commit. Version 0.1.0 could do so
         // twice in one view.
         let is_kept = self.newest.as_ref().is_some_and(|newest| {
-            let is_finishing = made_for(newest).is_some_and(|later| later > proposed_in && later >= view);
+            let is_finishing = signed_view(newest).is_some_and(|later| later > proposed_in && later >= view);
             newest.msg == signature.msg || is_finishing && signs_same_block(newest, signature)
         });
         // If a quorum has signed for this view, no correct member has released its lock (§8, invariant 4).
         let names_view = |stored| {
-            signer(stored).is_some_and(|signer| configtx::bft::made_for(&signer.nonce) == Some(view))
+            signer(stored).is_some_and(|signer| configtx::bft::signed_view(&signer.nonce) == Some(view))
         };
         is_kept || view < self.dropped_below && !all.iter().all(names_view)
     }
@@ -157,7 +157,7 @@ mod tests {
         [1, 2, OWN].map(|id| signature(id, "c", 0, 0))
     }
 
-    fn lacks_vote(records: &[Record], last: u64, signatures: &[Signature]) -> bool {
+    fn is_missing_vote(records: &[Record], last: u64, signatures: &[Signature]) -> bool {
         is_beyond(&LogReach::from_records(records, last), signatures)
     }
 
@@ -166,7 +166,7 @@ mod tests {
         let verify = |signer: &MemberIdentity, message: &[u8], signature: &[u8]| {
             TestKeys(OWN).verify(signer, message, signature)
         };
-        reach.lacks_vote_for(&block, &config([OWN]).members[0], verify)
+        reach.is_missing_vote_for(&block, &config([OWN]).members[0], verify)
     }
 
     fn proposed(seq: u64) -> Record {
@@ -213,8 +213,8 @@ mod tests {
         ];
         // The ledger already has the block if the member crashed before it recorded the loss.
         for (records, last) in logs.iter().flat_map(|records| [(records, 2), (records, 3)]) {
-            assert!(lacks_vote(records, last, &quorum()), "{records:?}");
-            assert!(!lacks_vote(records, last, &quorum()[..2]), "{records:?}");
+            assert!(is_missing_vote(records, last, &quorum()), "{records:?}");
+            assert!(!is_missing_vote(records, last, &quorum()[..2]), "{records:?}");
         }
     }
 
@@ -228,7 +228,7 @@ mod tests {
             vec![new_view(1, 3)],
         ];
         for records in logs {
-            assert!(!lacks_vote(&records, 2, &quorum()), "{records:?}");
+            assert!(!is_missing_vote(&records, 2, &quorum()), "{records:?}");
         }
     }
 
@@ -236,10 +236,10 @@ mod tests {
     fn abandoned_signature_in_a_later_decision_is_not_a_lost_vote() {
         for other in [signature(1, "c", 2, 0), sign(&proposal("c"), 1)] {
             let signatures = [other, signature(OWN, "c", 0, 0)];
-            assert!(!lacks_vote(&[new_view(1, 2)], 2, &signatures));
-            assert!(!lacks_vote(&[new_view(0, 2), LEFT], 2, &signatures));
-            assert!(lacks_vote(&[new_view(0, 2)], 2, &signatures));
-            assert!(lacks_vote(&[new_view(1, 1)], 2, &signatures));
+            assert!(!is_missing_vote(&[new_view(1, 2)], 2, &signatures));
+            assert!(!is_missing_vote(&[new_view(0, 2), LEFT], 2, &signatures));
+            assert!(is_missing_vote(&[new_view(0, 2)], 2, &signatures));
+            assert!(is_missing_vote(&[new_view(1, 1)], 2, &signatures));
         }
     }
 
@@ -257,13 +257,13 @@ mod tests {
     fn proposal_finished_twice_in_one_view_is_not_a_lost_vote() {
         let records = [proposed(3), commit("c", 1, 1), LEFT];
         let signed_for = |view| [1, 2, OWN].map(|id| signature(id, "c", view, 0));
-        assert!(!lacks_vote(&records, 2, &signed_for(1)));
-        assert!(lacks_vote(&records, 2, &signed_for(2)));
+        assert!(!is_missing_vote(&records, 2, &signed_for(1)));
+        assert!(is_missing_vote(&records, 2, &signed_for(2)));
     }
 
     #[test]
     fn lone_view_change_covers_the_sequences_in_the_ledger() {
-        assert!(!lacks_vote(&[LEFT], 3, &quorum()));
-        assert!(lacks_vote(&[LEFT], 2, &quorum()));
+        assert!(!is_missing_vote(&[LEFT], 3, &quorum()));
+        assert!(is_missing_vote(&[LEFT], 2, &quorum()));
     }
 }

@@ -83,14 +83,14 @@ enum Identity {
 }
 
 impl Identity {
-    fn of_entry(entry: &Bytes) -> Option<Self> {
-        Self::of_opened(&Opened::open(entry.clone()).ok()?)
+    fn from_entry(entry: &Bytes) -> Option<Self> {
+        Self::from_opened(&Opened::open(entry.clone()).ok()?)
     }
 
-    fn of_opened(request: &Opened) -> Option<Self> {
+    fn from_opened(request: &Opened) -> Option<Self> {
         if request.channel_header.r#type == HeaderType::Config as i32 {
             let update = ConfigEnvelope::decode(request.data.clone()).ok()?.last_update?;
-            return Self::of_update(update.encode_to_vec().into());
+            return Self::from_update(update.encode_to_vec().into());
         }
         let signer = request.signature_header().ok()?;
         Some(Self::Normal {
@@ -99,7 +99,7 @@ impl Identity {
         })
     }
 
-    fn of_update(update: Bytes) -> Option<Self> {
+    fn from_update(update: Bytes) -> Option<Self> {
         let creator = Opened::open(update.clone())
             .ok()?
             .signature_header()
@@ -133,7 +133,7 @@ impl Request {
         submission: Submission,
         creators: &mut CreatorCache,
     ) -> Result<Self, UnreadableRequest> {
-        let identity = Identity::of_entry(submission.envelope.entry()).ok_or(UnreadableRequest)?;
+        let identity = Identity::from_entry(submission.envelope.entry()).ok_or(UnreadableRequest)?;
         Ok(Self {
             id: identity.id(creators),
             submission,
@@ -154,29 +154,29 @@ impl Request {
 
 impl RequestId {
     /// Returns the id of a block entry, or `None` if its headers cannot be read.
-    pub fn of(entry: &Bytes) -> Option<Self> {
-        Some(Identity::of_entry(entry)?.id(&mut CreatorCache::default()))
+    pub fn from_entry(entry: &Bytes) -> Option<Self> {
+        Some(Identity::from_entry(entry)?.id(&mut CreatorCache::default()))
     }
 
     /// Returns the ids of the entries whose headers can be read.
-    pub(super) fn of_all(entries: &[Bytes]) -> Vec<Self> {
+    pub(super) fn from_entries(entries: &[Bytes]) -> Vec<Self> {
         let mut creators = CreatorCache::default();
-        let identities = entries.iter().filter_map(Identity::of_entry);
+        let identities = entries.iter().filter_map(Identity::from_entry);
         identities.map(|identity| identity.id(&mut creators)).collect()
     }
 
-    pub(super) fn of_opened(request: &Opened, creators: &mut CreatorCache) -> Option<Self> {
-        Some(Identity::of_opened(request)?.id(creators))
+    pub(super) fn from_opened(request: &Opened, creators: &mut CreatorCache) -> Option<Self> {
+        Some(Identity::from_opened(request)?.id(creators))
     }
 
     /// Returns the id of an envelope as submitted by a client. A config update gets the id of the config request that
     /// it becomes.
-    pub(super) fn of_submitted(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
+    pub(super) fn from_submitted(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
         let opened = Opened::open(entry.clone()).ok()?;
         if opened.channel_header.r#type == HeaderType::ConfigUpdate as i32 {
-            return Some(Identity::of_update(entry.clone())?.id(creators));
+            return Some(Identity::from_update(entry.clone())?.id(creators));
         }
-        Self::of_opened(&opened, creators)
+        Self::from_opened(&opened, creators)
     }
 }
 
@@ -197,7 +197,7 @@ impl PartialOrd for RequestId {
 
 impl fmt::Display for RequestInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (creator, id) = match Identity::of_entry(&self.0) {
+        let (creator, id) = match Identity::from_entry(&self.0) {
             Some(Identity::Normal { creator, nonce }) => {
                 let id = *TxId::compute(&nonce, &creator).as_bytes();
                 (creator, id)

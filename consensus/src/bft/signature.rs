@@ -75,18 +75,18 @@ pub fn check_block_signature(
     if covered.identifier() != Some(signer) {
         return Err(SignatureError::SignerMismatch);
     }
-    let is_of_proposal = covered.block_header == proposal.header
+    let covers_proposal = covered.block_header == proposal.header
         && proposal::signed_value(proposal).is_ok_and(|value| value == covered.orderer_metadata);
-    if !is_of_proposal {
+    if !covers_proposal {
         return Err(SignatureError::WrongBlock);
     }
     check(sender, &covered.message(), &signature.value, config, keys)
 }
 
 /// Returns the view that a block signature was created for, if its nonce encodes one.
-pub(super) fn made_for(signature: &Signature) -> Option<u64> {
+pub(super) fn signed_view(signature: &Signature) -> Option<u64> {
     let header = SignedMessage::read(&signature.msg)?.identifier_header;
-    bft::made_for(&IdentifierHeader::decode(header).ok()?.nonce)
+    bft::signed_view(&IdentifierHeader::decode(header).ok()?.nonce)
 }
 
 /// Whether two block signatures cover the same header and metadata.
@@ -106,11 +106,11 @@ pub fn distinct_valid(decision: &Decision, config: &BftConfig, keys: &dyn Keys) 
         if !signers.contains_key(&signer)
             && check_block_signature(signature, signer, &decision.proposal, config, keys).is_ok()
         {
-            signers.insert(signer, made_for(signature));
+            signers.insert(signer, signed_view(signature));
         }
     }
     let views: Vec<_> = signers.into_values().collect();
-    let together = bft::made_together(&views);
+    let together = bft::proof_sets(&views);
     together.iter().map(Vec::len).max().unwrap_or(0)
 }
 

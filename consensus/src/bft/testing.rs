@@ -166,7 +166,7 @@ pub(super) fn genesis() -> Decision {
         ..common::Metadata::default()
     };
     genesis.metadata.as_mut().unwrap().metadata[0] = slot.encode_to_vec().into();
-    Decision::of_block(&genesis, ConfigSeq(0)).unwrap()
+    Decision::from_block(&genesis, ConfigSeq(0)).unwrap()
 }
 
 /// Returns the Raft config block after `last` that migrates the channel to BFT.
@@ -174,7 +174,7 @@ pub(super) fn raft_config(last: &common::Block) -> common::Block {
     let last = last.header.as_ref().unwrap();
     let number = BlockNumber(last.number).next();
     let entries = vec![entry(HeaderType::Config, "to BFT")];
-    let mut made = block::next(number, &block::header_hash(last), entries);
+    let mut built = block::next(number, &block::header_hash(last), entries);
     let slot = common::Metadata {
         value: block::orderer_metadata_value(number, Bytes::new()),
         signatures: vec![common::MetadataSignature {
@@ -183,8 +183,8 @@ pub(super) fn raft_config(last: &common::Block) -> common::Block {
             ..common::MetadataSignature::default()
         }],
     };
-    made.metadata.as_mut().unwrap().metadata[0] = slot.encode_to_vec().into();
-    made
+    built.metadata.as_mut().unwrap().metadata[0] = slot.encode_to_vec().into();
+    built
 }
 
 /// Returns the decision after `last`, with one request and the signatures of `signers`.

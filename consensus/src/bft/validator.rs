@@ -68,7 +68,7 @@ impl MetadataValidator for BftValidator {
         if new.kind != BFT {
             return Ok(());
         }
-        match bft::options_in_force(&new.metadata, &change.new.orderer().batch_size) {
+        match bft::effective_options(&new.metadata, &change.new.orderer().batch_size) {
             // Rotation is rejected last, below, as in Fabric.
             Ok(_) | Err(BftOptionsError::Rotation) => {}
             Err(error) => return Err(BftMetadataError::Options(error).into()),
@@ -140,7 +140,7 @@ fn check_agreement(bundle: &Bundle) -> Result<(), BftMetadataError> {
         return Err(BftMetadataError::BlockValidation { consenters });
     }
     let orderer = bundle.orderer();
-    let options = bft::options_in_force(&orderer.consensus_type.metadata, &orderer.batch_size)?;
+    let options = bft::effective_options(&orderer.consensus_type.metadata, &orderer.batch_size)?;
     if options.leader_rotation() == Rotation::On {
         return Err(BftMetadataError::Rotation);
     }

@@ -139,7 +139,7 @@ impl Protocol for RaftProtocol {
         let mut intake = self.intake.subscribe();
         tokio::select! {
             biased;
-            taken = self.inbox.put_when_room(from, message) => taken?,
+            taken = self.inbox.put_or_wait(from, message) => taken?,
             _ = intake.wait_for(|intake| matches!(intake, Intake::NoLeader { .. })) => return Err(ReceiveError::Full),
         }
         match &*self.intake.borrow() {

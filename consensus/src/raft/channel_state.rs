@@ -17,7 +17,7 @@ pub trait ChannelState {
     fn consensus_type(&self) -> String;
     fn consensus_metadata(&self) -> Bytes;
     /// Returns this node's index in `members`, if any.
-    fn own_place(&self, members: &[Member]) -> Option<usize>;
+    fn own_index(&self, members: &[Member]) -> Option<usize>;
     /// Returns a durable block, or `None` if the ledger does not have it.
     fn find_block(&self, number: BlockNumber) -> Result<Option<Block>, BlockReadError>;
 
@@ -52,7 +52,7 @@ impl ChannelState for dyn ConsenterSupport + '_ {
         ConsenterSupport::consensus_metadata(self)
     }
 
-    fn own_place(&self, members: &[Member]) -> Option<usize> {
+    fn own_index(&self, members: &[Member]) -> Option<usize> {
         ConsenterSupport::own_place(self, members)
     }
 

@@ -78,7 +78,7 @@ impl Queue {
     }
 
     /// An empty queue accepts a message of any size.
-    fn has_room(waiting: usize, bytes: usize, bytes_max: usize) -> bool {
+    fn has_capacity(waiting: usize, bytes: usize, bytes_max: usize) -> bool {
         waiting == 0 || waiting + bytes <= bytes_max
     }
 }
@@ -90,7 +90,7 @@ impl Inbox {
         Ok(())
     }
 
-    pub(super) async fn put_when_room(
+    pub(super) async fn put_or_wait(
         &self,
         from: ConsenterId,
         message: ClusterMessage,
@@ -131,8 +131,8 @@ impl Inbox {
             let Some((received, bytes)) = waiting.submitted.pop() else {
                 break;
             };
-            if let Some(of_sender) = waiting.submitted_bytes.get_mut(&received.0) {
-                *of_sender -= bytes;
+            if let Some(sender_bytes) = waiting.submitted_bytes.get_mut(&received.0) {
+                *sender_bytes -= bytes;
             }
             taken.push(received);
         }
@@ -174,11 +174,11 @@ impl Queues {
         let bytes = size(&message);
         let (queue, bytes_max) = match &message {
             ClusterMessage::Submit { mark: Some(_), .. } => {
-                let of_sender = self.submitted_bytes.entry(from).or_default();
+                let sender_bytes = self.submitted_bytes.entry(from).or_default();
                 let received = (from, message);
                 return put(
                     &mut self.submitted,
-                    of_sender,
+                    sender_bytes,
                     SUBMITTED_BYTES_MAX,
                     received,
                     bytes,
@@ -202,7 +202,7 @@ fn put(
     received: InboxMessage,
     bytes: usize,
 ) -> Result<(), ReceiveError> {
-    if !Queue::has_room(*waiting, bytes, bytes_max) {
+    if !Queue::has_capacity(*waiting, bytes, bytes_max) {
         return Err(ReceiveError::Full);
     }
     *waiting += bytes;
@@ -320,7 +320,7 @@ mod tests {
     fn sender_of_unmarked_envelope_waits_for_capacity() {
         let inbox = Inbox::default();
         inbox.put(ONE, submit(UNMARKED_BYTES_MAX, None)).unwrap();
-        let mut late = Box::pin(inbox.put_when_room(TWO, submit(10, None)));
+        let mut late = Box::pin(inbox.put_or_wait(TWO, submit(10, None)));
         assert_eq!((&mut late).now_or_never(), None);
         let mut taken = Vec::new();
         inbox.take(&mut taken, false);

@@ -29,7 +29,7 @@ pub const GAP: u64 = 1 << 20;
 
 /// Replaces the log of `channel` with a log for member `id` that starts at block `newest`. `metadata` is the latest
 /// Raft metadata in the ledger. Returns the first index.
-pub fn begin_anew(
+pub fn reset_log(
     log: &dyn Wal,
     channel: &ChannelId,
     id: ConsenterId,
@@ -49,7 +49,7 @@ const LOG_NAME: &str = "raft log";
 pub struct StoppedRaft(pub StoppedWal);
 
 impl StoppedLog for StoppedRaft {
-    fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
+    fn check(&self, end: &LedgerEnd<'_>) -> LogCheck {
         let log = match open_log(&self.0, LOG_NAME) {
             Err(RepairError::NoLog { .. }) => return without_log(end),
             Err(error) => return LogCheck::Loss(error.to_string()),
@@ -62,7 +62,7 @@ impl StoppedLog for StoppedRaft {
             (_, Err(error)) => return LogCheck::Loss(error.to_string()),
         };
         match (
-            loss_of(&log, end.newest.clone(), metadata),
+            detect_loss(&log, end.newest.clone(), metadata),
             &log.identity,
             end.own,
         ) {
@@ -80,11 +80,11 @@ impl StoppedLog for StoppedRaft {
         Ok(open_log(&self.0, LOG_NAME)?.accept_copy()?)
     }
 
-    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError> {
+    fn reset(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError> {
         let log = open_log(&self.0, LOG_NAME)?;
         let own = end.own.ok_or(RepairError::NotMember)?;
         let metadata = block_metadata(end.metadata, end.members.len()).map_err(unusable_ledger)?;
-        begin_anew(log, end.channel, own.id, end.newest, &metadata)
+        reset_log(log, end.channel, own.id, end.newest, &metadata)
     }
 }
 
@@ -141,14 +141,14 @@ fn tip_at(newest: Block, metadata: BlockMetadata) -> Result<Tip, StateError> {
 
 /// Returns evidence that part of `log` is lost, or `None` if the log is complete or never existed. `newest` is the
 /// ledger's latest block and `metadata` its latest Raft metadata.
-pub fn loss_of(log: &LogState, newest: Block, metadata: BlockMetadata) -> Option<String> {
+pub fn detect_loss(log: &LogState, newest: Block, metadata: BlockMetadata) -> Option<String> {
     match tip_at(newest, metadata) {
         Ok(tip) => loss(log, &tip),
         Err(error) => Some(error.to_string()),
     }
 }
 
-/// Like `loss_of`, for a known tip.
+/// Like `detect_loss`, for a known tip.
 pub(super) fn loss(log: &LogState, tip: &Tip) -> Option<String> {
     let identity = log.identity.as_ref()?;
     identity.lost.clone().or_else(|| find_loss(log, identity, tip))
@@ -174,13 +174,13 @@ mod tests {
         next(BlockNumber(7), &[1; 32], vec![Bytes::from_static(b"envelope")])
     }
 
-    fn begun() -> LogState {
+    fn started_log() -> LogState {
         let folder = tempfile::tempdir().unwrap();
         let (wal, snap) = (folder.path().join("wal"), folder.path().join("snap"));
         let channel = ChannelId::parse("ch1").unwrap();
         let log = EngineLog::open(&wal, &snap).unwrap();
         for _ in 0..2 {
-            let index = begin_anew(&log, &channel, ConsenterId(3), &block(), &metadata(20)).unwrap();
+            let index = reset_log(&log, &channel, ConsenterId(3), &block(), &metadata(20)).unwrap();
             assert_eq!(index, 20 + GAP);
         }
         drop(log);
@@ -189,23 +189,26 @@ mod tests {
 
     #[test]
     fn new_log_starts_above_old_log_and_is_complete() {
-        let log = begun();
+        let log = started_log();
         let checkpoint = log.checkpoint.clone().unwrap();
         assert_eq!((checkpoint.index, checkpoint.term), (20 + GAP, 20 + GAP));
         assert_eq!(checkpoint.block_number, BlockNumber(7));
         assert_eq!(checkpoint.voters, [1, 3, 4].map(ConsenterId));
         assert_eq!(log.identity.as_ref().unwrap().id, ConsenterId(3));
-        assert_eq!(loss_of(&log, block(), metadata(20)), None);
+        assert_eq!(detect_loss(&log, block(), metadata(20)), None);
     }
 
     #[test]
     fn log_behind_ledger_is_distinguished_from_missing_log() {
-        let mut log = begun();
+        let mut log = started_log();
         log.checkpoint = None;
-        assert!(loss_of(&log, block(), metadata(20)).is_some());
-        assert_eq!(loss_of(&LogState::default(), block(), metadata(20)), None);
-        let mut log = begun();
+        assert!(detect_loss(&log, block(), metadata(20)).is_some());
+        assert_eq!(detect_loss(&LogState::default(), block(), metadata(20)), None);
+        let mut log = started_log();
         log.identity.as_mut().unwrap().lost = Some("deleted".to_owned());
-        assert_eq!(loss_of(&log, block(), metadata(20)).as_deref(), Some("deleted"));
+        assert_eq!(
+            detect_loss(&log, block(), metadata(20)).as_deref(),
+            Some("deleted")
+        );
     }
 }

@@ -22,14 +22,14 @@ impl Membership for RaftValidator {
     fn check_block(
         &self,
         number: BlockNumber,
-        carried: &ConsenterMetadata,
+        recorded: &ConsenterMetadata,
         before: &ConsenterMetadata,
         config: &Bundle,
     ) -> Vec<String> {
         let (Ok(consenters), Ok(before)) = (consenters(config), read(before)) else {
             return Vec::new(); // already reported for the config or the previous block
         };
-        let metadata = match read(carried) {
+        let metadata = match read(recorded) {
             Ok(Some(metadata)) => metadata,
             Ok(None) => return Vec::new(),
             Err(error) => return vec![format!("block {number}: {error}")],

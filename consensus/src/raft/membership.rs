@@ -70,19 +70,19 @@ impl MemberChange {
         ids: &[ConsenterId],
         new: &[Consenter],
     ) -> Result<Self, MembershipError> {
-        let lacks = |set: &[Consenter], one: &Consenter| {
+        let is_missing = |set: &[Consenter], one: &Consenter| {
             !set.iter()
                 .any(|other| other.client_tls_cert == one.client_tls_cert)
         };
-        let places = |from: &[Consenter], set: &[Consenter]| -> Vec<usize> {
+        let missing_indexes = |from: &[Consenter], set: &[Consenter]| -> Vec<usize> {
             (0..from.len())
-                .filter(|place| lacks(set, &from[*place]))
+                .filter(|position| is_missing(set, &from[*position]))
                 .collect()
         };
-        let (added, removed) = (places(new, old), places(old, new));
-        let id = |place: usize| {
-            let known = ids.get(place).copied();
-            known.unwrap_or(ConsenterId(place as u64 + 1))
+        let (added, removed) = (missing_indexes(new, old), missing_indexes(old, new));
+        let id = |position: usize| {
+            let known = ids.get(position).copied();
+            known.unwrap_or(ConsenterId(position as u64 + 1))
         };
         match (&added[..], &removed[..]) {
             ([], []) => Ok(Self::None),
@@ -93,8 +93,8 @@ impl MemberChange {
                 index: *index,
             }),
             _ => Err(MembershipError::MoreThanOne {
-                added: added.iter().map(|place| address(&new[*place])).collect(),
-                removed: removed.iter().map(|place| address(&old[*place])).collect(),
+                added: added.iter().map(|position| address(&new[*position])).collect(),
+                removed: removed.iter().map(|position| address(&old[*position])).collect(),
             }),
         }
     }

@@ -163,7 +163,7 @@ impl Node {
 
     /// Whether the last durable entry is of the current term.
     pub(super) fn has_entry_of_current_term(&self) -> bool {
-        let last = self.window().place(self.persisted_index());
+        let last = self.window().position(self.persisted_index());
         last.is_some_and(|last| last.term == self.term())
     }
 

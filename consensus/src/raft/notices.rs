@@ -114,7 +114,7 @@ impl Notices {
                     "Abandoned {count} accepted envelopes that were not found in any block: {reason}"
                 );
             }
-            Notice::TakenUp { waiting } => {
+            Notice::Restored { waiting } => {
                 emit!(
                     info,
                     self,
@@ -127,7 +127,7 @@ impl Notices {
             Notice::MembersChanged { voters } => {
                 emit!(info, self, "Members of the cluster are now {}", list(voters));
             }
-            Notice::CheckpointMade { block } => {
+            Notice::CheckpointCreated { block } => {
                 emit!(info, self, "Created a checkpoint at block [{}]", block.0);
             }
             Notice::SuspectingEviction { leaderless } => self.suspecting_eviction(*leaderless),
@@ -140,7 +140,7 @@ impl Notices {
     }
 
     /// Logs the number of envelopes saved when the chain stops.
-    pub(super) fn left(&self, waiting: usize, when: &str) {
+    pub(super) fn log_saved(&self, waiting: usize, when: &str) {
         emit!(
             warn,
             self,

@@ -13,7 +13,7 @@ use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use super::block_metadata::{consenter_ids, first_block_metadata, read, read_block_metadata};
 use super::channel_state::ChannelState;
-use super::core::{ConfigInForce, Origin, Start, Tip};
+use super::core::{ActiveConfig, Origin, Start, Tip};
 use super::error::StateError;
 use super::ledger_only::{loss, new_log};
 use crate::consenter::{ConsenterMetadata, HandleChainError};
@@ -47,18 +47,18 @@ pub fn open(
     let unusable = |error: StateError| HandleChainError::Unusable {
         reason: error.to_string(),
     };
-    let config = config_in_force(support).map_err(unusable)?;
-    let place = support
-        .own_place(&Member::from_raft_entries(&config.consenters))
+    let config = active_config(support).map_err(unusable)?;
+    let index = support
+        .own_index(&Member::from_raft_entries(&config.consenters))
         .ok_or(HandleChainError::NotMember)?;
     let members = config.consenters.len();
     let recorded = read(metadata).map_err(unusable)?;
-    let takes_over = recorded.is_none() && is_first_of_raft(support);
+    let takes_over = recorded.is_none() && is_first_raft_block(support);
     let recorded = recorded.or_else(|| takes_over.then(|| first_block_metadata(members)));
     let tip = tip(support, recorded, members).map_err(unusable)?;
     let id = consenter_ids(&tip.metadata, members)
         .map_err(unusable)?
-        .get(place)
+        .get(index)
         .copied();
     let id = id.ok_or(HandleChainError::NotMember)?;
     let log = own_log(support, &tip, id, (members == 1, takes_over), log).map_err(unusable)?;
@@ -80,7 +80,7 @@ pub fn open(
 
 /// Whether the latest block is the config block that switched the channel to Raft. Returns false for an unreadable
 /// ledger; that error is reported elsewhere.
-fn is_first_of_raft(support: &(impl ChannelState + ?Sized)) -> bool {
+fn is_first_raft_block(support: &(impl ChannelState + ?Sized)) -> bool {
     let kind_before = || {
         let before = support
             .read_block(BlockNumber(support.height().0.checked_sub(2)?))
@@ -97,15 +97,15 @@ fn own_log(
     support: &(impl ChannelState + ?Sized),
     tip: &Tip,
     id: ConsenterId,
-    (is_alone, takes_over): (bool, bool),
+    (is_only_member, takes_over): (bool, bool),
     log: &dyn Wal,
 ) -> Result<LogState, StateError> {
     let channel = support.channel_id();
     let found = log.load(channel)?;
-    match lost_log(&found, tip, id, is_alone, takes_over) {
+    match lost_log(&found, tip, id, is_only_member, takes_over) {
         LostLog::No => return Ok(found),
         LostLog::Record(identity) => write_identity(channel, log, identity)?,
-        LostLog::BeginAnew => {
+        LostLog::Reset => {
             log.write(&[(channel.clone(), new_log(id, tip))])?;
             tracing::warn!(%channel, "Starting a new raft log after block [{}]: this node is the channel's only consenter", tip.number.0);
         }
@@ -121,36 +121,40 @@ enum LostLog {
     /// Persist this identity.
     Record(Identity),
     /// Start a new log after the end of the ledger.
-    BeginAnew,
+    Reset,
 }
 
 /// The only member of a channel has no peer to fetch the log from, and no peer relies on its log. The member starts a
 /// new log if it is known to have had a log for these blocks, or if another consensus type ordered the blocks.
-fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_alone: bool, takes_over: bool) -> LostLog {
+fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_only_member: bool, takes_over: bool) -> LostLog {
     let Some(identity) = &found.identity else {
         return match tip.number {
-            _ if !is_alone || *found != LogState::default() => LostLog::No,
-            _ if takes_over => LostLog::BeginAnew,
+            _ if !is_only_member || *found != LogState::default() => LostLog::No,
+            _ if takes_over => LostLog::Reset,
             BlockNumber::GENESIS => LostLog::No,
             _ => LostLog::Record(Identity::unproven(id)),
         };
     };
-    let was_alone = found.members.voters.iter().all(|voter| *voter == id);
+    let was_only_member = found.members.voters.iter().all(|voter| *voter == id);
     if identity.id == Identity::UNKNOWN_ID {
         // The ledger's id is never older than the log's id.
         let known = Identity {
             id,
             ..identity.clone()
         };
-        LostLog::Record(if is_alone { Identity::unproven(id) } else { known })
-    } else if is_alone
-        && was_alone
+        LostLog::Record(if is_only_member {
+            Identity::unproven(id)
+        } else {
+            known
+        })
+    } else if is_only_member
+        && was_only_member
         && identity.id == id
         && found.retired.is_none()
         && !identity.is_copied()
         && loss(found, tip).is_some()
     {
-        LostLog::BeginAnew
+        LostLog::Reset
     } else {
         LostLog::No
     }
@@ -188,17 +192,17 @@ fn write_identity(channel: &ChannelId, log: &dyn Wal, identity: Identity) -> Res
 }
 
 /// Returns the parts of the current config that the core needs.
-pub(super) fn config_in_force(support: &(impl ChannelState + ?Sized)) -> Result<ConfigInForce, StateError> {
+pub(super) fn active_config(support: &(impl ChannelState + ?Sized)) -> Result<ActiveConfig, StateError> {
     let kind = support.consensus_type();
     if kind != ETCDRAFT {
         return Err(StateError::OtherType(kind));
     }
     let metadata = RaftMetadata::read(&support.consensus_metadata(), Severity::Commit)?;
-    Ok(ConfigInForce {
+    Ok(ActiveConfig {
         sequence: support.config_seq(),
         batch: support.batch_config(),
         lists_this_node: support
-            .own_place(&Member::from_raft_entries(&metadata.consenters))
+            .own_index(&Member::from_raft_entries(&metadata.consenters))
             .is_some(),
         consenters: metadata.consenters,
         options: metadata.options,
@@ -293,8 +297,8 @@ mod tests {
     #[test]
     fn single_member_replaces_its_corrupt_log() {
         let damaged = Identity::unreadable(OWN, "damage");
-        for (found, is_alone, expected) in [
-            (emptied(damaged.clone(), &[1]), true, LostLog::BeginAnew),
+        for (found, is_only_member, expected) in [
+            (emptied(damaged.clone(), &[1]), true, LostLog::Reset),
             (emptied(damaged.clone(), &[1]), false, LostLog::No),
             (emptied(damaged.clone(), &[1, 2]), true, LostLog::No),
             (
@@ -304,7 +308,7 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                lost_log(&found, &tip(7), OWN, is_alone, false),
+                lost_log(&found, &tip(7), OWN, is_only_member, false),
                 expected,
                 "{found:?}"
             );
@@ -327,9 +331,9 @@ mod tests {
         let found = emptied(unproven.clone(), &[]);
         assert_eq!(lost_log(&found, &tip(7), OWN, true, false), LostLog::No);
         let found = emptied(unproven.accepted().unwrap(), &[]);
-        assert_eq!(lost_log(&found, &tip(7), OWN, true, false), LostLog::BeginAnew);
+        assert_eq!(lost_log(&found, &tip(7), OWN, true, false), LostLog::Reset);
         assert_eq!(lost_log(&nothing, &tip(0), OWN, true, false), LostLog::No);
-        assert_eq!(lost_log(&nothing, &tip(7), OWN, true, true), LostLog::BeginAnew);
+        assert_eq!(lost_log(&nothing, &tip(7), OWN, true, true), LostLog::Reset);
         assert_eq!(lost_log(&nothing, &tip(7), OWN, false, false), LostLog::No);
     }
 

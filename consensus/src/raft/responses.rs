@@ -12,7 +12,7 @@ use protos::{BlockNumber, Height};
 use super::channel_state::ChannelState;
 use super::core::{Candidate, Event};
 use super::error::StateError;
-use super::opening::{config_in_force, tip};
+use super::opening::{active_config, tip};
 use crate::block_source::Heights;
 use crate::member::Member;
 use crate::support::WriteError;
@@ -50,7 +50,7 @@ impl ChannelQuery {
     /// Creates a query for the other consenters in the current config and in the consensus metadata `former`. Returns
     /// `None` if there is no orderer to query, in which case the channel is new.
     pub fn new(support: &(impl ChannelState + ?Sized), first: Option<Hash>, former: &Bytes) -> Option<Self> {
-        let mut others = config_in_force(support).map_or(Vec::new(), |config| config.consenters);
+        let mut others = active_config(support).map_or(Vec::new(), |config| config.consenters);
         let former = RaftMetadata::read(former, Severity::Commit).map_or(Vec::new(), |read| read.consenters);
         for consenter in former {
             if !others.contains(&consenter) {
@@ -58,7 +58,7 @@ impl ChannelQuery {
             }
         }
         let mut others = Member::from_raft_entries(&others);
-        while let Some(own) = support.own_place(&others) {
+        while let Some(own) = support.own_index(&others) {
             others.remove(own);
         }
         let is_needed = first.is_some() || !others.is_empty() || has_several_endpoints(support);
@@ -86,7 +86,8 @@ impl ChannelQuery {
 
     /// Whether a majority, including this node, has height 1 and none is higher.
     fn is_new(&self, heights: &Heights) -> bool {
-        let new = |told: &mut dyn Iterator<Item = Height>| told.filter(|height| *height == NEW).count();
+        let new =
+            |reported: &mut dyn Iterator<Item = Height>| reported.filter(|height| *height == NEW).count();
         // One node may have responded at both of its addresses.
         let endpoints = new(&mut heights.endpoints.iter().copied());
         let consenters = new(&mut heights.consenters.iter().flatten().copied());
@@ -101,7 +102,7 @@ impl ChannelQuery {
         } else {
             "a majority of the consenters"
         };
-        let told = self
+        let reported = self
             .others
             .iter()
             .zip(&heights.consenters)
@@ -113,11 +114,11 @@ impl ChannelQuery {
                     Some(height) => format!("{host}:{port} has height {height}"),
                 }
             });
-        let told: Vec<_> = told.collect();
+        let reported: Vec<_> = reported.collect();
         let endpoints: Vec<_> = heights.endpoints.iter().map(ToString::to_string).collect();
         let waiting = format!(
             "Waiting for {who} to report whether the channel still exists: {}",
-            told.join(", ")
+            reported.join(", ")
         );
         if endpoints.is_empty() {
             return waiting;
@@ -139,7 +140,7 @@ fn have_no_blocks(heights: &Heights) -> bool {
 
 /// Builds the event that reports a completed fetch.
 pub fn caught_up(support: &(impl ChannelState + ?Sized)) -> Result<Event, StateError> {
-    let config = match config_in_force(support) {
+    let config = match active_config(support) {
         Err(StateError::OtherType(_)) => return Ok(Event::CaughtUpToOtherType),
         config => config?,
     };
@@ -189,7 +190,7 @@ fn lists_this_node(support: &(impl ChannelState + ?Sized), block: &Block) -> Res
     let bundle = Bundle::from_block(block).map_err(Box::new)?;
     match consenters_of(bundle.orderer())? {
         Consenters::Raft(consenters) => Ok(support
-            .own_place(&Member::from_raft_entries(&consenters))
+            .own_index(&Member::from_raft_entries(&consenters))
             .is_some()),
         // The change of consensus type is handled once that block is in the ledger.
         Consenters::Solo | Consenters::Bft(_) => Ok(true),
@@ -198,7 +199,7 @@ fn lists_this_node(support: &(impl ChannelState + ?Sized), block: &Block) -> Res
 
 /// Builds the event that reports a durable config block.
 pub fn config_applied(support: &(impl ChannelState + ?Sized), number: BlockNumber) -> Event {
-    match config_in_force(support) {
+    match active_config(support) {
         Ok(config) => Event::ConfigApplied { number, config },
         Err(StateError::OtherType(kind)) => Event::TypeChanged { number, kind },
         Err(error) => Event::WriteFailed(WriteError {
@@ -229,7 +230,7 @@ mod tests {
     fn heights(endpoints: &[u64], consenters: &[Option<u64>]) -> Heights {
         Heights {
             endpoints: endpoints.iter().copied().map(Height).collect(),
-            consenters: consenters.iter().map(|told| told.map(Height)).collect(),
+            consenters: consenters.iter().map(|reported| reported.map(Height)).collect(),
         }
     }
 
@@ -240,7 +241,7 @@ mod tests {
 
     #[test]
     fn channel_is_new_if_majority_has_only_genesis() {
-        for (endpoints, told, members, expected) in [
+        for (endpoints, reported, members, expected) in [
             (&[][..], &[][..], 1, true),
             (&[], &[None], 2, false),
             (&[1], &[None], 2, true),
@@ -254,7 +255,7 @@ mod tests {
             (&[1], &[Some(1), None, None], 4, false),
             (&[1, 1], &[Some(1), None, None, None], 5, true),
         ] {
-            let heights = heights(endpoints, told);
+            let heights = heights(endpoints, reported);
             let found = question(members, None).is_new(&heights);
             assert_eq!(found, expected, "{heights:?} of {members}");
         }
@@ -264,7 +265,7 @@ mod tests {
     fn removed_channel_status_follows_first_block_or_unanimous_absence() {
         let question = question(3, Some([7; 32]));
         let known = |is_known| Some(ChannelStatus::HasBlocks { is_known });
-        for (told, shown, expected) in [
+        for (reported, shown, expected) in [
             (heights(&[], &[Some(1), None]), &[][..], None),
             (heights(&[1, 1], &[Some(1), None]), &[], None),
             (heights(&[], &[Some(1), Some(0)]), &[], Some(ChannelStatus::New)),
@@ -273,15 +274,15 @@ mod tests {
             (heights(&[5], &[None, None]), &[[8; 32]], known(false)),
             (heights(&[5], &[None, None]), &[[8; 32], [7; 32]], known(true)),
         ] {
-            let found = question.evaluate(&told, shown);
-            assert_eq!(found, expected, "{told:?}, {shown:?}");
+            let found = question.evaluate(&reported, shown);
+            assert_eq!(found, expected, "{reported:?}, {shown:?}");
         }
     }
 
     #[test]
     fn channel_is_not_new_if_any_node_has_blocks() {
         let question = question(3, None);
-        for (told, expected) in [
+        for (reported, expected) in [
             (heights(&[], &[None, Some(0)]), None),
             (heights(&[], &[None, Some(1)]), Some(ChannelStatus::New)),
             (
@@ -293,8 +294,8 @@ mod tests {
                 Some(ChannelStatus::HasBlocks { is_known: false }),
             ),
         ] {
-            let found = question.evaluate(&told, &[]);
-            assert_eq!(found, expected, "{told:?}");
+            let found = question.evaluate(&reported, &[]);
+            assert_eq!(found, expected, "{reported:?}");
         }
     }
 

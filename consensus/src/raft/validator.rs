@@ -125,14 +125,14 @@ fn check_certificates(
 ) -> Result<(), RaftMetadataError> {
     let msps = bundle.msps().orgs();
     let orderer_orgs = msps.filter(|(path, _)| path.starts_with(ORDERER_ORGS));
-    let authorities = TlsAuthorities::new(orderer_orgs.map(|(_, msp)| msp));
+    let cas = TlsAuthorities::new(orderer_orgs.map(|(_, msp)| msp));
     for (index, consenter) in consenters.iter().enumerate() {
         let is_new = newcomer == Some(index);
         for (side, pem) in [
             ("client", &consenter.client_tls_cert),
             ("server", &consenter.server_tls_cert),
         ] {
-            match authorities.check(pem, now) {
+            match cas.check(pem, now) {
                 Err(error) if is_new || !error.is_validity() => {
                     return Err(RaftMetadataError::Certificate {
                         consenter: address(consenter),

@@ -30,7 +30,7 @@ pub(super) struct Outgoing {
     pub(super) payload: Bytes,
     pub(super) is_snapshot: bool,
     /// A vote or pre-vote request.
-    pub(super) asks_for_vote: bool,
+    pub(super) is_vote_request: bool,
 }
 
 /// A validated message from another member.
@@ -78,7 +78,7 @@ impl Incoming {
         self.message.get_msg_type() == MessageType::MsgRequestPreVoteResponse
     }
 
-    pub(super) fn is_of_leader(&self) -> bool {
+    pub(super) fn is_from_leader(&self) -> bool {
         matches!(
             self.class,
             MessageClass::Append | MessageClass::Heartbeat | MessageClass::Snapshot
@@ -99,7 +99,7 @@ pub(super) fn encode(message: Message) -> Outgoing {
         kind,
         payload: to_wire(message).encode_to_vec().into(),
         is_snapshot: message_type == MessageType::MsgSnapshot,
-        asks_for_vote: matches!(
+        is_vote_request: matches!(
             message_type,
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
         ),
@@ -199,10 +199,10 @@ fn snapshot_from_wire(snapshot: raftpb::Snapshot) -> Snapshot {
     };
     let mut conf_state = ConfState::default();
     conf_state.set_voters(metadata.conf_state.unwrap_or_default().voters);
-    let place = out.mut_metadata();
-    place.set_conf_state(conf_state);
-    place.index = metadata.index;
-    place.term = metadata.term;
+    let snapshot_metadata = out.mut_metadata();
+    snapshot_metadata.set_conf_state(conf_state);
+    snapshot_metadata.index = metadata.index;
+    snapshot_metadata.term = metadata.term;
     out
 }
 

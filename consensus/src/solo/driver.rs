@@ -10,7 +10,7 @@ use super::chain::SoloProtocol;
 use super::core::{Action, Event, SoloCore};
 use super::writer::{Job, Writer};
 use crate::backlog::{Backlog, SUBMITTED_AT_ONCE_MAX};
-use crate::batch_timer::{BatchTimer, asked_to_halt};
+use crate::batch_timer::{BatchTimer, halt_requested};
 use crate::chain::{ChainFailure, Ended};
 use crate::lifecycle::{DriverExit, panic, panicked};
 use crate::shell::{DriverLink, SharedState};
@@ -72,7 +72,7 @@ impl Driver {
                     None => self.exit = Some(DriverExit::Failed(panic("writer", "the writer exited before its driver"))),
                 },
                 token = self.timer.fired() => self.step(Event::BatchTimerFired { token }),
-                () = asked_to_halt(&mut self.halt), if !halting => {
+                () = halt_requested(&mut self.halt), if !halting => {
                     halting = true;
                     self.backlog.close();
                 }
@@ -115,10 +115,10 @@ impl Driver {
         match action {
             Action::WriteBlock { number, batch } => {
                 self.stopwatch.cut();
-                self.hand_over(Job::Block { number, batch });
+                self.submit_job(Job::Block { number, batch });
             }
             Action::WriteConfigBlock { number, envelope } => {
-                self.hand_over(Job::ConfigBlock { number, envelope });
+                self.submit_job(Job::ConfigBlock { number, envelope });
             }
             Action::ArmBatchTimer { token, after } => {
                 self.stopwatch.pending(true);
@@ -141,7 +141,7 @@ impl Driver {
         }
     }
 
-    fn hand_over(&mut self, job: Job) {
+    fn submit_job(&mut self, job: Job) {
         // If the job channel is closed, the event channel closes too, which stops this driver.
         if let Err(mpsc::error::TrySendError::Full(_)) = self.jobs.try_send(job) {
             unreachable!("the core exceeded the limit of in-flight blocks");

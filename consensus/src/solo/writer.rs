@@ -59,7 +59,7 @@ impl Writer {
             tokio::select! {
                 biased; // submit all queued blocks before waiting, so that one sync covers them
                 job = self.jobs.recv(), if more => match job {
-                    Some(job) => writing.push_back(self.hand_over(job)),
+                    Some(job) => writing.push_back(self.submit(job)),
                     None => more = false,
                 },
                 Some(event) = writing.next(), if !writing.is_empty() => {
@@ -75,17 +75,17 @@ impl Writer {
     }
 
     /// Passes the block to the support immediately. The future resolves to the resulting event.
-    fn hand_over(&self, job: Job) -> BoxFuture<'static, Event> {
+    fn submit(&self, job: Job) -> BoxFuture<'static, Event> {
         match job {
             Job::Block { number, batch } => {
-                let block = self.make(number, batch);
+                let block = self.create_block(number, batch);
                 let written = self.support.write_block(block, ConsenterMetadata::default());
                 written
                     .map(move |result| report(result, || Event::Written { number }))
                     .boxed()
             }
             Job::ConfigBlock { number, envelope } => {
-                let block = self.make(number, vec![envelope]);
+                let block = self.create_block(number, vec![envelope]);
                 let written = self
                     .support
                     .write_config_block(block, ConsenterMetadata::default());
@@ -97,11 +97,11 @@ impl Writer {
         }
     }
 
-    fn make(&self, number: BlockNumber, batch: Vec<Envelope>) -> Block {
+    fn create_block(&self, number: BlockNumber, batch: Vec<Envelope>) -> Block {
         let block = self.support.create_next_block(batch);
-        let made = block.header.as_ref().map(|header| header.number);
+        let created_number = block.header.as_ref().map(|header| header.number);
         assert_eq!(
-            made,
+            created_number,
             Some(number.0),
             "core and support disagree on the block number"
         );

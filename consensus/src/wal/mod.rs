@@ -25,7 +25,7 @@ pub use retire::retire;
 pub(crate) use state::VoterChange;
 pub use state::{
     Checkpoint, EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt,
-    RetiredLogOrigin, SavedEnvelope, SavedEnvelopes, TakenPart,
+    Participants, RetiredLogOrigin, SavedEnvelope, SavedEnvelopes,
 };
 pub use storage::{BrokenLog, EngineLog};
 use writer::LogWriter;

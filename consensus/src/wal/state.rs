@@ -27,17 +27,17 @@ pub struct LogState {
     /// Envelopes that the last run accepted and did not order. Empty once the next run has restored them.
     pub saved: SavedEnvelopes,
     /// Other participants. May be stale: use [`known`](Self::known).
-    pub taken_part: TakenPart,
+    pub participants: Participants,
 }
 
 impl LogState {
     /// Returns the recorded participants. They are treated as unknown if the term was advanced by a version that does
     /// not record participants.
-    pub fn known(&self) -> TakenPart {
-        if self.taken_part.term == self.hard_state.term {
-            return self.taken_part.clone();
+    pub fn known(&self) -> Participants {
+        if self.participants.term == self.hard_state.term {
+            return self.participants.clone();
         }
-        TakenPart::default()
+        Participants::default()
     }
 
     /// Drops unreadable entries and the checkpoint, keeps the records, and marks the log as lost.
@@ -68,8 +68,8 @@ impl LogState {
         if let Some(saved) = write.saved_after() {
             self.saved = saved.clone();
         }
-        if let Some(taken_part) = write.taken_part.as_deref() {
-            self.taken_part = taken_part.clone();
+        if let Some(participants) = write.participants.as_deref() {
+            self.participants = participants.clone();
         }
         if let Some(identity) = &write.identity {
             self.identity = Some(identity.clone());
@@ -178,7 +178,7 @@ impl Identity {
 /// The members known to have participated in a channel. A member without a log uses this list to establish that it is
 /// new and has not forgotten a vote (ADR 017).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TakenPart {
+pub struct Participants {
     /// The term of the hard state at the time of writing. Versions without this record do not update it.
     pub term: u64,
     /// `ids` is complete from this id on.
@@ -186,7 +186,7 @@ pub struct TakenPart {
     pub ids: BTreeSet<ConsenterId>,
 }
 
-impl Default for TakenPart {
+impl Default for Participants {
     fn default() -> Self {
         Self {
             term: 0,
@@ -363,19 +363,19 @@ pub struct LogWrite {
     /// `resets` and `retires` clear the stored envelopes. Boxed like `retires`.
     pub saved: Option<Box<SavedEnvelopes>>,
     /// Boxed like `retires`.
-    pub taken_part: Option<Box<TakenPart>>,
+    pub participants: Option<Box<Participants>>,
 }
 
 impl LogWrite {
     /// Copies the records of `state`, without entries and checkpoint.
-    pub fn of_records(state: &LogState) -> Self {
+    pub fn from_records(state: &LogState) -> Self {
         Self {
             identity: state.identity.clone(),
             hard_state: Some(state.hard_state),
             members: Some(state.members.clone()),
             retires: state.retired.clone().map(Box::new),
             saved: Some(Box::new(state.saved.clone())),
-            taken_part: Some(Box::new(state.taken_part.clone())),
+            participants: Some(Box::new(state.participants.clone())),
             ..Self::default()
         }
     }
@@ -390,7 +390,7 @@ impl LogWrite {
             seen: BlockNumber(0),
             envelopes: Vec::new(),
         };
-        let goes = self.resets || self.retires.is_some();
-        self.saved.as_deref().or(goes.then_some(&NONE))
+        let is_discarded = self.resets || self.retires.is_some();
+        self.saved.as_deref().or(is_discarded.then_some(&NONE))
     }
 }

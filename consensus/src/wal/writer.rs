@@ -211,12 +211,12 @@ mod tests {
     /// The channel and identity of each write in one `write` call.
     type Call = Vec<(String, u64)>;
 
-    /// Records calls without storing data. Each call takes its result from `answers` and waits for the gate.
+    /// Records calls without storing data. Each call takes its result from `errors` and waits for the gate.
     #[derive(Default)]
     struct FakeLog {
         gate: Mutex<()>,
         calls: Mutex<Vec<Call>>,
-        answers: Mutex<Vec<LogError>>,
+        errors: Mutex<Vec<LogError>>,
     }
 
     impl Wal for FakeLog {
@@ -232,8 +232,8 @@ mod tests {
                 .collect();
             let bad = call.iter().any(|(channel, _)| channel == "bad");
             self.calls.lock().unwrap().push(call);
-            if let Some(answer) = self.answers.lock().unwrap().pop() {
-                return Err(answer);
+            if let Some(response) = self.errors.lock().unwrap().pop() {
+                return Err(response);
             }
             if bad {
                 return Err(LogError::failed("wal", "a gap"));
@@ -322,7 +322,7 @@ mod tests {
     async fn write_is_retried_until_disk_has_space() {
         let log = Arc::new(FakeLog::default());
         let (path, source) = ("wal".into(), Arc::new(std::io::Error::other("no space")));
-        log.answers
+        log.errors
             .lock()
             .unwrap()
             .push(LogError::DiskFull { path, source });

@@ -55,7 +55,7 @@ impl State {
         record
     }
 
-    pub(super) fn is_given_up(&self, number: BlockNumber) -> bool {
+    pub(super) fn is_accepted_loss(&self, number: BlockNumber) -> bool {
         self.record.gaps.iter().any(|gap| gap.contains(&number.0))
     }
 }
@@ -89,7 +89,9 @@ impl ChannelArchive {
             .0
             .checked_sub(1)
             .map(|number| inspection.read_kept(BlockNumber(number)));
-        let hash = before.transpose()?.map(|block| ShortHash::of(block.hash()));
+        let hash = before
+            .transpose()?
+            .map(|block| ShortHash::from_hash(block.hash()));
         let chain = PrunedChain {
             folder: inspection.folder(),
             first: (first, hash.unwrap_or_default()),

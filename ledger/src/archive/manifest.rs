@@ -20,7 +20,7 @@ const OBJECT_SUFFIX: &str = ".blocks";
 pub(super) struct ShortHash(u64);
 
 impl ShortHash {
-    pub(super) fn of(hash: &[u8]) -> Self {
+    pub(super) fn from_hash(hash: &[u8]) -> Self {
         Self(hash.first_chunk().copied().map_or(0, u64::from_be_bytes))
     }
 
@@ -144,7 +144,7 @@ impl Manifest {
         self.object = object_name(span, &self.parts);
     }
 
-    pub(super) fn part_of(&self, number: BlockNumber) -> Option<&Part> {
+    pub(super) fn part_containing(&self, number: BlockNumber) -> Option<&Part> {
         self.parts.iter().rfind(|part| part.first <= number.0)
     }
 }
@@ -153,7 +153,7 @@ impl Manifest {
 /// repair.
 fn object_name(span: &Span, parts: &[Part]) -> String {
     let content = data_hash(parts.iter().map(|part| part.sha256.as_bytes()));
-    let (content, revision) = (ShortHash::of(&content).0, revision_suffix(span.revision));
+    let (content, revision) = (ShortHash::from_hash(&content).0, revision_suffix(span.revision));
     format!(
         "{}-{content:016x}{revision}{OBJECT_SUFFIX}",
         numbers(span.segment)

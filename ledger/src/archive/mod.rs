@@ -107,7 +107,7 @@ impl ChannelArchive {
     }
 
     /// Returns the contiguous range of archived blocks that reaches or continues from block `at`, which may be empty.
-    pub fn around(&self, at: BlockNumber) -> Range<BlockNumber> {
+    pub fn contiguous_range(&self, at: BlockNumber) -> Range<BlockNumber> {
         let spans = &self.state().spans;
         let mut row = at..at;
         for span in spans.range(..at).rev().map(|(_, span)| span) {
@@ -160,7 +160,10 @@ impl ChannelArchive {
     /// The segments whose last read failed, and that were not given up.
     pub fn faulty(&self) -> Vec<Segment> {
         let state = self.state();
-        let firsts = state.faults.keys().filter(|first| !state.is_given_up(**first));
+        let firsts = state
+            .faults
+            .keys()
+            .filter(|first| !state.is_accepted_loss(**first));
         firsts
             .filter_map(|first| Some(state.spans.get(first)?.segment))
             .collect()
@@ -236,7 +239,9 @@ impl ChannelArchive {
 
     fn fetch(&self, span: &Span, number: BlockNumber) -> Result<Arc<[SealedBlock]>, ArchiveError> {
         let manifest = self.manifest(span)?;
-        let part = manifest.part_of(number).ok_or(ArchiveError::Missing(number))?;
+        let part = manifest
+            .part_containing(number)
+            .ok_or(ArchiveError::Missing(number))?;
         let blocks: Arc<[SealedBlock]> = self.part(&manifest, part)?.into();
         self.archive.cache.insert(&self.channel, span, &blocks);
         Ok(blocks)
@@ -248,11 +253,12 @@ impl ChannelArchive {
         let broken = |next| self.damaged(&manifest.object, Corruption::BrokenChain(next));
         for part in &manifest.parts {
             for block in self.part(manifest, part)? {
-                let links = next == BlockNumber::GENESIS || ShortHash::of(block.previous_hash()) == hash;
+                let links =
+                    next == BlockNumber::GENESIS || ShortHash::from_hash(block.previous_hash()) == hash;
                 if block.number() != next || !links {
                     return Err(broken(next));
                 }
-                (next, hash) = (next.next(), ShortHash::of(block.hash()));
+                (next, hash) = (next.next(), ShortHash::from_hash(block.hash()));
             }
         }
         if (next, hash) != (span.segment.end, span.last) {
@@ -312,7 +318,7 @@ impl ChannelArchive {
         if let Some(hash) = hashes().get(&number) {
             return Ok(*hash);
         }
-        let hash = ShortHash::of(&hash_before(reader, number)?);
+        let hash = ShortHash::from_hash(&hash_before(reader, number)?);
         hashes().insert(number, hash);
         Ok(hash)
     }

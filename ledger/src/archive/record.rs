@@ -112,7 +112,9 @@ impl Record {
     }
 
     pub(super) fn short_hash_before(&self, number: BlockNumber) -> Option<ShortHash> {
-        Some(ShortHash::of(&hex::decode(self.hashes.get(&number.0)?).ok()?))
+        Some(ShortHash::from_hash(
+            &hex::decode(self.hashes.get(&number.0)?).ok()?,
+        ))
     }
 
     pub(super) fn hash_before(&self, number: BlockNumber) -> Option<Hash> {

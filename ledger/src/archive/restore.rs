@@ -43,7 +43,7 @@ impl ChannelArchive {
         let corrupt = state
             .faults
             .iter()
-            .filter(|(number, fault)| fault.is_loss && **number < first && !state.is_given_up(**number));
+            .filter(|(number, fault)| fault.is_loss && **number < first && !state.is_accepted_loss(**number));
         lost.extend(corrupt.filter_map(|(number, _)| Some(state.spans.get(number)?.segment)));
         lost.sort_by_key(|segment| segment.first);
         lost
@@ -70,7 +70,7 @@ impl ChannelArchive {
 
     /// Begins to restore a [`lost`](Self::lost) segment, whose first block links to `previous`.
     pub fn restore(&self, lost: Segment, previous: &Hash) -> Restoration<'_> {
-        let (first, hash) = (lost.first, ShortHash::of(previous));
+        let (first, hash) = (lost.first, ShortHash::from_hash(previous));
         Restoration {
             archive: self,
             lost,
@@ -96,7 +96,7 @@ impl Restoration<'_> {
             return Err(ArchiveError::OtherChain(number));
         }
         self.builder.push(block).ok_or(ArchiveError::NoBlock(number))?;
-        (self.span.segment.end, self.span.last) = (number.next(), ShortHash::of(block.hash()));
+        (self.span.segment.end, self.span.last) = (number.next(), ShortHash::from_hash(block.hash()));
         self.last_hash = *block.hash();
         Ok(())
     }

@@ -46,10 +46,10 @@ impl Cursor {
         let (Some(start), Some(stop)) = (&seek.start, &seek.stop) else {
             return Err(SeekStatus::BadRequest);
         };
-        let next = start_of(start, height)?;
+        let next = start_number(start, height)?;
         Ok(Self {
             next,
-            stop: stop_of(stop, start, next, height)?,
+            stop: stop_number(stop, start, next, height)?,
             waits: seek.behavior != SeekBehavior::FailIfNotReady as i32,
             ended: None,
         })
@@ -92,7 +92,7 @@ impl Cursor {
     }
 }
 
-fn start_of(start: &SeekPosition, height: Height) -> Result<BlockNumber, SeekStatus> {
+fn start_number(start: &SeekPosition, height: Height) -> Result<BlockNumber, SeekStatus> {
     match &start.r#type {
         Some(Position::Oldest(_)) => Ok(BlockNumber::GENESIS),
         Some(Position::Newest(_)) => Ok(height.tip().unwrap_or(BlockNumber::GENESIS)),
@@ -102,7 +102,7 @@ fn start_of(start: &SeekPosition, height: Height) -> Result<BlockNumber, SeekSta
     }
 }
 
-fn stop_of(
+fn stop_number(
     stop: &SeekPosition,
     start: &SeekPosition,
     first: BlockNumber,

@@ -44,7 +44,7 @@ fn run(cursor: &mut Cursor, height: Height) -> String {
     }
 }
 
-fn answer(request: &str) -> String {
+fn execute(request: &str) -> String {
     let words: Vec<_> = request.split_whitespace().collect();
     let mut cursor = match Cursor::new(&seek(&words), Height(5)) {
         Ok(cursor) => cursor,
@@ -70,7 +70,7 @@ fn seek_positions_follow_the_transcripts() {
         .filter(|l| !l.is_empty() && !l.starts_with('#'))
     {
         let (request, expected) = line.split_once(':').unwrap();
-        assert_eq!(answer(request), expected.trim(), "{request}");
+        assert_eq!(execute(request), expected.trim(), "{request}");
         cases += 1;
     }
     assert!(cases > 30);

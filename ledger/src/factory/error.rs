@@ -7,7 +7,7 @@ use protos::ChannelId;
 
 use super::HookError;
 use crate::segment::FolderFault;
-use crate::segment::recover::Damage;
+use crate::segment::recover::CorruptRecord;
 use crate::store::StoreError;
 
 /// An error from opening a data folder.
@@ -43,12 +43,12 @@ pub enum OpenError {
 impl OpenError {
     /// Returns the location of the corruption, if that is the cause. Earlier blocks can still be
     /// [read](super::LedgerFactory::read_before).
-    pub fn damage(&self) -> Option<&Damage> {
+    pub fn corruption(&self) -> Option<&CorruptRecord> {
         match self {
             Self::Store {
-                source: StoreError::Damaged(damage),
+                source: StoreError::Damaged(corruption),
                 ..
-            } => Some(damage),
+            } => Some(corruption),
             _ => None,
         }
     }

@@ -26,7 +26,7 @@ use crate::foreign;
 use crate::index::{Index, IndexError, MemoryIndex, SledIndex};
 use crate::reader::{BlockReader, Shared};
 use crate::segment;
-use crate::segment::recover::Damage;
+use crate::segment::recover::CorruptRecord;
 use crate::store::{BlockStore, StoreError, StoreLimits, read_before};
 use removal::{has_entry, make_marker, marked_channel, remove_folder, remove_marker};
 
@@ -232,9 +232,13 @@ impl LedgerFactory {
         })
     }
 
-    /// Returns a reader of the blocks before the `damage` that [`open_channel`](Self::open_channel) reported. Its
+    /// Returns a reader of the blocks before the `corruption` that [`open_channel`](Self::open_channel) reported. Its
     /// height never grows. Changes nothing on disk.
-    pub fn read_before(&self, channel: &ChannelId, damage: &Damage) -> Result<BlockReader, OpenError> {
+    pub fn read_before(
+        &self,
+        channel: &ChannelId,
+        corruption: &CorruptRecord,
+    ) -> Result<BlockReader, OpenError> {
         self.claim_to_open(channel)?;
         let shared = self.chain_folder(channel).map_err(|source| StoreError::Disk {
             file: self.chains.path().join(channel.as_str()),
@@ -242,7 +246,13 @@ impl LedgerFactory {
         });
         let shared = shared.and_then(|folder| {
             let index = Arc::clone(&self.index);
-            read_before(channel, folder, index, damage.block, self.options.cache_bytes_max)
+            read_before(
+                channel,
+                folder,
+                index,
+                corruption.block,
+                self.options.cache_bytes_max,
+            )
         });
         let state = shared.as_ref().map_or(Channel::Present, |shared| {
             Channel::Opened(Arc::downgrade(shared), Weak::new())
@@ -458,7 +468,7 @@ fn make_folders(root: &Arc<dyn Directory>) -> io::Result<(Arc<dyn Directory>, Ar
 /// Opens the index. An unusable one is deleted and rebuilt from the blocks.
 fn open_index(location: &Path) -> (Arc<dyn Index>, IndexState) {
     let path = location.join(INDEX);
-    let open = || SledIndex::open_beside(&path, location.join(OLDER_INDEX));
+    let open = || SledIndex::open_with_legacy_path(&path, location.join(OLDER_INDEX));
     let first = match open() {
         Ok(index) => return (Arc::new(index), IndexState::Opened),
         Err(error @ IndexError::InUse(_)) => return in_memory(&error),

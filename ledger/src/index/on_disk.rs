@@ -70,7 +70,7 @@ impl SledIndex {
     ///
     /// Also fails if the older index has changed since this one was last open. An earlier version has then run in
     /// between and may have recreated a channel, so this index cannot be trusted.
-    pub fn open_beside(path: &Path, older: PathBuf) -> Result<Self, IndexError> {
+    pub fn open_with_legacy_path(path: &Path, older: PathBuf) -> Result<Self, IndexError> {
         let index = Self {
             older: Some(older),
             ..Self::open(path)?

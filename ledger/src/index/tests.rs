@@ -105,19 +105,22 @@ fn with_an_older_one() -> (tempfile::TempDir, PathBuf, PathBuf) {
     let (ours, older) = (folder.path().join("ours"), folder.path().join("older"));
     std::fs::create_dir(&older).unwrap();
     std::fs::write(older.join("db"), b"entries").unwrap();
-    insert(&SledIndex::open_beside(&ours, older.clone()).unwrap(), 0..100);
+    insert(
+        &SledIndex::open_with_legacy_path(&ours, older.clone()).unwrap(),
+        0..100,
+    );
     (folder, ours, older)
 }
 
 #[test]
 fn index_is_outdated_after_older_index_changes() {
     let (_folder, ours, older) = with_an_older_one();
-    let index = SledIndex::open_beside(&ours, older.clone()).unwrap();
+    let index = SledIndex::open_with_legacy_path(&ours, older.clone()).unwrap();
     assert_eq!(index.height(&channel()).unwrap(), Height(100));
     drop(index);
     std::fs::write(older.join("db"), b"ENTRIES").unwrap();
     assert!(matches!(
-        SledIndex::open_beside(&ours, older),
+        SledIndex::open_with_legacy_path(&ours, older),
         Err(IndexError::Outdated)
     ));
 }
@@ -125,10 +128,10 @@ fn index_is_outdated_after_older_index_changes() {
 #[test]
 fn forgetting_a_channel_deletes_the_older_index() {
     let (_folder, ours, older) = with_an_older_one();
-    let index = SledIndex::open_beside(&ours, older.clone()).unwrap();
+    let index = SledIndex::open_with_legacy_path(&ours, older.clone()).unwrap();
     index.forget(&ChannelId::parse("gone").unwrap()).unwrap();
     assert!(!older.exists());
     drop(index);
-    let index = SledIndex::open_beside(&ours, older).unwrap();
+    let index = SledIndex::open_with_legacy_path(&ours, older).unwrap();
     assert_eq!(index.height(&channel()).unwrap(), Height(100));
 }

@@ -5,7 +5,7 @@ use std::io;
 use protos::{BlockNumber, Height};
 
 use super::record::{HEAD_BYTES, Head, RecordFault};
-use super::recover::{Damage, RecoverError, RecoveryScan};
+use super::recover::{CorruptRecord, RecoverError, RecoveryScan};
 use super::search::{next_head, search_start};
 use crate::disk::File;
 
@@ -13,7 +13,7 @@ use crate::disk::File;
 const GAP_BLOCKS_MAX: u64 = 10 << 20;
 /// Maximum number of damaged locations reported. A repair finds any others in the same file, and readers find those in
 /// other files.
-pub(crate) const DAMAGES_MAX: usize = 64;
+pub(crate) const CORRUPTIONS_MAX: usize = 64;
 
 impl RecoveryScan<'_> {
     /// Advances to the next intact head in a closed segment file, or to its end.
@@ -66,8 +66,8 @@ impl RecoveryScan<'_> {
         if missing == 0 || missing > GAP_BLOCKS_MAX || fault == RecordFault::BrokenLink {
             return Err(self.damaged(fault));
         }
-        if self.damages.len() < DAMAGES_MAX {
-            self.damages.push(self.damage(fault));
+        if self.corruptions.len() < CORRUPTIONS_MAX {
+            self.corruptions.push(self.corruption(fault));
         }
         (self.at.number, self.at.offset, self.at.previous) = (number, offset, None);
         Ok(())
@@ -75,8 +75,8 @@ impl RecoveryScan<'_> {
 
     /// The newest block must be readable, because the next block links to it.
     pub(super) fn check_end(&self) -> Result<(), RecoverError> {
-        match self.damages.last() {
-            Some(damage) if self.at.previous.is_none() => Err(RecoverError::Damaged(damage.clone())),
+        match self.corruptions.last() {
+            Some(corruption) if self.at.previous.is_none() => Err(RecoverError::Damaged(corruption.clone())),
             _ => Ok(()),
         }
     }
@@ -98,8 +98,8 @@ impl RecoveryScan<'_> {
         Ok(heads.map(|head| head.durable).max().unwrap_or(Height::EMPTY))
     }
 
-    fn damage(&self, fault: RecordFault) -> Damage {
-        Damage {
+    fn corruption(&self, fault: RecordFault) -> CorruptRecord {
+        CorruptRecord {
             file: self.path(),
             offset: self.at.offset,
             block: self.at.number,
@@ -108,6 +108,6 @@ impl RecoveryScan<'_> {
     }
 
     pub(super) fn damaged(&self, fault: RecordFault) -> RecoverError {
-        RecoverError::Damaged(self.damage(fault))
+        RecoverError::Damaged(self.corruption(fault))
     }
 }

@@ -64,7 +64,7 @@ pub(crate) struct RecordStart {
 
 impl RecordStart {
     /// The start of the record at `location`.
-    pub(crate) fn of(number: BlockNumber, location: &RecordLocation) -> Self {
+    pub(crate) fn at(number: BlockNumber, location: &RecordLocation) -> Self {
         Self {
             number,
             segment: location.segment,
@@ -73,7 +73,7 @@ impl RecordStart {
     }
 
     /// The start of the first record in the segment file that begins with `first`.
-    pub(crate) fn beginning(first: BlockNumber) -> Self {
+    pub(crate) fn segment_start(first: BlockNumber) -> Self {
         Self {
             number: first,
             segment: first,
@@ -112,7 +112,7 @@ fn classify(name: &str) -> FileKind {
     if name.starts_with(FOREIGN_PREFIX) {
         return FileKind::Foreign;
     }
-    if let Some(number) = kept::number_of(name) {
+    if let Some(number) = kept::parse_number(name) {
         return FileKind::Kept(number);
     }
     let Some((number, version)) = name
@@ -196,10 +196,10 @@ pub(crate) fn list(folder: &dyn Directory) -> Result<Listing, FolderFault> {
 /// Removes empty folders that have the names of segment files, and would prevent creating those files.
 pub(crate) fn remove_folders(folder: &dyn Directory) {
     let entries = folder.list().unwrap_or_default();
-    let in_the_way = |entry: &&Entry| {
+    let is_conflicting = |entry: &&Entry| {
         entry.kind == EntryKind::Folder && matches!(classify(&entry.name), FileKind::Segment(_))
     };
-    for entry in entries.iter().filter(in_the_way) {
+    for entry in entries.iter().filter(is_conflicting) {
         let _ = folder.remove_folder(&entry.name);
     }
 }
@@ -347,11 +347,11 @@ impl SegmentWriter {
     fn roll(&mut self) -> Result<(), WriteFault> {
         self.sync()?;
         let name = file_name(self.next);
-        let made = self.create(&name).and_then(|file| {
+        let created = self.create(&name).and_then(|file| {
             self.folder.sync_dir()?;
             Ok(file)
         });
-        match made {
+        match created {
             Ok(file) => self.active = Some(ActiveSegment::new(self.next, file, 0)),
             // An empty file may be left, which the next attempt reuses.
             Err(source) => {

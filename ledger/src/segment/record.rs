@@ -82,7 +82,7 @@ pub enum RecordFault {
 
 impl Head {
     /// Builds the head for a block. Returns `None` if the block is longer than [`BLOCK_BYTES_MAX`].
-    pub(crate) fn of(number: BlockNumber, durable: Height, block: &[u8]) -> Option<Self> {
+    pub(crate) fn for_block(number: BlockNumber, durable: Height, block: &[u8]) -> Option<Self> {
         if block.len() > BLOCK_BYTES_MAX {
             return None;
         }
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     fn sample() -> Head {
-        Head::of(BlockNumber(0x0102), Height(0x0100), b"block").unwrap()
+        Head::for_block(BlockNumber(0x0102), Height(0x0100), b"block").unwrap()
     }
 
     #[test]

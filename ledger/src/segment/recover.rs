@@ -33,7 +33,7 @@ const EIO: i32 = 5;
 /// A record that was durable and cannot be read any more.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("block {block} is corrupt in {} at byte {offset}: {fault}", .file.display())]
-pub struct Damage {
+pub struct CorruptRecord {
     /// The segment file.
     pub file: PathBuf,
     /// Byte offset of the record.
@@ -56,7 +56,7 @@ pub struct TornTail {
 
 #[derive(Debug)]
 pub(crate) enum RecoverError {
-    Damaged(Damage),
+    Damaged(CorruptRecord),
     Disk { file: PathBuf, source: io::Error },
 }
 
@@ -130,7 +130,7 @@ pub(crate) struct ScanPosition {
 
 impl ScanPosition {
     /// The beginning of a chain's segment files: block `first`, which follows the hash `previous`.
-    pub(crate) fn beginning(first: BlockNumber, previous: Option<Hash>) -> Self {
+    pub(crate) fn chain_start(first: BlockNumber, previous: Option<Hash>) -> Self {
         Self {
             segment: first,
             offset: 0,
@@ -185,8 +185,8 @@ pub(crate) struct RecoveredFiles {
     pub(crate) last: Option<Arc<dyn File>>,
     /// The torn tail that was truncated.
     pub(crate) torn: Option<TornTail>,
-    /// The first [`DAMAGES_MAX`](super::gap::DAMAGES_MAX) locations of unreadable durable blocks.
-    pub(crate) damaged: Vec<Damage>,
+    /// The first [`CORRUPTIONS_MAX`](super::gap::CORRUPTIONS_MAX) locations of unreadable durable blocks.
+    pub(crate) damaged: Vec<CorruptRecord>,
 }
 
 /// Reads all records starting at `from`, truncates a torn tail, and makes the rest durable.
@@ -204,7 +204,7 @@ pub(crate) fn recover(
         folder,
         at: from,
         known_durable,
-        damages: Vec::new(),
+        corruptions: Vec::new(),
     };
     let ahead: Vec<BlockNumber> = segments
         .iter()
@@ -225,7 +225,7 @@ pub(super) struct RecoveryScan<'a> {
     pub(super) at: ScanPosition,
     /// All blocks below this height are durable, according to the index or a record read so far.
     pub(super) known_durable: Height,
-    pub(super) damages: Vec<Damage>,
+    pub(super) corruptions: Vec<CorruptRecord>,
 }
 
 impl RecoveryScan<'_> {
@@ -234,7 +234,7 @@ impl RecoveryScan<'_> {
             end: self.at,
             last,
             torn,
-            damaged: self.damages,
+            damaged: self.corruptions,
         }
     }
 
@@ -289,7 +289,7 @@ impl RecoveryScan<'_> {
     /// If the segment files of a pruned chain hold no block, its newest block is a kept one. That block or its spare
     /// copy must be readable, because the next block links to it.
     fn link_to_kept_tip(&mut self) -> Result<(), RecoverError> {
-        let is_unlinked = self.at.previous.is_none() && self.damages.is_empty();
+        let is_unlinked = self.at.previous.is_none() && self.corruptions.is_empty();
         let Some(block) = Height(self.at.number.0).tip().filter(|_| is_unlinked) else {
             return Ok(());
         };
@@ -303,7 +303,7 @@ impl RecoveryScan<'_> {
         };
         let tip = tip.map_err(|fault| match fault {
             ReadFault::Disk(source) => RecoverError::Disk { file, source },
-            ReadFault::Record(fault) => RecoverError::Damaged(Damage {
+            ReadFault::Record(fault) => RecoverError::Damaged(CorruptRecord {
                 file,
                 offset: 0,
                 block,

@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn search_reads_in_proportion_to_the_corrupt_region() {
-        let head = Head::of(BlockNumber(1), Height(1), &[]).unwrap();
+        let head = Head::for_block(BlockNumber(1), Height(1), &[]).unwrap();
         // Includes every position at which the head spans the end of the first window.
         for corrupt in (4_060..4_100).chain([30, 50_000]) {
             let file = SimDisk::new(1).root().create("segment").unwrap();

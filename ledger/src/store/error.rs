@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use protos::BlockNumber;
 
 use crate::segment::FolderFault;
-use crate::segment::recover::{Damage, RecoverError};
+use crate::segment::recover::{CorruptRecord, RecoverError};
 
 /// An error from opening a channel's chain. Other channels are not affected.
 #[derive(Debug, thiserror::Error)]
@@ -16,7 +16,7 @@ pub enum StoreError {
     Folder(#[from] FolderFault),
     /// A block that was durable is damaged.
     #[error(transparent)]
-    Damaged(#[from] Damage),
+    Damaged(#[from] CorruptRecord),
     #[error("cannot open {file}: {source}")]
     Disk { file: PathBuf, source: io::Error },
 }
@@ -24,7 +24,7 @@ pub enum StoreError {
 impl From<RecoverError> for StoreError {
     fn from(error: RecoverError) -> Self {
         match error {
-            RecoverError::Damaged(damage) => Self::Damaged(damage),
+            RecoverError::Damaged(corruption) => Self::Damaged(corruption),
             RecoverError::Disk { file, source } => Self::Disk { file, source },
         }
     }

@@ -16,7 +16,7 @@ use crate::index::Index;
 use crate::locator::RecordLocator;
 use crate::reader::{BlockReader, Shared};
 use crate::segment::record::{BLOCK_BYTES_MAX, Head, RecordFault};
-use crate::segment::recover::{Damage, RecoveredFiles, TornTail, links, recover};
+use crate::segment::recover::{CorruptRecord, RecoveredFiles, TornTail, links, recover};
 use crate::segment::{self, Listing, RecordLocation, SegmentWriter, WriteFault};
 use crate::{kept, spare};
 use recovery_start::RecoveryStart;
@@ -33,7 +33,7 @@ pub struct Recovery {
     /// Number of blocks that were reread because the index lacked them.
     pub reindexed: u64,
     /// The first 64 locations of unreadable durable blocks. The chain continues after each.
-    pub damaged: Vec<Damage>,
+    pub damaged: Vec<CorruptRecord>,
 }
 
 /// Storage limits of one channel.
@@ -156,7 +156,7 @@ impl BlockStore {
             return Err(AppendError::BrokenLink { number });
         }
         let bytes = block.bytes();
-        let head = Head::of(number, self.writer.durable(), bytes).ok_or(AppendError::TooLarge {
+        let head = Head::for_block(number, self.writer.durable(), bytes).ok_or(AppendError::TooLarge {
             number,
             bytes: bytes.len(),
             bytes_max: BLOCK_BYTES_MAX,
@@ -178,7 +178,7 @@ impl BlockStore {
         self.check_poison()?;
         let result = self.writer.sync();
         match result {
-            Ok(()) => self.show_durable(),
+            Ok(()) => self.publish_durable(),
             Err(fault) => return Err(self.write_error(fault)),
         }
         Ok(self.shared.height())
@@ -204,7 +204,7 @@ impl BlockStore {
     ///
     /// # Errors
     /// Fails on an I/O error or a full disk. The copy is not needed as long as the block itself is readable.
-    pub fn keep_copy(&self, block: &SealedBlock) -> io::Result<()> {
+    pub fn store_spare_copy(&self, block: &SealedBlock) -> io::Result<()> {
         spare::write(&*self.folder, block)
     }
 
@@ -229,7 +229,7 @@ impl BlockStore {
     }
 
     /// Publishes all durable blocks to readers.
-    fn show_durable(&mut self) {
+    fn publish_durable(&mut self) {
         let durable = self.writer.durable();
         let count = self
             .unsynced
@@ -280,7 +280,7 @@ impl BlockStore {
         }
         let next = self.writer.next();
         self.unsynced.retain(|(block, _)| block.number() < next);
-        self.show_durable();
+        self.publish_durable();
         WriteError::DiskFull { file, source }
     }
 }
@@ -289,7 +289,7 @@ impl BlockStore {
 /// from an old block.
 fn check_pruned(folder: &dyn Directory, listing: &Listing) -> Result<(), StoreError> {
     if listing.first > BlockNumber::GENESIS && listing.segments.is_empty() {
-        return Err(StoreError::Damaged(Damage {
+        return Err(StoreError::Damaged(CorruptRecord {
             file: folder.path().join(segment::file_name(listing.first)),
             offset: 0,
             block: listing.first,

@@ -23,11 +23,11 @@ impl RecoveryStart {
         listing: &Listing,
     ) -> Self {
         let known_durable = index.height(channel).unwrap_or(Height::EMPTY);
-        let beginning = |known_durable| {
+        let chain_start = |known_durable| {
             let before = listing.first.0.checked_sub(1).map(BlockNumber);
             let before = before.and_then(|number| kept::read(folder, number).ok());
             Self {
-                from: ScanPosition::beginning(listing.first, before.map(|block| *block.hash())),
+                from: ScanPosition::chain_start(listing.first, before.map(|block| *block.hash())),
                 known_durable,
             }
         };
@@ -36,14 +36,14 @@ impl RecoveryStart {
             if known_durable > Height::EMPTY {
                 let _ = index.forget(channel);
             }
-            return beginning(Height::EMPTY);
+            return chain_start(Height::EMPTY);
         }
         if let Some(from) = position_from_index(channel, folder, index, listing, known_durable) {
             return Self { from, known_durable };
         }
         // The index still shows which blocks were durable. The scan overwrites the entries of intact blocks. Those of
         // unreadable blocks remain until a repair, which is safe because readers verify each record.
-        beginning(known_durable)
+        chain_start(known_durable)
     }
 }
 

@@ -222,11 +222,11 @@ fn damage_before_tail_is_reported_with_location() {
         for at in [0, 10, 28, 29, 60] {
             disk.flip_bit(&file, offset + at, 3).unwrap();
             let store = open(&disk);
-            let [damage] = &store.recovery().damaged[..] else {
+            let [corruption] = &store.recovery().damaged[..] else {
                 panic!("block {number}, byte {at}: {:?}", store.recovery());
             };
-            assert_eq!((&damage.file, damage.offset), (&file, offset));
-            assert_eq!(damage.block, BlockNumber(number));
+            assert_eq!((&corruption.file, corruption.offset), (&file, offset));
+            assert_eq!(corruption.block, BlockNumber(number));
             for (other, block) in (0..).zip(chain(20)) {
                 let read = store.reader().check(BlockNumber(other));
                 assert_eq!(
@@ -273,7 +273,9 @@ fn truncated_durable_blocks_are_reported_on_every_open() {
     cut.truncate(offset + 20).unwrap();
     for start in 0..3 {
         match try_open(&disk, &index) {
-            Err(StoreError::Damaged(damage)) => assert_eq!(damage.block, BlockNumber(4), "start {start}"),
+            Err(StoreError::Damaged(corruption)) => {
+                assert_eq!(corruption.block, BlockNumber(4), "start {start}");
+            }
             other => panic!("start {start}: {other:?}"),
         }
     }
@@ -383,7 +385,7 @@ fn damaged_record_affects_only_its_own_block() {
 /// Blocks 0 to 4 in one file. Block 2 contains a forged record of block 3, as a client could submit it.
 fn chain_with_forged_record() -> (Vec<SealedBlock>, StoreLimits) {
     let forged = block(3, &[1; 32]);
-    let head = Head::of(forged.number(), Height(3), forged.bytes()).unwrap();
+    let head = Head::for_block(forged.number(), Height(3), forged.bytes()).unwrap();
     let forged = Bytes::from([&head.encode()[..], forged.bytes()].concat());
     let mut previous = [0; 32];
     let blocks = (0..5).map(|number| {
@@ -428,7 +430,7 @@ fn forged_record_inside_damaged_block_is_ignored() {
     disk.flip_bit(&file, offset + 40, 0).unwrap();
     let store = open();
     assert_eq!(store.height(), Height(5));
-    let damaged = store.recovery().damaged.iter().map(|damage| damage.block);
+    let damaged = store.recovery().damaged.iter().map(|corruption| corruption.block);
     assert_eq!(damaged.collect::<Vec<_>>(), [BlockNumber(2)]);
     assert_eq!(
         store.reader().get(BlockNumber(3)).unwrap().as_ref(),
@@ -470,7 +472,7 @@ fn pruned_chain(disk: &SimDisk, content: &[u8]) -> Arc<dyn Directory> {
 }
 
 fn record_of(block: &SealedBlock) -> Vec<u8> {
-    let head = Head::of(block.number(), Height(block.number().0), block.bytes()).unwrap();
+    let head = Head::for_block(block.number(), Height(block.number().0), block.bytes()).unwrap();
     [&head.encode()[..], block.bytes()].concat()
 }
 
@@ -494,11 +496,11 @@ fn unreadable_kept_tip_is_reported_and_nothing_is_deleted() {
         };
         let files = || (folder.list().unwrap().len(), disk.used());
         let before = files();
-        let Err(StoreError::Damaged(damage)) = try_open(&disk, &Arc::default()) else {
+        let Err(StoreError::Damaged(corruption)) = try_open(&disk, &Arc::default()) else {
             panic!("no damage reported with {} bytes: {cause}", content.len());
         };
         let expected = format!("block 4 is corrupt in {} at byte 0: {cause}", file.display());
-        assert_eq!(damage.to_string(), expected);
+        assert_eq!(corruption.to_string(), expected);
         assert_eq!(files(), before);
     }
 }
@@ -543,7 +545,11 @@ fn missing_blocks_are_reported_but_not_indexed() {
     chain_with_gap(&disk, 10_000, &record_of(&tip));
     for start in 0..2 {
         let store = try_open(&disk, &index).unwrap();
-        let damaged = store.recovery().damaged.iter().map(|damage| damage.block.0);
+        let damaged = store
+            .recovery()
+            .damaged
+            .iter()
+            .map(|corruption| corruption.block.0);
         assert_eq!(damaged.collect::<Vec<_>>(), [3], "start {start}");
         let reader = store.reader();
         drop(store);

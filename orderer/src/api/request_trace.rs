@@ -90,7 +90,7 @@ impl RequestTrace {
     }
 
     /// Queues a request, or drops it if the queue is full. Never blocks.
-    pub fn keep(&self, request: &Bytes) {
+    pub fn record(&self, request: &Bytes) {
         let shared = &*self.0;
         let number = shared.number.fetch_add(1, Ordering::Relaxed);
         let nanos = SystemTime::now()
@@ -100,8 +100,8 @@ impl RequestTrace {
         let bytes = request.clone();
         let size = bytes.len();
         let waiting = shared.queued_bytes.fetch_add(size, Ordering::Relaxed);
-        let has_room = waiting == 0 || waiting + size <= QUEUE_BYTES_MAX;
-        if !has_room || shared.queue.try_send(Request { name, bytes }).is_err() {
+        let has_capacity = waiting == 0 || waiting + size <= QUEUE_BYTES_MAX;
+        if !has_capacity || shared.queue.try_send(Request { name, bytes }).is_err() {
             shared.queued_bytes.fetch_sub(size, Ordering::Relaxed);
             shared
                 .losses
@@ -181,10 +181,10 @@ mod tests {
     }
 
     fn until(holds: impl Fn() -> bool) {
-        let began = Instant::now();
+        let started_at = Instant::now();
         while !holds() {
             assert!(
-                began.elapsed() < Duration::from_secs(10),
+                started_at.elapsed() < Duration::from_secs(10),
                 "it does not come about"
             );
             std::thread::sleep(Duration::from_millis(2));
@@ -197,7 +197,7 @@ mod tests {
         let folder = parent.path().join("deep/traces");
         let trace = RequestTrace::start(folder.clone(), "Broadcast").unwrap();
         for text in ["one", "two"] {
-            trace.keep(&Bytes::from(text));
+            trace.record(&Bytes::from(text));
         }
         until(|| files(&folder).len() == 2 && trace.0.queued_bytes.load(Ordering::Relaxed) == 0);
         let mut texts = Vec::new();
@@ -223,12 +223,12 @@ mod tests {
         let trace = RequestTrace::start(folder.clone(), "Deliver").unwrap();
         let large = Bytes::from(vec![0; 1 << 20]);
         for _ in 0..1000 {
-            trace.keep(&large);
+            trace.record(&large);
         }
         until(|| trace.0.queued_bytes.load(Ordering::Relaxed) == 0);
         assert_eq!(fs::read(&folder).unwrap(), b"in the way");
         fs::remove_file(&folder).unwrap();
-        trace.keep(&Bytes::from("it works again"));
+        trace.record(&Bytes::from("it works again"));
         until(|| files(&folder).len() == 1);
     }
 
@@ -250,11 +250,11 @@ mod tests {
         }));
         let large = Bytes::from(vec![0; 1 << 20]);
         for _ in 0..100 {
-            trace.keep(&large);
+            trace.record(&large);
         }
         assert_eq!(trace.0.queued_bytes.load(Ordering::Relaxed), QUEUE_BYTES_MAX);
         for _ in 0..2 * QUEUE_MAX {
-            trace.keep(&Bytes::new());
+            trace.record(&Bytes::new());
         }
         assert_eq!(trace.0.queue.len(), QUEUE_MAX);
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::config::Backoff;
 
 /// Initial delays. They are short because failover and catch-up depend on reaching a restarted peer quickly.
-const FIRST_PAUSES: [Duration; 4] = [
+const INITIAL_DELAYS: [Duration; 4] = [
     Duration::from_millis(20),
     Duration::from_millis(50),
     Duration::from_millis(100),
@@ -16,13 +16,13 @@ const QUICK_ATTEMPTS: u32 = 50;
 
 /// Backoff between connection attempts to one peer.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pauses {
+pub(super) struct DialBackoff {
     settings: Backoff,
     /// Number of consecutive failures.
     failed: u32,
 }
 
-impl Pauses {
+impl DialBackoff {
     pub(super) fn new(settings: Backoff) -> Self {
         Self { settings, failed: 0 }
     }
@@ -37,8 +37,8 @@ impl Pauses {
         let attempt = self.failed;
         self.failed = self.failed.saturating_add(1);
         if attempt < QUICK_ATTEMPTS {
-            let at = (attempt as usize).min(FIRST_PAUSES.len() - 1);
-            return FIRST_PAUSES[at].min(self.settings.max);
+            let at = (attempt as usize).min(INITIAL_DELAYS.len() - 1);
+            return INITIAL_DELAYS[at].min(self.settings.max);
         }
         let Backoff {
             base,
@@ -54,20 +54,20 @@ impl Pauses {
 /// Backoff before reopening a stream that the peer closed. Without it, a removed node would keep the others busy
 /// rejecting its streams.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct StreamPauses(sdk::Backoff);
+pub(super) struct StreamBackoff(sdk::Backoff);
 
-const STREAM_PAUSE_MAX: Duration = Duration::from_secs(5);
+const STREAM_DELAY_MAX: Duration = Duration::from_secs(5);
 
-impl StreamPauses {
+impl StreamBackoff {
     pub(super) const SHORTEST: Duration = Duration::from_millis(100);
 
     pub(super) fn new() -> Self {
-        Self(sdk::Backoff::new(Self::SHORTEST, STREAM_PAUSE_MAX))
+        Self(sdk::Backoff::new(Self::SHORTEST, STREAM_DELAY_MAX))
     }
 
     /// Returns the delay after a stream that was open for `lived`.
     pub(super) fn next(&mut self, lived: Duration) -> Duration {
-        if lived > STREAM_PAUSE_MAX {
+        if lived > STREAM_DELAY_MAX {
             self.0.reset();
         }
         self.0.next_pause()
@@ -86,35 +86,35 @@ mod tests {
 
     #[test]
     fn quick_retries_precede_the_configured_backoff() {
-        let mut pauses = Pauses::new(SETTINGS);
-        let quick: Duration = (0..QUICK_ATTEMPTS).map(|_| pauses.next()).sum();
+        let mut backoff = DialBackoff::new(SETTINGS);
+        let quick: Duration = (0..QUICK_ATTEMPTS).map(|_| backoff.next()).sum();
         assert!(
             quick > Duration::from_secs(9) && quick < Duration::from_secs(11),
             "{quick:?}"
         );
-        assert_eq!(pauses.next(), Duration::from_secs(1));
-        assert_eq!(pauses.next(), Duration::from_millis(1600));
-        assert_eq!((0..1000).map(|_| pauses.next()).max(), Some(SETTINGS.max));
-        pauses.reset();
-        assert_eq!(pauses.next(), FIRST_PAUSES[0]);
+        assert_eq!(backoff.next(), Duration::from_secs(1));
+        assert_eq!(backoff.next(), Duration::from_millis(1600));
+        assert_eq!((0..1000).map(|_| backoff.next()).max(), Some(SETTINGS.max));
+        backoff.reset();
+        assert_eq!(backoff.next(), INITIAL_DELAYS[0]);
     }
 
     #[test]
     fn delay_never_exceeds_the_configured_maximum() {
         let max = Duration::from_millis(30);
-        let mut pauses = Pauses::new(Backoff { max, ..SETTINGS });
-        assert_eq!((0..100).map(|_| pauses.next()).max(), Some(max));
+        let mut backoff = DialBackoff::new(Backoff { max, ..SETTINGS });
+        assert_eq!((0..100).map(|_| backoff.next()).max(), Some(max));
     }
 
     #[test]
     fn long_lived_stream_resets_the_backoff() {
-        let mut pauses = StreamPauses::new();
+        let mut backoff = StreamBackoff::new();
         let at_once = Duration::ZERO;
         for _ in 0..20 {
-            pauses.next(at_once);
+            backoff.next(at_once);
         }
-        assert_eq!(pauses.next(at_once), STREAM_PAUSE_MAX);
-        assert_eq!(pauses.next(Duration::from_mins(1)), StreamPauses::SHORTEST);
-        assert_eq!(pauses.next(at_once), StreamPauses::SHORTEST * 2);
+        assert_eq!(backoff.next(at_once), STREAM_DELAY_MAX);
+        assert_eq!(backoff.next(Duration::from_mins(1)), StreamBackoff::SHORTEST);
+        assert_eq!(backoff.next(at_once), StreamBackoff::SHORTEST * 2);
     }
 }

@@ -27,28 +27,28 @@ pub(super) enum ServerCheck {
 #[derive(Debug)]
 pub(super) struct ClientTls {
     /// This node's certificate and key.
-    shown: Arc<CertifiedKey>,
+    own_certificate: Arc<CertifiedKey>,
     authorities: Authorities,
     time_shift: Duration,
 }
 
 impl ClientTls {
-    pub(super) fn new(shown: Arc<CertifiedKey>, authorities: Authorities, time_shift: Duration) -> Self {
+    pub(super) fn new(own_certificate: Arc<CertifiedKey>, cas: Authorities, time_shift: Duration) -> Self {
         Self {
-            shown,
-            authorities,
+            own_certificate,
+            authorities: cas,
             time_shift,
         }
     }
 
     /// This node's own certificate in DER.
     pub(super) fn certificate(&self) -> &[u8] {
-        self.shown.cert.first().map_or(&[], AsRef::as_ref)
+        self.own_certificate.cert.first().map_or(&[], AsRef::as_ref)
     }
 
     /// Returns whether both present the same certificate.
-    pub(super) fn shows_the_same(&self, other: &Self) -> bool {
-        self.shown.cert == other.shown.cert
+    pub(super) fn has_same_certificate(&self, other: &Self) -> bool {
+        self.own_certificate.cert == other.own_certificate.cert
     }
 
     /// Returns the client config for `server`, and the verifier that records its certificate.
@@ -56,7 +56,7 @@ impl ClientTls {
         &self,
         server: &ServerCheck,
     ) -> Result<(Arc<ClientConfig>, Arc<PinnedKeyVerifier>), Error> {
-        let (key, authorities) = match server {
+        let (key, cas) = match server {
             ServerCheck::Key(key) => (Some(key.clone()), self.authorities.clone()),
             ServerCheck::Authorities(pem) => {
                 let trusted: Vec<_> = CertificateDer::pem_slice_iter(pem).flatten().collect();
@@ -67,13 +67,15 @@ impl ClientTls {
             key,
             certificate: Mutex::new(None),
         });
-        let authorities = authorities.inspected_by(Arc::clone(&presented) as _);
+        let cas = cas.inspected_by(Arc::clone(&presented) as _);
         let clock = Arc::new(ShiftedClock(self.time_shift));
         let mut config = ClientConfig::builder_with_details(sdk::tls::provider(), clock)
             .with_safe_default_protocol_versions()?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(authorities))
-            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&self.shown))));
+            .with_custom_certificate_verifier(Arc::new(cas))
+            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(
+                &self.own_certificate,
+            ))));
         config.alpn_protocols = vec![b"h2".to_vec()];
         // A resumed session would skip the check of the key.
         config.resumption = Resumption::disabled();
@@ -111,7 +113,7 @@ impl PinnedKeyVerifier {
     }
 
     fn is_expected(&self, certificate: &CertificateDer<'_>) -> bool {
-        let has = |key: &TlsKey| TlsKey::of_der(certificate).is_ok_and(|shown| shown == *key);
+        let has = |key: &TlsKey| TlsKey::from_der(certificate).is_ok_and(|shown| shown == *key);
         self.key.as_ref().is_none_or(has)
     }
 }

@@ -50,7 +50,7 @@ pub fn receive_limit(node_bytes_max: usize, chain_bytes_max: usize) -> usize {
 /// start of a removed node (`docs/spec/dropin.md` §2).
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a stream checks its caller's certificate.
-const CERTIFICATE_PAUSE: Duration = Duration::from_mins(5);
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Looks up the destination chains of incoming messages.
 pub trait Receivers: Send + Sync {
@@ -104,8 +104,8 @@ impl Step {
         B::Error: std::fmt::Display + Send,
     {
         let call = self.metrics().families().grpc.step.begin();
-        let origin = Origin::of(peer);
-        let Ok(key) = TlsKey::of_der(&origin.certificate).map(CallerKey::Tls) else {
+        let origin = Origin::from_peer(peer);
+        let Ok(key) = TlsKey::from_der(&origin.certificate).map(CallerKey::Tls) else {
             let status = self.refuse(Refusal::no_certificate(), &origin);
             return codec::refusal(&status, call);
         };
@@ -178,11 +178,11 @@ impl Step {
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
     {
-        let origin = Origin::of(peer);
+        let origin = Origin::from_peer(peer);
         let mut stopping = self.stopping.clone();
         let first = tokio::select! {
             first = messages.next() => first.map_err(|status| self.broken(status, &origin))?,
-            () = tasks::stop_begun(&mut stopping) => return Err(Status::unavailable("the node is stopping")),
+            () = tasks::stop_requested(&mut stopping) => return Err(Status::unavailable("the node is stopping")),
         };
         let directory = &self.cluster.directory;
         let proven = node_auth::authenticate(first.unwrap_or_default(), peer.session.as_ref(), directory);
@@ -190,7 +190,7 @@ impl Step {
             proven.map_err(|why| self.refuse(Refusal::access_denied(&why.to_string()), &origin))?;
         directory.record_call(&key, Instant::now());
         peer.window.widen();
-        messages.set_budget(self.budget_of(&key));
+        messages.set_budget(self.budget_for(&key));
         Ok(Stream {
             step: self.clone(),
             origin,
@@ -199,12 +199,12 @@ impl Step {
         })
     }
 
-    fn budget_of(&self, member: &CallerKey) -> ReceiveBudget {
+    fn budget_for(&self, member: &CallerKey) -> ReceiveBudget {
         let mut budgets = self.member_budgets.lock();
         budgets.retain(|_, budget| budget.is_shared());
         let budget = budgets.entry(member.clone());
         budget
-            .or_insert_with(|| ReceiveBudget::of_bytes(MEMBER_BUDGET_BYTES))
+            .or_insert_with(|| ReceiveBudget::with_bytes(MEMBER_BUDGET_BYTES))
             .clone()
     }
 
@@ -268,7 +268,7 @@ struct Origin {
 }
 
 impl Origin {
-    fn of(peer: &Peer) -> Self {
+    fn from_peer(peer: &Peer) -> Self {
         Self {
             address: peer.remote_addr,
             certificate: Bytes::copy_from_slice(peer.certificate().unwrap_or_default()),
@@ -304,7 +304,7 @@ impl Stream {
                 biased;
                 read = messages.next_batch(&mut batch, BATCH_COUNT_MAX, BATCH_BYTES_MAX) => read,
                 () = std::future::ready(()), if leaderless.is_some() => break,
-                () = tasks::stop_begun(&mut stopping) => return Status::unavailable("the node is stopping"),
+                () = tasks::stop_requested(&mut stopping) => return Status::unavailable("the node is stopping"),
             };
             let half_closed = batch.is_empty() && read.is_ok();
             self.check_certificate(&mut checked_at);
@@ -377,7 +377,7 @@ impl Stream {
             };
             return taken.map_err(|error| Refusal {
                 lost: usize::from(!is_kept(&error)),
-                ..Refusal::not_taken(&error, from.0, name)
+                ..Refusal::rejected_by_chain(&error, from.0, name)
             });
         }
         match chain.receive(from, message) {
@@ -386,7 +386,7 @@ impl Stream {
                 self.step.cluster.counters().count_inbox_full();
                 Ok(())
             }
-            Err(error) => Err(Refusal::not_taken(&error, from.0, name)),
+            Err(error) => Err(Refusal::rejected_by_chain(&error, from.0, name)),
         }
     }
 
@@ -404,7 +404,7 @@ impl Stream {
 
     fn check_certificate(&self, checked_at: &mut Option<Instant>) {
         let now = Instant::now();
-        if checked_at.is_none_or(|last| now.saturating_duration_since(last) >= CERTIFICATE_PAUSE) {
+        if checked_at.is_none_or(|last| now.saturating_duration_since(last) >= CERTIFICATE_CHECK_INTERVAL) {
             *checked_at = Some(now);
             let whose = format!("client certificate of {}", self.origin.address.ip());
             let expiry = self.step.cluster.expiry();

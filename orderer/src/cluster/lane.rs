@@ -54,7 +54,7 @@ struct State {
     queue: VecDeque<ClusterMessage>,
     bytes: usize,
     /// The link serves this lane.
-    asked: bool,
+    is_registered: bool,
     /// Open a stream even before the first message is queued.
     eager: bool,
 }
@@ -89,12 +89,12 @@ impl Lane {
                 phase: Phase::Ready,
                 queue: VecDeque::new(),
                 bytes: 0,
-                asked: false,
+                is_registered: false,
                 eager: false,
             }),
             changed: Notify::new(),
             counters: Arc::clone(&link.counters),
-            series: LaneSeries::of(&channel, kind, messages_max, &link),
+            series: LaneSeries::new(&channel, kind, messages_max, &link),
             channel,
             link,
             submit_streams,
@@ -104,7 +104,7 @@ impl Lane {
     /// Queues a message, as [`Transport::send`](consensus::Transport::send).
     pub(super) fn send(self: &Arc<Self>, message: ClusterMessage) -> Result<(), SendError> {
         let mut state = self.state.lock();
-        self.ask_locked(&mut state);
+        self.request_stream_locked(&mut state);
         let is_connected = match state.phase {
             Phase::Ready => !self.link.is_down.load(Ordering::Relaxed),
             Phase::Open => true,
@@ -134,16 +134,16 @@ impl Lane {
     }
 
     /// Asks the link to open a connection and a stream before the first message is queued.
-    pub(super) fn ask(self: &Arc<Self>) {
+    pub(super) fn request_stream(self: &Arc<Self>) {
         let mut state = self.state.lock();
         state.eager = true;
-        self.ask_locked(&mut state);
+        self.request_stream_locked(&mut state);
     }
 
-    fn ask_locked(self: &Arc<Self>, state: &mut State) {
-        if !state.asked {
-            state.asked = true;
-            self.link.ask(Arc::clone(self));
+    fn request_stream_locked(self: &Arc<Self>, state: &mut State) {
+        if !state.is_registered {
+            state.is_registered = true;
+            self.link.register(Arc::clone(self));
         }
     }
 
@@ -155,8 +155,8 @@ impl Lane {
             MessageKind::Append => (self.messages_max, APPEND_BYTES_MAX),
             MessageKind::Submit => (usize::MAX, SUBMIT_BYTES_MAX),
         };
-        let has_room = state.bytes + size <= bytes_max || size > bytes_max && state.bytes <= bytes_max;
-        let fits = state.queue.len() < messages_max && has_room;
+        let has_capacity = state.bytes + size <= bytes_max || size > bytes_max && state.bytes <= bytes_max;
+        let fits = state.queue.len() < messages_max && has_capacity;
         !fits && !state.queue.is_empty()
     }
 
@@ -173,9 +173,9 @@ impl Lane {
         self.series.dropped.inc();
     }
 
-    /// Counts sent messages; `took` is their time in the queue.
-    pub(super) fn sent(&self, count: u64, took: Duration) {
-        self.series.send_time.observe_many(took.as_secs_f64(), count);
+    /// Counts sent messages; `elapsed` is their time in the queue.
+    pub(super) fn sent(&self, count: u64, elapsed: Duration) {
+        self.series.send_time.observe_many(elapsed.as_secs_f64(), count);
     }
 
     /// Counts an open stream until the result is dropped.
@@ -338,7 +338,7 @@ struct Share {
 }
 
 impl Share {
-    fn of(gauge: Lease<Gauge>, part: usize) -> Self {
+    fn new(gauge: Lease<Gauge>, part: usize) -> Self {
         let share = Self {
             gauge,
             part: AtomicUsize::new(0),
@@ -363,7 +363,7 @@ impl Drop for Share {
 }
 
 impl LaneSeries {
-    fn of(channel: &ChannelId, kind: MessageKind, messages_max: usize, link: &Shared) -> Self {
+    fn new(channel: &ChannelId, kind: MessageKind, messages_max: usize, link: &Shared) -> Self {
         let families = link.metrics.families();
         let (cluster, peers) = (&families.cluster, &families.ordain.peers);
         let (host, channel) = (link.target.to_string(), channel.as_str());
@@ -378,10 +378,10 @@ impl LaneSeries {
             MessageKind::Submit => (None, Some(SUBMIT_BYTES_MAX)),
         };
         Self {
-            _capacity: count_max.map(|max| Share::of(cluster.queue_capacity.lease(&queue), max)),
-            length: Share::of(cluster.queue_length.lease(&queue), 0),
-            bytes: Share::of(peers.queue_bytes.lease(&queue), 0),
-            _bytes_max: bytes_max.map(|max| Share::of(peers.queue_bytes_max.lease(&queue), max)),
+            _capacity: count_max.map(|max| Share::new(cluster.queue_capacity.lease(&queue), max)),
+            length: Share::new(cluster.queue_length.lease(&queue), 0),
+            bytes: Share::new(peers.queue_bytes.lease(&queue), 0),
+            _bytes_max: bytes_max.map(|max| Share::new(peers.queue_bytes_max.lease(&queue), max)),
             dropped: cluster.dropped.lease(&[&host, channel]),
             send_time: cluster.send_time.lease(&[&host, channel]),
             workers: cluster.queue_workers.lease(&[channel]),

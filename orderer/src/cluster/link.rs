@@ -27,7 +27,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::LOGGER;
-use super::backoff::Pauses;
+use super::backoff::DialBackoff;
 use super::client_tls::ClientTls;
 use super::counters::Counters;
 use super::dial::{self, Bounds, DialError, NewConnection, Target};
@@ -40,13 +40,13 @@ use crate::metrics::{Gauge, Metrics};
 /// Scripts watch this logger to detect departing members (`docs/spec/bft.md` §7).
 const GRPC: &str = "grpc";
 /// Ping interval and timeout. Fabric servers disconnect callers that ping more often.
-const PING_PAUSE: Duration = Duration::from_mins(1);
+const PING_INTERVAL: Duration = Duration::from_mins(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Do not log shorter outages: the peer may be restarting.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 /// Backoff after a peer presents a key that does not match the config. Retrying cannot help and fills the peer's log:
 /// the fix is a new config, which creates a new link, or a restart of the peer, which then calls this node.
-const OTHER_KEY_PAUSE: Duration = Duration::from_secs(10);
+const KEY_MISMATCH_DELAY: Duration = Duration::from_secs(10);
 /// How long to wait for the close reason of a connection that accepts no more streams.
 const CLOSE_REASON_TIMEOUT: Duration = Duration::from_millis(20);
 
@@ -74,7 +74,7 @@ pub(super) struct Shared {
     pub(super) metrics: Arc<Metrics>,
     /// Open connections, of all links.
     connections: Gauge,
-    asking: mpsc::UnboundedSender<Arc<Lane>>,
+    lane_sender: mpsc::UnboundedSender<Arc<Lane>>,
     /// Notified when the peer calls, to cut the reconnect backoff short.
     peer_called: Notify,
     /// Time of the peer's last call, which triggers a retry of the streams it closed.
@@ -104,7 +104,7 @@ pub(super) struct LinkContext {
 impl Link {
     /// Creates a link that connects on the first request from a lane. Must be called within a `tokio` runtime.
     pub(super) fn new(target: Target, parts: LinkContext) -> Self {
-        let (asking, asked) = mpsc::unbounded_channel();
+        let (lane_sender, new_lanes) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             authority: authority(&target),
             target,
@@ -115,7 +115,7 @@ impl Link {
             expiry: parts.expiry,
             connections: parts.metrics.families().cluster.connections.clone(),
             metrics: parts.metrics,
-            asking,
+            lane_sender,
             peer_called: Notify::new(),
             last_call: watch::Sender::new(None),
             refused: Mutex::default(),
@@ -123,9 +123,9 @@ impl Link {
         let running = LinkTask {
             shared: Arc::clone(&shared),
             tls: parts.tls,
-            asked,
+            new_lanes,
             lanes: Vec::new(),
-            pauses: Pauses::new(parts.settings.backoff),
+            backoff: DialBackoff::new(parts.settings.backoff),
             failing_since: None,
         };
         Self {
@@ -155,9 +155,9 @@ impl Drop for Link {
 
 impl Shared {
     /// Makes the link serve `lane`.
-    pub(super) fn ask(&self, lane: Arc<Lane>) {
+    pub(super) fn register(&self, lane: Arc<Lane>) {
         // Fails if the link has ended, and then the lane is closed.
-        let _ = self.asking.send(lane);
+        let _ = self.lane_sender.send(lane);
     }
 
     /// Notes whether the peer refuses the streams of a channel.
@@ -192,17 +192,17 @@ fn authority(target: &Target) -> Uri {
 struct LinkTask {
     shared: Arc<Shared>,
     tls: CurrentTls,
-    asked: mpsc::UnboundedReceiver<Arc<Lane>>,
+    new_lanes: mpsc::UnboundedReceiver<Arc<Lane>>,
     /// Lanes that the link serves.
     lanes: Vec<Arc<Lane>>,
-    pauses: Pauses,
+    backoff: DialBackoff,
     /// Start of the current run of failed attempts.
     failing_since: Option<Instant>,
 }
 
 impl LinkTask {
     async fn run(mut self) {
-        let Some(first) = self.asked.recv().await else {
+        let Some(first) = self.new_lanes.recv().await else {
             return;
         };
         self.lanes.push(first);
@@ -212,7 +212,7 @@ impl LinkTask {
             };
             match self.dial(&tls).await {
                 Ok(dialled) => self.serve(dialled, &tls).await,
-                Err(pause_min) => self.pause(pause_min).await,
+                Err(delay_min) => self.back_off(delay_min).await,
             }
         }
     }
@@ -239,14 +239,18 @@ impl LinkTask {
             Err(error) => {
                 self.note_failure(&error.to_string());
                 let is_other = matches!(error, DialError::OtherKey { .. });
-                Err(if is_other { OTHER_KEY_PAUSE } else { Duration::ZERO })
+                Err(if is_other {
+                    KEY_MISMATCH_DELAY
+                } else {
+                    Duration::ZERO
+                })
             }
         }
     }
 
     /// Called once the connection is stable.
     fn note_success(&mut self) {
-        self.pauses.reset();
+        self.backoff.reset();
         let after = self.failing_since.take().map(|since| since.elapsed());
         if let Some(after) = after.filter(|after| *after >= 2 * QUIET_TIME) {
             self.log_reconnected(after);
@@ -275,26 +279,26 @@ impl LinkTask {
         }
     }
 
-    async fn pause(&mut self, pause_min: Duration) {
-        let pause = self.pauses.next().max(pause_min);
+    async fn back_off(&mut self, delay_min: Duration) {
+        let delay = self.backoff.next().max(delay_min);
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(delay) => {}
             () = self.shared.peer_called.notified() => {}
         }
-        while let Ok(lane) = self.asked.try_recv() {
+        while let Ok(lane) = self.new_lanes.try_recv() {
             self.lanes.push(lane);
         }
     }
 
     /// Serves the lanes until the connection breaks or must be replaced.
     async fn serve(&mut self, dialled: NewConnection, tls: &ClientTls) {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let counted = self.shared.connections.count_one();
         let reason = self.use_connection(dialled, tls).await;
         drop(counted);
         self.lanes.retain(|lane| !lane.is_closed());
         self.lanes.iter().for_each(|lane| lane.ended(false));
-        if began.elapsed() >= QUIET_TIME {
+        if started_at.elapsed() >= QUIET_TIME {
             tracing::debug!(target: LOGGER, "Connection to {} closed: {reason}", self.shared.target);
             return;
         }
@@ -302,7 +306,7 @@ impl LinkTask {
         // loop.
         let target = &self.shared.target;
         self.note_failure(&format!("connection to {target} closed immediately: {reason}"));
-        self.pause(Duration::ZERO).await;
+        self.back_off(Duration::ZERO).await;
     }
 
     /// Serves the lanes; returns why the connection cannot be used any more.
@@ -323,8 +327,8 @@ impl LinkTask {
         let mut pings = pin!(pings);
         let mut connection = pin!(connection);
         let mut renewed = pin!(renewed(self.tls.clone(), tls));
-        let mut lasting = pin!(tokio::time::sleep(QUIET_TIME));
-        let mut lasted = false;
+        let mut quiet_timer = pin!(tokio::time::sleep(QUIET_TIME));
+        let mut is_stable = false;
         self.lanes.retain(|lane| !lane.is_closed());
         let serve = |lane: Arc<Lane>| {
             let session = session.clone();
@@ -336,11 +340,11 @@ impl LinkTask {
                 ended = connection.as_mut() => return closed(ended),
                 () = pings.as_mut() => return format!("ping timed out after {PING_TIMEOUT:?}"),
                 () = renewed.as_mut() => return "this node's TLS certificate has changed".to_owned(),
-                () = lasting.as_mut(), if !lasted => {
-                    lasted = true;
+                () = quiet_timer.as_mut(), if !is_stable => {
+                    is_stable = true;
                     self.note_success();
                 }
-                Some(lane) = self.asked.recv() => {
+                Some(lane) = self.new_lanes.recv() => {
                     self.lanes.push(Arc::clone(&lane));
                     streams.push(serve(lane));
                 }
@@ -376,7 +380,7 @@ async fn keep_alive(ping_pong: Option<PingPong>, each_time: impl Fn()) {
     };
     loop {
         each_time();
-        tokio::time::sleep(PING_PAUSE).await;
+        tokio::time::sleep(PING_INTERVAL).await;
         let pong = tokio::time::timeout(PING_TIMEOUT, ping_pong.ping(Ping::opaque()));
         match pong.await {
             Ok(Ok(_)) => {}
@@ -389,7 +393,8 @@ async fn keep_alive(ping_pong: Option<PingPong>, each_time: impl Fn()) {
 
 /// Completes when this node's certificate differs from `shown`.
 async fn renewed(mut current: CurrentTls, shown: &ClientTls) {
-    let is_other = |tls: &Option<Arc<ClientTls>>| tls.as_ref().is_some_and(|tls| !tls.shows_the_same(shown));
+    let is_other =
+        |tls: &Option<Arc<ClientTls>>| tls.as_ref().is_some_and(|tls| !tls.has_same_certificate(shown));
     if current.wait_for(is_other).await.is_err() {
         std::future::pending::<()>().await;
     }

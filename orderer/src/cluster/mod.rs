@@ -73,7 +73,7 @@ use tokio::sync::watch;
 use crate::config::General;
 use crate::metrics::Metrics;
 use crate::tls::roots::{self, Roots};
-use crate::tls::{OwnPair, OwnPairs, TlsError, end_of};
+use crate::tls::{OwnPair, OwnPairs, TlsError, certificate_expiry};
 use client_tls::ClientTls;
 use dial::Target;
 use directory::Directory;
@@ -123,9 +123,9 @@ pub fn key_mismatch_advice(address: &str, members: usize) -> String {
 /// This node's connections to the other orderers.
 pub struct Cluster {
     /// Why channels with several consenters cannot run here.
-    lack: Option<&'static str>,
+    missing_setting: Option<&'static str>,
     /// The client certificate for outgoing calls, if configured.
-    shown: Option<Arc<OwnPair>>,
+    client_pair: Option<Arc<OwnPair>>,
     /// The server certificate and port for incoming cluster calls; `None` without TLS.
     served: Option<(Arc<OwnPair>, u16)>,
     /// The public key of `served`.
@@ -150,7 +150,7 @@ impl Cluster {
     /// Connects only after the channel CAs have been [set](Self::set_channel_roots).
     pub fn new(general: &General, own: &OwnPairs, metrics: Arc<Metrics>) -> Result<Arc<Self>, TlsError> {
         let settings = &general.cluster;
-        let roots = Roots::of_files(&settings.root_cas)?;
+        let roots = Roots::from_files(&settings.root_cas)?;
         let listener = settings.listener.as_ref().map(|listener| &listener.listen);
         let port = listener.unwrap_or(&general.listen).port;
         let own_key = own.for_orderers().map(|pair| key_of(pair)).transpose()?;
@@ -168,8 +168,8 @@ impl Cluster {
             metrics,
         };
         Ok(Arc::new(Self {
-            lack: general.lack_for_cluster(),
-            shown: own.client.clone(),
+            missing_setting: general.missing_cluster_setting(),
+            client_pair: own.client.clone(),
             served: own.for_orderers().cloned().zip(Some(port)),
             own_key: Mutex::new(own_key),
             root_cas: settings.root_cas.clone(),
@@ -185,20 +185,20 @@ impl Cluster {
     }
 
     /// Describes the missing setting that prevents this node from serving multi-consenter channels, if any.
-    pub fn lacks(&self) -> Option<&'static str> {
-        self.lack
+    pub fn missing_setting(&self) -> Option<&'static str> {
+        self.missing_setting
     }
 
     /// Returns whether the member with this PEM server certificate is this node, by comparing public keys
     /// (`docs/spec/rules.md` §12).
     pub fn is_self(&self, server_tls_cert: &[u8]) -> bool {
-        let key = TlsKey::of_pem(server_tls_cert).ok();
+        let key = TlsKey::from_pem(server_tls_cert).ok();
         key.is_some() && key == *self.own_key.lock()
     }
 
     /// Returns the index of this node in `members`. Logs a warning if it is missing because of a [key
     /// mismatch](Self::key_mismatch_hint).
-    pub fn place_among(&self, members: &[Member]) -> Option<usize> {
+    pub fn own_index(&self, members: &[Member]) -> Option<usize> {
         let limited = |text: &String| {
             let messages = self.messages();
             messages.admit_within(OTHER_KEY_INTERVAL, text.clone(), Instant::now())
@@ -208,10 +208,10 @@ impl Cluster {
         {
             tracing::warn!(target: LOGGER, "{text}");
         }
-        self.place(members)
+        self.find_own_index(members)
     }
 
-    fn place(&self, members: &[Member]) -> Option<usize> {
+    fn find_own_index(&self, members: &[Member]) -> Option<usize> {
         let is_self = |member: &Member| self.is_self(&member.server_tls_cert);
         members.iter().position(is_self)
     }
@@ -219,7 +219,7 @@ impl Cluster {
     /// If no member has this node's key but one has its address, describes that member, followed by [`NEXT`] and
     /// advice. This happens when the node's key files and the channel config were not updated together.
     pub fn key_mismatch_hint(&self, members: &[Member]) -> Option<String> {
-        if self.place(members).is_some() {
+        if self.find_own_index(members).is_some() {
             return None;
         }
         let member = self.at_own_address(members)?;
@@ -238,8 +238,9 @@ impl Cluster {
     pub fn at_own_address<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
         let (pair, port) = self.served.as_ref()?;
         let certificate = pair.certificate();
-        let is_alike = |member: &&Member| member.port == *port && holds_for(&certificate, &member.host);
-        members.iter().find(is_alike)
+        let matches_address =
+            |member: &&Member| member.port == *port && holds_for(&certificate, &member.host);
+        members.iter().find(matches_address)
     }
 
     /// Creates the transport that connects a channel to its peers. Dropping the transport closes its streams, and later
@@ -278,7 +279,7 @@ impl Cluster {
     /// `General.Cluster.RootCAs`. Reads no files.
     pub fn set_channel_roots(&self, roots: Vec<CertificateDer<'static>>) {
         let mut held = self.roots.lock();
-        held.of_channels = roots;
+        held.from_channels = roots;
         self.use_roots(&held);
     }
 
@@ -287,11 +288,11 @@ impl Cluster {
     /// On error, the previous settings stay in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         let mut held = self.roots.lock();
-        let of_files = roots::read(&self.root_cas)?;
-        if let Some(pair) = &self.shown {
+        let file_roots = roots::read(&self.root_cas)?;
+        if let Some(pair) = &self.client_pair {
             pair.renew()?;
         }
-        held.of_files = of_files;
+        held.from_settings = file_roots;
         self.use_own_certificate(&held);
         Ok(())
     }
@@ -304,14 +305,14 @@ impl Cluster {
     }
 
     fn use_own_certificate(&self, roots: &Roots) {
-        let has_begun = self.tls.borrow().is_some();
-        if has_begun {
+        let has_started = self.tls.borrow().is_some();
+        if has_started {
             self.use_roots(roots);
         }
     }
 
     fn use_roots(&self, roots: &Roots) {
-        let Some(pair) = &self.shown else { return };
+        let Some(pair) = &self.client_pair else { return };
         let tls = ClientTls::new(pair.shown(), roots.authorities(), self.time_shift);
         let whose = "this node's client certificate for other orderers";
         self.expiry().check(tls.certificate(), whose);
@@ -319,8 +320,8 @@ impl Cluster {
     }
 
     /// Returns the expiry time of the certificate for outgoing calls, or `None` if there is no such certificate.
-    pub fn certificate_end(&self) -> Option<SystemTime> {
-        end_of(self.tls.borrow().as_ref()?.certificate())
+    pub fn certificate_expiry(&self) -> Option<SystemTime> {
+        certificate_expiry(self.tls.borrow().as_ref()?.certificate())
     }
 
     pub fn counters(&self) -> &Counters {
@@ -343,13 +344,13 @@ impl Cluster {
     /// The connection to `target` for `kind`, shared by all channels.
     fn link(&self, target: &Target, kind: MessageKind) -> Arc<Link> {
         let mut links = self.links.lock();
-        let place = (target.clone(), kind);
-        if let Some(link) = links.get(&place).and_then(Weak::upgrade) {
+        let key = (target.clone(), kind);
+        if let Some(link) = links.get(&key).and_then(Weak::upgrade) {
             return link;
         }
         links.retain(|_, link| link.strong_count() > 0);
         let link = Arc::new(Link::new(target.clone(), self.parts.clone()));
-        links.insert(place, Arc::downgrade(&link));
+        links.insert(key, Arc::downgrade(&link));
         link
     }
 }
@@ -357,13 +358,13 @@ impl Cluster {
 impl fmt::Debug for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Cluster")
-            .field("lack", &self.lack)
+            .field("lack", &self.missing_setting)
             .finish_non_exhaustive()
     }
 }
 
 fn key_of(pair: &OwnPair) -> Result<TlsKey, TlsError> {
-    TlsKey::of_der(&pair.certificate()).map_err(|error| TlsError::Broken {
+    TlsKey::from_der(&pair.certificate()).map_err(|error| TlsError::Broken {
         file: pair.files().certificate.clone(),
         what: error.to_string(),
     })

@@ -69,7 +69,7 @@ impl Protocol {
     /// How the listener of `peer` is verified.
     pub(super) fn server_check(&self, peer: &Peer) -> Result<ServerCheck, UnusablePeer> {
         match self {
-            Self::Cluster => TlsKey::of_pem(&peer.server_tls_cert)
+            Self::Cluster => TlsKey::from_pem(&peer.server_tls_cert)
                 .map(ServerCheck::Key)
                 .map_err(UnusablePeer::ServerCertificate),
             Self::Node(_) => {
@@ -82,7 +82,7 @@ impl Protocol {
     /// How calls of `peer` are recognised.
     pub(super) fn caller_key(&self, peer: &Peer) -> Result<CallerKey, UnusablePeer> {
         match self {
-            Self::Cluster => TlsKey::of_pem(&peer.client_tls_cert)
+            Self::Cluster => TlsKey::from_pem(&peer.client_tls_cert)
                 .map(CallerKey::Tls)
                 .map_err(UnusablePeer::ClientCertificate),
             Self::Node(_) => {

@@ -97,7 +97,7 @@ impl Refusal {
     }
 
     /// The chain rejected a message from consenter `from`.
-    pub(super) fn not_taken(error: &ReceiveError, from: u64, channel: String) -> Self {
+    pub(super) fn rejected_by_chain(error: &ReceiveError, from: u64, channel: String) -> Self {
         let text = error.to_string();
         let (reason, status) = match error {
             ReceiveError::Bad { .. } => (RefusalReason::Bad, Status::invalid_argument(text)),

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::LOGGER;
-use super::backoff::StreamPauses;
+use super::backoff::StreamBackoff;
 use super::lane::Lane;
 use super::link::Shared;
 use super::message::Outgoing;
@@ -24,7 +24,7 @@ use super::message::Outgoing;
 const SLICE_BYTES: usize = 128 << 10;
 
 /// The connection accepts no more streams: it is broken or exhausted.
-pub(super) struct NoStreams;
+pub(super) struct StreamsExhausted;
 
 /// A peer that has called within this time may soon accept a stream that it rejected.
 const RECENT: Duration = Duration::from_secs(2);
@@ -46,20 +46,20 @@ pub(super) async fn serve(
     requests: SendRequest<Bytes>,
     session: TlsSession,
     link: Arc<Shared>,
-) -> Result<(), NoStreams> {
+) -> Result<(), StreamsExhausted> {
     let _working = lane.count_worker();
-    let mut pauses = StreamPauses::new();
+    let mut backoff = StreamBackoff::new();
     loop {
         lane.wanted().await;
         if lane.is_closed() {
             link.set_refused(lane.channel(), false);
             return Ok(());
         }
-        let began = Instant::now();
-        let ended = carry(&lane, requests.clone(), &session, &link).await;
+        let started_at = Instant::now();
+        let ended = run_stream(&lane, requests.clone(), &session, &link).await;
         let reason = match ended {
             CloseReason::Closed => return Ok(()),
-            CloseReason::Connection => return Err(NoStreams),
+            CloseReason::Connection => return Err(StreamsExhausted),
             CloseReason::ByPeer(status) => {
                 link.set_refused(lane.channel(), true);
                 format!("{} ({})", status.message(), status.code())
@@ -74,19 +74,23 @@ pub(super) async fn serve(
         };
         lane.ended(true);
         log_refusal(&lane, &link, &reason);
-        pause(&mut pauses, began.elapsed(), link.last_call()).await;
+        back_off(&mut backoff, started_at.elapsed(), link.last_call()).await;
         lane.ready_again();
     }
 }
 
 /// Waits before reopening a stream that lasted `lived`. The delay is short if the peer has called recently, since it
 /// may be joining the channel.
-async fn pause(pauses: &mut StreamPauses, lived: Duration, mut last_call: watch::Receiver<Option<Instant>>) {
+async fn back_off(
+    backoff: &mut StreamBackoff,
+    lived: Duration,
+    mut last_call: watch::Receiver<Option<Instant>>,
+) {
     let is_recent =
         |last_call: &Option<Instant>| last_call.is_some_and(|last_call| last_call.elapsed() < RECENT);
-    let shortest = StreamPauses::SHORTEST;
+    let shortest = StreamBackoff::SHORTEST;
     tokio::time::sleep(shortest).await;
-    let rest = pauses.next(lived).saturating_sub(shortest);
+    let rest = backoff.next(lived).saturating_sub(shortest);
     tokio::select! {
         () = tokio::time::sleep(rest) => {}
         Ok(_) = last_call.wait_for(is_recent) => {}
@@ -109,7 +113,7 @@ fn log_refusal(lane: &Lane, link: &Shared, reason: &str) {
     }
 }
 
-async fn carry(
+async fn run_stream(
     lane: &Lane,
     requests: SendRequest<Bytes>,
     session: &TlsSession,
@@ -129,7 +133,7 @@ async fn carry(
     let _open = lane.stream_opened();
     tokio::select! {
         biased;
-        ended = answer(response) => ended,
+        ended = wait_for_close(response) => ended,
         ended = last(lane, link) => ended,
         ended = write(lane, opening, &mut body, stall_max(lane, link)) => {
             match ended {
@@ -159,11 +163,11 @@ fn stall_max(lane: &Lane, link: &Shared) -> Duration {
     }
 }
 
-fn request(authority: &Uri, path: &'static str) -> Request<()> {
+fn request(ca: &Uri, path: &'static str) -> Request<()> {
     let mut request = Request::new(());
     *request.method_mut() = Method::POST;
     *request.version_mut() = Version::HTTP_2;
-    let mut parts = authority.clone().into_parts();
+    let mut parts = ca.clone().into_parts();
     parts.path_and_query = Some(http::uri::PathAndQuery::from_static(path));
     if let Ok(uri) = Uri::from_parts(parts) {
         *request.uri_mut() = uri;
@@ -178,15 +182,15 @@ fn request(authority: &Uri, path: &'static str) -> Request<()> {
 }
 
 /// Completes when the peer closes the stream. The peer sends nothing else on it.
-async fn answer(response: ResponseFuture) -> CloseReason {
-    match read_answer(response).await {
+async fn wait_for_close(response: ResponseFuture) -> CloseReason {
+    match read_response(response).await {
         Ok(status) => CloseReason::ByPeer(status),
         Err(error) if error.is_io() || error.is_go_away() => CloseReason::Connection,
         Err(error) => CloseReason::ByPeer(Status::cancelled(error.to_string())),
     }
 }
 
-async fn read_answer(response: ResponseFuture) -> Result<Status, h2::Error> {
+async fn read_response(response: ResponseFuture) -> Result<Status, h2::Error> {
     let response = response.await?;
     let http_status = response.status();
     if let Some(status) = status_in(response.headers()) {
@@ -210,8 +214,8 @@ fn status_in(headers: &HeaderMap) -> Option<Status> {
 }
 
 /// Sends `opening`, followed by the lane's messages.
-async fn write(lane: &Lane, opening: Bytes, body: &mut SendStream<Bytes>, time_max: Duration) -> CloseReason {
-    if let Err(ended) = send(body, opening, time_max).await {
+async fn write(lane: &Lane, opening: Bytes, body: &mut SendStream<Bytes>, timeout: Duration) -> CloseReason {
+    if let Err(ended) = send(body, opening, timeout).await {
         return ended;
     }
     let mut outgoing = Outgoing::default();
@@ -219,23 +223,23 @@ async fn write(lane: &Lane, opening: Bytes, body: &mut SendStream<Bytes>, time_m
         if !lane.take(&mut outgoing).await {
             return CloseReason::Closed;
         }
-        let (count, began) = (outgoing.count(), Instant::now());
+        let (count, started_at) = (outgoing.count(), Instant::now());
         for piece in outgoing.take() {
-            if let Err(ended) = send(body, piece, time_max).await {
+            if let Err(ended) = send(body, piece, timeout).await {
                 return ended;
             }
         }
-        lane.sent(count, began.elapsed());
+        lane.sent(count, started_at.elapsed());
     }
 }
 
-/// Writes `piece` as flow control permits. `time_max` applies to each write, not to the total.
-async fn send(body: &mut SendStream<Bytes>, mut piece: Bytes, time_max: Duration) -> Result<(), CloseReason> {
+/// Writes `piece` as flow control permits. `timeout` applies to each write, not to the total.
+async fn send(body: &mut SendStream<Bytes>, mut piece: Bytes, timeout: Duration) -> Result<(), CloseReason> {
     while !piece.is_empty() {
         body.reserve_capacity(piece.len().min(SLICE_BYTES));
         if body.capacity() == 0 {
-            let room = poll_fn(|context| body.poll_capacity(context));
-            match tokio::time::timeout(time_max, room).await {
+            let capacity = poll_fn(|context| body.poll_capacity(context));
+            match tokio::time::timeout(timeout, capacity).await {
                 Ok(Some(Ok(_))) => continue,
                 // The concurrently awaited response reports the cause.
                 Ok(Some(Err(_)) | None) => std::future::pending().await,

@@ -25,13 +25,13 @@ pub enum TlsKeyError {
 
 impl TlsKey {
     /// The key of a certificate in DER.
-    pub fn of_der(certificate: &[u8]) -> Result<Self, TlsKeyError> {
+    pub fn from_der(certificate: &[u8]) -> Result<Self, TlsKeyError> {
         Ok(Self(Arc::from(parse(certificate)?.public_key().raw)))
     }
 
     /// The key of the first certificate of a PEM text.
-    pub fn of_pem(text: &[u8]) -> Result<Self, TlsKeyError> {
-        Self::of_der(&der_of_pem(text)?)
+    pub fn from_pem(text: &[u8]) -> Result<Self, TlsKeyError> {
+        Self::from_der(&der_from_pem(text)?)
     }
 }
 
@@ -66,7 +66,7 @@ pub(super) fn describe(certificate: &[u8]) -> String {
 
 /// Like [`describe`], for a PEM certificate.
 pub(super) fn describe_pem(text: &[u8]) -> String {
-    match der_of_pem(text) {
+    match der_from_pem(text) {
         Ok(certificate) => describe(&certificate),
         Err(error) => format!("an unparsable certificate ({error})"),
     }
@@ -77,7 +77,7 @@ pub(super) fn valid_until(certificate: &[u8]) -> Option<i64> {
     Some(parse(certificate).ok()?.validity().not_after.timestamp())
 }
 
-fn der_of_pem(text: &[u8]) -> Result<CertificateDer<'static>, TlsKeyError> {
+fn der_from_pem(text: &[u8]) -> Result<CertificateDer<'static>, TlsKeyError> {
     Ok(CertificateDer::from_pem_slice(text)?)
 }
 

@@ -23,8 +23,8 @@ const KINDS: [MessageKind; 3] = [MessageKind::Heartbeat, MessageKind::Append, Me
 
 /// A removed peer still receives its queued entries, since the last one informs it of the removal. This is the time
 /// allowed for the last entry; the route is closed after a few such intervals in any case.
-const LINGER_PAUSE: Duration = Duration::from_secs(1);
-const PARTING_PAUSES_MAX: u32 = 10;
+const LINGER_INTERVAL: Duration = Duration::from_secs(1);
+const LINGER_INTERVALS_MAX: u32 = 10;
 
 /// The transport of one channel. When it is dropped, its streams end and calls for the channel are refused.
 pub(super) struct ChannelTransport {
@@ -35,7 +35,7 @@ pub(super) struct ChannelTransport {
     token: u64,
     routes: Mutex<BTreeMap<ConsenterId, Route>>,
     /// Routes to removed peers, until they end.
-    parting: Mutex<JoinSet<()>>,
+    lingering: Mutex<JoinSet<()>>,
     submit_streams: SubmitStreams,
 }
 
@@ -55,7 +55,7 @@ impl ChannelTransport {
             channel,
             token,
             routes: Mutex::default(),
-            parting: Mutex::default(),
+            lingering: Mutex::default(),
             submit_streams: Arc::default(),
         }
     }
@@ -79,12 +79,12 @@ impl ChannelTransport {
         let [heartbeats, _, submits] = &route.lanes;
         heartbeats.close();
         submits.close();
-        let mut parting = self.parting.lock();
-        while parting.try_join_next().is_some() {} // reap finished tasks
-        parting.spawn(async move {
-            for _ in 0..PARTING_PAUSES_MAX {
+        let mut lingering = self.lingering.lock();
+        while lingering.try_join_next().is_some() {} // reap finished tasks
+        lingering.spawn(async move {
+            for _ in 0..LINGER_INTERVALS_MAX {
                 let is_empty = route.lanes[1].is_empty();
-                tokio::time::sleep(LINGER_PAUSE).await;
+                tokio::time::sleep(LINGER_INTERVAL).await;
                 if is_empty {
                     return;
                 }
@@ -107,7 +107,7 @@ impl ChannelTransport {
         };
         let lanes = [lane(0), lane(1), lane(2)];
         // A starting node's first call also prompts the peer to reconnect.
-        lanes[0].ask();
+        lanes[0].request_stream();
         Route { target, lanes, links }
     }
 

@@ -34,7 +34,7 @@ const PACE_BYTES_MIN: usize = 1 << 20;
 /// The budget, shared by all streams. Clones share it.
 #[derive(Clone, Debug)]
 pub struct ReceiveBudget {
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     bytes: u32,
     waiting: Arc<AtomicUsize>,
     pace_window: Duration,
@@ -48,15 +48,15 @@ pub struct MemoryPermit(
 
 impl Default for ReceiveBudget {
     fn default() -> Self {
-        Self::of_bytes(BUDGET_BYTES)
+        Self::with_bytes(BUDGET_BYTES)
     }
 }
 
 impl ReceiveBudget {
     /// A budget of `bytes` bytes.
-    pub fn of_bytes(bytes: u32) -> Self {
+    pub fn with_bytes(bytes: u32) -> Self {
         Self {
-            room: Arc::new(Semaphore::new(bytes as usize)),
+            capacity: Arc::new(Semaphore::new(bytes as usize)),
             bytes,
             waiting: Arc::default(),
             pace_window: PACE_WINDOW,
@@ -80,9 +80,9 @@ impl ReceiveBudget {
 
     /// Waits for memory for a message of `bytes` bytes, at most the whole budget.
     pub async fn take(&self, bytes: usize) -> Result<MemoryPermit, Status> {
-        let _waiting = WaitGuard::of(&self.waiting);
+        let _waiting = WaitGuard::new(&self.waiting);
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes);
-        let permit = Arc::clone(&self.room).acquire_many_owned(bytes).await;
+        let permit = Arc::clone(&self.capacity).acquire_many_owned(bytes).await;
         // The semaphore is never closed.
         permit
             .map(MemoryPermit)
@@ -104,7 +104,7 @@ impl ReceiveBudget {
 struct WaitGuard<'a>(&'a AtomicUsize);
 
 impl<'a> WaitGuard<'a> {
-    fn of(waiting: &'a AtomicUsize) -> Self {
+    fn new(waiting: &'a AtomicUsize) -> Self {
         waiting.fetch_add(1, Ordering::Relaxed);
         Self(waiting)
     }
@@ -154,11 +154,11 @@ impl TransferRate {
     /// Starts the next window, with `received` of `bytes` bytes received. Returns an error if the message must be
     /// aborted.
     pub fn next_window(&mut self, received: usize, bytes: usize, wanted: bool) -> Result<(), Status> {
-        let came = received.saturating_sub(self.before);
-        if wanted && came < PACE_BYTES_MIN {
+        let arrived = received.saturating_sub(self.before);
+        if wanted && arrived < PACE_BYTES_MIN {
             return Err(Status::resource_exhausted(format!(
                 "message of {bytes} bytes is arriving too slowly while other requests are waiting for \
-                 memory: received {came} bytes within {:?}, at least {PACE_BYTES_MIN} are required",
+                 memory: received {arrived} bytes within {:?}, at least {PACE_BYTES_MIN} are required",
                 self.window
             )));
         }
@@ -176,7 +176,7 @@ mod tests {
 
     #[tokio::test]
     async fn memory_is_released_with_the_last_reference() {
-        let budget = ReceiveBudget::of_bytes(10);
+        let budget = ReceiveBudget::with_bytes(10);
         let permit = budget.take(8).await.unwrap();
         let message = hold(vec![7; 8], permit);
         let slice = message.slice(2..4);
@@ -188,7 +188,7 @@ mod tests {
 
     #[tokio::test]
     async fn message_above_the_budget_takes_the_whole_budget() {
-        let budget = ReceiveBudget::of_bytes(10);
+        let budget = ReceiveBudget::with_bytes(10);
         let all = budget.take(11).await.unwrap();
         assert!(budget.take(1).now_or_never().is_none());
         drop(all);
@@ -197,7 +197,7 @@ mod tests {
 
     #[tokio::test]
     async fn waiters_are_served_in_fifo_order() {
-        let budget = ReceiveBudget::of_bytes(10);
+        let budget = ReceiveBudget::with_bytes(10);
         let small = budget.take(4).await.unwrap();
         let mut large = Box::pin(budget.take(8));
         assert!(large.as_mut().now_or_never().is_none());

@@ -150,8 +150,8 @@ where
     ) -> Result<(), Status> {
         let before = batch.len();
         let read = self.read_batch(batch, count_max, bytes_max).await;
-        let came = batch.len() - before;
-        self.received.add(u64::try_from(came).unwrap_or(u64::MAX));
+        let arrived = batch.len() - before;
+        self.received.add(u64::try_from(arrived).unwrap_or(u64::MAX));
         read
     }
 
@@ -331,7 +331,7 @@ mod tests {
     #[tokio::test]
     async fn memory_is_released_on_receipt_if_requested() {
         let bytes = LARGE_BYTES_MIN + 1;
-        let budget = ReceiveBudget::of_bytes(u32::try_from(bytes).unwrap());
+        let budget = ReceiveBudget::with_bytes(u32::try_from(bytes).unwrap());
         let body = body_of(vec![framed(&vec![6; bytes])]);
         let mut stream = MessageStream::new(body, usize::MAX, budget.clone()).with_memory_while_receiving();
         let held = stream.next().await.unwrap().unwrap();
@@ -342,8 +342,8 @@ mod tests {
     #[tokio::test]
     async fn stalled_large_message_yields_memory_to_a_waiter() {
         let bytes = LARGE_BYTES_MIN + 1;
-        let room = u32::try_from(bytes).unwrap();
-        let budget = ReceiveBudget::of_bytes(room).with_pace_window(Duration::from_millis(50));
+        let capacity = u32::try_from(bytes).unwrap();
+        let budget = ReceiveBudget::with_bytes(capacity).with_pace_window(Duration::from_millis(50));
         let first_frame = stream::iter([framed(&vec![5; bytes]).slice(..1000)]);
         let stalled = first_frame.chain(stream::pending());
         let stalled = StreamBody::new(stalled.map(|chunk| Ok::<_, Infallible>(Frame::data(chunk))));

@@ -120,7 +120,7 @@ impl ReplyBody {
     /// Polls `handler` along with the body instead of spawning a task. The handler is dropped with the body when the
     /// client disconnects.
     #[must_use]
-    pub fn made_by(mut self, handler: impl Future<Output = ()> + Send + 'static) -> Self {
+    pub fn driven_by(mut self, handler: impl Future<Output = ()> + Send + 'static) -> Self {
         self.handler = Some(Box::pin(handler));
         self
     }
@@ -255,7 +255,7 @@ mod tests {
             }
             sink.end(Status::ok("")).await;
         };
-        let (messages, code) = collect(response.map(|body| body.made_by(handler))).await;
+        let (messages, code) = collect(response.map(|body| body.driven_by(handler))).await;
         assert_eq!((messages.concat(), code), (b"xyz".to_vec(), tonic::Code::Ok));
     }
 

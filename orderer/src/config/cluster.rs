@@ -94,7 +94,7 @@ impl General {
 
     /// Describes the missing settings, if any, that prevent this node from participating in channels with several
     /// consenters.
-    pub fn lack_for_cluster(&self) -> Option<&'static str> {
+    pub fn missing_cluster_setting(&self) -> Option<&'static str> {
         if self.cluster_server_tls().is_none() {
             return Some(
                 "General.TLS.Enabled is false and no separate cluster listener is configured \

@@ -3,7 +3,7 @@
 //! Parsing, defaults, environment names, warnings and suggestions read this table. A new key is added here and in
 //! `assemble`, and explained in `packaging/orderer.yaml` and `docs/operating/configuration.md`.
 
-use settings::table::{Base, Key, Kind, Table, ignored, ignored_beside, key, or_zero, unsupported};
+use settings::table::{Base, Key, Kind, Table, ignored, ignored_dependent, key, or_zero, unsupported};
 
 /// Sections in which unknown keys only cause a warning, because Fabric accepts any key there.
 const OPEN_SECTIONS: &[&str] = &["Consensus", "General.BCCSP"];
@@ -138,7 +138,7 @@ pub const KEYS: &[Key] = &[
         "false",
         "Go profiling does not apply to this binary; use perf or the metrics on the operations listener instead",
     ),
-    ignored_beside("General.Profile.Address", Kind::Text, "0.0.0.0:6060"),
+    ignored_dependent("General.Profile.Address", Kind::Text, "0.0.0.0:6060"),
     key("General.BCCSP.Default", Kind::Choice(&["SW", "PKCS11"]), "SW"),
     key("General.BCCSP.SW.Hash", Kind::Choice(&["SHA2", "SHA3"]), "SHA2"),
     or_zero(key("General.BCCSP.SW.Security", Kind::Count, "256")),
@@ -147,9 +147,9 @@ pub const KEYS: &[Key] = &[
     key("General.BCCSP.PKCS11.Label", Kind::Text, ""),
     key("General.BCCSP.PKCS11.Pin", Kind::Secret, ""),
     ignored("General.BCCSP.PKCS11.Hash", Kind::Text),
-    ignored_beside("General.BCCSP.PKCS11.Security", Kind::Count, "0"),
-    ignored_beside("General.BCCSP.PKCS11.SoftwareVerify", Kind::Flag, "false"),
-    ignored_beside("General.BCCSP.PKCS11.Immutable", Kind::Flag, "false"),
+    ignored_dependent("General.BCCSP.PKCS11.Security", Kind::Count, "0"),
+    ignored_dependent("General.BCCSP.PKCS11.SoftwareVerify", Kind::Flag, "false"),
+    ignored_dependent("General.BCCSP.PKCS11.Immutable", Kind::Flag, "false"),
     key("General.BCCSP.PKCS11.AltID", Kind::Text, ""),
     key("General.BCCSP.PKCS11.KeyIds", Kind::Records, ""),
     ignored("General.BCCSP.PKCS11.FileKeyStore.KeyStore", CWD_FILE),

@@ -34,7 +34,7 @@ pub fn locate(environment: &Environment) -> Result<PathBuf, ConfigError> {
 
 /// Returns a warning if `file` is not in `$FABRIC_CFG_PATH`. Other folders are searched as in Fabric, but operators
 /// rarely expect that.
-pub(super) fn elsewhere(file: &Path, environment: &Environment) -> Option<String> {
+pub(super) fn location_warning(file: &Path, environment: &Environment) -> Option<String> {
     let named = named(environment).filter(|_| !environment.contains_key(FILE_FLAG))?;
     let found = file.parent()?;
     if found == named || found == std::path::absolute(&named).ok()? {

@@ -248,7 +248,9 @@ impl Config {
             source,
         })?;
         let mut config = Self::parse(file, &text, environment)?;
-        config.warnings.extend(locate::elsewhere(file, environment));
+        config
+            .warnings
+            .extend(locate::location_warning(file, environment));
         Ok(config)
     }
 

@@ -25,7 +25,7 @@ const TYPES: usize = 8;
 
 impl MessageType {
     /// The type with this number.
-    pub fn of(header_type: i32) -> Self {
+    pub fn from_header_type(header_type: i32) -> Self {
         Self(HeaderType::try_from(header_type).ok())
     }
 
@@ -34,9 +34,9 @@ impl MessageType {
         self.0.map_or(UNKNOWN, |known| known.as_str_name())
     }
 
-    fn place(self) -> usize {
-        let place = self.0.and_then(|known| usize::try_from(known as i32).ok());
-        place.unwrap_or(TYPES - 1).min(TYPES - 1)
+    fn index(self) -> usize {
+        let index = self.0.and_then(|known| usize::try_from(known as i32).ok());
+        index.unwrap_or(TYPES - 1).min(TYPES - 1)
     }
 }
 
@@ -49,7 +49,7 @@ pub struct ChannelMetrics {
     /// Locked during series lookup, so that no series reappears after removal.
     is_open: RwLock<bool>,
     /// Metrics of accepted envelopes, by type.
-    taken: [OnceLock<Answers>; TYPES],
+    accepted: [OnceLock<ResponseSeries>; TYPES],
     deliver: OnceLock<DeliverSeries>,
     raft: OnceLock<RaftSeries>,
     bft: OnceLock<BftSeries>,
@@ -63,7 +63,7 @@ pub struct ChannelMetrics {
 
 /// Metrics of envelopes with one type and status.
 #[derive(Clone, Debug)]
-pub struct Answers {
+pub struct ResponseSeries {
     pub processed: Counter,
     pub validate: Histogram,
     /// Time until the chain accepts the envelopes.
@@ -93,11 +93,11 @@ pub struct WritingSeries {
 }
 
 impl WritingSeries {
-    /// Records that `blocks` were written with one sync, which lasted `took`.
-    pub fn synced(&self, blocks: usize, took: Duration) {
+    /// Records that `blocks` were written with one sync, which lasted `elapsed`.
+    pub fn synced(&self, blocks: usize, elapsed: Duration) {
         let blocks = u64::try_from(blocks).unwrap_or(u64::MAX);
         if blocks > 0 {
-            self.commit_time.observe_many(took.as_secs_f64(), blocks);
+            self.commit_time.observe_many(elapsed.as_secs_f64(), blocks);
             self.sync_blocks.observe(to_f64(blocks));
         }
     }
@@ -138,7 +138,7 @@ impl ChannelMetrics {
             id,
             families,
             is_open: RwLock::new(true),
-            taken: Default::default(),
+            accepted: Default::default(),
             deliver: OnceLock::new(),
             raft: OnceLock::new(),
             bft: OnceLock::new(),
@@ -176,15 +176,15 @@ impl ChannelMetrics {
     }
 
     /// Metrics of accepted envelopes of this type.
-    pub fn taken(&self, kind: MessageType) -> &Answers {
-        self.taken[kind.place()].get_or_init(|| self.answered(kind, Status::Success))
+    pub fn accepted(&self, kind: MessageType) -> &ResponseSeries {
+        self.accepted[kind.index()].get_or_init(|| self.response_series(kind, Status::Success))
     }
 
     /// Metrics of envelopes with this type and status. Looked up each time.
-    pub fn answered(&self, kind: MessageType, status: Status) -> Answers {
+    pub fn response_series(&self, kind: MessageType, status: Status) -> ResponseSeries {
         let labels = [kind.name(), status.as_str_name()];
         let broadcast = &self.families.broadcast;
-        Answers {
+        ResponseSeries {
             processed: self.member(&broadcast.processed, &labels),
             validate: self.member(&broadcast.validate, &labels),
             enqueue: self.member(&broadcast.enqueue, &labels),
@@ -253,8 +253,8 @@ impl ChannelMetrics {
             .inc();
     }
 
-    fn stage<'a>(&self, place: &'a OnceLock<Histogram>, name: &str) -> &'a Histogram {
-        place.get_or_init(|| self.member(&self.families.ordain.envelopes.stages, &[name]))
+    fn stage<'a>(&self, cell: &'a OnceLock<Histogram>, name: &str) -> &'a Histogram {
+        cell.get_or_init(|| self.member(&self.families.ordain.envelopes.stages, &[name]))
     }
 }
 

@@ -41,7 +41,7 @@ pub use grpc::Call;
 
 use ::metrics::registry::{FamilySnapshot, Registry};
 use ::metrics::text;
-use channel::Answers;
+use channel::ResponseSeries;
 
 /// Updates gauges before metrics are collected.
 type Sampler = Box<dyn Fn(&Metrics) + Send + Sync>;
@@ -118,13 +118,13 @@ impl Metrics {
     }
 
     /// Metrics of envelopes with this type and a status other than SUCCESS.
-    pub fn answered(&self, channel: &str, kind: MessageType, status: Status) -> Answers {
+    pub fn response_series(&self, channel: &str, kind: MessageType, status: Status) -> ResponseSeries {
         if let Some(channel) = self.channel(channel) {
-            return channel.answered(kind, status);
+            return channel.response_series(kind, status);
         }
         let labels = [channel::UNKNOWN, kind.name(), status.as_str_name()];
         let broadcast = &self.families.broadcast;
-        Answers {
+        ResponseSeries {
             processed: broadcast.processed.with(&labels),
             validate: broadcast.validate.with(&labels),
             enqueue: broadcast.enqueue.with(&labels),

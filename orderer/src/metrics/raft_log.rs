@@ -37,9 +37,9 @@ impl Wal for TimedLog {
     }
 
     fn write(&self, writes: &[(ChannelId, LogWrite)]) -> Result<(), LogError> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         self.log.write(writes)?;
-        self.fsync.observe_time(began.elapsed());
+        self.fsync.observe_time(started_at.elapsed());
         self.writes.observe(to_f64(writes.len() as u64));
         Ok(())
     }

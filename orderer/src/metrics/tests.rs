@@ -34,7 +34,10 @@ fn forgotten_channel_loses_all_series_permanently() {
         metrics.open_channel(&channel("ch2")),
     );
     for channel in [&first, &second] {
-        channel.taken(MessageType::of(3)).processed.add(7);
+        channel
+            .accepted(MessageType::from_header_type(3))
+            .processed
+            .add(7);
         channel.refused("too_large");
         channel.deliver().requests_received.inc();
         channel.leader_changed();
@@ -43,7 +46,7 @@ fn forgotten_channel_loses_all_series_permanently() {
     }
     assert!(text(&metrics).contains("ch1"));
     metrics.forget_channel(first_id());
-    first.taken(MessageType::of(3)).processed.inc();
+    first.accepted(MessageType::from_header_type(3)).processed.inc();
     first.refused("too_large");
     first.block_cut(std::time::Duration::ZERO);
     metrics.refused("ch1", "unknown_channel");
@@ -83,11 +86,11 @@ fn types_without_a_name_share_a_label() {
         (7, "unknown"),
         (-1, "unknown"),
     ] {
-        assert_eq!(MessageType::of(number).name(), name);
+        assert_eq!(MessageType::from_header_type(number).name(), name);
     }
     let metrics = Metrics::default();
     metrics
-        .answered("", MessageType::default(), Status::BadRequest)
+        .response_series("", MessageType::default(), Status::BadRequest)
         .processed
         .inc();
     let line = "broadcast_processed_count{channel=\"unknown\",status=\"BAD_REQUEST\",type=\"unknown\"} 1\n";

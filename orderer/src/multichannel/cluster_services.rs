@@ -21,13 +21,13 @@ use crate::cluster::onboarding::{
 /// Connects channels to the other orderers.
 pub trait ClusterServices: Send + Sync {
     /// Returns the reason this node cannot participate in channels with several consenters, if any.
-    fn lack(&self) -> Option<NoClusterIdentity> {
+    fn missing_identity(&self) -> Option<NoClusterIdentity> {
         None
     }
 
     /// The index of this node in `members`: the one whose server certificate has the public key of this node's cluster
     /// listener (`docs/spec/rules.md` §12).
-    fn own_place(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity>;
+    fn own_index(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity>;
 
     /// Returns advice for the case where no member matches this node, but one has its address with a different key.
     fn key_mismatch_hint(&self, _members: &[Member]) -> Option<String> {
@@ -97,10 +97,10 @@ pub trait Follower: Send + Sync {
 
 /// Other orderers could not recognise this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node cannot participate in a multi-orderer channel: {lack}")]
+#[error("this node cannot participate in a multi-orderer channel: {missing}")]
 pub struct NoClusterIdentity {
     /// The missing setting or certificate.
-    pub lack: &'static str,
+    pub missing: &'static str,
 }
 
 /// A node without connections to other orderers.
@@ -109,17 +109,17 @@ pub struct Standalone(NoClusterIdentity);
 
 impl Default for Standalone {
     fn default() -> Self {
-        let lack = "no connection to other orderers is configured";
-        Self(NoClusterIdentity { lack })
+        let missing = "no connection to other orderers is configured";
+        Self(NoClusterIdentity { missing })
     }
 }
 
 impl ClusterServices for Standalone {
-    fn lack(&self) -> Option<NoClusterIdentity> {
+    fn missing_identity(&self) -> Option<NoClusterIdentity> {
         Some(self.0)
     }
 
-    fn own_place(&self, _members: &[Member]) -> Result<Option<usize>, NoClusterIdentity> {
+    fn own_index(&self, _members: &[Member]) -> Result<Option<usize>, NoClusterIdentity> {
         Err(self.0)
     }
 
@@ -145,7 +145,7 @@ impl Follower for IdleFollower {
             state: FollowerState::Onboarding,
             height: protos::Height::EMPTY,
             known: protos::Height::EMPTY,
-            trouble: Some(self.0.to_string()),
+            last_error: Some(self.0.to_string()),
         }
     }
 

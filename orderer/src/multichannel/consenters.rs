@@ -120,7 +120,7 @@ impl StoppedLogs {
     }
 
     /// Returns the log of a consensus type, or `None` if that type has no log.
-    pub fn of(&self, kind: &str) -> Option<&dyn StoppedLog> {
+    pub fn for_type(&self, kind: &str) -> Option<&dyn StoppedLog> {
         self.0.get(kind).map(|log| &**log)
     }
 }

@@ -17,7 +17,7 @@ pub struct DiskSpace {
 
 /// Counts a writer as waiting for disk space until dropped.
 #[derive(Debug)]
-pub struct WaitingForRoom(watch::Sender<usize>);
+pub struct DiskSpaceWaiter(watch::Sender<usize>);
 
 impl Default for DiskSpace {
     fn default() -> Self {
@@ -30,9 +30,9 @@ impl Default for DiskSpace {
 
 impl DiskSpace {
     /// Pauses intake until the result is dropped.
-    pub fn wait(&self) -> WaitingForRoom {
+    pub fn wait(&self) -> DiskSpaceWaiter {
         self.waiting.send_modify(|waiting| *waiting += 1);
-        WaitingForRoom(self.waiting.clone())
+        DiskSpaceWaiter(self.waiting.clone())
     }
 
     /// Sets the reason for rejecting envelopes. `None` allows intake again.
@@ -72,7 +72,7 @@ impl DiskSpace {
     }
 }
 
-impl Drop for WaitingForRoom {
+impl Drop for DiskSpaceWaiter {
     fn drop(&mut self) {
         self.0.send_modify(|waiting| *waiting = waiting.saturating_sub(1));
     }

@@ -199,7 +199,7 @@ pub(super) struct FakeCluster {
 }
 
 impl ClusterServices for FakeCluster {
-    fn own_place(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity> {
+    fn own_index(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity> {
         let host = *self.host.lock();
         Ok(members.iter().position(|member| member.host == host))
     }
@@ -243,17 +243,17 @@ impl FakeFollower {
         };
         appended.await.unwrap();
         if block::is_config_block(block) && join.is_none_or(|join| join <= sealed.number().0) {
-            self.ask(&sealed);
+            self.notify_config(&sealed);
         }
     }
 
     /// Notifies the host that a block's config has become active.
-    pub(super) fn ask(&self, sealed: &SealedBlock) {
+    pub(super) fn notify_config(&self, sealed: &SealedBlock) {
         let continues = {
             let spec = self.spec.lock();
             let spec = spec.as_ref().unwrap();
             spec.host
-                .config_in_force(sealed.number(), &spec.appender.bundle().unwrap())
+                .config_applied(sealed.number(), &spec.appender.bundle().unwrap())
         };
         if continues == FollowDecision::Stop {
             self.end(FollowerEnd::Consenter);
@@ -286,7 +286,7 @@ impl Follower for FakeFollower {
             },
             height,
             known: Height::EMPTY,
-            trouble: None,
+            last_error: None,
         }
     }
 

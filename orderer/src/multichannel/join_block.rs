@@ -32,7 +32,7 @@ impl CheckedJoin {
             block,
             role,
         };
-        if role == ConfiguredRole::Alone && joined.number() != BlockNumber::GENESIS {
+        if role == ConfiguredRole::Standalone && joined.number() != BlockNumber::GENESIS {
             let reason =
                 "a solo channel can only be joined with its genesis block: no other orderer has its blocks";
             return Err(JoinError::refused(reason));
@@ -45,7 +45,7 @@ impl CheckedJoin {
     }
 
     /// Returns true if the node starts ordering immediately; otherwise it starts as a follower.
-    pub(super) fn orders_at_once(&self) -> bool {
+    pub(super) fn orders_immediately(&self) -> bool {
         self.number() == BlockNumber::GENESIS && self.role.orders()
     }
 }

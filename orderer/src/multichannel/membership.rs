@@ -24,7 +24,7 @@ use crate::processor::{ProcessError, ValidEnvelope};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfiguredRole {
     /// The consensus type has no members: every joined node orders independently.
-    Alone,
+    Standalone,
     /// The member at this index.
     Consenter(usize),
     Follower,
@@ -44,20 +44,20 @@ impl NodeContext {
     /// The consenters in the config cannot be read, or other orderers could not recognise this node.
     pub fn role(&self, config: &Bundle) -> Result<ConfiguredRole, RoleError> {
         let Some(members) = self.members(config)? else {
-            return Ok(ConfiguredRole::Alone);
+            return Ok(ConfiguredRole::Standalone);
         };
-        let index = self.own_place(&members)?;
+        let index = self.own_index(&members)?;
         Ok(index.map_or(ConfiguredRole::Follower, ConfiguredRole::Consenter))
     }
 
     /// Returns this node's index in `members`, matched by enrolment key, or by the cluster listener's key if the
     /// members have no [identities](Member::identity).
-    pub(super) fn own_place(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity> {
+    pub(super) fn own_index(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity> {
         if members.iter().all(|member| member.identity.is_none()) {
-            return self.cluster.own_place(members);
+            return self.cluster.own_index(members);
         }
-        if let Some(lack) = self.cluster.lack() {
-            return Err(lack);
+        if let Some(missing) = self.cluster.missing_identity() {
+            return Err(missing);
         }
         Ok(self.index_by_enrolment(members))
     }
@@ -148,7 +148,7 @@ impl NodeContext {
     /// Rejects a change to a consensus type under which this node would not order, because this node runs the chain
     /// that must continue.
     pub(super) fn check_type_change(&self, checked: ValidEnvelope) -> Result<ValidEnvelope, ProcessError> {
-        let Some(config) = &checked.of_other_type else {
+        let Some(config) = &checked.type_change_config else {
             return Ok(checked);
         };
         let reason = match self.role(config) {
@@ -156,7 +156,7 @@ impl NodeContext {
                 "this node's enrolment certificate is listed in another consenter's entry".to_owned()
             }
             Ok(role) if role.orders() => {
-                warn_of_missing_capability(config);
+                warn_about_missing_capability(config);
                 return Ok(checked);
             }
             Ok(_) => "this node's certificate does not match any consenter".to_owned(),
@@ -171,13 +171,13 @@ impl NodeContext {
     /// Returns true if this node's TLS key is in a consenter entry other than the one at `index`.
     fn has_other_tls_index(&self, config: &Bundle, index: usize) -> bool {
         let members = self.members(config).ok().flatten().unwrap_or_default();
-        matches!(self.cluster.own_place(&members), Ok(Some(by_tls)) if by_tls != index)
+        matches!(self.cluster.own_index(&members), Ok(Some(by_tls)) if by_tls != index)
     }
 }
 
 /// Warns when a change to BFT lacks the `V3_0` capability. Fabric also accepts this change, but its binaries verify
 /// each block under the preceding config.
-fn warn_of_missing_capability(next: &Bundle) {
+fn warn_about_missing_capability(next: &Bundle) {
     if Requirements::for_config(next).signature_quorum && !next.capabilities().v3() {
         tracing::warn!(
             target: LOGGER,
@@ -192,11 +192,11 @@ fn warn_of_missing_capability(next: &Bundle) {
 
 /// Number of blocks searched for consenter metadata. Fabric may write a block without it when a node has caught up from
 /// a snapshot (`docs/spec/wire.md` §12).
-const LOOK_BACK_MAX: usize = 16;
+const LOOKBACK_MAX: usize = 16;
 
 /// Returns the latest consenter metadata up to block `number`, or `None` if a block cannot be read.
 fn newest_metadata(reader: &BlockReader, number: BlockNumber) -> Option<ConsenterMetadata> {
-    let numbers = (1..=number.0).rev().map(BlockNumber).take(LOOK_BACK_MAX);
+    let numbers = (1..=number.0).rev().map(BlockNumber).take(LOOKBACK_MAX);
     for number in numbers {
         let block = reader.get(number).ok()??.decode().ok()?;
         let metadata = block::orderer_metadata(&block).ok()??.consenter_metadata;
@@ -217,7 +217,7 @@ pub(super) struct StopWhenConsenter {
 }
 
 impl Host for StopWhenConsenter {
-    fn config_in_force(&self, number: BlockNumber, config: &Arc<Bundle>) -> FollowDecision {
+    fn config_applied(&self, number: BlockNumber, config: &Arc<Bundle>) -> FollowDecision {
         let mut unusable_id = self.unusable_id.lock();
         match self.node.role(config) {
             Ok(ConfiguredRole::Consenter(index))
@@ -228,7 +228,7 @@ impl Host for StopWhenConsenter {
                 tracing::debug!(target: LOGGER, "block {number} lists this node as consenter {index}");
                 FollowDecision::Stop
             }
-            Ok(ConfiguredRole::Alone) => FollowDecision::Stop,
+            Ok(ConfiguredRole::Standalone) => FollowDecision::Stop,
             Ok(ConfiguredRole::Follower) => {
                 // If a later config lists this node again, that entry is usable.
                 *unusable_id = None;

@@ -15,7 +15,7 @@
 //! | [`view`] | the current config and the blocks, for readers |
 //! | `block_writer`, [`writer_pool`] | block writing and its threads |
 //! | [`disk_space`] | pauses intake while the disk is full |
-//! | [`damage`], [`repair`] | tracks unreadable blocks and replaces them from other orderers |
+//! | [`damaged_blocks`], [`repair`] | tracks unreadable blocks and replaces them from other orderers |
 //! | [`retention`] | archives and prunes old blocks, and reads them back |
 //! | [`node_context`] | [`NodeContext`]: state shared by all channels |
 //! | [`proposals`] | validates other consenters' proposals |
@@ -32,7 +32,7 @@ pub mod chain_support;
 pub mod channel_ledger;
 pub mod cluster_services;
 pub mod consenters;
-pub mod damage;
+pub mod damaged_blocks;
 pub mod disk_space;
 pub mod error;
 #[cfg(test)]

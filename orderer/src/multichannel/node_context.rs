@@ -7,7 +7,7 @@ use consensus::ConsenterTable;
 use tokio::sync::watch;
 
 use super::cluster_services::{ClusterServices, Standalone};
-use super::damage::RepairSignal;
+use super::damaged_blocks::RepairSignal;
 use super::disk_space::DiskSpace;
 use super::proposals::ProposalChecks;
 use super::refused::Reports;
@@ -42,7 +42,7 @@ pub struct NodeContext {
     pub consenters: Arc<ConsenterTable>,
     pub cluster: Arc<dyn ClusterServices>,
     /// Signals that a block is unreadable.
-    pub damage: RepairSignal,
+    pub repair_signal: RepairSignal,
     pub retention: Arc<Retention>,
     pub metrics: Arc<Metrics>,
     /// Exports traces, if that is enabled.
@@ -69,7 +69,7 @@ impl NodeContext {
             pool: WriterPool::default(),
             consenters: consenters.into(),
             cluster: Arc::new(Standalone::default()),
-            damage: RepairSignal::default(),
+            repair_signal: RepairSignal::default(),
             retention: Retention::new(None, None),
             metrics: Arc::default(),
             telemetry: None,

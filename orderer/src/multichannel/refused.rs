@@ -19,31 +19,31 @@ use super::LOGGER;
 /// A config block that failed validation, together with the config that it should have followed.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "config block {block} does not follow config {}, which is in block {in_force_block}: {reason}",
-    in_force.sequence().0
+    "config block {block} does not follow config {}, which is in block {active_config_block}: {reason}",
+    active_config.sequence().0
 )]
 pub struct RefusedConfig {
     pub block: BlockNumber,
     pub reason: String,
     /// The config before it.
-    pub in_force: Arc<Bundle>,
-    pub in_force_block: BlockNumber,
+    pub active_config: Arc<Bundle>,
+    pub active_config_block: BlockNumber,
     /// The config in the block, if one can be read.
     pub refused: Option<Config>,
 }
 
-/// Returns the config in `block`, validated against `in_force`, the config in block `in_force_block`.
+/// Returns the config in `block`, validated against `active_config`, the config in block `active_config_block`.
 pub fn validate(
-    in_force: &Arc<Bundle>,
-    in_force_block: BlockNumber,
+    active_config: &Arc<Bundle>,
+    active_config_block: BlockNumber,
     block: &Block,
 ) -> Result<Bundle, Box<RefusedConfig>> {
-    validator::validate(in_force, block).map_err(|error| {
+    validator::validate(active_config, block).map_err(|error| {
         Box::new(RefusedConfig {
             block: BlockNumber(block.header.as_ref().map_or(0, |header| header.number)),
             reason: error.to_string(),
-            in_force: Arc::clone(in_force),
-            in_force_block,
+            active_config: Arc::clone(active_config),
+            active_config_block,
             refused: ConfigBlock::read(block).ok().map(|found| found.config),
         })
     })
@@ -79,20 +79,20 @@ impl Reports {
 }
 
 fn report(channel: &ChannelId, refused: &RefusedConfig) -> String {
-    let (block, before) = (refused.block, refused.in_force_block);
+    let (block, before) = (refused.block, refused.active_config_block);
     let mut text = format!("channel {channel}: {refused}\n\ncurrent config, from block {before}:\n");
-    text.push_str(&shown(refused.in_force.config()));
+    text.push_str(&format_config(refused.active_config.config()));
     // Writing to a `String` cannot fail.
     let _ = write!(text, "\nrejected config, from block {block}:\n");
     match &refused.refused {
-        Some(config) => text.push_str(&shown(config)),
+        Some(config) => text.push_str(&format_config(config)),
         None => text.push_str("the block contains no readable config\n"),
     }
     text
 }
 
 /// Formats a config as JSON, or as hex if it cannot be decoded.
-fn shown(config: &Config) -> String {
+fn format_config(config: &Config) -> String {
     let bytes = config.encode_to_vec();
     json::decode("common.Config", &bytes, json::Options { lenient: true })
         .unwrap_or_else(|error| format!("{error}; serialized: {}\n", hex::encode(bytes)))

@@ -12,7 +12,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 use tokio::sync::watch;
 
-use super::damage::DamagedBlocks;
+use super::damaged_blocks::DamagedBlocks;
 use super::node_context::NodeContext;
 use super::refused::{self, RefusedConfig};
 use super::retention::ChannelRetention;
@@ -28,7 +28,7 @@ pub struct View {
     last_block: Arc<Mutex<Instant>>,
     /// The last known result of [`newest_hash`](Self::newest_hash).
     newest_hash: Mutex<Option<(BlockNumber, Hash)>>,
-    damage: Arc<DamagedBlocks>,
+    damaged_blocks: Arc<DamagedBlocks>,
     retention: Arc<ChannelRetention>,
 }
 
@@ -96,9 +96,9 @@ impl View {
     ) -> Result<Self, ChannelError> {
         let rules = Rules::new(bundle, node.no_expiration_checks)?;
         let last_block = Arc::new(Mutex::new(Instant::now()));
-        let damage = DamagedBlocks::new(node.damage.clone());
-        let found = Arc::clone(&damage);
-        reader.on_damage(Box::new(move |block| found.add(block)));
+        let damaged_blocks = DamagedBlocks::new(node.repair_signal.clone());
+        let found = Arc::clone(&damaged_blocks);
+        reader.on_corruption(Box::new(move |block| found.add(block)));
         Ok(Self {
             rules: ArcSwap::from_pointee(rules),
             heights: watch_heights(&reader, last_block.clone()),
@@ -106,7 +106,7 @@ impl View {
             newest_hash: Mutex::default(),
             retention: ChannelRetention::new(&node.retention, reader.clone()),
             reader,
-            damage,
+            damaged_blocks,
         })
     }
 
@@ -141,8 +141,8 @@ impl View {
     }
 
     /// Blocks that cannot be read.
-    pub fn damage(&self) -> &Arc<DamagedBlocks> {
-        &self.damage
+    pub fn damaged_blocks(&self) -> &Arc<DamagedBlocks> {
+        &self.damaged_blocks
     }
 
     /// Returns the state of the pruned blocks.
@@ -187,12 +187,12 @@ fn current_config(reader: &BlockReader, number: BlockNumber) -> Result<Bundle, C
         }
         // The backup copy was written after the config became active. Without it the block cannot be trusted: envelopes
         // in the corrupt block may contain data that looks like a block.
-        Err(ChannelError::Read(damage)) => match reader.copy(number) {
+        Err(ChannelError::Read(read_error)) => match reader.copy(number) {
             Some(copy) => {
                 let block = copy.decode().map_err(|_| ChannelError::NoConfigBlock(number))?;
                 Ok(Bundle::from_block(&block)?)
             }
-            None => Err(damage.into()),
+            None => Err(read_error.into()),
         },
         Err(error) => Err(error),
     }

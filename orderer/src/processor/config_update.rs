@@ -111,7 +111,7 @@ impl AdmittedUpdate {
             envelope,
             kind: SubmissionKind::Config,
             config_seq: current.sequence(),
-            of_other_type: is_other_type.then(|| Arc::new(next.bundle)),
+            type_change_config: is_other_type.then(|| Arc::new(next.bundle)),
         })
     }
 

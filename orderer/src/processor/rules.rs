@@ -68,7 +68,7 @@ pub struct ValidEnvelope {
     /// The config that it was checked against.
     pub config_seq: ConfigSeq,
     /// The new config, if that changes the consensus type.
-    pub of_other_type: Option<Arc<Bundle>>,
+    pub type_change_config: Option<Arc<Bundle>>,
 }
 
 impl Rules {
@@ -109,7 +109,7 @@ impl Rules {
     }
 
     /// Returns the writers whose envelopes are currently accepted.
-    fn writers_now(&self) -> &Writers {
+    fn current_writers(&self) -> &Writers {
         if maintenance::is_on(self.bundle.orderer()) {
             &self.orderer_writers
         } else {
@@ -145,7 +145,7 @@ impl Rules {
         if signer.verify(&opened.payload, &opened.signature) {
             Ok(())
         } else {
-            Err(self.writers_now().bad_signature())
+            Err(self.current_writers().bad_signature())
         }
     }
 
@@ -160,7 +160,7 @@ impl Rules {
             .as_ref()
             .map(|header| &header.creator[..])
             .unwrap_or_default();
-        let writers = self.writers_now();
+        let writers = self.current_writers();
         let known = writers.known(creator);
         if self.checks_expiry {
             let expires_at = match &known {
@@ -190,7 +190,7 @@ impl UnverifiedEnvelope {
     /// Returns whether this signature should be verified separately from those of other streams. A bad signature forces
     /// its whole batch to be verified again, so a client that sends many would slow down the others.
     pub fn has_recent_bad_signatures(&self) -> bool {
-        self.rules.writers_now().has_recent_bad_signatures()
+        self.rules.current_writers().has_recent_bad_signatures()
     }
 
     /// Returns whether each envelope's signature is valid.
@@ -200,8 +200,8 @@ impl UnverifiedEnvelope {
             .partition(|envelope| envelope.is_verified_singly());
         let others: Vec<_> = others.into_iter().map(Self::signature).collect();
         let mut others = signatures.verify(&others).into_iter();
-        let of_one_config = single.chunk_by(|a, b| Arc::ptr_eq(&a.rules, &b.rules));
-        let mut single = of_one_config.flat_map(|envelopes| Self::verify_singly(envelopes, signatures));
+        let by_config = single.chunk_by(|a, b| Arc::ptr_eq(&a.rules, &b.rules));
+        let mut single = by_config.flat_map(|envelopes| Self::verify_singly(envelopes, signatures));
         let verdict = |envelope: &&Self| {
             if envelope.is_verified_singly() {
                 single.next()
@@ -239,7 +239,7 @@ impl UnverifiedEnvelope {
 
     /// Completes validation. `verified` indicates whether [`signature`](Self::signature) is valid.
     pub fn verdict(self, verified: bool) -> Result<Verdict, ProcessError> {
-        let writers = self.rules.writers_now();
+        let writers = self.rules.current_writers();
         writers.note(verified);
         if !verified {
             return Err(self.class.refusal(writers.bad_signature()));
@@ -250,7 +250,7 @@ impl UnverifiedEnvelope {
                 envelope: self.opened.envelope,
                 kind: SubmissionKind::Normal,
                 config_seq: self.rules.bundle.sequence(),
-                of_other_type: None,
+                type_change_config: None,
             }),
         })
     }

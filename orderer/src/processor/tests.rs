@@ -114,7 +114,7 @@ fn error_texts_match_those_clients_compare() {
         text(testing::signed(&client, "ch", 4, Vec::new())),
         "message is of type that is no longer supported"
     );
-    assert!(text(testing::message(&testing::stranger(), "ch", "x")).ends_with(": permission denied"));
+    assert!(text(testing::message(&testing::non_member(), "ch", "x")).ends_with(": permission denied"));
     let refused = text(testing::message(&testing::peer(), "ch", "x"));
     let begin = "policy /Channel/Writers is not satisfied: Org1MSP (OU=peer) matches none of Org1MSP.";
     assert!(
@@ -125,7 +125,7 @@ fn error_texts_match_those_clients_compare() {
 }
 
 #[test]
-fn a_checked_envelope_names_the_config_it_was_checked_against() {
+fn checked_envelope_records_its_config() {
     let rules = rules_of(&Genesis::solo("ch").block());
     let received = testing::message(&testing::client(), "ch", "x");
     let checked = process_on(&rules, received.clone()).unwrap();
@@ -238,7 +238,7 @@ fn invalid_consenter_entry_is_rejected_at_intake_only() {
 }
 
 /// Registers a solo consenter under `name`, with other requirements.
-fn rules_of_registered_type(name: &'static str, requirements: Requirements) -> Arc<Rules> {
+fn rules_for_registered_type(name: &'static str, requirements: Requirements) -> Arc<Rules> {
     struct Declares(Requirements);
 
     impl Membership for Declares {
@@ -262,8 +262,8 @@ fn rules_of_registered_type(name: &'static str, requirements: Requirements) -> A
 #[test]
 fn registered_type_gets_the_rules_that_it_declares() {
     let bft = Requirements::for_type("BFT");
-    let strict = rules_of_registered_type("strict", bft);
-    let lenient = rules_of_registered_type("lenient", Requirements::default());
+    let strict = rules_for_registered_type("strict", bft);
+    let lenient = rules_for_registered_type("lenient", Requirements::default());
     let envelope = |kind: HeaderType| testing::signed(&testing::client(), "ch", kind as i32, vec![1]);
 
     assert!(process_on(&lenient, envelope(HeaderType::Message)).is_ok());

@@ -23,7 +23,7 @@ pub(super) struct VerifiedEntries {
 
 #[derive(Default)]
 struct Generations {
-    young: HashSet<Tag>,
+    current: HashSet<Tag>,
     old: HashSet<Tag>,
 }
 
@@ -74,15 +74,15 @@ impl VerifiedEntries {
 
     fn contains(&self, tag: Tag) -> bool {
         let generations = self.generations.lock();
-        generations.young.contains(&tag) || generations.old.contains(&tag)
+        generations.current.contains(&tag) || generations.old.contains(&tag)
     }
 
     fn insert(&self, tag: Tag) {
         let mut generations = self.generations.lock();
-        if generations.young.len() >= ENTRIES_MAX {
-            generations.old = std::mem::take(&mut generations.young);
+        if generations.current.len() >= ENTRIES_MAX {
+            generations.old = std::mem::take(&mut generations.current);
         }
-        generations.young.insert(tag);
+        generations.current.insert(tag);
     }
 }
 

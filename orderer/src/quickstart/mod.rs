@@ -15,7 +15,7 @@ use crate::config::{Config, Environment};
 use crate::server::shutdown;
 
 // A node must have time to shut down gracefully before it is killed.
-const _: () = assert!(shutdown::TIME_MAX.as_secs() < STOP_TIMEOUT.as_secs());
+const _: () = assert!(shutdown::TIMEOUT.as_secs() < STOP_TIMEOUT.as_secs());
 
 /// Runs the network until it is interrupted. With `--exit`, stops when the load has finished.
 pub fn run(arguments: &Arguments) -> ExitCode {

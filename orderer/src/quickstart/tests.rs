@@ -141,7 +141,7 @@ fn three_nodes_get_own_files_and_are_consenters() {
         assert_eq!(node.folder, folder.path().join(&node.name));
         let config = Config::read(&node.settings(), &Environment::new()).unwrap();
         assert!(config.warnings.is_empty(), "{:?}", config.warnings);
-        assert_eq!(config.general.lack_for_cluster(), None);
+        assert_eq!(config.general.missing_cluster_setting(), None);
         assert!(matches!(config.metrics, MetricsProvider::Prometheus));
         assert!(config.general.local_msp_dir.join("keystore").is_dir());
         let certificate = fs::read(config.general.cluster_server_certificate().unwrap()).unwrap();
@@ -160,7 +160,14 @@ fn a_network_keeps_its_size() {
     assert_eq!(make_in(folder.path()).nodes().len(), 3);
     let error = open(folder.path(), NodeCount::Exactly(5), None).unwrap_err();
     assert!(
-        matches!(error, LayoutError::OtherSize { has: 3, asked: 5, .. }),
+        matches!(
+            error,
+            LayoutError::OtherSize {
+                has: 3,
+                requested: 5,
+                ..
+            }
+        ),
         "{error}"
     );
 }
@@ -181,7 +188,7 @@ fn a_network_keeps_its_consensus_type() {
 }
 
 #[test]
-fn a_port_that_the_channel_names_is_not_replaced() {
+fn port_listed_in_channel_config_is_not_replaced() {
     let folder = tempfile::tempdir().unwrap();
     let mut layout = three_in(folder.path());
     let ports = layout.nodes()[1].ports;

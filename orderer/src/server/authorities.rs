@@ -27,7 +27,7 @@ pub(super) fn start(manager: &Arc<Manager>, cluster: &Arc<Cluster>, acceptors: V
 }
 
 fn update_roots(manager: &Manager, cluster: &Cluster, acceptors: &[Acceptor]) {
-    let roots = manager.tls_authorities();
+    let roots = manager.tls_cas();
     let roots: Vec<_> = roots
         .iter()
         .map(|der| CertificateDer::from(der.to_vec()))

@@ -7,7 +7,7 @@ use rustix::process::umask;
 /// there are other threads.
 ///
 /// A stricter existing umask is preserved.
-pub fn keep_private() {
+pub fn restrict_to_owner() {
     let before = umask(Mode::RWXG | Mode::RWXO);
     umask(before | Mode::RWXG | Mode::RWXO);
 }

@@ -23,7 +23,7 @@ const RAFT_LOG: &str = "raft_log";
 const DAY_SECONDS: f64 = 24.0 * 3600.0;
 
 /// Returns the expiry time of a certificate in use, if any. Called on each collection, because files are reloaded.
-pub(super) type CertificateEnd = Box<dyn Fn() -> Option<SystemTime> + Send + Sync>;
+pub(super) type CertificateExpiry = Box<dyn Fn() -> Option<SystemTime> + Send + Sync>;
 
 /// The data sources of the gauges.
 pub(super) struct GaugeSources {
@@ -32,7 +32,7 @@ pub(super) struct GaugeSources {
     pub(super) keys: Weak<KeyRotation>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) folders: Vec<(&'static str, PathBuf)>,
-    pub(super) certificates: Vec<(&'static str, CertificateEnd)>,
+    pub(super) certificates: Vec<(&'static str, CertificateExpiry)>,
 }
 
 pub(super) fn folders(config: &Config) -> Vec<(&'static str, PathBuf)> {
@@ -140,10 +140,10 @@ fn sample_channel(
     counted
         .member(&families.ordain.channels.quarantined, &[])
         .set_flag(is_quarantined);
-    let damage = channel.view().and_then(|view| view.damage().report());
+    let corruption = channel.view().and_then(|view| view.damaged_blocks().report());
     counted
         .member(&families.ordain.channels.damaged, &[])
-        .set_flag(damage.is_some());
+        .set_flag(corruption.is_some());
     counted
         .member(&families.ordain.channels.identity_refused, &[])
         .set_flag(channel.identity_refusal().is_some());
@@ -191,7 +191,7 @@ fn sample_retention(
     counted.member(&families.archived_height, &[]).set_count(archived);
     let lost = retention.map_or(0, |retention| retention.missing.block_count());
     counted.member(&families.archive_missing, &[]).set_count(lost);
-    let is_stalled = retention.is_some_and(|retention| retention.trouble.is_some());
+    let is_stalled = retention.is_some_and(|retention| retention.last_error.is_some());
     counted
         .member(&families.retention_stalled, &[])
         .set_flag(is_stalled);

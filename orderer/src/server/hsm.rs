@@ -21,8 +21,8 @@ pub(super) fn start(manager: &Arc<Manager>) {
     }
     let manager = Arc::downgrade(manager);
     Task::permanent("HSM monitor").spawn(async move {
-        while let Some(pause) = manager.upgrade().map(|manager| check(&manager)) {
-            sleep(pause).await;
+        while let Some(interval) = manager.upgrade().map(|manager| check(&manager)) {
+            sleep(interval).await;
         }
     });
 }

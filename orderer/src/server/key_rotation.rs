@@ -56,7 +56,7 @@ impl KeyRotation {
     }
 
     /// Returns `None` if the channel does not list this node.
-    fn of_channel(
+    fn for_channel(
         &self,
         channel: &ChainSupport,
         status: &KeyStatus,
@@ -82,7 +82,7 @@ impl KeyRotation {
     }
 
     /// Warns about a new enrolment key, because a reload does not activate it.
-    pub(super) fn warn_of_new_enrolment_key(&self) {
+    pub(super) fn warn_about_new_enrolment_key(&self) {
         let manager = self.manager.upgrade();
         if let Some(file) = manager.and_then(|manager| new_enrolment_key(&self.general, &manager)) {
             tracing::warn!(
@@ -125,7 +125,7 @@ impl NodeKeys for KeyRotation {
         let channels = manager.channels();
         let listing = channels
             .values()
-            .filter_map(|channel| self.of_channel(channel, &status, enrolled));
+            .filter_map(|channel| self.for_channel(channel, &status, enrolled));
         let mut channels: Vec<_> = listing.collect();
         channels.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(KeyStatus { channels, ..status })
@@ -205,7 +205,7 @@ fn outdated(member: &Member, tls: &TlsCertificates, enrolment: &Certificate) -> 
 
 /// Whether two PEM certificates have the same public key.
 fn has_same_key(one: &[u8], other: &str) -> bool {
-    TlsKey::of_pem(one).is_ok_and(|key| TlsKey::of_pem(other.as_bytes()).ok() == Some(key))
+    TlsKey::from_pem(one).is_ok_and(|key| TlsKey::from_pem(other.as_bytes()).ok() == Some(key))
 }
 
 fn pem(certificate: &CertificateDer<'_>) -> Result<String, KeyError> {

@@ -83,8 +83,8 @@ pub(super) async fn start_grpc(
     let deliver = deliver(config, manager, general.tls.as_ref(), &front);
     let routes = Routes::new(broadcast, deliver, step, front.health);
     let tls = general.tls.as_ref().zip(front.own.general);
-    let place = ("general", &general.listen, tls);
-    start_http2(config, &manager.node().metrics, place, routes, front.stop).await
+    let endpoint = ("general", &general.listen, tls);
+    start_http2(config, &manager.node().metrics, endpoint, routes, front.stop).await
 }
 
 /// Writes requests to files, if `folder` is set.
@@ -139,12 +139,18 @@ pub(super) async fn start_cluster(
         return Ok(None);
     };
     let tls = Some(&listener.tls).zip(front.own.cluster.clone());
-    let place = ("cluster", &listener.listen, tls);
+    let endpoint = ("cluster", &listener.listen, tls);
     let deliver = deliver(config, manager, Some(&listener.tls), front);
     let routes = ClusterRoutes { step, deliver };
-    start_http2(config, &manager.node().metrics, place, routes, front.stop.clone())
-        .await
-        .map(Some)
+    start_http2(
+        config,
+        &manager.node().metrics,
+        endpoint,
+        routes,
+        front.stop.clone(),
+    )
+    .await
+    .map(Some)
 }
 
 /// Reads the certificates of the gRPC listeners and of outgoing calls. An error in a shared key pair is attributed to
@@ -212,8 +218,8 @@ pub(super) async fn start_admin(
     stop: CancellationToken,
 ) -> Result<RunningListener, RunError> {
     let listener = "admin";
-    let time_max = config.general.connection_timeout;
-    let acceptor = Acceptor::for_http(config.admin.tls.as_ref(), time_max)
+    let timeout = config.general.connection_timeout;
+    let acceptor = Acceptor::for_http(config.admin.tls.as_ref(), timeout)
         .map_err(|source| tls_error(listener, source))?;
     let bounds = bounds(listener, &config.general, &manager.node().metrics);
     let incoming = listen(listener, &config.admin.listen, acceptor.clone(), bounds).await?;
@@ -232,7 +238,7 @@ pub(super) async fn start_admin(
 }
 
 fn bounds(listener: &'static str, general: &General, metrics: &Metrics) -> Bounds {
-    Bounds::of(&general.limits, refused(metrics, listener, "too_many"))
+    Bounds::from_limits(&general.limits, refused(metrics, listener, "too_many"))
 }
 
 /// Counts connections of `listener` that are refused or closed for this reason.

@@ -117,7 +117,7 @@ fn load_from_files(general: &General) -> Result<SigningIdentity, LocalMspError> 
 /// The first certificate of a folder, with its file.
 pub(super) fn certificate(folder: &Path) -> Result<(PathBuf, String), LocalMspError> {
     for file in files(folder)? {
-        if let Some(text) = Certificate::text_of(&read(&file)?) {
+        if let Some(text) = Certificate::pem_text(&read(&file)?) {
             return Ok((file, text));
         }
     }

@@ -131,7 +131,7 @@ impl RunError {
 
 /// Runs the node until a signal stops it or a background task fails. The operations listener can reconfigure `loggers`.
 pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
-    file_modes::keep_private();
+    file_modes::restrict_to_owner();
     sdk::pkcs11::spawn_threads_with(|name, work| supervisor::Task::scoped(name).spawn_thread(work));
     let files_max = open_files::raise_bound();
     tracing::debug!(target: LOGGER, "the open file limit is {files_max:?}");
@@ -184,15 +184,15 @@ async fn prepare_with_retries(
     metrics: &Arc<Metrics>,
     signals: &mut Signals,
 ) -> Result<Option<Node>, RunError> {
-    let (mut began, (mut delay, delay_max)) = (Instant::now(), START_RETRY_DELAYS);
+    let (mut started_at, (mut delay, delay_max)) = (Instant::now(), START_RETRY_DELAYS);
     loop {
         match Node::prepare(config, Arc::clone(metrics)).await {
-            Err(error) if error.is_hsm_outage() && began.elapsed() < HSM_WAIT_TIMEOUT => {
+            Err(error) if error.is_hsm_outage() && started_at.elapsed() < HSM_WAIT_TIMEOUT => {
                 tracing::warn!(target: LOGGER, "waiting for the HSM, next attempt in {delay:?}: {error}");
             }
             Err(error @ RunError::LogDiskFull(_)) => {
                 tracing::warn!(target: LOGGER, "waiting for free disk space, next attempt in {delay:?}: {error}");
-                began = Instant::now();
+                started_at = Instant::now();
             }
             prepared => return prepared.map(Some),
         }
@@ -206,8 +206,8 @@ async fn prepare_with_retries(
 /// Waits until every ledger is closed, so that the next start has nothing to repair. A ledger on a hung disk is
 /// abandoned; its acknowledged blocks are already durable.
 fn wait_for_writers(context: &Weak<NodeContext>) {
-    let began = Instant::now();
-    while context.strong_count() > 0 && began.elapsed() < WRITERS_STOP_TIMEOUT {
+    let started_at = Instant::now();
+    while context.strong_count() > 0 && started_at.elapsed() < WRITERS_STOP_TIMEOUT {
         std::thread::sleep(Duration::from_millis(2));
     }
 }

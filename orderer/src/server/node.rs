@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use super::gauges::{self, CertificateEnd, GaugeSources};
+use super::gauges::{self, CertificateExpiry, GaugeSources};
 use super::key_rotation::KeyRotation;
 use super::listeners::{
     ListenerContext, RunningListener, own_pairs, start_admin, start_cluster, start_grpc, trace,
@@ -101,7 +101,7 @@ impl Node {
             log_needs_restart,
         } = NodeConsenters::open(config, &metrics, serving.subscribe()).map_err(RunError::LogDiskFull)?;
         let consenters = Arc::new(table);
-        let puller = Arc::new(puller.among(Arc::clone(&consenters)));
+        let puller = Arc::new(puller.with_consenters(Arc::clone(&consenters)));
         let network = PeerNetwork {
             cluster: Arc::clone(&cluster),
             puller: Arc::clone(&puller),
@@ -332,11 +332,14 @@ fn certificates(
     enrolment_end: SystemTime,
     cluster: &Arc<Cluster>,
     listeners: [Option<&RunningListener>; 3],
-) -> Vec<(&'static str, CertificateEnd)> {
+) -> Vec<(&'static str, CertificateExpiry)> {
     let cluster = Arc::clone(cluster);
-    let own: [(_, CertificateEnd); 2] = [
+    let own: [(_, CertificateExpiry); 2] = [
         ("enrolment", Box::new(move || Some(enrolment_end))),
-        ("cluster_client_tls", Box::new(move || cluster.certificate_end())),
+        (
+            "cluster_client_tls",
+            Box::new(move || cluster.certificate_expiry()),
+        ),
     ];
     let listeners = listeners.into_iter().flatten().map(|listening| {
         let role = match listening.name {
@@ -345,7 +348,7 @@ fn certificates(
             _ => "admin_tls",
         };
         let acceptor = listening.acceptor.clone();
-        let end: CertificateEnd = Box::new(move || acceptor.certificate_end());
+        let end: CertificateExpiry = Box::new(move || acceptor.certificate_end());
         (role, end)
     });
     own.into_iter().chain(listeners).collect()

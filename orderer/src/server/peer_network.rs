@@ -24,16 +24,16 @@ pub(super) struct PeerNetwork {
 }
 
 impl ClusterServices for PeerNetwork {
-    fn lack(&self) -> Option<NoClusterIdentity> {
-        let lack = self.cluster.lacks()?;
-        Some(NoClusterIdentity { lack })
+    fn missing_identity(&self) -> Option<NoClusterIdentity> {
+        let missing = self.cluster.missing_setting()?;
+        Some(NoClusterIdentity { missing })
     }
 
-    fn own_place(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity> {
-        if let Some(lack) = self.lack() {
-            return Err(lack);
+    fn own_index(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity> {
+        if let Some(missing) = self.missing_identity() {
+            return Err(missing);
         }
-        Ok(self.cluster.place_among(members))
+        Ok(self.cluster.own_index(members))
     }
 
     fn key_mismatch_hint(&self, members: &[Member]) -> Option<String> {

@@ -47,7 +47,7 @@ impl RunningNode {
         }
         log_reload("calls to other orderers", self.cluster.reload());
         log_reload("block requests to other orderers", self.puller.reload());
-        self.keys.warn_of_new_enrolment_key();
+        self.keys.warn_about_new_enrolment_key();
     }
 
     /// Returns a multi-line description of the listeners, channels and tasks.
@@ -95,8 +95,8 @@ fn describe_channel(channel: &ChainSupport) -> String {
             )
         }
         ChannelRole::Follower { follower, .. } => {
-            let trouble = follower.status().trouble;
-            trouble.map_or_else(String::new, |trouble| format!(", {trouble}"))
+            let problem = follower.status().last_error;
+            problem.map_or_else(String::new, |problem| format!(", {problem}"))
         }
     };
     text.push_str(&more);
@@ -116,8 +116,8 @@ fn describe_cluster(cluster: &ClusterStatus) -> String {
         cluster.leader.map_or(0, |leader| leader.0),
         ids(&cluster.active)
     );
-    if let Some(trouble) = &cluster.trouble {
-        let _ = write!(text, ", {trouble}");
+    if let Some(problem) = &cluster.trouble {
+        let _ = write!(text, ", {problem}");
     }
     text
 }

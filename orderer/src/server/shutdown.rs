@@ -5,7 +5,7 @@
 //! 3. Streams: deliver streams send the remaining blocks and close; idle broadcast streams close.
 //! 4. Listeners: connections are closed.
 //!
-//! Each step has a timeout, so the process exits within [`TIME_MAX`] even if a member, disk or client hangs.
+//! Each step has a timeout, so the process exits within [`TIMEOUT`] even if a member, disk or client hangs.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::LOGGER;
 use crate::multichannel::Manager;
 
 /// Timeout for the whole shutdown.
-pub const TIME_MAX: Duration = Duration::from_secs(10);
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 const CHAINS_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Stops a node in order; `servers` are the tasks of its listeners.
@@ -39,9 +39,9 @@ pub async fn drain(
         stop.cancel();
         futures::future::join_all(servers).await;
     };
-    let began = Instant::now();
-    if tokio::time::timeout(TIME_MAX, whole).await.is_err() {
-        tracing::warn!(target: LOGGER, "shutdown took more than {TIME_MAX:?}; aborting the remaining tasks");
+    let started_at = Instant::now();
+    if tokio::time::timeout(TIMEOUT, whole).await.is_err() {
+        tracing::warn!(target: LOGGER, "shutdown took more than {TIMEOUT:?}; aborting the remaining tasks");
     }
-    tracing::info!(target: LOGGER, "Stopped after {:.3} s", began.elapsed().as_secs_f64());
+    tracing::info!(target: LOGGER, "Stopped after {:.3} s", started_at.elapsed().as_secs_f64());
 }

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use crate::LOGGER;
 use crate::server::report;
 use crate::server::running_node::RunningNode;
-use crate::tasks::stop_begun;
+use crate::tasks::stop_requested;
 
 /// Exit status after SIGQUIT, as after a failure of the node.
 pub const QUIT_STATUS: u8 = 2;
@@ -70,7 +70,7 @@ impl Signals {
     /// Completes when a signal requests shutdown.
     pub async fn ended(&mut self) {
         // If the thread has failed, the supervisor stops the node.
-        stop_begun(&mut self.ended).await;
+        stop_requested(&mut self.ended).await;
     }
 }
 

@@ -12,12 +12,14 @@ const OTHERS_READ: u32 = 0o044;
 
 /// Returns a warning for each private key that other users can read, and for each unreadable CA file.
 pub fn warnings(config: &Config) -> Vec<String> {
-    [exposed_keys(config), unread_authorities(config)].concat()
+    [exposed_keys(config), unreadable_root_cas(config)].concat()
 }
 
 /// Private keys that other users can read.
 pub fn exposed_keys(config: &Config) -> Vec<String> {
-    let open = private_keys(config).into_iter().filter(|file| others_read(file));
+    let open = private_keys(config)
+        .into_iter()
+        .filter(|file| is_readable_by_others(file));
     let open = open.map(|file| {
         format!(
             "the private key {} is readable by other users; restrict access with chmod 600",
@@ -29,7 +31,7 @@ pub fn exposed_keys(config: &Config) -> Vec<String> {
 
 /// Reports unreadable `TLS.RootCAs` files of the listeners. Fabric refuses to start in this case; Ordain does not use
 /// the files.
-pub fn unread_authorities(config: &Config) -> Vec<String> {
+pub fn unreadable_root_cas(config: &Config) -> Vec<String> {
     let sections = [
         ("General", config.general.tls.as_ref()),
         ("Admin", config.admin.tls.as_ref()),
@@ -70,18 +72,18 @@ fn private_keys(config: &Config) -> Vec<PathBuf> {
         Some(folder) => folder.clone(),
         None => general.local_msp_dir.join("keystore"),
     };
-    let mut all: Vec<PathBuf> = keys.chain(client).chain(files_of(&keystore)).collect();
+    let mut all: Vec<PathBuf> = keys.chain(client).chain(files_in(&keystore)).collect();
     all.sort();
     all.dedup();
     all
 }
 
-fn files_of(folder: &Path) -> Vec<PathBuf> {
+fn files_in(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten();
     let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
     paths.filter(|path| path.is_file()).collect()
 }
 
-fn others_read(file: &Path) -> bool {
+fn is_readable_by_others(file: &Path) -> bool {
     fs::metadata(file).is_ok_and(|metadata| metadata.permissions().mode() & OTHERS_READ != 0)
 }

@@ -67,8 +67,8 @@ impl EnvelopeTrace {
             spans.push(self.ids.child("write", written, channel));
         }
         for span in &mut spans {
-            let is_of_block = matches!(span.name, "broadcast" | "consensus" | "write");
-            if is_of_block {
+            let is_block_span = matches!(span.name, "broadcast" | "consensus" | "write");
+            if is_block_span {
                 span.attributes
                     .push(("ordain.block", Attribute::Number(number.0)));
             }

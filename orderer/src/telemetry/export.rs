@@ -20,7 +20,7 @@ use crate::LOGGER;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of spans per request.
 const SPANS_MAX: usize = 512;
-const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Minimum interval between log lines about lost spans.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -53,7 +53,7 @@ pub(super) async fn run(endpoint: Uri, mut queued: mpsc::Receiver<Vec<Span>>, lo
     while let Some(mut spans) = queued.recv().await {
         gather(&mut spans, &mut queued).await;
         let body = span::request(&service, &spans).to_string();
-        let sent = tokio::time::timeout(REQUEST_TIME_MAX, post(&endpoint, body)).await;
+        let sent = tokio::time::timeout(REQUEST_TIMEOUT, post(&endpoint, body)).await;
         if let Err(reason) = sent.unwrap_or(Err(ExportError::Timeout)) {
             lost.add(spans.len(), &format!("{endpoint}: {reason}"));
         }
@@ -86,21 +86,21 @@ enum ExportError {
     Http(#[from] hyper::Error),
     #[error("the collector responded with {0}")]
     Status(http::StatusCode),
-    #[error("no response within {REQUEST_TIME_MAX:?}")]
+    #[error("no response within {REQUEST_TIMEOUT:?}")]
     Timeout,
 }
 
 async fn post(endpoint: &Uri, body: String) -> Result<(), ExportError> {
-    let authority = endpoint.authority().ok_or(ExportError::NoHost)?;
-    let port = authority.port_u16().unwrap_or(80);
+    let ca = endpoint.authority().ok_or(ExportError::NoHost)?;
+    let port = ca.port_u16().unwrap_or(80);
     // An IPv6 address is bracketed in a URI, but the resolver expects no brackets.
-    let host = authority.host().trim_matches(['[', ']']);
+    let host = ca.host().trim_matches(['[', ']']);
     let stream = TcpStream::connect((host, port)).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     let path = endpoint.path_and_query().map_or("/", |path| path.as_str());
     let request = Request::post(path)
-        .header(HOST, authority.as_str())
+        .header(HOST, ca.as_str())
         .header(CONTENT_TYPE, "application/json")
         .body(Full::new(Bytes::from(body)))?;
     let response = sender.send_request(request).await?;

@@ -50,7 +50,7 @@ pub use parent::TraceParent;
 /// Maximum number of traces queued for the exporter.
 const QUEUE_MAX: usize = 4096;
 /// Trace timeout for an envelope whose client does not wait for the block.
-const TRACE_TIME_MAX: Duration = Duration::from_mins(2);
+const TRACE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Collects traces and exports them. Clones share everything.
 #[derive(Clone, Debug)]
@@ -72,7 +72,7 @@ pub enum EnvelopeLost {
     Ticket(#[from] consensus::TicketError),
     #[error("the chain has stopped")]
     ChainGone,
-    #[error("timed out after {TRACE_TIME_MAX:?} waiting for the ordering result")]
+    #[error("timed out after {TRACE_TIMEOUT:?} waiting for the ordering result")]
     Timeout,
 }
 
@@ -153,7 +153,7 @@ impl Telemetry {
     ) {
         let telemetry = self.clone();
         tokio::spawn(async move {
-            let ended = tokio::time::timeout(TRACE_TIME_MAX, outcome).await;
+            let ended = tokio::time::timeout(TRACE_TIMEOUT, outcome).await;
             let outcome = ended.unwrap_or(Err(EnvelopeLost::Timeout));
             telemetry.finish(&trace, &channel, outcome);
         });

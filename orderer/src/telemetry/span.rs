@@ -65,7 +65,7 @@ impl Ids {
             parent: self.parent,
             name,
             period,
-            attributes: of_channel(channel),
+            attributes: channel_attributes(channel),
             error: None,
         }
     }
@@ -79,7 +79,7 @@ impl Ids {
     }
 }
 
-fn of_channel(channel: &str) -> Vec<(&'static str, Attribute)> {
+fn channel_attributes(channel: &str) -> Vec<(&'static str, Attribute)> {
     vec![("ordain.channel", Attribute::Text(channel.to_owned()))]
 }
 

@@ -143,15 +143,15 @@ mod tests {
 
     #[tokio::test]
     async fn simultaneous_responses_are_coalesced_into_one_write() {
-        let answers = Arc::new(Mutex::new(b"1".to_vec()));
+        let responses = Arc::new(Mutex::new(b"1".to_vec()));
         for _ in 0..9 {
-            let answers = Arc::clone(&answers);
-            tokio::spawn(async move { answers.lock().push(b'1') });
+            let responses = Arc::clone(&responses);
+            tokio::spawn(async move { responses.lock().push(b'1') });
         }
         let (near, _far) = duplex(1 << 10);
         let mut corked = Corked::new(near);
         // Like HTTP/2, write all available data whenever the task runs.
-        let write = poll_fn(|context| Pin::new(&mut corked).poll_write(context, &answers.lock()));
+        let write = poll_fn(|context| Pin::new(&mut corked).poll_write(context, &responses.lock()));
         assert_eq!(write.await.unwrap(), 10);
     }
 

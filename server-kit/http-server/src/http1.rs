@@ -42,7 +42,7 @@ pub async fn serve(incoming: Incoming, router: Router, stop: CancellationToken) 
     let serve_router = move |connection: Connection| {
         let (http1, stop) = (http1.clone(), connection_stop.clone());
         let router = if connection.is_surplus() {
-            no_room()
+            overloaded_router()
         } else {
             router.clone()
         };
@@ -125,7 +125,7 @@ pub fn no_such_path() -> Response {
 }
 
 /// Returns the router for connections that exceed the connection limit.
-fn no_room() -> Router {
+fn overloaded_router() -> Router {
     let text =
         r#"{"error":"this listener has reached its limit of connections (General.Limits.Connections)"}"#;
     let headers = [(CONTENT_TYPE, "application/json"), (CONNECTION, "close")];

@@ -39,8 +39,8 @@ use std::time::Duration;
 
 use tokio_util::task::TaskTracker;
 
-/// Closes `tasks` and waits up to `time_max` for them to finish. Returns false on timeout.
-async fn ended(tasks: &TaskTracker, time_max: Duration) -> bool {
+/// Closes `tasks` and waits up to `timeout` for them to finish. Returns false on timeout.
+async fn ended(tasks: &TaskTracker, timeout: Duration) -> bool {
     tasks.close();
-    tokio::time::timeout(time_max, tasks.wait()).await.is_ok()
+    tokio::time::timeout(timeout, tasks.wait()).await.is_ok()
 }

@@ -41,14 +41,14 @@ impl Entries {
     }
 
     pub(super) fn count_checked(&self, level: Level) {
-        self.of(level).checked.fetch_add(1, Ordering::Relaxed);
+        self.for_level(level).checked.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn count_written(&self, level: Level) {
-        self.of(level).written.fetch_add(1, Ordering::Relaxed);
+        self.for_level(level).written.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn of(&self, level: Level) -> &Counts {
+    fn for_level(&self, level: Level) -> &Counts {
         let position = match level {
             Level::TRACE => 0,
             Level::DEBUG => 1,

@@ -75,7 +75,7 @@ impl Entry {
 
     /// Returns the event's `function` field, or the last segment of the module path if the field is not set. The field
     /// is set for messages that scripts match together with their function name.
-    pub(crate) fn place(&self) -> &str {
+    pub(crate) fn function(&self) -> &str {
         if let Some(function) = &self.function {
             return function;
         }

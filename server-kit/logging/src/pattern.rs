@@ -106,7 +106,7 @@ impl Pattern {
             FormatItem::Level(text) => text.write(level(entry.level()), line),
             FormatItem::Message(text) => text.write(&harmless(&entry.message), line),
             FormatItem::Module(text) => text.write(&entry.logger(), line),
-            FormatItem::ShortFunc(text) => text.write(entry.place(), line),
+            FormatItem::ShortFunc(text) => text.write(entry.function(), line),
             FormatItem::Color | FormatItem::Bold | FormatItem::Reset if !self.has_color => {}
             FormatItem::Color => drop(write!(line, "\u{1b}[{}m", color(entry.level()))),
             FormatItem::Bold => drop(write!(line, "\u{1b}[{};1m", color(entry.level()))),

@@ -194,7 +194,7 @@ impl Method {
         self.received.inc();
         Call {
             method: Arc::clone(self),
-            began: Instant::now(),
+            started_at: Instant::now(),
             has_ended: false,
         }
     }
@@ -241,7 +241,7 @@ impl Method {
 #[derive(Debug)]
 pub struct Call {
     method: Arc<Method>,
-    began: Instant,
+    started_at: Instant,
     has_ended: bool,
 }
 
@@ -262,7 +262,7 @@ impl Call {
         }
         let ended = self.method.with_code(code);
         ended.completed.inc();
-        ended.duration.observe_time(self.began.elapsed());
+        ended.duration.observe_time(self.started_at.elapsed());
     }
 }
 

@@ -41,8 +41,8 @@ impl<'a> Assembly<'a> {
     /// # Errors
     /// The problems, if there are any.
     pub fn finish(mut self) -> Result<Vec<String>, Vec<Problem>> {
-        self.warn_of_keys();
-        self.warn_of_variables();
+        self.warn_about_keys();
+        self.warn_about_variables();
         if self.problems.is_empty() {
             Ok(self.warnings)
         } else {
@@ -146,7 +146,7 @@ impl<'a> Assembly<'a> {
         usize::try_from(self.values.number(path)).unwrap_or(usize::MAX)
     }
 
-    fn warn_of_keys(&mut self) {
+    fn warn_about_keys(&mut self) {
         for (key, why) in self.values.unsupported() {
             self.warn(format!("{key} is set, but has no effect here: {why}"));
         }
@@ -156,7 +156,7 @@ impl<'a> Assembly<'a> {
         }
     }
 
-    fn warn_of_variables(&mut self) {
+    fn warn_about_variables(&mut self) {
         if !self.values.quoted_variables.is_empty() {
             let names = self.values.quoted_variables.join(", ");
             self.warn(format!(

@@ -12,7 +12,7 @@
 //! | `file` | flattens a YAML file to paths, lines and raw values |
 //! | `resolve` | merges file and environment, and types the values |
 //! | [`values`] | [`Values`]: the values of all keys |
-//! | [`likely`] | suggestions for unknown keys |
+//! | [`suggest`] | suggestions for unknown keys |
 //! | [`kind`] | parses Go durations, sizes and lists |
 //! | [`assembly`] | [`Assembly`]: converts values to the program's own types, and collects problems |
 //! | [`listener`] | settings of listeners: address, TLS, keepalive, limits |
@@ -29,9 +29,9 @@ pub mod assembly;
 mod error;
 mod file;
 pub mod kind;
-pub mod likely;
 pub mod listener;
 mod resolve;
+pub mod suggest;
 pub mod table;
 pub mod values;
 

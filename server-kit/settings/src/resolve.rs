@@ -9,7 +9,7 @@ use crate::Environment;
 use crate::error::{Origin, Problem};
 use crate::file::{NO_TEXTS, Raw, Setting};
 use crate::kind::{self, Value};
-use crate::likely::{idle_variables, unknown_text};
+use crate::suggest::{idle_variables, unknown_text};
 use crate::table::{Base, Key, Kind, Table};
 use crate::values::{ResolvedSetting, Values};
 
@@ -290,15 +290,15 @@ fn typed(key: &Key, raw: Raw, folder: &Path) -> Result<Value, String> {
         (_, Raw::Empty | Raw::Section | Raw::Parts(_)) => return Err("expected a value".to_owned()),
     };
     Ok(match (key.kind, value) {
-        (Kind::Path(Base::ConfigFile), Value::Text(path)) => Value::Text(beside(folder, &path)),
+        (Kind::Path(Base::ConfigFile), Value::Text(path)) => Value::Text(resolve_path(folder, &path)),
         (Kind::Paths(Base::ConfigFile), Value::List(paths)) => {
-            Value::List(paths.iter().map(|path| beside(folder, path)).collect())
+            Value::List(paths.iter().map(|path| resolve_path(folder, path)).collect())
         }
         (_, value) => value,
     })
 }
 
-fn beside(folder: &Path, path: &str) -> String {
+fn resolve_path(folder: &Path, path: &str) -> String {
     folder.join(path).display().to_string()
 }
 

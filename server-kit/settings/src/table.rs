@@ -95,11 +95,11 @@ pub const fn unsupported(path: &'static str, kind: Kind, default: &'static str, 
 
 /// A key that is accepted and ignored.
 pub const fn ignored(path: &'static str, kind: Kind) -> Key {
-    ignored_beside(path, kind, "")
+    ignored_dependent(path, kind, "")
 }
 
 /// Declares an ignored key of a feature whose enabling key is rejected or causes a warning.
-pub const fn ignored_beside(path: &'static str, kind: Kind, default: &'static str) -> Key {
+pub const fn ignored_dependent(path: &'static str, kind: Kind, default: &'static str) -> Key {
     Key {
         effect: Effect::Ignored,
         ..key(path, kind, default)

@@ -126,7 +126,7 @@ fn map_is_passed_through_without_printing_values() {
     let variable = [("ORDAIN_AGENT_FOLLOW_HABITS", "tea: {Times: 6}")];
     assert_eq!(habits(file, &variable).unwrap().0, ["tea.times=6"]);
     assert_eq!(habits("", &[]), Ok((Vec::new(), "{}".to_owned())));
-    for (file, told) in [
+    for (file, expected) in [
         ("Follow: {Habits: tea}", "expected a map of names to settings"),
         ("Follow: {Habits: [tea]}", "expected a map of names to settings"),
         ("Follow: {Habits: {Tea: 1, tea: 2}}", "tea is set twice"),
@@ -136,7 +136,7 @@ fn map_is_passed_through_without_printing_values() {
         ),
     ] {
         let error = habits(file, &[]).unwrap_err();
-        assert!(error.contains(told), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }
 
@@ -151,9 +151,9 @@ fn quoted_variable_causes_warning() {
         ("ORDAIN_AGENT_LISTEN_TLS_PRIVATEKEY", "'server.key'"),
         ("ORDAIN_AGENT_LISTEN_TLS_ROOTCAS", "[\"a.pem\"]"),
     ];
-    let told = warnings(&quoted);
+    let reported = warnings(&quoted);
     let names = "part of it: ORDAIN_AGENT_LISTEN_ADDRESS, ORDAIN_AGENT_LISTEN_TLS_PRIVATEKEY;";
-    assert!(told.len() == 1 && told[0].contains(names), "{told:?}");
+    assert!(reported.len() == 1 && reported[0].contains(names), "{reported:?}");
     for text in [":1", "\"", "it's", "\"a\" b"] {
         assert_eq!(
             warnings(&[("ORDAIN_AGENT_LISTEN_ADDRESS", text)]),
@@ -165,7 +165,7 @@ fn quoted_variable_causes_warning() {
 #[test]
 fn space_lookalike_is_reported_with_location() {
     let blank = "is a no-break space (U+00A0); replace it with an ordinary space, or delete it";
-    for (text, place) in [
+    for (text, location) in [
         ("Follow:\n\u{a0} Patience: 5s\n", "2: not valid YAML: column 1"),
         (
             "Follow:\n  Patience:\u{a0}5s\n  Twice: true\n",
@@ -174,7 +174,7 @@ fn space_lookalike_is_reported_with_location() {
         ("Follow:\n  Patience\u{a0}: 5s\n", "2: not valid YAML: column 11"),
     ] {
         let error = read(text, &[]).unwrap_err().to_string();
-        assert_eq!(error, format!("/etc/agent.yaml:{place} {blank}"));
+        assert_eq!(error, format!("/etc/agent.yaml:{location} {blank}"));
     }
 }
 

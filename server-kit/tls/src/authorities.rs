@@ -59,7 +59,7 @@ impl Authorities {
             // Both fail only if there are no roots.
             servers: servers.build().ok(),
             clients: clients.build().ok(),
-            as_in_go: Arc::new(TlsAuthorities::of_roots(trusted.iter().map(AsRef::as_ref))),
+            as_in_go: Arc::new(TlsAuthorities::from_roots(trusted.iter().map(AsRef::as_ref))),
             subjects: subjects.into(),
             signatures: SignatureVerifier::default(),
             inspector: None,
@@ -124,7 +124,9 @@ impl Authorities {
     ) -> Result<(), Error> {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs());
         let intermediates = intermediates.iter().map(AsRef::as_ref);
-        let result = self.as_in_go.check_shown(certificate, intermediates, usage, now);
+        let result = self
+            .as_in_go
+            .check_presented(certificate, intermediates, usage, now);
         result.map_err(|reason| most_precise(refusal, reason))
     }
 }

@@ -85,9 +85,9 @@ pub enum TlsError {
 }
 
 impl ClientTls {
-    /// Trusts only the certificates in `authority_pem`.
-    pub fn new(authority_pem: &[u8], client: Option<ClientCertificate<'_>>) -> Result<Self, TlsError> {
-        let trusted = certificates(authority_pem).map_err(TlsError::Authority)?;
+    /// Trusts only the certificates in `ca_pem`.
+    pub fn new(ca_pem: &[u8], client: Option<ClientCertificate<'_>>) -> Result<Self, TlsError> {
+        let trusted = certificates(ca_pem).map_err(TlsError::Authority)?;
         for certificate in &trusted {
             authorities::check_authority(certificate).map_err(TlsError::AuthorityUnusable)?;
         }
@@ -96,10 +96,10 @@ impl ClientTls {
 
     /// Trusts only these DER certificates. Invalid ones are ignored.
     pub fn for_authorities<'a>(
-        authorities: impl IntoIterator<Item = &'a [u8]>,
+        cas: impl IntoIterator<Item = &'a [u8]>,
         client: Option<ClientCertificate<'_>>,
     ) -> Result<Self, TlsError> {
-        let trusted: Vec<_> = authorities.into_iter().map(CertificateDer::from).collect();
+        let trusted: Vec<_> = cas.into_iter().map(CertificateDer::from).collect();
         Self::trusting(&trusted, client)
     }
 
@@ -119,13 +119,13 @@ impl ClientTls {
     }
 
     /// Uses this client certificate.
-    pub fn showing(shown: Arc<CertifiedKey>, authorities: Authorities) -> Result<Self, TlsError> {
+    pub fn showing(shown: Arc<CertifiedKey>, cas: Authorities) -> Result<Self, TlsError> {
         let hash = shown
             .cert
             .first()
             .map(|leaf| Bytes::copy_from_slice(&Sha256::digest(leaf)));
         let resolver = Arc::new(SingleCertAndKey::from(shown));
-        let config = trusting(authorities)?.with_client_cert_resolver(resolver);
+        let config = trusting(cas)?.with_client_cert_resolver(resolver);
         Ok(Self::from_config(config, hash))
     }
 
@@ -197,13 +197,13 @@ pub fn trusting_nobody() -> Result<ClientConfig, TlsError> {
     Ok(trusting(Authorities::new(&[]))?.with_no_client_auth())
 }
 
-fn trusting(authorities: Authorities) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
+fn trusting(cas: Authorities) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(TlsError::AuthorityUnusable)?;
     Ok(builder
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(authorities)))
+        .with_custom_certificate_verifier(Arc::new(cas)))
 }
 
 /// Pairs a chain with the key of its first certificate. Unlike the library's function, this accepts any X.509 version.

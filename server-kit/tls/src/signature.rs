@@ -81,11 +81,11 @@ mod tests {
     }
 
     /// Performs a handshake with a server that presents `certificate` and signs with `key`.
-    fn shake_hands(
+    fn handshake(
         version: &'static SupportedProtocolVersion,
         certificate: &CertificateDer<'static>,
         key: &KeyPair,
-        authorities: Authorities,
+        cas: Authorities,
     ) -> Result<(), Error> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
@@ -98,7 +98,7 @@ mod tests {
         let client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[version])?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(authorities))
+            .with_custom_certificate_verifier(Arc::new(cas))
             .with_no_client_auth();
         let mut server = ServerConnection::new(Arc::new(server))?;
         let mut client = ClientConnection::new(Arc::new(client), server_name("localhost").unwrap())?;
@@ -125,10 +125,10 @@ mod tests {
             let strict = Authorities::new(std::slice::from_ref(&certificate));
             let lenient = Authorities::new(&[]).inspected_by(Arc::new(Lenient));
             for version in [&TLS12, &TLS13] {
-                for authorities in [&strict, &lenient] {
-                    let shake = |key| shake_hands(version, &certificate, key, authorities.clone());
-                    assert_eq!(shake(&own), Ok(()), "{algorithm:?} {version:?}");
-                    assert_eq!(shake(&other), bad_signature, "{algorithm:?} {version:?}");
+                for cas in [&strict, &lenient] {
+                    let connect = |key| handshake(version, &certificate, key, cas.clone());
+                    assert_eq!(connect(&own), Ok(()), "{algorithm:?} {version:?}");
+                    assert_eq!(connect(&other), bad_signature, "{algorithm:?} {version:?}");
                 }
             }
         }

@@ -28,8 +28,8 @@ impl TlsConnection {
         name: ServerName<'static>,
         tcp: TcpStream,
     ) -> io::Result<Self> {
-        let shaken = TlsConnector::from(config).connect(name, tcp).await;
-        let stream = shaken.map_err(|error| in_words(&error))?;
+        let connected = TlsConnector::from(config).connect(name, tcp).await;
+        let stream = connected.map_err(|error| in_words(&error))?;
         let certificates = stream.get_ref().1.peer_certificates();
         Ok(Self {
             certificate: certificates.and_then(<[_]>::first).cloned(),

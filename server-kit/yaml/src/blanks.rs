@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn significant_space_lookalikes_are_found() {
-        for (text, place) in [
+        for (text, location) in [
             ("A: 1\n\u{a0}\u{a0}B: 2", (2, 1)),
             ("  \u{a0}B: 2", (1, 3)),
             ("A:\u{a0}1", (1, 3)),
@@ -103,7 +103,7 @@ mod tests {
             ("A: 1\u{200b}\nB: 2", (1, 5)),
             ("\u{feff}A:\u{a0}1", (1, 3)),
         ] {
-            assert_eq!(found(text), Some(place), "{text:?}");
+            assert_eq!(found(text), Some(location), "{text:?}");
         }
     }
 

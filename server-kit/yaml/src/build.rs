@@ -219,7 +219,7 @@ impl<'a> Builder<'a> {
     }
 
     fn copy(&mut self, node: &Node, line: usize) -> Result<Node, YamlError> {
-        let size = Size::of(node);
+        let size = Size::measure(node);
         self.take(line, size.bytes)?;
         if self.path.len() + size.depth > DEPTH_MAX {
             return Err(self.wrong(line, YamlFault::TooDeep));
@@ -286,15 +286,15 @@ struct Size {
 }
 
 impl Size {
-    fn of(node: &Node) -> Self {
+    fn measure(node: &Node) -> Self {
         match &node.value {
             Value::Scalar(scalar) => Self {
                 bytes: NODE_BYTES + scalar.text.len(),
                 depth: 0,
             },
-            Value::List(elements) => Self::around(elements.iter().map(Self::of)),
+            Value::List(elements) => Self::around(elements.iter().map(Self::measure)),
             Value::Map(map) => Self::around(map.entries.iter().map(|entry| {
-                let value = Self::of(&entry.value);
+                let value = Self::measure(&entry.value);
                 Self {
                     bytes: value.bytes + NODE_BYTES + entry.key.len(),
                     ..value

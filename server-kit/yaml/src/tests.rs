@@ -249,7 +249,7 @@ fn broken_files_are_refused_with_their_line() {
 #[test]
 fn space_lookalike_is_reported_with_location() {
     let blank = "is a no-break space (U+00A0); replace it with an ordinary space, or delete it";
-    for (text, place) in [
+    for (text, location) in [
         (
             "a:\n  b: 1\n\u{a0}\u{a0}c: 2\n",
             "f.yaml:3: not valid YAML: column 1",
@@ -258,7 +258,7 @@ fn space_lookalike_is_reported_with_location() {
         ("a: 1\nb\u{a0}: 2\n", "f.yaml:2: not valid YAML: column 2"),
         ("a: one\u{a0}\nb: 2\n", "f.yaml:1: not valid YAML: column 7"),
     ] {
-        assert_eq!(refused(text), format!("{place} {blank}"));
+        assert_eq!(refused(text), format!("{location} {blank}"));
     }
     let untrimmed = parse_untrimmed(Path::new("f.yaml"), "a: one\u{a0}\n").unwrap();
     assert_eq!(shown(untrimmed.root().unwrap().node()), "{a: one\u{a0}}");

@@ -25,7 +25,7 @@ const NODES: usize = 4;
 const BLOCK_ENVELOPES: u32 = 500;
 const CHECKED_BLOCKS: usize = 21;
 /// Keeps the probe itself from saturating a CPU.
-const CHECK_PAUSE: Duration = Duration::from_millis(47);
+const CHECK_INTERVAL: Duration = Duration::from_millis(47);
 /// Duration of the load under which the steps are measured. It outlasts the probes.
 const PROBED_SECONDS: usize = 6;
 /// Delay before the probes start, because the load generator signs its envelopes first.
@@ -50,7 +50,7 @@ pub(crate) async fn run() {
 
 /// Returns a Raft spec and a BFT spec with the same key type and batch settings.
 fn specs() -> [ClusterSpec; 2] {
-    let mut raft = ClusterSpec::of(NODES);
+    let mut raft = ClusterSpec::with_members(NODES);
     raft.key = KeyType::P256;
     "500ms".clone_into(&mut raft.options.tick_interval);
     [raft, ClusterSpec::bft(NODES)].map(|mut spec| {
@@ -92,12 +92,12 @@ async fn measure(spec: &ClusterSpec) -> f64 {
         ),
     );
     if spec.consensus == ConsensusKind::Bft {
-        tell_parts(&cluster, &light, rate).await;
+        print_parts(&cluster, &light, rate).await;
     }
     full.throughput
 }
 
-async fn tell_parts(cluster: &Cluster, light: &LoadReport, rate: u32) {
+async fn print_parts(cluster: &Cluster, light: &LoadReport, rate: u32) {
     let entries = usize::try_from(light.delivered / light.blocks).expect("one block");
     let accepted = load(cluster, |spec| LoadSpec {
         envelopes: rate as usize * PROBED_SECONDS,
@@ -137,17 +137,17 @@ async fn checks_ms(cluster: &Cluster, entries: usize) -> f64 {
     let check = || {
         let envelope = |_| signer.transaction(vec![7; PAYLOAD_BYTES].into()).bytes;
         let proposed = proposal::build(&expected, (0..entries).map(envelope).collect());
-        let began = Instant::now();
+        let started_at = Instant::now();
         let checked = proposal::check(&proposed, &expected).expect("a good proposal");
         rules
             .check_entries(&checked.entries, &signatures)
             .expect("good entries");
         std::hint::black_box(proposal::digest(&proposed));
-        began.elapsed().as_secs_f64() * 1e3
+        started_at.elapsed().as_secs_f64() * 1e3
     };
     let mut times = Vec::with_capacity(CHECKED_BLOCKS);
     for _ in 0..CHECKED_BLOCKS {
-        tokio::time::sleep(CHECK_PAUSE).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         times.push(check());
     }
     quantile(&mut times, 0.5)

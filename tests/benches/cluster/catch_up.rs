@@ -20,7 +20,7 @@ const NEWCOMER: usize = 3;
 
 pub(crate) async fn run() {
     let mib: usize = number("ORDAIN_BENCH_CHAIN_MIB", 256);
-    let mut spec = ClusterSpec::of(3).with_spares(1);
+    let mut spec = ClusterSpec::with_members(3).with_spares(1);
     spec.batch = BatchSpec {
         max_message_count: BLOCK_ENVELOPES,
         ..spec.batch
@@ -55,10 +55,10 @@ async fn three_and_one(cluster: &mut Cluster, height: u64, bytes: usize) {
             cluster.members[gone].node.kill();
         }
         cluster.launch(&[NEWCOMER]);
-        let began = Instant::now();
+        let started_at = Instant::now();
         cluster.join(&[NEWCOMER]).await;
         cluster.until_height(NEWCOMER, height).await;
-        let seconds = began.elapsed().as_secs_f64();
+        let seconds = started_at.elapsed().as_secs_f64();
         #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
         let rate = bytes as f64 / 1e6 / seconds;
         row(

@@ -16,11 +16,11 @@ use tests::oracle::Oracle;
 
 use super::{quantile, row};
 
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) async fn run() {
     let kills: usize = number("ORDAIN_BENCH_KILLS", 20);
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     "500ms".clone_into(&mut spec.options.tick_interval);
     let unit = spec.election_timeout().as_secs_f64();
     let mut cluster = Cluster::start(&spec).await;
@@ -32,12 +32,12 @@ pub(crate) async fn run() {
         let leader = cluster.leader().await;
         let stayer = (leader + 1) % 3;
         let trickle = LoadSpec {
-            pause: Duration::from_millis(20),
+            send_interval: Duration::from_millis(20),
             acknowledge: Acknowledge::Accepted,
             ..LoadSpec::default()
         };
         let load = Load::start(&cluster, &[stayer], &oracle, trickle);
-        load.goes_on(10).await;
+        load.wait_for_progress(10).await;
         let refused_before = oracle.counts().refused;
         cluster.members[leader].node.kill();
         let killed = Instant::now();
@@ -75,6 +75,6 @@ async fn next(cluster: &Cluster, node: usize, level: Acknowledge, oracle: &Arc<O
             oracle.acknowledged(&envelope);
             return Instant::now();
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

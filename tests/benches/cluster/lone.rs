@@ -12,7 +12,7 @@ const BATCH_TIMEOUT: Duration = Duration::from_millis(50);
 
 pub(crate) async fn run() {
     for (nodes, cuts) in [(1, false), (1, true), (3, false), (3, true)] {
-        let mut spec = ClusterSpec::of(nodes);
+        let mut spec = ClusterSpec::with_members(nodes);
         spec.batch.timeout = BATCH_TIMEOUT;
         let setting = "ORDERER_GENERAL_BROADCAST_CUTWHENIDLE";
         spec.variables.push((setting.to_owned(), cuts.to_string()));

@@ -81,6 +81,6 @@ fn quantile(values: &mut [f64], share: f64) -> f64 {
         clippy::cast_sign_loss,
         reason = "a few dozen values"
     )]
-    let place = (values.len() as f64 * share).ceil() as usize;
-    values[place.clamp(1, values.len()) - 1]
+    let index = (values.len() as f64 * share).ceil() as usize;
+    values[index.clamp(1, values.len()) - 1]
 }

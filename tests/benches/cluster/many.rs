@@ -29,7 +29,7 @@ fn name(number: usize) -> ChannelId {
 }
 
 fn spec(members: usize) -> ClusterSpec {
-    let mut spec = ClusterSpec::of(members).named("many000");
+    let mut spec = ClusterSpec::with_members(members).named("many000");
     "500ms".clone_into(&mut spec.options.tick_interval);
     spec
 }
@@ -60,11 +60,11 @@ async fn restart(cluster: &mut Cluster, what: &str) {
     let oracle = oracle();
     cluster.orders(&[0], &oracle).await;
     cluster.members[0].node.kill();
-    let began = Instant::now();
+    let started_at = Instant::now();
     cluster.members[0].node.start();
-    let served = began.elapsed().as_secs_f64();
+    let served = started_at.elapsed().as_secs_f64();
     cluster.orders(&[0], &oracle).await;
-    let ordered = began.elapsed().as_secs_f64();
+    let ordered = started_at.elapsed().as_secs_f64();
     row(
         &format!("start of {what}"),
         &format!("serves after {served:.2} s, orders after {ordered:.2} s"),
@@ -92,17 +92,17 @@ pub(crate) async fn idle() {
         for channels in [1, channels()] {
             let cluster = joined(members, channels).await;
             tokio::time::sleep(REST).await;
-            tell(&cluster, members, channels).await;
+            print_report(&cluster, members, channels).await;
         }
     }
 }
 
-async fn tell(cluster: &Cluster, members: usize, channels: usize) {
+async fn print_report(cluster: &Cluster, members: usize, channels: usize) {
     let ids: Vec<u32> = cluster.members.iter().map(|member| member.node.id()).collect();
-    let before: Vec<CpuTimes> = ids.iter().map(|id| CpuTimes::of(*id)).collect();
+    let before: Vec<CpuTimes> = ids.iter().map(|id| CpuTimes::for_process(*id)).collect();
     tokio::time::sleep(WATCHED).await;
     for (node, (id, before)) in ids.iter().zip(&before).enumerate() {
-        let used = CpuTimes::of(*id).since(before).total();
+        let used = CpuTimes::for_process(*id).since(before).total();
         row(
             &format!("node {} of {members} at rest, {channels} channels", node + 1),
             &format!(

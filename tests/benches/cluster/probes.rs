@@ -12,7 +12,7 @@ use super::quantile;
 pub(crate) const PAYLOAD_BYTES: usize = 1024;
 const SAMPLES: usize = 200;
 /// Keeps the probe itself from saturating the disk.
-const SYNC_PAUSE: Duration = Duration::from_millis(7);
+const SYNC_INTERVAL: Duration = Duration::from_millis(7);
 
 /// Runs a load at the leader.
 pub(crate) async fn load(cluster: &Cluster, change: impl FnOnce(LoadSpec) -> LoadSpec) -> LoadReport {
@@ -45,12 +45,12 @@ pub(crate) async fn sync_ms(cluster: &Cluster) -> f64 {
     let mut file = std::fs::File::create(cluster.folder().join("synced")).expect("a file");
     let mut times = Vec::with_capacity(SAMPLES);
     for _ in 0..SAMPLES {
-        tokio::time::sleep(SYNC_PAUSE).await;
-        let began = Instant::now();
+        tokio::time::sleep(SYNC_INTERVAL).await;
+        let started_at = Instant::now();
         file.write_all(&[7; 4096])
             .expect("the disk should have free space");
         file.sync_data().expect("a sync");
-        times.push(began.elapsed().as_secs_f64() * 1e3);
+        times.push(started_at.elapsed().as_secs_f64() * 1e3);
     }
     quantile(&mut times, 0.5)
 }

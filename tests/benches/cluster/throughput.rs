@@ -14,7 +14,7 @@ const BLOCK_ENVELOPES: u32 = 500;
 
 pub(crate) async fn run() {
     for key in [KeyType::Ed25519, KeyType::P256] {
-        let mut spec = ClusterSpec::of(3);
+        let mut spec = ClusterSpec::with_members(3);
         spec.key = key;
         "500ms".clone_into(&mut spec.options.tick_interval);
         spec.batch = BatchSpec {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use client::genesis::BatchSpec;
 use client::load::LoadSpec;
 use indicatif::HumanFloatCount;
-use tests::fixture::candidate::{self, Figures, NO_TIME_MAX, Program};
+use tests::fixture::candidate::{self, Figures, NO_TIME_LIMIT, Program};
 use tests::fixture::chain;
 use tests::fixture::network::{Network, NetworkSpec};
 
@@ -30,9 +30,9 @@ pub(crate) async fn run(options: &Options) {
     for blocks in &lengths {
         let figures = measure(options, *blocks).await;
         let blocks = f64::from(*blocks);
-        let told = format!("a block for each, {} blocks before", HumanFloatCount(blocks));
-        row(&program.name, &told, &figures);
-        line.points.push((blocks, figures.processor_us));
+        let label = format!("a block for each, {} blocks before", HumanFloatCount(blocks));
+        row(&program.name, &label, &figures);
+        line.points.push((blocks, figures.cpu_us));
     }
     let panel = Panel {
         title: "A small envelope in each block".to_owned(),
@@ -45,7 +45,7 @@ pub(crate) async fn run(options: &Options) {
     };
     draw(
         &options.folder.join("blocks.svg"),
-        "Processor time of a block",
+        "CPU time of a block",
         &[panel],
     );
 }
@@ -74,6 +74,6 @@ async fn measure(options: &Options, blocks: u32) -> Figures {
         payload_bytes: PAYLOAD_BYTES,
         ..load()
     };
-    candidate::measure(&name, &load(WARM_UP), &[node], NO_TIME_MAX).await;
-    candidate::measure(&name, &load(MEASURED), &[node], NO_TIME_MAX).await
+    candidate::measure(&name, &load(WARM_UP), &[node], NO_TIME_LIMIT).await;
+    candidate::measure(&name, &load(MEASURED), &[node], NO_TIME_LIMIT).await
 }

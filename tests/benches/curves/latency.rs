@@ -1,9 +1,9 @@
 //! Measures the latency from submission to block at a fixed rate.
 
 use client::load::LoadSpec;
-use tests::fixture::candidate::{Candidate, NO_TIME_MAX};
+use tests::fixture::candidate::{Candidate, NO_TIME_LIMIT};
 
-use super::plot::{ABOVE, Axis, BESIDE, Line, Panel, draw};
+use super::plot::{Axis, HORIZONTAL_TICKS_MAX, Line, Panel, VERTICAL_TICKS_MAX, draw};
 use super::throughput::USUAL_STREAMS;
 use super::{Options, lines, load, row};
 
@@ -15,7 +15,7 @@ const RUNS: usize = 3;
 pub(crate) async fn run(options: &Options, candidates: &[Candidate], rates: &[u32]) {
     let (mut medians, mut tails) = (lines(candidates), lines(candidates));
     for share in SHARES {
-        for (place, (candidate, highest)) in candidates.iter().zip(rates).enumerate() {
+        for (index, (candidate, highest)) in candidates.iter().zip(rates).enumerate() {
             let rate = (highest / 100 * share).max(1);
             let load = LoadSpec {
                 rate: Some(rate),
@@ -25,24 +25,24 @@ pub(crate) async fn run(options: &Options, candidates: &[Candidate], rates: &[u3
             };
             let mut runs = Vec::new();
             for _ in 0..RUNS {
-                runs.push(candidate.measure(&load, NO_TIME_MAX).await);
+                runs.push(candidate.measure(&load, NO_TIME_LIMIT).await);
             }
             runs.sort_by(|one, other| one.p50_ms.total_cmp(&other.p50_ms));
             let figures = runs.swap_remove(RUNS / 2);
-            let told = format!("{share} % of the throughput with {USUAL_STREAMS} streams");
-            row(&candidate.name, &told, &figures);
-            medians[place].points.push((f64::from(rate), figures.p50_ms));
-            tails[place].points.push((f64::from(rate), figures.p99_ms));
+            let label = format!("{share} % of the throughput with {USUAL_STREAMS} streams");
+            row(&candidate.name, &label, &figures);
+            medians[index].points.push((f64::from(rate), figures.p50_ms));
+            tails[index].points.push((f64::from(rate), figures.p99_ms));
         }
     }
     let loads = medians
         .iter()
         .flat_map(|line| &line.points)
         .map(|(load, _)| *load);
-    let loads = Axis::spanning("load, envelopes a second", BESIDE, loads);
+    let loads = Axis::spanning("load, envelopes a second", HORIZONTAL_TICKS_MAX, loads);
     let times = Axis::spanning(
         "time into a block, milliseconds",
-        ABOVE,
+        VERTICAL_TICKS_MAX,
         medians.iter().chain(&tails).flat_map(Line::values),
     );
     let panel = |title: &str, lines| Panel {

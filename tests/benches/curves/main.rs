@@ -65,7 +65,7 @@ impl Options {
         }
     }
 
-    fn time_max(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         Duration::from_secs(self.seconds.into())
     }
 
@@ -104,11 +104,11 @@ async fn run(options: &Options) {
     for program in [Some(Program::ours()), Program::other()].iter().flatten() {
         let candidate = Candidate::start(options.terms, program).await;
         // Warm up, because a node's first run is slower than the others.
-        candidate.measure(&load(), options.time_max()).await;
+        candidate.measure(&load(), options.timeout()).await;
         candidates.push(candidate);
     }
     println!(
-        "| program | load | envelopes a second | median, ms | 99th percentile, ms | processor time of each, us |\n\
+        "| program | load | envelopes a second | median, ms | 99th percentile, ms | CPU time of each, us |\n\
          |---|---|---|---|---|---|"
     );
     let rates = throughput::run(options, &candidates).await;
@@ -141,6 +141,6 @@ fn row(program: &str, load: &str, figures: &Figures) {
         HumanFloatCount(figures.rate),
         figures.p50_ms,
         figures.p99_ms,
-        figures.processor_us
+        figures.cpu_us
     );
 }

@@ -31,8 +31,8 @@ const MARGIN: i32 = 14;
 /// Width of one legend character, with some margin.
 const LETTER: i32 = 9;
 /// Maximum number of ticks whose labels fit on a horizontal and on a vertical axis.
-pub(crate) const BESIDE: usize = 6;
-pub(crate) const ABOVE: usize = 9;
+pub(crate) const HORIZONTAL_TICKS_MAX: usize = 6;
+pub(crate) const VERTICAL_TICKS_MAX: usize = 9;
 
 const INK: RGBColor = RGBColor(40, 40, 40);
 const GRID: RGBColor = RGBColor(222, 222, 222);
@@ -98,11 +98,11 @@ impl Axis {
         let end = end.unwrap_or(round.len() - 1).max(first + 1);
         let are_few = end - first < ticks_max;
         // Every third round number is a power of ten.
-        let ticked = (first..=end).filter(|place| are_few || place.is_multiple_of(3));
+        let ticked = (first..=end).filter(|index| are_few || index.is_multiple_of(3));
         Self {
             title,
             ends: (round[first], round[end]),
-            ticks: ticked.map(|place| round[place]).collect(),
+            ticks: ticked.map(|index| round[index]).collect(),
             is_logarithmic: true,
         }
     }
@@ -123,7 +123,7 @@ impl Axis {
     }
 
     /// Returns the relative position of a value on the axis, from 0 to 1.
-    fn place(&self, value: f64) -> f64 {
+    fn position(&self, value: f64) -> f64 {
         let scale = |value: f64| if self.is_logarithmic { value.ln() } else { value };
         let (from, to) = self.ends;
         (scale(value) - scale(from)) / (scale(to) - scale(from))
@@ -136,7 +136,7 @@ impl Ranged for Axis {
 
     #[expect(clippy::cast_possible_truncation, reason = "a plot has some hundred pixels")]
     fn map(&self, value: &f64, (from, to): (i32, i32)) -> i32 {
-        from + (f64::from(to - from) * self.place(*value)).round() as i32
+        from + (f64::from(to - from) * self.position(*value)).round() as i32
     }
 
     /// Draws no minor grid lines between the ticks.

@@ -68,7 +68,7 @@ async fn sweep(
     let mut lines = lines(candidates);
     for step in STEPS {
         for (candidate, line) in candidates.iter().zip(&mut lines) {
-            let figures = candidate.measure(&load(step as usize), options.time_max()).await;
+            let figures = candidate.measure(&load(step as usize), options.timeout()).await;
             row(&candidate.name, &format!("{step} {what}"), &figures);
             line.points.push((f64::from(step), figures.rate));
         }

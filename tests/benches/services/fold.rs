@@ -29,7 +29,7 @@ const BLOCK_MESSAGES: usize = 500;
 /// Number of messages in a small batch, which is below the threshold for batch signature verification.
 const BATCH_MESSAGES: usize = 20;
 /// Number of blocks that a lagging agent folds together.
-const TOGETHER: usize = 64;
+const BLOCKS_PER_FOLD: usize = 64;
 /// Number of accounts with payment channels, half of them as leaders. Batch verification is cheaper when keys repeat.
 const ACCOUNTS: u16 = 1000;
 /// Payload size of messages that belong to no module.
@@ -39,27 +39,27 @@ pub(crate) async fn run() {
     let mut chain = Chain::new(&Members::new()).await;
     chain.issue().await;
     let pairs = chain.pairs(0);
-    let took = chain.fold(settlement::NAME, pairs.iter().map(Pair::open)).await;
+    let elapsed = chain.fold(settlement::NAME, pairs.iter().map(Pair::open)).await;
     assert_eq!(chain.open_channels(), MESSAGES);
-    tell("payment channels opened", took);
-    let took = chain.fold(settlement::NAME, pairs.iter().map(close)).await;
+    print_result("payment channels opened", elapsed);
+    let elapsed = chain.fold(settlement::NAME, pairs.iter().map(close)).await;
     assert_eq!(chain.open_channels(), 0);
-    tell("payment channels closed by a final state", took);
+    print_result("payment channels closed by a final state", elapsed);
     let pairs = chain.pairs(1);
-    let took = chain
+    let elapsed = chain
         .fold(settlement::NAME, open_but(&pairs, BLOCK_MESSAGES))
         .await;
-    tell("opened, with a bad signature in each block", took);
+    print_result("opened, with a bad signature in each block", elapsed);
     let pairs = chain.pairs(2);
-    let took = chain
+    let elapsed = chain
         .fold(settlement::NAME, open_but(&pairs, BATCH_MESSAGES))
         .await;
-    tell("opened, with a bad signature in each batch", took);
+    print_result("opened, with a bad signature in each batch", elapsed);
     let bad = MESSAGES / BLOCK_MESSAGES + MESSAGES / BATCH_MESSAGES;
     assert_eq!(chain.open_channels(), 2 * MESSAGES - bad);
     let other = vec![Bytes::from(vec![7; OTHER_BYTES]); MESSAGES];
-    let took = chain.fold("other", other).await;
-    let each = format!("{:.1} us", 1e6 / per_second(MESSAGES as u64, took));
+    let elapsed = chain.fold("other", other).await;
+    let each = format!("{:.1} us", 1e6 / per_second(MESSAGES as u64, elapsed));
     row("a message of no module, from disk", &each, "5 us");
     let (different, all) = different_verdicts(&chain.tag);
     let found = format!("{different} of {all}");
@@ -70,17 +70,17 @@ pub(crate) async fn run() {
     );
 }
 
-fn tell(what: &str, took: Duration) {
-    let rate = format!("{:.0}", per_second(MESSAGES as u64, took));
+fn print_result(what: &str, elapsed: Duration) {
+    let rate = format!("{:.0}", per_second(MESSAGES as u64, elapsed));
     let what = format!("messages a second from disk, two signatures each: {what}");
     row(&what, &rate, "8,000");
 }
 
 /// Builds the opening messages of all pairs. One in every `bad` messages has an invalid signature.
 fn open_but(pairs: &[Pair], bad: usize) -> impl Iterator<Item = Bytes> {
-    pairs.iter().enumerate().map(move |(place, pair)| {
+    pairs.iter().enumerate().map(move |(index, pair)| {
         let mut terms = pair.terms();
-        if place.is_multiple_of(bad) {
+        if index.is_multiple_of(bad) {
             terms.follower = terms.leader.clone();
         }
         let params = Some(terms);
@@ -104,7 +104,7 @@ struct Chain {
     tip: SealedBlock,
     ledger: BlockStore,
     store: Store,
-    keeper: BlockApplier,
+    applier: BlockApplier,
     _ledgers: LedgerFactory,
     _folder: TempDir,
 }
@@ -128,18 +128,18 @@ impl Chain {
         let store = Store::open(&folder.path().join("state.redb")).expect("a store");
         let signer = file.signer().expect("an identity");
         // Treat the messages as foreign, because an agent also stores the outcomes of its own messages.
-        let keeper = BlockApplier::open(store.clone(), &genesis, Rules::default(), Bytes::new());
+        let applier = BlockApplier::open(store.clone(), &genesis, Rules::default(), Bytes::new());
         let mut chain = Self {
             tag: ChannelTag(*genesis.hash()),
             signer,
             tip: genesis.clone(),
             ledger,
             store,
-            keeper: keeper.expect("an empty state"),
+            applier: applier.expect("an empty state"),
             _ledgers: ledgers,
             _folder: folder,
         };
-        chain.keeper.take(vec![genesis]).await.expect("the first block");
+        chain.applier.take(vec![genesis]).await.expect("the first block");
         let kind = Some(setup_message::Kind::Setup(members.setup(&["bank"])));
         let encoded = Bytes::from(SetupMessage { kind }.encode_to_vec());
         chain.fold(setup::NAME, [encoded]).await;
@@ -198,12 +198,12 @@ impl Chain {
             block.expect("the block should exist")
         };
         let numbers: Vec<u64> = (first..=self.tip.number().0).collect();
-        let began = Instant::now();
-        for together in numbers.chunks(TOGETHER) {
+        let started_at = Instant::now();
+        for together in numbers.chunks(BLOCKS_PER_FOLD) {
             let blocks = together.iter().map(read).collect();
-            self.keeper.take(blocks).await.expect("the blocks should apply");
+            self.applier.take(blocks).await.expect("the blocks should apply");
         }
-        began.elapsed()
+        started_at.elapsed()
     }
 
     /// Returns the number of payment channels in the state.

@@ -58,7 +58,7 @@ pub(crate) async fn run() {
     let pairs: Vec<Pair> = (0..CHANNELS).map(pair).collect();
     open(&busy, &pairs).await;
     let folder = busy.folder.join(bank.channel().as_str());
-    keep(&folder, &pairs).await;
+    write_records(&folder, &pairs).await;
     let agent = start(&busy);
     rest(&agent).await;
     stop(&agent);
@@ -69,15 +69,15 @@ pub(crate) async fn run() {
         .max_by(|a, b| a.id.cmp(&b.id))
         .expect("the list should not be empty");
     register_old(&bank, &partner, last).await;
-    let began = Instant::now();
+    let started_at = Instant::now();
     let agent = start(&busy);
-    let answered = wait_until_answered(bank.replica(), &last.id);
-    timeout(TIMEOUT, answered).await.expect("the agent answers");
+    let responded = wait_until_refuted(bank.replica(), &last.id);
+    timeout(TIMEOUT, responded).await.expect("the agent answers");
     row(
         &format!(
             "start of an agent with {CHANNELS} guarded payment channels, until an old state is answered"
         ),
-        &format!("{:.2} s", began.elapsed().as_secs_f64()),
+        &format!("{:.2} s", started_at.elapsed().as_secs_f64()),
         "2 s",
     );
     rest(&agent).await;
@@ -95,7 +95,7 @@ pub(crate) async fn run() {
     rest(&other).await;
     let [with, without] = block_cost(&bank, &members.settings("bank"), [&agent, &other]).await;
     row(
-        "processor time of an agent for a block",
+        "CPU time of an agent for a block",
         &format!("{with:.2?}"),
         &format!("as with no payment channel: {without:.2?}"),
     );
@@ -119,7 +119,7 @@ async fn open(settings: &MemberSettings, pairs: &[Pair]) {
 }
 
 /// Writes the records that the member would have after some payments.
-async fn keep(folder: &Path, pairs: &[Pair]) {
+async fn write_records(folder: &Path, pairs: &[Pair]) {
     let record = |pair: &Pair| {
         let record = Record {
             params: Some(pair.params.clone()),
@@ -159,7 +159,7 @@ async fn register_old(bank: &Member, partner: &AccountKey, pair: &Pair) {
 }
 
 /// Waits until the newest state is registered in the dispute.
-async fn wait_until_answered(replica: &Replica, id: &Bytes) {
+async fn wait_until_refuted(replica: &Replica, id: &Bytes) {
     let mut position = replica.position();
     loop {
         position.mark_unchanged();
@@ -222,9 +222,9 @@ async fn rest(agent: &Process) {
     );
     let end = Instant::now() + TIMEOUT;
     loop {
-        let before = CpuTimes::of(agent.id());
+        let before = CpuTimes::for_process(agent.id());
         sleep(POLL_INTERVAL).await;
-        if CpuTimes::of(agent.id()).since(&before).total() < REST {
+        if CpuTimes::for_process(agent.id()).since(&before).total() < REST {
             return;
         }
         assert!(Instant::now() < end, "the agent did not become idle");
@@ -235,7 +235,7 @@ async fn rest(agent: &Process) {
 async fn block_cost(bank: &Member, settings: &MemberSettings, agents: [&Process; 2]) -> [Duration; 2] {
     let client = sdk::Client::open(&settings.connection).expect("a connection file");
     let height = || bank.replica().position().borrow().height;
-    let before = agents.map(|agent| CpuTimes::of(agent.id()));
+    let before = agents.map(|agent| CpuTimes::for_process(agent.id()));
     let first = height();
     for _ in 0..BLOCKS {
         client
@@ -246,8 +246,8 @@ async fn block_cost(bank: &Member, settings: &MemberSettings, agents: [&Process;
     let blocks = u32::try_from(height() - first)
         .expect("the count should be small")
         .max(1);
-    [0, 1].map(|place: usize| {
-        let used = CpuTimes::of(agents[place].id()).since(&before[place]);
+    [0, 1].map(|index: usize| {
+        let used = CpuTimes::for_process(agents[index].id()).since(&before[index]);
         used.total() / blocks
     })
 }

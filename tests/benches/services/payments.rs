@@ -25,7 +25,7 @@ const WATCHED: Duration = Duration::from_secs(5);
 const OWN: u64 = 1_000_000;
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Retry delay while the agents are not yet connected.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Two members with payment channels that north has opened.
 struct Two {
@@ -82,7 +82,7 @@ async fn open(north: &Member) -> Bytes {
     };
     loop {
         match north.payments().open(opening.clone()).await {
-            Err(PaymentError::NoPartner { .. }) => sleep(PAUSE).await,
+            Err(PaymentError::NoPartner { .. }) => sleep(RETRY_DELAY).await,
             opened => return opened.expect("the payment channel should open"),
         }
     }
@@ -98,10 +98,10 @@ pub(crate) async fn payments() {
         ("its leader pays, 10,000 in a call", north, 2, 10_000),
         ("its follower pays, 10,000 in a call", south, 2, 10_000),
     ] {
-        let took = pay(payer, &two.ids[0], callers, together).await;
+        let elapsed = pay(payer, &two.ids[0], callers, together).await;
         row(
             &format!("payments a second in one payment channel: {what}"),
-            &format!("{:.0}", per_second(PAYMENTS as u64, took)),
+            &format!("{:.0}", per_second(PAYMENTS as u64, elapsed)),
             "50,000",
         );
     }
@@ -115,7 +115,7 @@ async fn pay(payer: &Member, id: &Bytes, callers: usize, together: usize) -> Dur
         amount: 1,
         reference: Bytes::new(),
     };
-    let began = Instant::now();
+    let started_at = Instant::now();
     let paying = (0..callers).map(|_| async move {
         for _ in 0..calls {
             let payments = vec![one.clone(); together];
@@ -125,29 +125,29 @@ async fn pay(payer: &Member, id: &Bytes, callers: usize, together: usize) -> Dur
         }
     });
     join_all(paying).await;
-    began.elapsed()
+    started_at.elapsed()
 }
 
 /// Measures sequential payments in many payment channels, with one more payment queued, so each state has one or two
 /// payments.
 pub(crate) async fn states() {
     let two = Two::with(CHANNELS).await;
-    let (before, used) = (two.states(), CpuTimes::of(std::process::id()));
-    let began = Instant::now();
+    let (before, used) = (two.states(), CpuTimes::for_process(std::process::id()));
+    let started_at = Instant::now();
     let callers = two.ids.iter().chain(&two.ids);
-    join_all(callers.map(|id| pay_until(&two.north, id, began + WATCHED))).await;
-    let took = began.elapsed();
-    let used = CpuTimes::of(std::process::id()).since(&used).total();
+    join_all(callers.map(|id| pay_until(&two.north, id, started_at + WATCHED))).await;
+    let elapsed = started_at.elapsed();
+    let used = CpuTimes::for_process(std::process::id()).since(&used).total();
     let states = two.states() - before;
     row(
         &format!(
             "states a second over {CHANNELS} payment channels, each signed, checked and durable on both sides"
         ),
-        &format!("{:.0}", per_second(states, took)),
+        &format!("{:.0}", per_second(states, elapsed)),
         "5,000",
     );
     row(
-        "processor time of a state, both sides together",
+        "CPU time of a state, both sides together",
         &format!("{:.0} us", 1e6 / per_second(states, used)),
         "",
     );

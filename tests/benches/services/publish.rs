@@ -32,12 +32,12 @@ pub(crate) async fn run() {
     let guard = Watcher::open(store, tag, "north", Events::new(replica), submitter).expect("a guard");
     let clients = join_all((0..CHANNELS).map(|number| client(&guard, &tag, number.into()))).await;
     let first = Instant::now() + HEAD_START;
-    let publishing = (0u32..).zip(clients).map(|(place, (states, signed))| {
+    let publishing = (0u32..).zip(clients).map(|(index, (states, signed))| {
         // Stagger the clients, like independent members.
-        tokio::spawn(publish(states, signed, first + INTERVAL * place / CHANNELS))
+        tokio::spawn(publish(states, signed, first + INTERVAL * index / CHANNELS))
     });
     let done = join_all(publishing).await;
-    let took = first.elapsed();
+    let elapsed = first.elapsed();
     let mut times: Vec<Duration> = done
         .into_iter()
         .flat_map(|times| times.expect("all submissions should be accepted"))
@@ -47,7 +47,7 @@ pub(crate) async fn run() {
     row(
         &format!(
             "a published state is durable, {CHANNELS} payment channels, {:.0} states a second: 99th percentile",
-            per_second(times.len() as u64, took)
+            per_second(times.len() as u64, elapsed)
         ),
         &format!("{late:.1?} (median {median:.1?}, at most {last:.1?})"),
         "10 ms",

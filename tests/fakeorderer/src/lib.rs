@@ -47,7 +47,7 @@ pub struct Faults {
     pub silent_from: Option<u64>,
     /// Stops reading for this duration before the envelope at this index of a stream.
     pub stall_at: Option<(u64, Duration)>,
-    pub answer_twice: bool,
+    pub respond_twice: bool,
     /// Acknowledges this envelope (counted across all streams) without ordering it.
     pub lose: Option<u64>,
     pub duplicate: Option<u64>,
@@ -112,7 +112,7 @@ impl FakeOrderer {
     }
 
     /// Starts another orderer that shares this orderer's chains.
-    pub async fn start_beside(&self, faults: Faults) -> (Arc<Self>, SocketAddr) {
+    pub async fn start_replica(&self, faults: Faults) -> (Arc<Self>, SocketAddr) {
         Self::start_with(faults, self.empty_blocks, self.chains.clone(), None).await
     }
 
@@ -198,14 +198,14 @@ impl FakeOrderer {
             let orderer = self.clone();
             async move {
                 let mut grpc = tonic::server::Grpc::new(RawCodec);
-                let answer = match request.uri().path() {
+                let response = match request.uri().path() {
                     "/orderer.AtomicBroadcast/Broadcast" => grpc.streaming(Broadcast(orderer), request).await,
                     "/orderer.AtomicBroadcast/Deliver" | "/protos.Deliver/Deliver" => {
                         grpc.streaming(Deliver(orderer), request).await
                     }
                     path => panic!("no method {path}"),
                 };
-                Ok::<_, std::convert::Infallible>(answer)
+                Ok::<_, std::convert::Infallible>(response)
             }
         });
         let _ = http2::Builder::new(TokioExecutor::new())
@@ -220,7 +220,7 @@ impl FakeOrderer {
         }
         if self.faults.refuse_at == Some(index) {
             let (status, info) = self.faults.refuse_with.unwrap_or((403, "permission denied"));
-            return Some(answer(status, info));
+            return Some(response(status, info));
         }
         let opened = Opened::open(envelope.clone());
         let chain = self.chain(&opened.map_or(CHANNEL.to_owned(), |opened| opened.channel_header.channel_id));
@@ -234,7 +234,7 @@ impl FakeOrderer {
         if self.faults.break_behind == Some(index) {
             return None;
         }
-        Some(answer(200, ""))
+        Some(response(200, ""))
     }
 
     fn deliver(&self, channel: &str, seek: SeekInfo) -> impl Stream<Item = Result<Bytes, Status>> + use<> {
@@ -279,7 +279,7 @@ impl FakeOrderer {
     }
 }
 
-fn answer(status: i32, info: &str) -> BroadcastResponse {
+fn response(status: i32, info: &str) -> BroadcastResponse {
     BroadcastResponse {
         status,
         info: info.to_owned(),
@@ -305,29 +305,29 @@ impl tonic::server::StreamingService<Bytes> for Broadcast {
         let level = level.map(|value| value.to_str().unwrap().to_owned());
         self.0.acknowledge.lock().push(level);
         let orderer = self.0.clone();
-        let answers = request.into_inner().enumerate().then(move |(index, message)| {
+        let responses = request.into_inner().enumerate().then(move |(index, message)| {
             let (orderer, index) = (orderer.clone(), index as u64);
             async move {
                 if orderer.faults.silent_from.is_some_and(|from| index >= from) {
                     std::future::pending::<()>().await;
                 }
-                if let Some((_, pause)) = orderer.faults.stall_at.filter(|(at, _)| *at == index) {
-                    tokio::time::sleep(pause).await;
+                if let Some((_, delay)) = orderer.faults.stall_at.filter(|(at, _)| *at == index) {
+                    tokio::time::sleep(delay).await;
                 }
                 message.map(|envelope| orderer.order(index, envelope))
             }
         });
-        let copies = if self.0.faults.answer_twice { 2 } else { 1 };
-        let answers = answers.flat_map(move |answer| stream::iter(vec![answer; copies]));
+        let copies = if self.0.faults.respond_twice { 2 } else { 1 };
+        let responses = responses.flat_map(move |response| stream::iter(vec![response; copies]));
         let mut over = false;
-        let answers = answers.take_while(move |answer| {
+        let responses = responses.take_while(move |response| {
             let go_on = !over;
-            over |= matches!(answer, Ok(Some(answer)) if answer.status != 200);
+            over |= matches!(response, Ok(Some(response)) if response.status != 200);
             std::future::ready(go_on)
         });
-        let messages = answers.map(|answer| {
-            answer?
-                .map(|answer| Bytes::from(answer.encode_to_vec()))
+        let messages = responses.map(|response| {
+            response?
+                .map(|response| Bytes::from(response.encode_to_vec()))
                 .ok_or_else(|| Status::unavailable("broken"))
         });
         std::future::ready(Ok(Response::new(Box::pin(messages) as Self::ResponseStream)))

@@ -101,7 +101,7 @@ fn verify(block: &SealedBlock, before: &ChainVerifier) {
         accepted(join::check_join_block(&decoded));
         return;
     };
-    let decision = accepted(Decision::of_block(&decoded, config.sequence()));
+    let decision = accepted(Decision::from_block(&decoded, config.sequence()));
     if let Some(decision) = &decision {
         let expected = ExpectedBlock {
             number: before.next(),
@@ -125,7 +125,7 @@ fn verify(block: &SealedBlock, before: &ChainVerifier) {
         "a stored block must be served and stored unchanged"
     );
     if before.is_bft() {
-        Decision::of_block(&stored.decode().unwrap(), config.sequence()).unwrap();
+        Decision::from_block(&stored.decode().unwrap(), config.sequence()).unwrap();
     }
 }
 

@@ -64,7 +64,7 @@ pub fn run(input: &Input) {
             MSP => drop(accepted(msp.merge(step.data.clone()))),
             _ => {
                 accepted(Signer::from_pem(&String::from_utf8_lossy(&step.data)));
-                Certificate::text_of(&step.data);
+                Certificate::pem_text(&step.data);
                 leaves.extend(accepted(Certificate::from_pem(&step.data)));
             }
         }
@@ -92,14 +92,14 @@ fn validate(msp: &FabricMspConfig, leaves: &[Certificate]) -> Option<()> {
     organisation.values.get_mut(keys::MSP)?.value = definition.encode_to_vec().into();
     let bundle = accepted(Bundle::new(ChannelId::parse("channel").unwrap(), config))?;
     unreadable::all(&bundle);
-    let authorities = TlsAuthorities::new(bundle.msps().msps());
+    let cas = TlsAuthorities::new(bundle.msps().msps());
     for leaf in leaves {
         let identity = SerializedIdentity {
             mspid: msp.name.clone(),
             id_bytes: leaf.to_pem().into(),
         };
-        accepted(authorities.check(&identity.id_bytes, vectors::now()));
-        accepted(authorities.check_shown(leaf.der(), [], Usage::ClientAuth, vectors::now()));
+        accepted(cas.check(&identity.id_bytes, vectors::now()));
+        accepted(cas.check_presented(leaf.der(), [], Usage::ClientAuth, vectors::now()));
         if let Some(identity) = accepted(bundle.identify(&identity.encode_to_vec())) {
             accepted(identity.validate());
         }
@@ -162,7 +162,7 @@ fn generated_chains() -> Vec<Input> {
     let excluded = der::encode(0xa1, &[&subtree((0x82, b"other.example.com"))]);
     let policy = oid(&[42, 3]);
     let policies = extension(32, &sequence(&[&sequence(&[&policy])]));
-    let authority = [
+    let ca = [
         extension(19, &sequence(&[&[1, 1, 0xff], &[INTEGER, 1, 2]])),
         extension(15, &[BIT_STRING, 2, 1, 6]),
         policies.clone(),
@@ -185,19 +185,14 @@ fn generated_chains() -> Vec<Input> {
         name: "Generated".to_owned(),
         admins: vec![to_pem(
             "CERTIFICATE",
-            signed(&generate(LEAF, 3, 2, &authority[2])).unwrap(),
+            signed(&generate(LEAF, 3, 2, &ca[2])).unwrap(),
         )],
         ..FabricMspConfig::default()
     };
     let chain = [
         Step::new(MSP, msp.encode_to_vec()),
-        generate(ROOT, 1, 1, &authority.concat()),
-        generate(
-            INTERMEDIATE,
-            2,
-            1,
-            &[authority.concat(), constraints.concat()].concat(),
-        ),
+        generate(ROOT, 1, 1, &ca.concat()),
+        generate(INTERMEDIATE, 2, 1, &[ca.concat(), constraints.concat()].concat()),
         leaf.clone(),
     ];
     let alone = chain[1..].iter().map(|step| Step {

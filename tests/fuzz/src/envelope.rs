@@ -66,7 +66,7 @@ fn receive(received: &Bytes, rules: &Arc<Rules>) {
     let entry = envelope.entry();
     assert_eq!(Envelope::from_received(entry.clone()).as_ref(), Ok(&envelope));
     assert_ne!(check_entry(entry), Err(EntryError::NotCanonical));
-    assert_eq!(RequestId::of(entry), RequestId::of(received));
+    assert_eq!(RequestId::from_entry(entry), RequestId::from_entry(received));
     if let Ok(opened) = Opened::open(entry.clone()) {
         assert_eq!(header_type(entry), Some(opened.channel_header.r#type));
         if let Ok(decoded) = wire::common::Envelope::decode(received.clone()) {

@@ -47,7 +47,7 @@ static RAFT_START: LazyLock<raft::Start> = LazyLock::new(|| {
             metadata: first_block_metadata(metadata.consenters.len()),
             entry: genesis.encode_to_vec().into(),
         },
-        config: raft::ConfigInForce {
+        config: raft::ActiveConfig {
             sequence: bundle.sequence(),
             batch: rules.batch(),
             consenters: metadata.consenters,
@@ -82,7 +82,7 @@ static BFT_START: LazyLock<bft::Start> = LazyLock::new(|| {
         tip: bft::Tip {
             number: BlockNumber::GENESIS,
             hash: header_hash(genesis.header.as_ref().unwrap()),
-            decision: Decision::of_block(&genesis, bundle.sequence()).unwrap(),
+            decision: Decision::from_block(&genesis, bundle.sequence()).unwrap(),
         },
         records: Vec::new(),
         next_record: 1,
@@ -210,7 +210,7 @@ impl Member {
                     Action::SetPeers(peers) => {
                         events.extend(peers.iter().map(|peer| Event::SubmitStreamOpened {
                             to: peer.id,
-                            takes_marks: true,
+                            supports_marks: true,
                         }))
                     }
                     Action::Errored(_) | Action::Broken { .. } | Action::End(_) => self.core = Core::Stopped,
@@ -235,14 +235,14 @@ impl Member {
                         events.push_back(Event::Persisted { number });
                     }
                     Action::Send { to, message, .. } => self.sent.push((to, message)),
-                    Action::Judge {
+                    Action::Validate {
                         token,
                         proposal,
                         expected,
                     } => {
                         let result = proposal::check(&proposal, &expected).map(|checked| checked.requests);
                         let result = result.map_err(|error| error.to_string());
-                        events.push_back(Event::Judged { token, result });
+                        events.push_back(Event::Validated { token, result });
                     }
                     Action::WriteBlock {
                         number,

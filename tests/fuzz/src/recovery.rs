@@ -1,10 +1,10 @@
 //! Startup from disk: the ledger's segment files, Fabric's block files, and the records of the consensus log.
 
 use bytes::{Buf, Bytes};
-use consensus::wal::storage::records::{checkpoint_bytes, read_checkpoint, read_record, records_of};
+use consensus::wal::storage::records::{checkpoint_bytes, encode_records, read_checkpoint, read_record};
 use consensus::wal::{EntryKind, LogEntry, LogState, LogWrite};
 use ledger::disk::SimDisk;
-use ledger::{Inspection, ReferenceBlocks};
+use ledger::{FabricBlocks, Inspection};
 use prost::Message;
 use protos::block::{Hash, header_hash};
 use protos::wire::common::Block;
@@ -86,7 +86,7 @@ fn recover_ledger(disk: &SimDisk) -> Option<()> {
     if let Some(inspection) = accepted(Inspection::open(disk::folder(disk))) {
         inspection.take(READ_MAX).map_while(accepted).for_each(drop);
     }
-    if let Some(blocks) = accepted(ReferenceBlocks::open(disk::folder(disk))) {
+    if let Some(blocks) = accepted(FabricBlocks::open(disk::folder(disk))) {
         blocks.take(READ_MAX).map_while(accepted).for_each(drop);
     }
     let next = {
@@ -139,12 +139,12 @@ fn read_log(steps: &[Step]) -> Option<LogState> {
             }),
         }
     }
-    let records = records_of(&LogWrite::of_records(&log));
+    let records = encode_records(&LogWrite::from_records(&log));
     let mut again = LogState::default();
     for (name, record) in &records {
         read_record(name, &record.clone().into(), &mut again).unwrap();
     }
-    assert_eq!(records_of(&LogWrite::of_records(&again)), records);
+    assert_eq!(encode_records(&LogWrite::from_records(&again)), records);
     Some(log)
 }
 
@@ -167,7 +167,7 @@ pub fn seeds() -> Vec<Input> {
         files_seed(&disk, true),
     ];
     store
-        .keep_copy(&reader.get(BlockNumber::GENESIS).unwrap().unwrap())
+        .store_spare_copy(&reader.get(BlockNumber::GENESIS).unwrap().unwrap())
         .unwrap();
     store.prune(reader.segments()[1].first).unwrap();
     seeds.extend([files_seed(&disk, false), files_seed(&disk, true)]);
@@ -199,7 +199,7 @@ fn files_seed(disk: &SimDisk, splits_records: bool) -> Input {
 }
 
 fn log_seed(variant: usize, log: &LogState) -> Input {
-    let records = records_of(&LogWrite::of_records(log)).into_iter();
+    let records = encode_records(&LogWrite::from_records(log)).into_iter();
     let records = records.map(|(name, record)| Step::new(RECORD, record).name(name));
     let checkpoint = log
         .checkpoint

@@ -22,18 +22,18 @@ matches() {
     checks=$((checks + 1))
 }
 
-# fails WHAT COMMAND... : asserts a non-zero exit status. Stores the output in $said.
+# fails WHAT COMMAND... : asserts a non-zero exit status. Stores the output in $output.
 fails() {
     local what=$1
     shift
-    if said=$("$@" 2>&1 | tr -d '\0'); then failed "$what: unexpectedly succeeded: $said"; fi
+    if output=$("$@" 2>&1 | tr -d '\0'); then failed "$what: unexpectedly succeeded: $output"; fi
     checks=$((checks + 1))
 }
 
-# works WHAT COMMAND... : asserts exit status 0. Stores the output in $said.
+# works WHAT COMMAND... : asserts exit status 0. Stores the output in $output.
 works() {
     local what=$1
     shift
-    said=$("$@" 2>&1 | tr -d '\0') || failed "$what: $said"
+    output=$("$@" 2>&1 | tr -d '\0') || failed "$what: $output"
     checks=$((checks + 1))
 }

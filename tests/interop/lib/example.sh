@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Checks that every program in `examples` must pass. Source this file after check.sh.
 
-said='' # what the last command printed, as `works` sets it
+output='' # what the last command printed, as `works` sets it
 crypto=$INTEROP_CRYPTO
 orderers=$crypto/ordererOrganizations/example.com
 operator=$orderers/users/Admin@example.com/tls
@@ -29,11 +29,11 @@ JSON
 submits() {
     local who=$1 file=$2 program=$3 text="hello from $1" tx_id block
     works "$who submits and follows" timeout 30 "$program" "$file" "$text"
-    tx_id=$(sed -n 's/^submitted \([0-9a-f]\{64\}\)$/\1/p' <<<"$said")
-    block=$(tail -1 <<<"$said" | sed -n "s/^block \([0-9]*\): $text\$/\1/p")
+    tx_id=$(sed -n 's/^submitted \([0-9a-f]\{64\}\)$/\1/p' <<<"$output")
+    block=$(tail -1 <<<"$output" | sed -n "s/^block \([0-9]*\): $text\$/\1/p")
     matches "block and id that $who shows" "$block $tx_id" '^[0-9]+ [0-9a-f]{64}$'
     works "block $block verifies" "$INTEROP_ORDAIN" deliver -c "$file" --from "$block" --to "$block" --json
-    matches "the transaction of $who in block $block" "$said" "\"tx_id\":\"$tx_id\".*\"data\":\"$(printf '%s' "$text" | base64 -w0)\""
+    matches "the transaction of $who in block $block" "$output" "\"tx_id\":\"$tx_id\".*\"data\":\"$(printf '%s' "$text" | base64 -w0)\""
 }
 
 # example LANGUAGE : runs the example with both key types, after a block that exceeds gRPC's default size limit.

@@ -44,10 +44,10 @@ launch() {
     own_pids+=("$pid")
 }
 
-# said TEXT [SECONDS] : waits until TEXT appears in the node's log after the previous match, as deployment harnesses do.
+# wait_for_log TEXT [SECONDS] : waits until TEXT appears in the node's log after the previous match, as deployment harnesses do.
 # $log_at is the current line; reset it to 0 for a new log.
 log_at=0
-said() {
+wait_for_log() {
     local tenths line
     for ((tenths = 0; tenths < ${2:-15} * 10; tenths++)); do
         line=$(tail -n +$((log_at + 1)) "$log" | grep -nF -m 1 -- "$1" | cut -d: -f1 || true)

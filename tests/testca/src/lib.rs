@@ -48,16 +48,16 @@ impl Authority {
 
     /// Creates a CA whose own key and issued keys use `algorithm`.
     pub fn with(name: &str, algorithm: &'static SignatureAlgorithm) -> Self {
-        Self::of_key(name, KeyPair::generate_for(algorithm).expect("a key"), algorithm)
+        Self::from_key(name, KeyPair::generate_for(algorithm).expect("a key"), algorithm)
     }
 
     /// Creates a CA from a name and an existing P-256 key.
-    pub fn of(name: &str, key: &str) -> Self {
+    pub fn from_name_and_key(name: &str, key: &str) -> Self {
         let key = KeyPair::from_pem(key).expect("a key");
-        Self::of_key(name, key, &rcgen::PKCS_ECDSA_P256_SHA256)
+        Self::from_key(name, key, &rcgen::PKCS_ECDSA_P256_SHA256)
     }
 
-    fn of_key(name: &str, key: KeyPair, algorithm: &'static SignatureAlgorithm) -> Self {
+    fn from_key(name: &str, key: KeyPair, algorithm: &'static SignatureAlgorithm) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -208,20 +208,20 @@ impl Files {
     }
 }
 
-/// Creates a client that trusts `authority` and presents `pair` regardless of the server's CA hints.
-pub fn client(authority: &Authority, pair: Option<&Pair>) -> TlsConnector {
-    client_speaking(rustls::DEFAULT_VERSIONS, authority, pair)
+/// Creates a client that trusts `ca` and presents `pair` regardless of the server's CA hints.
+pub fn client(ca: &Authority, pair: Option<&Pair>) -> TlsConnector {
+    client_speaking(rustls::DEFAULT_VERSIONS, ca, pair)
 }
 
 /// Like [`client`], restricted to these TLS versions.
 pub fn client_speaking(
     versions: &[&'static SupportedProtocolVersion],
-    authority: &Authority,
+    ca: &Authority,
     pair: Option<&Pair>,
 ) -> TlsConnector {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
-    roots.add(authority.issuer.der().clone()).expect("a root");
+    roots.add(ca.issuer.der().clone()).expect("a root");
     let wants = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(versions)
         .expect("versions")

@@ -63,7 +63,7 @@ fn main() -> ExitCode {
     }
     let suite = Suite {
         at_a_time: 2,
-        case_time_max: duration + Duration::from_mins(30),
+        case_timeout: duration + Duration::from_mins(30),
     };
     suite.run(&cases![
         disk::power_failure_loses_only_unsynced_writes,
@@ -74,7 +74,12 @@ fn main() -> ExitCode {
 }
 
 async fn raft_history_is_consistent_under_random_faults() {
-    run::run("raft", ClusterSpec::of(3), &Settings::from_environment()).await;
+    run::run(
+        "raft",
+        ClusterSpec::with_members(3),
+        &Settings::from_environment(),
+    )
+    .await;
 }
 
 async fn bft_history_is_consistent_under_random_faults() {

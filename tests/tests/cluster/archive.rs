@@ -21,14 +21,14 @@ async fn until_stalled(cluster: &Cluster, text: &str) -> Retention {
         retention
             .trouble
             .as_ref()
-            .is_some_and(|trouble| trouble.contains(text))
+            .is_some_and(|problem| problem.contains(text))
     };
     cluster.until_retention(0, text, has_text).await
 }
 
 pub(crate) async fn unmounted_archive_stops_pruning_until_it_returns() {
     let oracle = oracle();
-    let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
+    let mut cluster = start(archiving(ClusterSpec::with_members(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
     cluster.until_pruned(0, 9).await;
     let (mount_point, disk) = (archive(&cluster, 0), cluster.folder().join("disk"));
@@ -67,7 +67,7 @@ pub(crate) async fn unmounted_archive_stops_pruning_until_it_returns() {
 
 pub(crate) async fn gap_stops_only_pruning_until_it_is_accepted() {
     let oracle = oracle();
-    let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
+    let mut cluster = start(archiving(ClusterSpec::with_members(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
     cluster.until_pruned(0, 9).await;
     fs::remove_file(&objects(&cluster, 0, "00000000000000000005-00000000000000000005")[0]).expect("lost");
@@ -106,7 +106,7 @@ pub(crate) async fn gap_stops_only_pruning_until_it_is_accepted() {
 
 pub(crate) async fn lost_and_corrupt_objects_are_restored_from_another_node() {
     let oracle = oracle();
-    let mut cluster = start(archiving(ClusterSpec::of(2)), &[0, 1]).await;
+    let mut cluster = start(archiving(ClusterSpec::with_members(2)), &[0, 1]).await;
     cluster.grow(0, 4, &oracle).await;
     cluster.set_batch_count(0, 10).await;
     cluster.grow(0, 10, &oracle).await;

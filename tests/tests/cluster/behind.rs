@@ -41,7 +41,7 @@ async fn fill(cluster: &Cluster, node: usize, oracle: &Oracle, count: usize) {
 
 pub(crate) async fn a_late_joiner_10_000_blocks_behind_catches_up() {
     const BLOCKS: usize = 10_000;
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     spec.batch = BatchSpec {
         max_message_count: 1,
         ..spec.batch
@@ -65,7 +65,7 @@ pub(crate) async fn a_late_joiner_10_000_blocks_behind_catches_up() {
 }
 
 pub(crate) async fn node_added_later_joins_with_config_block_and_votes() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(2).with_spares(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(2).with_spares(1)).await;
     let oracle = oracle();
     fill(&cluster, 0, &oracle, 200).await;
     cluster.launch(&[2]);
@@ -95,15 +95,15 @@ pub(crate) async fn node_added_later_joins_with_config_block_and_votes() {
 
 /// One member has never started. The others order some blocks, then one of them stops and the majority is lost.
 async fn new_member_restores_quorum(members: usize) {
-    let mut cluster = Cluster::new(&ClusterSpec::of(members));
+    let mut cluster = Cluster::new(&ClusterSpec::with_members(members));
     let (newcomer, oracle) = (members - 1, oracle());
     let first: Vec<_> = (0..newcomer).collect();
     cluster.launch(&first);
     cluster.join(&first).await;
     cluster.orders(&first, &oracle).await;
     cluster.members[1].node.kill();
-    let nobody_leads = |info: &ChannelInfo| info.consensus.as_ref().is_some_and(|raft| raft.leader == 0);
-    cluster.until_info(0, "nobody leads", nobody_leads).await;
+    let has_no_leader = |info: &ChannelInfo| info.consensus.as_ref().is_some_and(|raft| raft.leader == 0);
+    cluster.until_info(0, "nobody leads", has_no_leader).await;
 
     cluster.launch(&[newcomer]);
     cluster.join(&[newcomer]).await;
@@ -123,7 +123,7 @@ pub(crate) async fn first_start_of_member_restores_quorum_of_four() {
 }
 
 pub(crate) async fn non_member_follows_and_rejects_clients() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3).with_spares(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3).with_spares(1)).await;
     let (members, oracle) = ([0, 1, 2], oracle());
     cluster.orders(&members, &oracle).await;
     cluster.launch(&[3]);
@@ -146,9 +146,9 @@ pub(crate) async fn non_member_follows_and_rejects_clients() {
         .until_info(3, "an active follower", |info| info.status == "active")
         .await;
     let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
-    let answer = cluster.submit(3, envelope).await;
+    let response = cluster.submit(3, envelope).await;
     let refusal = (Status::BadRequest as i32, "channel does not exist".to_owned());
-    match answer {
+    match response {
         Err(tests::fixture::cluster::check::SubmitError::Refused(status, info)) => {
             assert_eq!(status, refusal.0);
             assert!(info.contains(&refusal.1), "{info}");

@@ -10,32 +10,32 @@ use protos::wire::smartbftprotos::{
     StateTransferResponse, ViewChange,
 };
 use tests::fixture::binaries;
+use tests::fixture::cluster::byzantine::ByzantineStream;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::load::{Load, LoadSpec};
-use tests::fixture::cluster::traitor::Traitor;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 const MEMBERS: usize = 4;
 /// Number of acknowledgements that demonstrates progress.
-const GOES_ON: usize = 100;
+const PROGRESS_ACKS: usize = 100;
 
 pub(crate) async fn leader_killed_twenty_times_loses_no_committed_envelope() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(MEMBERS)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     for _ in 0..20 {
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         let leader = cluster.leader().await;
         cluster.members[leader].node.kill();
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         assert_ne!(cluster.leader_other_than(leader).await, leader);
         cluster.members[leader].node.start();
         // With two members down there would be no quorum.
         cluster.until_consenter(leader).await;
-        let height = cluster.height_beside(leader).await;
+        let height = cluster.highest_other_height(leader).await;
         cluster.until_height(leader, height).await;
     }
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -45,13 +45,13 @@ pub(crate) async fn four_members_killed_together_recover() {
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     for _ in 0..3 {
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         for node in &all {
             cluster.members[*node].node.kill();
         }
         cluster.launch(&all);
     }
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -90,7 +90,7 @@ pub(crate) async fn all_certificates_are_renewed_sequentially_under_load() {
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     for node in &all {
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         let address = cluster.members[*node].addresses().cluster.to_string();
         let identity = format!("OrdererMSP:{}", cluster.exchange_identity(*node).display());
         let files = cluster.second_tls_files(*node);
@@ -108,10 +108,10 @@ pub(crate) async fn all_certificates_are_renewed_sequentially_under_load() {
         cluster.stop(&[*node]);
         cluster.members[*node].node.start();
         cluster.until_consenter(*node).await;
-        let height = cluster.height_beside(*node).await;
+        let height = cluster.highest_other_height(*node).await;
         cluster.until_height(*node, height).await;
     }
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -119,17 +119,17 @@ pub(crate) async fn all_certificates_are_renewed_sequentially_under_load() {
 /// The Byzantine member has valid keys, so all its messages pass authentication.
 pub(crate) async fn forged_messages_from_one_member_do_not_stall_ordering() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(MEMBERS)).await;
-    let (honest, liar, oracle) = ([0, 1, 2], 3, oracle());
+    let (honest, byzantine, oracle) = ([0, 1, 2], 3, oracle());
     cluster.orders(&cluster.all(), &oracle).await;
-    cluster.members[liar].node.kill();
+    cluster.members[byzantine].node.kill();
     let load = Load::start(&cluster, &honest, &oracle, LoadSpec::default());
     let mut streams = Vec::new();
     for node in honest {
-        streams.push(Traitor::open(&cluster, liar, node).await);
+        streams.push(ByzantineStream::open(&cluster, byzantine, node).await);
     }
     for round in 0..50 {
         for stream in &mut streams {
-            for message in lies(round) {
+            for message in forged_messages(round) {
                 assert!(
                     stream.send(message).await,
                     "a decodable message should not close the stream"
@@ -143,17 +143,17 @@ pub(crate) async fn forged_messages_from_one_member_do_not_stall_ordering() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         // Reconnecting is allowed, but has no effect.
-        let mut stream = Traitor::open(&cluster, liar, node).await;
+        let mut stream = ByzantineStream::open(&cluster, byzantine, node).await;
         stream.send_bytes(vec![7; 1 << 20].into()).await;
     }
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
-    cluster.members[liar].node.start();
+    cluster.members[byzantine].node.start();
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }
 
 /// Builds forged messages from consenter 4, for view 0 and later views and for near and distant sequences.
-fn lies(round: u64) -> Vec<Content> {
+fn forged_messages(round: u64) -> Vec<Content> {
     let (view, seq) = (round % 3, round);
     let proposal = Proposal {
         header: Bytes::from_static(b"no header"),

@@ -37,15 +37,15 @@ async fn connection_file(cluster: &Cluster) -> (PathBuf, Relay) {
 
 /// Submits transactions concurrently. Each must get its receipt before the timeout for an unresponsive orderer.
 async fn submit(client: &Client) -> Vec<Receipt> {
-    let (began, mut submissions) = (Instant::now(), JoinSet::new());
+    let (started_at, mut submissions) = (Instant::now(), JoinSet::new());
     for _ in 0..SUBMISSIONS {
         let client = client.clone();
         submissions.spawn(async move { client.submit("an order").await });
     }
     let receipts = submissions.join_all().await;
     let receipts: Result<Vec<_>, _> = receipts.into_iter().collect();
-    let (receipts, took) = (receipts.expect("receipts"), began.elapsed());
-    assert!(took < Options::default().silence, "took {took:?}");
+    let (receipts, elapsed) = (receipts.expect("receipts"), started_at.elapsed());
+    assert!(elapsed < Options::default().silence, "took {elapsed:?}");
     receipts
 }
 
@@ -73,7 +73,7 @@ pub(crate) async fn clients_need_a_quorum_but_no_specific_member() {
     cluster.members[0].node.pause();
     receipts.extend(submit(&client).await);
     cluster.members[0].node.resume();
-    let height = cluster.height_beside(0).await;
+    let height = cluster.highest_other_height(0).await;
     cluster.until_height(0, height).await;
 
     cluster.members[3].node.kill();
@@ -81,13 +81,13 @@ pub(crate) async fn clients_need_a_quorum_but_no_specific_member() {
     client.send("one more").await.expect("a quorum accepts it");
     run_commands(&cluster, &connection);
 
-    let mut places: Vec<_> = receipts
+    let mut positions: Vec<_> = receipts
         .iter()
         .map(|receipt| (receipt.block, receipt.index))
         .collect();
-    places.sort_unstable();
-    places.dedup();
-    assert_eq!(places.len(), 3 * SUBMISSIONS);
+    positions.sort_unstable();
+    positions.dedup();
+    assert_eq!(positions.len(), 3 * SUBMISSIONS);
     cluster.assert_no_panic();
 }
 
@@ -95,8 +95,8 @@ pub(crate) async fn config_update_to_all_members_succeeds_until_resubmitted() {
     let cluster = Cluster::start(&ClusterSpec::bft(4)).await;
     let update = cluster.batch_update(0).await;
     for node in ALL {
-        let answer = cluster.submit(node, update.clone()).await;
-        assert!(answer.is_ok(), "member {node}: {answer:?}");
+        let response = cluster.submit(node, update.clone()).await;
+        assert!(response.is_ok(), "member {node}: {response:?}");
     }
     let again = cluster.submit(2, update).await.expect_err("it is in a block");
     assert_eq!(

@@ -23,7 +23,7 @@ const ALL: [usize; 4] = [0, 1, 2, 3];
 const FABRIC: [usize; 2] = [0, 2];
 const OURS: [usize; 2] = [1, 3];
 /// Number of acknowledgements that demonstrates progress.
-const GOES_ON: usize = 100;
+const PROGRESS_ACKS: usize = 100;
 /// Time for a member to detect that it is lagging.
 const NOTICES_WITHIN: Duration = Duration::from_secs(5);
 
@@ -96,10 +96,10 @@ pub(crate) async fn mixed_cluster_rotates_leader_as_each_is_killed() {
     let (oracle, mut killed) = (oracle(), BTreeSet::new());
     while killed.len() < ALL.len() {
         let load = Load::start(&cluster, &OURS, &oracle, LoadSpec::default());
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         let leader = cluster.leader().await;
         cluster.members[leader].node.kill();
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         assert_ne!(cluster.leader_other_than(leader).await, leader);
         cluster.members[leader].node.start();
         cluster.until_consenter(leader).await;
@@ -115,7 +115,7 @@ pub(crate) async fn mixed_cluster_removes_and_readds_members_under_load() {
     for (node, through) in [(FABRIC[1], OURS[0]), (OURS[1], FABRIC[0])] {
         let load = Load::start(&cluster, &[OURS[0]], &oracle, LoadSpec::default());
         cluster.remove_consenter(through, node);
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         if FABRIC.contains(&node) {
             // The node detects the change at its next start.
             cluster.members[node].node.kill();
@@ -124,7 +124,7 @@ pub(crate) async fn mixed_cluster_removes_and_readds_members_under_load() {
         cluster.until_follower(node).await;
         cluster.add_consenter(through, node);
         cluster.until_consenter(node).await;
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         pause(load, &cluster, &oracle).await;
     }
     assert_converged(&cluster, &oracle).await;
@@ -170,8 +170,8 @@ pub(crate) async fn stopped_fabric_channel_resumes_on_ordain_nodes() {
             .display()
             .to_string();
         let words = stopped_at.get_or_insert_with(|| {
-            let told = ledger(&cluster, node, &["import", "--fabric", &old, "--dry-run"]);
-            let words = told
+            let printed = ledger(&cluster, node, &["import", "--fabric", &old, "--dry-run"]);
+            let words = printed
                 .lines()
                 .find_map(|line| line.trim().strip_prefix("--all-stopped-at "));
             words

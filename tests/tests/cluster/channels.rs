@@ -26,7 +26,7 @@ fn id(channel: &str) -> ChannelId {
 
 /// Starts three nodes with a channel that must stay available regardless of other channels.
 async fn three() -> (Cluster, std::sync::Arc<Oracle>) {
-    let cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
     (cluster, oracle)
@@ -51,7 +51,7 @@ async fn orders_everywhere(cluster: &Cluster, channel: &str, genesis: &Block, or
 }
 
 /// Asserts that the first channel is unaffected.
-async fn first_goes_on(cluster: &Cluster, oracle: &Oracle) {
+async fn assert_first_channel_progresses(cluster: &Cluster, oracle: &Oracle) {
     cluster.assert_converged(&cluster.all(), oracle).await;
 }
 
@@ -94,7 +94,7 @@ pub(crate) async fn removed_channel_is_recreated_without_restart() {
             remove(&cluster, node, "again").await;
         }
     }
-    first_goes_on(&cluster, &oracle).await;
+    assert_first_channel_progresses(&cluster, &oracle).await;
 }
 
 /// A node that rejoins a channel participates as if it had been down. Covers the genesis block and a later block, and
@@ -130,7 +130,7 @@ pub(crate) async fn channel_removed_from_one_node_can_be_rejoined() {
         cluster.members[others[0]].node.start();
         cluster.orders(&cluster.all(), &oracle).await;
     }
-    first_goes_on(&cluster, &oracle).await;
+    assert_first_channel_progresses(&cluster, &oracle).await;
 }
 
 /// `docs/spec/dropin.md` §5: well-known folders are deleted manually while the process runs. The node must recreate
@@ -146,7 +146,7 @@ pub(crate) async fn manually_deleted_folders_are_recreated_after_removal() {
     cluster.join(&[NODE]).await;
     assert!(member.snap_folder().join("fixture").is_dir());
     assert!(member.wal_folder().join("fixture").is_dir());
-    first_goes_on(&cluster, &oracle).await;
+    assert_first_channel_progresses(&cluster, &oracle).await;
 }
 
 /// Two of three nodes remove a channel while the third, which has the only copy, is down. The two must not restart the
@@ -164,17 +164,17 @@ pub(crate) async fn channel_held_by_one_node_is_not_restarted_by_others() {
     for node in [0, 1] {
         let info = cluster.admin(node).info(cluster.channel()).await.expect("joined");
         assert_eq!(info.height, 1);
-        let trouble = info
+        let problem = info
             .consensus
             .and_then(|consensus| consensus.trouble)
             .expect("a reason");
-        assert!(trouble.contains("is not responding"), "{trouble}");
+        assert!(problem.contains("is not responding"), "{problem}");
     }
     cluster.members[NODE].node.start();
     for node in [0, 1] {
         cluster.until_height(node, height).await;
     }
-    first_goes_on(&cluster, &oracle).await;
+    assert_first_channel_progresses(&cluster, &oracle).await;
 }
 
 fn join_file(cluster: &Cluster, name: &str) -> PathBuf {
@@ -224,7 +224,7 @@ pub(crate) async fn crash_at_each_join_step_is_recovered() {
         orders_everywhere(&cluster, step, &genesis, &there).await;
         assert!(!file.exists(), "{step}: the join is done and its file is there");
     }
-    first_goes_on(&cluster, &oracle).await;
+    assert_first_channel_progresses(&cluster, &oracle).await;
 }
 
 pub(crate) async fn crash_at_any_moment_of_join_is_recovered() {
@@ -238,16 +238,16 @@ pub(crate) async fn crash_at_any_moment_of_join_is_recovered() {
         let joining = tokio::spawn(async move { admin.join(block).await });
         tokio::time::sleep(Duration::from_millis(after_ms)).await;
         cluster.members[NODE].node.kill();
-        let answered = joining.await.expect("a request does not panic").is_ok();
+        let responded = joining.await.expect("a request does not panic").is_ok();
         cluster.members[NODE].node.start();
         let listed = is_listed(&cluster, NODE, &channel).await;
-        assert!(listed || !answered, "the node acknowledged joining {channel}");
+        assert!(listed || !responded, "the node acknowledged joining {channel}");
         if !listed {
             cluster.join_with(NODE, &genesis).await;
         }
         orders_everywhere(&cluster, &channel, &genesis, &there).await;
     }
-    first_goes_on(&cluster, &oracle).await;
+    assert_first_channel_progresses(&cluster, &oracle).await;
 }
 
 /// A removal begins by writing a marker. Once the marker exists, the next start completes the removal from any state.
@@ -286,7 +286,7 @@ pub(crate) async fn crash_at_each_removal_step_is_recovered() {
         cluster.join_with(NODE, &genesis).await;
         orders_everywhere(&cluster, step, &genesis, &there).await;
     }
-    first_goes_on(&cluster, &oracle).await;
+    assert_first_channel_progresses(&cluster, &oracle).await;
 }
 
 pub(crate) async fn crash_at_any_moment_of_removal_is_recovered() {
@@ -301,10 +301,10 @@ pub(crate) async fn crash_at_any_moment_of_removal_is_recovered() {
         let removing = tokio::spawn(async move { admin.remove(&name).await });
         tokio::time::sleep(Duration::from_millis(after_ms)).await;
         cluster.members[NODE].node.kill();
-        let answered = removing.await.expect("a request does not panic").is_ok();
+        let responded = removing.await.expect("a request does not panic").is_ok();
         cluster.members[NODE].node.start();
         if is_listed(&cluster, NODE, &channel).await {
-            assert!(!answered, "the node acknowledged removing {channel}");
+            assert!(!responded, "the node acknowledged removing {channel}");
             // The channel is intact and orders as before.
             orders_everywhere(&cluster, &channel, &genesis, &there).await;
             cluster
@@ -315,5 +315,5 @@ pub(crate) async fn crash_at_any_moment_of_removal_is_recovered() {
         }
         until_gone(&cluster, NODE, &channel).await;
     }
-    first_goes_on(&cluster, &oracle).await;
+    assert_first_channel_progresses(&cluster, &oracle).await;
 }

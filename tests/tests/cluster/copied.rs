@@ -8,7 +8,7 @@ use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-use super::wiped::{assert_counts, assert_does_not_vote, mend};
+use super::wiped::{assert_counts, assert_does_not_vote, repair};
 
 /// Message that a node reports for a copied folder.
 const COPIED: &str = "the raft log is a copy";
@@ -32,7 +32,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
 
 /// Node 2 is backed up and then commits more blocks with node 0. Both fail, and node 2 is restored from the backup.
 async fn with_an_old_copy(oracle: &Oracle, in_place: bool) -> Cluster {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     cluster.orders(&cluster.all(), oracle).await;
     cluster.stop(&[COPIED_NODE]);
     let backup = back_up(&cluster, COPIED_NODE);
@@ -57,7 +57,7 @@ async fn assert_stale_copy_does_not_vote(in_place: bool) {
     assert_does_not_vote(&cluster, &[COPIED_NODE, AWAY]).await;
     assert!(cluster.members[COPIED_NODE].node.log().contains(COPIED));
     cluster.members[FAILING].node.start();
-    mend(&cluster, &oracle, COPIED_NODE).await;
+    repair(&cluster, &oracle, COPIED_NODE).await;
     assert_counts(&mut cluster, &oracle).await;
 }
 
@@ -76,15 +76,15 @@ fn accept_copy(cluster: &Cluster, nodes: &[usize]) {
         command.args(["ledger", "accept-copy"]);
         command.env("FABRIC_CFG_PATH", cluster.members[*node].folder());
         let output = command.output().expect("the process should run");
-        let told = String::from_utf8_lossy(&output.stdout);
+        let stdout = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{output:?}");
-        assert!(told.contains("this node will vote again"), "{told}");
+        assert!(stdout.contains("this node will vote again"), "{stdout}");
     }
 }
 
 pub(crate) async fn relocated_members_resume_ordering_after_accept_copy() {
     let oracle = oracle();
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let all = cluster.all();
     cluster.orders(&all, &oracle).await;
     cluster.stop(&all);
@@ -129,7 +129,7 @@ pub(crate) async fn proven_fork_halts_the_channel() {
     cluster.orders(&[COPIED_NODE, AWAY], &oracle).await;
     let leader = cluster.leader().await;
     cluster.members[FAILING].node.start();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for node in [FAILING, leader] {
         let text = "is quarantined: ";
         cluster.members[node].node.wait_for(text, TIMEOUT);
@@ -143,11 +143,11 @@ pub(crate) async fn proven_fork_halts_the_channel() {
             .take(2)
             .collect();
         hashes.sort_unstable();
-        told.push((number.to_owned(), hashes.join(" ")));
+        reported.push((number.to_owned(), hashes.join(" ")));
         let info = cluster.channel_info(node, cluster.channel());
         assert!(info.contains("two histories"), "{info}");
     }
-    assert_eq!(told[0], told[1], "both name the same two blocks");
+    assert_eq!(reported[0], reported[1], "both name the same two blocks");
     let status = cluster.ordain(&[
         "status",
         "--once",

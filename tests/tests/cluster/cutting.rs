@@ -6,7 +6,7 @@ use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 pub(crate) async fn cut_when_idle_skips_the_batch_timeout() {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     spec.batch.timeout = Duration::from_hours(1);
     let setting = "ORDERER_GENERAL_BROADCAST_CUTWHENIDLE";
     spec.variables.push((setting.to_owned(), "true".to_owned()));

@@ -16,10 +16,10 @@ const DAMAGED: usize = 2;
 /// Starts three members, orders some blocks and stops the last member. `check_rate` is its corruption scan rate in
 /// bytes per second.
 async fn with_one_stopped(oracle: &Oracle, check_rate: &str) -> Cluster {
-    with_one_stopped_of(ClusterSpec::of(3), oracle, check_rate).await
+    with_one_stopped_from_spec(ClusterSpec::with_members(3), oracle, check_rate).await
 }
 
-async fn with_one_stopped_of(mut spec: ClusterSpec, oracle: &Oracle, check_rate: &str) -> Cluster {
+async fn with_one_stopped_from_spec(mut spec: ClusterSpec, oracle: &Oracle, check_rate: &str) -> Cluster {
     spec.variables = vec![("ORDERER_FILELEDGER_CHECKRATE".to_owned(), check_rate.to_owned())];
     let mut cluster = Cluster::start(&spec).await;
     let all = cluster.all();
@@ -37,7 +37,7 @@ fn chain_folder(cluster: &Cluster) -> PathBuf {
 }
 
 /// Overwrites some bytes of the only block file, at `share` percent of its length.
-fn damage(cluster: &Cluster, share: u64) {
+fn corrupt(cluster: &Cluster, share: u64) {
     let file = chain_folder(cluster).join("blocks-00000000000000000000.v1");
     let file = fs::OpenOptions::new().write(true).open(file).expect("the blocks");
     let len = file.metadata().expect("its length").len();
@@ -66,7 +66,7 @@ async fn assert_repaired(mut cluster: Cluster, oracle: &Oracle) {
 pub(crate) async fn member_with_corrupt_block_serves_the_whole_chain() {
     let oracle = oracle();
     let mut cluster = with_one_stopped(&oracle, "0").await;
-    damage(&cluster, 50);
+    corrupt(&cluster, 50);
     cluster.launch(&[DAMAGED]);
     assert_repaired(cluster, &oracle).await;
 }
@@ -74,7 +74,7 @@ pub(crate) async fn member_with_corrupt_block_serves_the_whole_chain() {
 pub(crate) async fn unread_corrupt_block_is_detected_and_replaced() {
     let oracle = oracle();
     let mut cluster = with_one_stopped(&oracle, "10 MB").await;
-    damage(&cluster, 50);
+    corrupt(&cluster, 50);
     cluster.launch(&[DAMAGED]);
     cluster.members[DAMAGED]
         .node
@@ -86,8 +86,8 @@ pub(crate) async fn unread_corrupt_block_is_detected_and_replaced() {
 /// A BFT member reads its newest blocks when it starts.
 pub(crate) async fn bft_member_votes_despite_corrupt_recent_block() {
     let oracle = oracle();
-    let mut cluster = with_one_stopped_of(ClusterSpec::bft(4), &oracle, "0").await;
-    damage(&cluster, 85);
+    let mut cluster = with_one_stopped_from_spec(ClusterSpec::bft(4), &oracle, "0").await;
+    corrupt(&cluster, 85);
     cluster.launch(&[DAMAGED]);
     assert_repaired(cluster, &oracle).await;
 }
@@ -96,8 +96,8 @@ pub(crate) async fn bft_member_votes_despite_corrupt_recent_block() {
 pub(crate) async fn member_votes_despite_corruption_found_at_startup() {
     let oracle = oracle();
     let mut cluster = with_one_stopped(&oracle, "0").await;
-    damage(&cluster, 30);
-    damage(&cluster, 60);
+    corrupt(&cluster, 30);
+    corrupt(&cluster, 60);
     fs::remove_dir_all(cluster.members[DAMAGED].data_folder().join("index-v2")).expect("removed");
     cluster.launch(&[DAMAGED]);
     cluster.members[DAMAGED]
@@ -109,7 +109,7 @@ pub(crate) async fn member_votes_despite_corruption_found_at_startup() {
 pub(crate) async fn lost_newest_blocks_are_fetched_again() {
     let oracle = oracle();
     let mut cluster = with_one_stopped(&oracle, "0").await;
-    damage(&cluster, 99);
+    corrupt(&cluster, 99);
     cluster.launch(&[DAMAGED]);
     assert_repaired(cluster, &oracle).await;
 }
@@ -130,10 +130,10 @@ pub(crate) async fn channel_only_in_raft_log_is_reported_and_rejoinable() {
 
 async fn reports_loss_and_rejoins(mut cluster: Cluster, oracle: &Oracle) {
     cluster.launch(&[DAMAGED]);
-    let is_told = |reason: &String| reason.contains("are missing from this node's disk");
+    let is_reported = |reason: &String| reason.contains("are missing from this node's disk");
     cluster
         .until_info(DAMAGED, "the loss", |info| {
-            info.reason.as_ref().is_some_and(is_told)
+            info.reason.as_ref().is_some_and(is_reported)
         })
         .await;
     cluster.join(&[DAMAGED]).await;

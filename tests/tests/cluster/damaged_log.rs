@@ -9,12 +9,12 @@ use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-use super::wiped::{assert_counts, mend};
+use super::wiped::{assert_counts, repair};
 
 /// Message that a node reports for an unreadable log.
 const LOST: &str = "the raft log cannot be read";
 /// Message that the only member of a channel reports for an unreadable log.
-const LOST_TO_NOBODY: &str = "Starting a new raft log after block";
+const SINGLE_MEMBER_LOG_RESET: &str = "Starting a new raft log after block";
 const DAMAGED: usize = 2;
 
 /// Three members of two channels. The last member's log folder was corrupted while it was stopped.
@@ -27,8 +27,8 @@ struct World {
 }
 
 impl World {
-    async fn with(damage: impl Fn(&Path)) -> Self {
-        let cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    async fn with(corruption: impl Fn(&Path)) -> Self {
+        let cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
         let second_genesis = cluster.first_block("second", 3);
         for node in cluster.all() {
             cluster.join_with(node, &second_genesis).await;
@@ -46,7 +46,7 @@ impl World {
             world.second_is_ordered_by(&all).await;
         }
         world.cluster.stop(&[DAMAGED]);
-        damage(&world.cluster.members[DAMAGED].wal_folder().join(".raft-engine"));
+        corruption(&world.cluster.members[DAMAGED].wal_folder().join(".raft-engine"));
         world.cluster.launch(&[DAMAGED]);
         world.until_lost().await;
         world
@@ -71,8 +71,8 @@ impl World {
     }
 
     /// Repairs the first channel with the documented commands, and checks that the second channel lost nothing.
-    async fn mend_and_compare(mut self) {
-        mend(&self.cluster, &self.oracle, DAMAGED).await;
+    async fn repair_and_compare(mut self) {
+        repair(&self.cluster, &self.oracle, DAMAGED).await;
         assert_counts(&mut self.cluster, &self.oracle).await;
         let (cluster, signer) = (&self.cluster, self.cluster.signer_of(&self.second));
         let (genesis, oracle) = (&self.second_genesis, &self.second_oracle);
@@ -92,22 +92,22 @@ fn log_files(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Changes three bytes of an envelope of the first channel.
-fn damage_an_entry(folder: &Path) {
+fn corrupt_entry(folder: &Path) {
     let file = log_files(folder).pop().expect("a file");
     let mut bytes = fs::read(&file).expect("the file should be readable");
     let name = b"fixture";
-    let places = bytes.windows(name.len()).enumerate();
-    let places: Vec<_> = places
+    let windows = bytes.windows(name.len()).enumerate();
+    let windows: Vec<_> = windows
         .filter(|(_, found)| found == name)
         .map(|(at, _)| at)
         .collect();
-    let middle = places[places.len() / 2];
+    let middle = windows[windows.len() / 2];
     bytes[middle..middle + 3].copy_from_slice(&[0xff, 0xfe, 0xfd]);
     fs::write(file, bytes).expect("the file should be writable");
 }
 
 /// Corrupts the start of an older log file, which prevents the whole log from opening.
-fn damage_all(folder: &Path) {
+fn corrupt_all(folder: &Path) {
     let file = log_files(folder).pop().expect("a file");
     let name = file.file_stem().expect("a number").to_string_lossy().into_owned();
     let next = name.parse::<u64>().expect("a number") + 1;
@@ -118,26 +118,26 @@ fn damage_all(folder: &Path) {
 }
 
 pub(crate) async fn corrupt_log_entry_affects_one_channel_until_repaired() {
-    let mut world = World::with(damage_an_entry).await;
+    let mut world = World::with(corrupt_entry).await;
     // The second channel needs the node's vote now.
     world.cluster.members[0].node.kill();
     world.second_is_ordered_by(&[1, DAMAGED]).await;
     world.cluster.members[0].node.start();
-    world.mend_and_compare().await;
+    world.repair_and_compare().await;
 }
 
 pub(crate) async fn channel_with_corrupt_log_is_removed_and_rejoined() {
-    let world = World::with(damage_an_entry).await;
+    let world = World::with(corrupt_entry).await;
     let cluster = &world.cluster;
     let removed = cluster.admin(DAMAGED).remove(cluster.channel()).await;
     removed.expect("the channel should be removed");
     cluster.join(&[DAMAGED]).await;
     world.until_lost().await;
-    world.mend_and_compare().await;
+    world.repair_and_compare().await;
 }
 
 pub(crate) async fn unopenable_log_is_moved_aside_for_all_channels() {
-    let world = World::with(damage_all).await;
+    let world = World::with(corrupt_all).await;
     let cluster = &world.cluster;
     let aside = cluster.members[DAMAGED]
         .wal_folder()
@@ -146,25 +146,25 @@ pub(crate) async fn unopenable_log_is_moved_aside_for_all_channels() {
     let named = aside.display().to_string();
     cluster.members[DAMAGED].node.wait_for(&named, TIMEOUT);
     // Each channel records its loss independently.
-    let told = async || {
+    let reported = async || {
         let second = cluster.info_of(DAMAGED, &world.second).await?;
         second.reason.filter(|reason| reason.contains(LOST))
     };
     cluster
-        .wait_for_some("the loss of the second channel", told)
+        .wait_for_some("the loss of the second channel", reported)
         .await;
-    world.mend_and_compare().await;
+    world.repair_and_compare().await;
 }
 
 pub(crate) async fn sole_member_with_corrupt_log_starts_a_new_log() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(1)).await;
     let oracle = oracle();
     for _ in 0..9 {
         cluster.orders(&[0], &oracle).await;
     }
     cluster.stop(&[0]);
-    damage_an_entry(&cluster.members[0].wal_folder().join(".raft-engine"));
+    corrupt_entry(&cluster.members[0].wal_folder().join(".raft-engine"));
     cluster.launch(&[0]);
     cluster.assert_converged(&[0], &oracle).await;
-    assert!(cluster.members[0].node.log().contains(LOST_TO_NOBODY));
+    assert!(cluster.members[0].node.log().contains(SINGLE_MEMBER_LOG_RESET));
 }

@@ -98,7 +98,7 @@ impl Follower {
 }
 
 pub(crate) async fn every_command_fails_over_and_reports_it() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let connection = cluster.connection_file_of("all", &[0, 1, 2]);
     let quiet = succeed(&connection, COMMITTED);
     assert_eq!(quiet, "", "the first node should be used silently");
@@ -108,7 +108,7 @@ pub(crate) async fn every_command_fails_over_and_reports_it() {
     let address = |node: usize| cluster.members[node].addresses().client.to_string();
     let (first, second) = (address(0), address(1));
     let admin = format!("OrdererMSP={}", cluster.admin_msp().display());
-    let told = format!("cannot reach {first}; using {second}\n");
+    let expected = format!("cannot reach {first}; using {second}\n");
     let copy = cluster.folder().join("copy.blocks");
     for arguments in [
         COMMITTED,
@@ -120,7 +120,7 @@ pub(crate) async fn every_command_fails_over_and_reports_it() {
         &format!("backup --output {}", copy.display()),
     ] {
         let errors = succeed(&connection, arguments);
-        assert!(errors.contains(&told), "{arguments}: {errors}");
+        assert!(errors.contains(&expected), "{arguments}: {errors}");
     }
     let errors = succeed(&connection, "bench -n 100");
     assert!(
@@ -150,8 +150,8 @@ pub(crate) async fn every_command_fails_over_and_reports_it() {
     cluster.leader_other_than(1).await;
     follower.expect(&submit(), &mut next);
     let errors = follower.end();
-    let told = format!("{second} stopped delivering blocks; continuing with ");
-    assert!(errors.contains(&told), "{errors}");
+    let expected = format!("{second} stopped delivering blocks; continuing with ");
+    assert!(errors.contains(&expected), "{errors}");
 
     let errors = fail(&connection, "deliver --from next --timeout 4s");
     assert!(
@@ -176,7 +176,7 @@ pub(crate) async fn every_command_fails_over_and_reports_it() {
 }
 
 pub(crate) async fn submission_to_unresponsive_node_times_out() {
-    let cluster = Cluster::new(&ClusterSpec::of(1));
+    let cluster = Cluster::new(&ClusterSpec::with_members(1));
     let connection = cluster.connection_file(0);
     let mute = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = mute

@@ -10,7 +10,7 @@ use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 /// Number of acknowledgements that demonstrates progress.
-const GOES_ON: usize = 100;
+const PROGRESS_ACKS: usize = 100;
 
 pub(crate) async fn killed_leader_is_replaced_among_three() {
     kill_leader(3).await;
@@ -22,18 +22,18 @@ pub(crate) async fn killed_leader_is_replaced_among_five() {
 
 /// Kills the leader twice, so that the second victim is a leader that was elected under load.
 async fn kill_leader(nodes: usize) {
-    let mut cluster = Cluster::start(&ClusterSpec::of(nodes)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(nodes)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     for _ in 0..2 {
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         let leader = cluster.leader().await;
         cluster.members[leader].node.kill();
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         assert_ne!(cluster.leader().await, leader);
         cluster.members[leader].node.start();
     }
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -48,19 +48,19 @@ pub(crate) async fn killed_follower_causes_no_disruption_among_five() {
 
 /// No election may occur. The timeout is long enough that CPU scheduling delays cannot trigger one.
 async fn kill_follower(nodes: usize) {
-    let mut spec = ClusterSpec::of(nodes);
+    let mut spec = ClusterSpec::with_members(nodes);
     "500ms".clone_into(&mut spec.options.tick_interval);
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % nodes;
     cluster.members[follower].node.kill();
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     assert_eq!(cluster.leader().await, leader, "the leader should not change");
     cluster.members[follower].node.start();
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.orders(&all, &oracle).await;
     assert_eq!(cluster.leader().await, leader, "the leader should not change");
@@ -76,17 +76,17 @@ pub(crate) async fn five_nodes_killed_together_recover() {
 }
 
 async fn kill_all(nodes: usize) {
-    let mut cluster = Cluster::start(&ClusterSpec::of(nodes)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(nodes)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     for _ in 0..2 {
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         for member in &mut cluster.members {
             member.node.kill();
         }
         cluster.launch(&all);
     }
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -101,18 +101,18 @@ pub(crate) async fn paused_leader_of_five_is_replaced_then_follows() {
 
 /// The paused node considers itself the leader until it hears from its successor.
 async fn stop_leader(nodes: usize) {
-    let cluster = Cluster::start(&ClusterSpec::of(nodes)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(nodes)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     let leader = cluster.leader().await;
     cluster.members[leader].node.pause();
     // Acknowledgements alone prove nothing: they may be for envelopes committed earlier.
     cluster.leader_other_than(leader).await;
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     cluster.members[leader].node.resume();
     assert_ne!(cluster.leader_other_than(leader).await, leader);
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -121,7 +121,7 @@ async fn stop_leader(nodes: usize) {
 /// envelopes forwarded to it are lost when it is killed.
 pub(crate) async fn forwarded_envelopes_are_ordered_once_after_leader_crash() {
     const ENVELOPES: usize = 50;
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
     let leader = cluster.leader().await;
@@ -165,33 +165,33 @@ pub(crate) async fn leader_transfers_leadership_before_shutdown() {
 /// The leader always has unordered envelopes pending.
 pub(crate) async fn busy_leader_transfers_leadership_before_shutdown() {
     let busy = LoadSpec {
-        pause: Duration::ZERO,
+        send_interval: Duration::ZERO,
         ..LoadSpec::default()
     };
     hands_over_under(busy).await;
 }
 
 async fn hands_over_under(load: LoadSpec) {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     "500ms".clone_into(&mut spec.options.tick_interval);
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, load);
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     let leader = cluster.leader().await;
     cluster.members[leader].node.terminate();
-    let told = Instant::now();
+    let started_at = Instant::now();
     cluster.leader_other_than(leader).await;
-    let took = told.elapsed();
+    let elapsed = started_at.elapsed();
     assert!(
-        took < spec.election_timeout(),
-        "a new leader took over after {took:?}"
+        elapsed < spec.election_timeout(),
+        "a new leader took over after {elapsed:?}"
     );
     let ended = cluster.members[leader].node.wait_for_end(TIMEOUT);
     assert!(ended.success(), "{ended}");
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     cluster.members[leader].node.start();
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }

@@ -22,7 +22,7 @@ fn spec() -> ClusterSpec {
     ClusterSpec {
         own_listeners: true,
         endpoints: Some(vec!["127.0.0.1:9".parse().expect("the address should be valid")]),
-        ..ClusterSpec::of(3)
+        ..ClusterSpec::with_members(3)
     }
 }
 
@@ -98,8 +98,8 @@ async fn assert_blocks_are_read(cluster: &Cluster, chain: &[SealedBlock]) {
     let chain: Vec<_> = chain.iter().map(|block| *block.hash()).collect();
     let read = blocks_at(&others, &cluster.signer()).await;
     assert_eq!(read.expect("blocks"), chain);
-    let stranger = Cluster::new(&ClusterSpec::of(1)).signer();
-    match blocks_at(&others, &stranger).await {
+    let outsider = Cluster::new(&ClusterSpec::with_members(1)).signer();
+    match blocks_at(&others, &outsider).await {
         Err(DeliverError::Refused { status }) => assert_eq!(status, Status::Forbidden as i32),
         other => panic!("blocks for a stranger: {other:?}"),
     }

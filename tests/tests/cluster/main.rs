@@ -26,11 +26,11 @@
 //! | `channels` | removing and recreating channels, crashes during joins and removals |
 //! | `many` | 500 channels |
 //! | `migration` | migration from Raft to BFT |
-//! | `ending` | graceful shutdown |
+//! | `shutdown` | graceful shutdown |
 //! | `listeners` | separate cluster and client listeners |
 //! | `refused` | invalid cluster messages |
 //! | `relied_on` | other behaviour specified in `docs/spec/dropin.md` §3 and §5 |
-//! | `told` | the log messages of `docs/spec/dropin.md` §2 |
+//! | `log_texts` | the log messages of `docs/spec/dropin.md` §2 |
 //! | `restarts` | twenty simultaneous restarts of three nodes under load |
 //! | `renewal` | certificates of all nodes renewed with new keys |
 //! | `rotation` | certificate renewal with `ordain config rotate` |
@@ -51,10 +51,10 @@ mod copied;
 mod cutting;
 mod damaged;
 mod damaged_log;
-mod ending;
 mod failover;
 mod faults;
 mod listeners;
+mod log_texts;
 mod many;
 mod membership;
 mod migration;
@@ -68,7 +68,7 @@ mod renewal;
 mod restarts;
 mod rotation;
 mod sdk;
-mod told;
+mod shutdown;
 mod wiped;
 
 use std::process::ExitCode;
@@ -81,14 +81,14 @@ use tests::fixture::cases::Suite;
 
 const SUITE: Suite = Suite {
     at_a_time: 2,
-    case_time_max: Duration::from_mins(5),
+    case_timeout: Duration::from_mins(5),
 };
 
 #[expect(clippy::too_many_lines, reason = "a flat list of cases")]
 fn main() -> ExitCode {
     let mut suite = SUITE;
     if std::env::var_os("ORDAIN_DAMAGES").is_some() {
-        suite.case_time_max = Duration::from_hours(1);
+        suite.case_timeout = Duration::from_hours(1);
     }
     let with_fabric = cases![
         bft_fabric::mixed_cluster_rotates_leader_as_each_is_killed,
@@ -101,7 +101,7 @@ fn main() -> ExitCode {
     let long = cases![
         behind::a_late_joiner_10_000_blocks_behind_catches_up,
         bft::a_bft_member_10_000_blocks_behind_catches_up,
-        random_damage::any_damaged_file_of_a_bft_member_is_mended_or_named_with_a_step_that_works,
+        random_damage::any_damaged_file_of_bft_member_is_repaired_or_reported,
         many::three_nodes_order_500_channels_with_bounded_threads_sockets_and_memory,
     ];
     let long = long.map(|case| case.only_if(Arguments::from_args().filter.is_some()));
@@ -130,10 +130,10 @@ fn main() -> ExitCode {
         faults::leader_transfers_leadership_before_shutdown,
         faults::busy_leader_transfers_leadership_before_shutdown,
         cutting::cut_when_idle_skips_the_batch_timeout,
-        ending::leader_shuts_down_in_time_with_follower_down,
-        ending::shutdown_without_quorum_is_bounded_and_keeps_accepted_envelopes,
-        ending::second_signal_stops_the_node_immediately,
-        ending::graceful_leader_shutdown_disrupts_less_than_killed_leader,
+        shutdown::leader_shuts_down_in_time_with_follower_down,
+        shutdown::shutdown_without_quorum_is_bounded_and_keeps_accepted_envelopes,
+        shutdown::second_signal_stops_the_node_immediately,
+        shutdown::graceful_leader_shutdown_disrupts_less_than_killed_leader,
         quorum::quorum_loss_is_reported_and_recovery_is_automatic,
         quorum::channel_reports_members_that_never_joined,
         quorum::nodes_connect_despite_unreachable_client_addresses,
@@ -215,13 +215,13 @@ fn main() -> ExitCode {
         relied_on::one_update_adds_organisation_ca_and_member,
         relied_on::member_joins_with_genesis_after_all_peers_rotated,
         relied_on::five_of_seven_form_quorum_with_one_outdated_member,
-        told::leaders_and_active_nodes_are_logged_in_order,
-        told::leaders_are_logged_again_after_restart,
-        told::channel_name_determines_the_first_leader,
-        told::sole_member_leads_immediately_and_logs_it,
-        told::overridden_tick_interval_is_logged,
-        told::leader_logs_loss_of_quorum,
-        told::evicted_node_logs_how_it_detected_eviction,
+        log_texts::leaders_and_active_nodes_are_logged_in_order,
+        log_texts::leaders_are_logged_again_after_restart,
+        log_texts::channel_name_determines_the_first_leader,
+        log_texts::sole_member_leads_immediately_and_logs_it,
+        log_texts::overridden_tick_interval_is_logged,
+        log_texts::leader_logs_loss_of_quorum,
+        log_texts::evicted_node_logs_how_it_detected_eviction,
         restarts::twenty_simultaneous_restarts_cause_no_loss_or_errors,
         restarts::accepted_envelopes_survive_simultaneous_shutdown,
         renewal::new_files_are_harmless_and_adopted_one_by_one,

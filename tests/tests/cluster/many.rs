@@ -16,7 +16,7 @@ const CHANNELS: usize = 500;
 const AT_A_TIME: usize = 32;
 
 /// `docs/spec/dropin.md` §7: a node is ready within 15 s, even with all channels.
-const START_TIME_MAX: Duration = Duration::from_secs(15);
+const START_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Thread limit per node. The thread count depends on the number of CPUs, not of channels.
 const THREADS_MAX: u64 = 64;
@@ -33,7 +33,7 @@ fn name(number: usize) -> ChannelId {
 
 /// Uses the production tick interval. At 100 ms, the heartbeats of 500 channels would dominate the test.
 fn spec(members: usize) -> ClusterSpec {
-    let mut spec = ClusterSpec::of(members).named("many000");
+    let mut spec = ClusterSpec::with_members(members).named("many000");
     "500ms".clone_into(&mut spec.options.tick_interval);
     spec
 }
@@ -64,7 +64,7 @@ async fn all_order(cluster: &Cluster, node: usize) {
     let submissions = futures::stream::iter(0..CHANNELS).map(|number| {
         let (signer, connection) = (cluster.signer_of(&name(number)), connection.clone());
         async move {
-            let began = Instant::now();
+            let started_at = Instant::now();
             loop {
                 let envelope = signer.transaction(Bytes::from_static(b"one each")).bytes;
                 let options = BroadcastOptions {
@@ -73,7 +73,7 @@ async fn all_order(cluster: &Cluster, node: usize) {
                 };
                 match submit_all(&connection, options, [envelope]).await {
                     Ok(_) => return,
-                    Err(error) => assert!(began.elapsed() < TIMEOUT, "{}: {error}", signer.channel()),
+                    Err(error) => assert!(started_at.elapsed() < TIMEOUT, "{}: {error}", signer.channel()),
                 }
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
@@ -106,11 +106,11 @@ pub(crate) async fn one_node_orders_500_channels_with_bounded_resources() {
     all_order(&cluster, 0).await;
     assert_bounded(&cluster);
     cluster.members[0].node.kill();
-    let began = Instant::now();
+    let started_at = Instant::now();
     cluster.members[0].node.start();
-    let took = began.elapsed();
-    println!("one node with {CHANNELS} channels starts in {took:?}");
-    assert!(took < START_TIME_MAX, "the start took {took:?}");
+    let elapsed = started_at.elapsed();
+    println!("one node with {CHANNELS} channels starts in {elapsed:?}");
+    assert!(elapsed < START_TIMEOUT, "the start took {elapsed:?}");
     all_order(&cluster, 0).await;
     assert_bounded(&cluster);
     cluster.assert_no_panic();

@@ -8,7 +8,7 @@ use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 /// Number of acknowledgements that demonstrates progress.
-const GOES_ON: usize = 60;
+const PROGRESS_ACKS: usize = 60;
 
 /// Returns any member other than `node`.
 fn other_than(node: usize, members: &[usize]) -> usize {
@@ -17,7 +17,7 @@ fn other_than(node: usize, members: &[usize]) -> usize {
 }
 
 pub(crate) async fn nodes_are_added_and_removed_under_load() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3).with_spares(2)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3).with_spares(2)).await;
     let oracle = oracle();
     let mut members = vec![0, 1, 2];
     let load = Load::start(&cluster, &members, &oracle, LoadSpec::default());
@@ -28,11 +28,11 @@ pub(crate) async fn nodes_are_added_and_removed_under_load() {
         cluster.join_with(newcomer, &block).await;
         cluster.until_consenter(newcomer).await;
         members.push(newcomer);
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         let leaver = members.remove(0);
         cluster.remove(members[0], leaver).await;
         cluster.until_follower(leaver).await;
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
     }
     load.stop().await;
     cluster.orders(&members, &oracle).await;
@@ -45,11 +45,11 @@ pub(crate) async fn nodes_are_added_and_removed_under_load() {
 }
 
 pub(crate) async fn all_certificates_are_rotated_sequentially_under_load() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     for node in 0..3 {
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         let files = cluster.second_tls_files(node);
         cluster.rotate(other_than(node, &all), node, &files).await;
         cluster.until_follower(node).await;
@@ -58,13 +58,13 @@ pub(crate) async fn all_certificates_are_rotated_sequentially_under_load() {
         cluster.members[node].node.start();
         cluster.until_consenter(node).await;
     }
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
 
 pub(crate) async fn self_removed_leader_transfers_leadership_and_follows() {
-    let cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
     let leader = cluster.leader().await;
@@ -80,7 +80,7 @@ pub(crate) async fn self_removed_leader_transfers_leadership_and_follows() {
 /// The follower does not yet know which members are alive. The update must wait for that information instead of being
 /// rejected.
 pub(crate) async fn membership_changes_through_just_started_follower() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(4)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(4)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
     let leader = cluster.leader().await;
@@ -104,7 +104,7 @@ pub(crate) async fn membership_changes_through_just_started_follower() {
 }
 
 pub(crate) async fn node_removed_while_down_detects_its_eviction() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(4)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(4)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
     cluster.members[3].node.kill();
@@ -123,7 +123,7 @@ pub(crate) async fn node_removed_while_down_detects_its_eviction() {
 }
 
 pub(crate) async fn readded_node_votes_under_its_new_id() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
     let node = 2;
@@ -149,14 +149,14 @@ pub(crate) async fn readded_node_votes_under_its_new_id() {
 /// Throughout the test, clients submit through the leader and get SUCCESS before the block is written.
 pub(crate) async fn removed_and_readded_leader_loses_no_accepted_envelope() {
     const AWAY: Duration = Duration::from_secs(3);
-    let cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let spec = LoadSpec {
         acknowledge: Acknowledge::Accepted,
         ..LoadSpec::default()
     };
     let load = Load::start(&cluster, &all, &oracle, spec);
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     for _ in 0..2 {
         let leader = cluster.leader().await;
         let through = other_than(leader, &all);
@@ -164,14 +164,14 @@ pub(crate) async fn removed_and_readded_leader_loses_no_accepted_envelope() {
         tokio::time::sleep(AWAY).await;
         cluster.add(through, leader).await;
         cluster.until_consenter(leader).await;
-        load.goes_on(10 * GOES_ON).await;
+        load.wait_for_progress(10 * PROGRESS_ACKS).await;
     }
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
 
 pub(crate) async fn one_node_grows_to_two_and_to_three() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(1).with_spares(2)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(1).with_spares(2)).await;
     let oracle = oracle();
     cluster.orders(&[0], &oracle).await;
     // The second node is not running yet, so the only member loses its majority as soon as it orders the update.
@@ -190,7 +190,7 @@ pub(crate) async fn one_node_grows_to_two_and_to_three() {
 
 /// The node's ledger is ahead of its log when it resumes voting under its old ID.
 pub(crate) async fn node_votes_after_certificate_rotation_while_down() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
     cluster.members[2].node.kill();

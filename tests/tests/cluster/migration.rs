@@ -16,14 +16,14 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 const MEMBERS: usize = 4;
 const QUORUM: usize = 3;
 /// Number of acknowledgements that demonstrates progress.
-const GOES_ON: usize = 100;
+const PROGRESS_ACKS: usize = 100;
 const ORDERER_MSP: &str = "OrdererMSP";
 
 /// BFT consenters need P-256 keys.
 pub(crate) fn raft_cluster() -> ClusterSpec {
     ClusterSpec {
         key: KeyType::P256,
-        ..ClusterSpec::of(MEMBERS)
+        ..ClusterSpec::with_members(MEMBERS)
     }
 }
 
@@ -88,9 +88,9 @@ pub(crate) async fn raft_to_bft_under_load_loses_no_committed_envelope() {
     let mut cluster = Cluster::start(&raft_cluster()).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     migrate(&cluster, 1);
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     let chain = cluster.agree(&all, &oracle).await;
     assert_eq!(signatures(&chain[1]), 1);
@@ -108,7 +108,7 @@ pub(crate) async fn ordering_resumes_after_restarts_around_bft_migration() {
     let (late, others) = (3, [0, 1, 2]);
     cluster.stop(&[late]);
     change_type(&cluster, 0).await;
-    let height = cluster.height_beside(late).await;
+    let height = cluster.highest_other_height(late).await;
     for node in others {
         cluster.until_height(node, height).await;
     }

@@ -75,7 +75,7 @@ pub(crate) fn files(folder: &Path, part: &str) -> Vec<PathBuf> {
     paths.into_iter().collect()
 }
 
-async fn goes_on_with_archives(spec: ClusterSpec) {
+async fn continues_with_archives(spec: ClusterSpec) {
     let (oracle, members): (_, Vec<_>) = (oracle(), (0..spec.members).collect());
     let is_bft = spec.consensus == ConsensusKind::Bft;
     let mut cluster = start(archiving(spec.with_spares(1)), &members).await;
@@ -96,7 +96,7 @@ async fn goes_on_with_archives(spec: ClusterSpec) {
         cluster.members[*node].node.kill();
     }
     cluster.launch(&members);
-    load.goes_on(20).await;
+    load.wait_for_progress(20).await;
     load.stop().await;
     let chain = cluster.assert_converged(&members, &oracle).await;
 
@@ -116,16 +116,16 @@ async fn goes_on_with_archives(spec: ClusterSpec) {
 }
 
 pub(crate) async fn killed_raft_members_serve_whole_chain_from_archives() {
-    goes_on_with_archives(ClusterSpec::of(3)).await;
+    continues_with_archives(ClusterSpec::with_members(3)).await;
 }
 
 pub(crate) async fn killed_bft_members_serve_whole_chain_from_archives() {
-    goes_on_with_archives(ClusterSpec::bft(4)).await;
+    continues_with_archives(ClusterSpec::bft(4)).await;
 }
 
 pub(crate) async fn unavailable_archive_stops_pruning_and_is_reported() {
     let oracle = oracle();
-    let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
+    let mut cluster = start(archiving(ClusterSpec::with_members(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
     cluster.until_pruned(0, 7).await;
     cluster.stop(&[0]);
@@ -134,10 +134,10 @@ pub(crate) async fn unavailable_archive_stops_pruning_and_is_reported() {
     cluster.launch(&[0]);
     let first = cluster.until_pruned(0, 7).await.first_block;
     cluster.grow(0, 8, &oracle).await;
-    let said = cluster
-        .until_retention(0, "trouble", |said| said.trouble.is_some())
+    let retention = cluster
+        .until_retention(0, "trouble", |retention| retention.trouble.is_some())
         .await;
-    assert_eq!(said.first_block, first);
+    assert_eq!(retention.first_block, first);
     assert_has_a_gap(&cluster, 0).await;
     assert_has(
         &ended_with(3, &cluster.ordain_at(0, &["doctor"])),
@@ -150,7 +150,7 @@ pub(crate) async fn unavailable_archive_stops_pruning_and_is_reported() {
     ended_with(0, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));
     cluster.until_pruned(0, first + 6).await;
     cluster
-        .until_retention(0, "no trouble", |said| said.trouble.is_none())
+        .until_retention(0, "no trouble", |retention| retention.trouble.is_none())
         .await;
     let chain = cluster.assert_converged(&[0], &oracle).await;
     let fetched = cluster
@@ -166,11 +166,11 @@ pub(crate) async fn unavailable_archive_stops_pruning_and_is_reported() {
 
 pub(crate) async fn single_node_repairs_corrupt_blocks_from_its_archive() {
     let oracle = oracle();
-    let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
+    let mut cluster = start(archiving(ClusterSpec::with_members(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
     cluster
-        .until_retention(0, "all archived", |said| {
-            said.archived_height >= Some(11) && said.first_block == 9
+        .until_retention(0, "all archived", |retention| {
+            retention.archived_height >= Some(11) && retention.first_block == 9
         })
         .await;
     cluster.stop(&[0]);
@@ -207,10 +207,10 @@ pub(crate) async fn single_node_repairs_corrupt_blocks_from_its_archive() {
 
 pub(crate) async fn archive_corruption_is_reported_until_blocks_are_readable() {
     let oracle = oracle();
-    let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
+    let mut cluster = start(archiving(ClusterSpec::with_members(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
     cluster
-        .until_retention(0, "pruned", |said| said.first_block == 9)
+        .until_retention(0, "pruned", |retention| retention.first_block == 9)
         .await;
     cluster.stop(&[0]);
     // Blocks 0 and 1 stay on the disk.
@@ -228,13 +228,13 @@ pub(crate) async fn archive_corruption_is_reported_until_blocks_are_readable() {
     fs::write(&object, good).expect("restored");
     cluster.agree(&[0], &oracle).await;
     cluster
-        .until_retention(0, "no trouble", |said| said.trouble.is_none())
+        .until_retention(0, "no trouble", |retention| retention.trouble.is_none())
         .await;
 }
 
 pub(crate) async fn new_node_catches_up_from_the_unpruned_member() {
     let oracle = oracle();
-    let mut cluster = Cluster::new(&ClusterSpec::of(3).with_spares(1).with_small_segments());
+    let mut cluster = Cluster::new(&ClusterSpec::with_members(3).with_spares(1).with_small_segments());
     for node in [0, 1] {
         cluster.set_ledger(node, "Retain", RETAIN);
     }
@@ -253,9 +253,9 @@ pub(crate) async fn new_node_catches_up_from_the_unpruned_member() {
     cluster.until_height(3, 22).await;
     cluster.agree(&[2], &oracle).await;
 
-    let told = ended_with(1, &cluster.ordain_at(0, &["backup", "-o", "whole"]));
-    assert_has(&told, "has pruned block 2 ");
-    let (_, from) = told.trim_end().rsplit_once("--from ").expect("a hint");
+    let printed = ended_with(1, &cluster.ordain_at(0, &["backup", "-o", "whole"]));
+    assert_has(&printed, "has pruned block 2 ");
+    let (_, from) = printed.trim_end().rsplit_once("--from ").expect("a hint");
     let connection = cluster
         .connection_file_of("all", &[0, 1, 2])
         .display()
@@ -272,8 +272,8 @@ pub(crate) async fn new_node_catches_up_from_the_unpruned_member() {
     let part = ["backup", "-o", "part", "--from", from];
     ended_with(0, &cluster.ordain_at(0, &[&part[..], &["--to", "20"]].concat()));
     ended_with(0, &cluster.ordain_at(2, &part));
-    let told = ended_with(1, &cluster.ledger_tool(0, &["export", "fixture", "-o", "export"]));
-    let (_, from) = told.trim_end().rsplit_once("--from ").expect("a hint");
+    let printed = ended_with(1, &cluster.ledger_tool(0, &["export", "fixture", "-o", "export"]));
+    let (_, from) = printed.trim_end().rsplit_once("--from ").expect("a hint");
     ended_with(
         0,
         &cluster.ledger_tool(0, &["export", "fixture", "-o", "export", "--from", from]),
@@ -291,21 +291,24 @@ pub(crate) async fn new_node_catches_up_from_the_unpruned_member() {
 
 pub(crate) async fn members_without_archives_never_prune_the_last_copy() {
     let oracle = oracle();
-    let spec = ClusterSpec::of(3)
+    let spec = ClusterSpec::with_members(3)
         .with_small_segments()
         .with_ledger("Retain", RETAIN);
     let cluster = Cluster::start(&spec).await;
     cluster.grow(0, 24, &oracle).await;
     let settled = async || {
-        let mut said = Vec::new();
+        let mut retention = Vec::new();
         for node in THREE {
-            said.push(cluster.until_retention(node, "an answer", |_| true).await);
+            retention.push(cluster.until_retention(node, "an answer", |_| true).await);
         }
         let is_done = |first| first >= 19;
-        let done = said.iter().filter(|said| is_done(said.first_block)).count();
-        let last = said
+        let done = retention
             .iter()
-            .position(|said| !is_done(said.first_block) && said.trouble.is_some());
+            .filter(|retention| is_done(retention.first_block))
+            .count();
+        let last = retention
+            .iter()
+            .position(|retention| !is_done(retention.first_block) && retention.trouble.is_some());
         assert!(done < 3, "nobody has the old blocks");
         last.filter(|_| done == 2)
     };
@@ -327,13 +330,13 @@ pub(crate) async fn members_without_archives_never_prune_the_last_copy() {
 
 pub(crate) async fn absent_member_delays_pruning_and_is_reported() {
     let oracle = oracle();
-    let mut cluster = start(archiving(ClusterSpec::of(3)), &THREE).await;
+    let mut cluster = start(archiving(ClusterSpec::with_members(3)), &THREE).await;
     cluster.stop(&[2]);
     cluster.grow(0, 20, &oracle).await;
-    let said = cluster.until_retention(0, "held back", |said| {
-        said.first_block >= 12 && said.held_back.is_some()
+    let retention = cluster.until_retention(0, "held back", |retention| {
+        retention.first_block >= 12 && retention.held_back.is_some()
     });
-    assert!(said.await.first_block <= 21 - 8);
+    assert!(retention.await.first_block <= 21 - 8);
     let absent = format!(
         "{} is not responding, so blocks",
         cluster.members[2].addresses().cluster
@@ -342,15 +345,15 @@ pub(crate) async fn absent_member_delays_pruning_and_is_reported() {
     cluster.launch(&[2]);
     cluster.assert_converged(&THREE, &oracle).await;
     cluster
-        .until_retention(0, "going on", |said| {
-            said.first_block >= 16 && said.held_back.is_none()
+        .until_retention(0, "going on", |retention| {
+            retention.first_block >= 16 && retention.held_back.is_none()
         })
         .await;
 }
 
 pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
     let oracle = oracle();
-    let mut cluster = Cluster::start(&ClusterSpec::of(1).with_small_segments()).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(1).with_small_segments()).await;
     cluster.grow(0, 8, &oracle).await;
     let before = files(&chain_folder(&cluster, 0), "");
     let prune = |status, flags: &[&str]| {
@@ -364,14 +367,14 @@ pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
         &prune(0, &["--older-than", "30d", "--last-copy"]),
         "nothing to prune",
     );
-    let told = prune(0, &["--older-than", "0s", "--dry-run"]);
+    let printed = prune(0, &["--older-than", "0s", "--dry-run"]);
     for part in [
         "blocks 0 to 7 would be pruned",
         "cut-off: blocks written before 2",
         "requires --last-copy",
         "new peers",
     ] {
-        assert_has(&told, part);
+        assert_has(&printed, part);
     }
     prune(0, &["--older-than", "0s", "--dry-run", "--last-copy"]);
     assert_has(&prune(1, &["--older-than", "0s"]), "no other orderer serves them");
@@ -387,10 +390,10 @@ pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
         connection.display()
     );
     fs::write(cluster.folder().join("answer"), "n\n").expect("written");
-    let answer = fs::File::open(cluster.folder().join("answer")).expect("opened");
+    let response = fs::File::open(cluster.folder().join("answer")).expect("opened");
     let asked = Command::new("script")
         .args(["-qec", &line, "/dev/null"])
-        .stdin(answer)
+        .stdin(response)
         .output();
     let asked = ended_with(1, &asked.expect("script runs"));
     for part in ["blocks 0 to 7 would be pruned", "cut-off", "[y/N]"] {
@@ -417,7 +420,7 @@ pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
 /// Fabric's orderer joins as a follower, once with archives and once with one complete member.
 pub(crate) async fn fabrics_orderer_catches_up_past_pruned_members() {
     let program = Program::other().expect("ORDAIN_OTHER should be set to Fabric's orderer");
-    let mut spec = ClusterSpec::of(3).with_spares(1).for_fabric();
+    let mut spec = ClusterSpec::with_members(3).with_spares(1).for_fabric();
     spec.key = client::crypto::KeyType::P256;
     let mut with_complete = Cluster::new(&spec.clone().with_small_segments());
     for node in [0, 1] {

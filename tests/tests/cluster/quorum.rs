@@ -15,7 +15,7 @@ const SLACK: Duration = Duration::from_secs(2);
 const NO_LEADER: &str = "no Raft leader";
 
 pub(crate) async fn quorum_loss_is_reported_and_recovery_is_automatic() {
-    let spec = ClusterSpec::of(3);
+    let spec = ClusterSpec::with_members(3);
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
@@ -30,7 +30,7 @@ pub(crate) async fn quorum_loss_is_reported_and_recovery_is_automatic() {
     cluster.members[leader].node.wait_for(text, TIMEOUT);
     // The loss has now been detected.
     assert_refused(&cluster, leader, &oracle, Duration::ZERO).await;
-    assert_told(&cluster, leader);
+    assert_reported(&cluster, leader);
     assert_delivers(&cluster, leader).await;
     cluster.assert_stale_reads(leader);
 
@@ -40,19 +40,19 @@ pub(crate) async fn quorum_loss_is_reported_and_recovery_is_automatic() {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// Asserts a `SERVICE_UNAVAILABLE` response with the reason within `time_max`. A leader that has not yet detected the
+/// Asserts a `SERVICE_UNAVAILABLE` response with the reason within `timeout`. A leader that has not yet detected the
 /// quorum loss may still accept the envelope, and must then order it later.
-async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle, time_max: Duration) {
+async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle, timeout: Duration) {
     let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
     oracle.sent(&envelope);
-    let began = Instant::now();
-    let answer = cluster
+    let started_at = Instant::now();
+    let response = cluster
         .submit_at(node, Acknowledge::Accepted, envelope.clone())
         .await;
-    let took = began.elapsed();
-    match answer {
+    let elapsed = started_at.elapsed();
+    match response {
         Ok(()) => {
-            assert!(!time_max.is_zero(), "accepted without a majority");
+            assert!(!timeout.is_zero(), "accepted without a majority");
             oracle.acknowledged(&envelope);
         }
         Err(error) => {
@@ -61,11 +61,11 @@ async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle, time_ma
             oracle.refused(&envelope, &text);
         }
     }
-    assert!(took < time_max + SLACK, "the response took {took:?}");
+    assert!(elapsed < timeout + SLACK, "the response took {elapsed:?}");
 }
 
 /// Asserts that `ordain channel info` reports the problem.
-fn assert_told(cluster: &Cluster, node: usize) {
+fn assert_reported(cluster: &Cluster, node: usize) {
     let text = cluster.channel_info(node, cluster.channel());
     assert!(
         text.contains("no leader yet") && text.contains("consenters are responding"),
@@ -82,7 +82,7 @@ async fn assert_delivers(cluster: &Cluster, node: usize) {
 /// The channel config lists addresses that only clients can reach. Nodes must query each other and fetch blocks at
 /// their cluster addresses.
 pub(crate) async fn nodes_connect_despite_unreachable_client_addresses() {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     spec.endpoints = Some(vec!["127.0.0.1:9".parse().expect("the address should be valid")]);
     let mut cluster = Cluster::start(&spec).await;
     let oracle = oracle();
@@ -98,7 +98,7 @@ pub(crate) async fn nodes_connect_despite_unreachable_client_addresses() {
 }
 
 pub(crate) async fn channel_reports_members_that_never_joined() {
-    let mut cluster = Cluster::new(&ClusterSpec::of(3));
+    let mut cluster = Cluster::new(&ClusterSpec::with_members(3));
     let (all, oracle) = (cluster.all(), oracle());
     cluster.launch(&[0]);
     cluster.join(&[0]).await;
@@ -129,17 +129,17 @@ pub(crate) async fn channel_reports_members_that_never_joined() {
 const LEADER_WAIT: &str = "ORDERER_GENERAL_BROADCAST_LEADERWAIT";
 
 /// Retries a submission until the node is listening. Returns the response and the duration of the last attempt.
-async fn first_answer(
+async fn first_response(
     cluster: &Cluster,
     node: usize,
     envelope: &Bytes,
 ) -> (Result<(), SubmitError>, Duration) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let began = Instant::now();
+        let started_at = Instant::now();
         match cluster.submit(node, envelope.clone()).await {
-            Err(SubmitError::NotSent(error)) => assert!(began < deadline, "{error}"),
-            answer => return (answer, began.elapsed()),
+            Err(SubmitError::NotSent(error)) => assert!(started_at < deadline, "{error}"),
+            response => return (response, started_at.elapsed()),
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
@@ -148,7 +148,7 @@ async fn first_answer(
 /// In the first run, the timeout is shorter than an election, so only the timeout can end the wait. In the second run,
 /// the timeout is long enough for a leader to be elected.
 pub(crate) async fn submission_after_startup_waits_for_leader_until_timeout() {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     "500ms".clone_into(&mut spec.options.tick_interval);
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
@@ -170,14 +170,14 @@ async fn is_refused_after_the_wait(cluster: &mut Cluster, oracle: &Oracle) {
         .transaction(Bytes::from_static(b"too early"))
         .bytes;
     oracle.sent(&envelope);
-    let (answer, took) = first_answer(cluster, 0, &envelope).await;
-    let text = answer.expect_err("nobody leads").unavailable();
+    let (response, elapsed) = first_response(cluster, 0, &envelope).await;
+    let text = response.expect_err("nobody leads").unavailable();
     assert!(
         text.contains(NO_LEADER) && text.contains("1 of 3 consenters are responding, 2 are needed"),
         "{text}"
     );
     let times = WAIT..cluster.spec().election_timeout();
-    assert!(times.contains(&took), "the response took {took:?}");
+    assert!(times.contains(&elapsed), "the response took {elapsed:?}");
     oracle.refused(&envelope, &text);
     cluster.members[0].node.kill();
 }

@@ -21,10 +21,10 @@ use tests::fixture::process::READY;
 use tests::fixture::variables::number;
 use tests::oracle::Oracle;
 
-const DAMAGES: usize = 10;
+const CORRUPTIONS: usize = 10;
 
 /// Each round compares whole chains, which grow with every round.
-const DAMAGES_OF_A_CLUSTER_MAX: usize = 20;
+const CLUSTER_CORRUPTIONS_MAX: usize = 20;
 
 /// Time allowed for automatic repair before the member's advice is followed.
 const SELF_REPAIR_TIME: Duration = Duration::from_secs(5);
@@ -32,61 +32,61 @@ const SELF_REPAIR_TIME: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug)]
-enum Damage {
+enum Corruption {
     BytesChanged,
     Cut,
     Deleted,
     /// Replaced by an older version of the file.
     Old,
-    OfAnotherMember,
+    FromAnotherMember,
     /// Simulates a read error, even for root.
     Unreadable,
 }
 
-const ALL: [Damage; 6] = [
-    Damage::BytesChanged,
-    Damage::Cut,
-    Damage::Deleted,
-    Damage::Old,
-    Damage::OfAnotherMember,
-    Damage::Unreadable,
+const ALL: [Corruption; 6] = [
+    Corruption::BytesChanged,
+    Corruption::Cut,
+    Corruption::Deleted,
+    Corruption::Old,
+    Corruption::FromAnotherMember,
+    Corruption::Unreadable,
 ];
 
 pub(crate) async fn corrupt_blocks_are_repaired_automatically_or_by_advice() {
-    damage_files(&raft(), 1, |path| path.starts_with("data/chains")).await;
+    corrupt_files(&raft(), 1, |path| path.starts_with("data/chains")).await;
 }
 
 pub(crate) async fn corrupt_raft_log_is_repaired_automatically_or_by_advice() {
-    damage_files(&raft(), 2, |path| !path.starts_with("data")).await;
+    corrupt_files(&raft(), 2, |path| !path.starts_with("data")).await;
 }
 
 pub(crate) async fn other_corrupt_files_are_repaired_automatically_or_by_advice() {
-    damage_files(&raft(), 3, |path| {
+    corrupt_files(&raft(), 3, |path| {
         path.starts_with("data") && !path.starts_with("data/chains")
     })
     .await;
 }
 
-pub(crate) async fn any_damaged_file_of_a_bft_member_is_mended_or_named_with_a_step_that_works() {
-    damage_files(&ClusterSpec::bft(4), 4, |_| true).await;
+pub(crate) async fn any_damaged_file_of_bft_member_is_repaired_or_reported() {
+    corrupt_files(&ClusterSpec::bft(4), 4, |_| true).await;
 }
 
 fn raft() -> ClusterSpec {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     spec.options.snapshot_interval_size = 64 << 10;
     spec
 }
 
-async fn damage_files(spec: &ClusterSpec, seed: u64, chosen: fn(&Path) -> bool) {
+async fn corrupt_files(spec: &ClusterSpec, seed: u64, chosen: fn(&Path) -> bool) {
     let mut random = StdRng::seed_from_u64(number("ORDAIN_SEED", 0) << 8 | seed);
-    let damages = number("ORDAIN_DAMAGES", DAMAGES);
-    for first in (0..damages).step_by(DAMAGES_OF_A_CLUSTER_MAX) {
-        let rounds = first..damages.min(first + DAMAGES_OF_A_CLUSTER_MAX);
-        damage_cluster(spec, &mut random, rounds, chosen).await;
+    let damages = number("ORDAIN_DAMAGES", CORRUPTIONS);
+    for first in (0..damages).step_by(CLUSTER_CORRUPTIONS_MAX) {
+        let rounds = first..damages.min(first + CLUSTER_CORRUPTIONS_MAX);
+        corrupt_cluster(spec, &mut random, rounds, chosen).await;
     }
 }
 
-async fn damage_cluster(
+async fn corrupt_cluster(
     spec: &ClusterSpec,
     random: &mut StdRng,
     rounds: Range<usize>,
@@ -100,24 +100,27 @@ async fn damage_cluster(
         let member = random.random_range(0..count);
         let others: Vec<usize> = (0..count).filter(|other| *other != member).collect();
         let load = Load::start(&cluster, &others, &oracle, LoadSpec::default());
-        load.goes_on(50).await;
+        load.wait_for_progress(50).await;
         cluster.members[member].node.kill();
         let folder = cluster.members[member].folder().to_owned();
         let files = written_files(&folder, chosen);
         let file = files.choose(random).expect("a file");
-        let damage = *ALL
+        let corruption = *ALL
             .choose(random)
             .expect("the list of faults should not be empty");
-        eprintln!("round {round}: member {member}, {}: {damage:?}", file.display());
+        eprintln!(
+            "round {round}: member {member}, {}: {corruption:?}",
+            file.display()
+        );
         let other = cluster.members[others[0]].folder().join(file);
         apply(
             random,
-            damage,
+            corruption,
             &folder.join(file),
             &old.join(member.to_string()).join(file),
             &other,
         );
-        load.goes_on(50).await;
+        load.wait_for_progress(50).await;
         Repair {
             cluster: &mut cluster,
             oracle: &oracle,
@@ -127,7 +130,7 @@ async fn damage_cluster(
         .await;
         load.stop().await;
         cluster.agree(&cluster.all(), &oracle).await;
-        keep_old(&folder, &old.join(member.to_string()));
+        save_old_copy(&folder, &old.join(member.to_string()));
     }
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }
@@ -153,23 +156,25 @@ fn written_files(folder: &Path, chosen: fn(&Path) -> bool) -> Vec<PathBuf> {
     found
 }
 
-fn apply(random: &mut StdRng, damage: Damage, file: &Path, old: &Path, other: &Path) {
-    match damage {
-        Damage::BytesChanged => change_bytes(random, file),
-        Damage::Cut => {
+fn apply(random: &mut StdRng, corruption: Corruption, file: &Path, old: &Path, other: &Path) {
+    match corruption {
+        Corruption::BytesChanged => change_bytes(random, file),
+        Corruption::Cut => {
             let opened = fs::OpenOptions::new().write(true).open(file).expect("a file");
             let len = opened.metadata().expect("a length").len();
             opened
                 .set_len(random.random_range(0..=len))
                 .expect("a shorter file");
         }
-        Damage::Old if old.is_file() => replace(file, old),
-        Damage::OfAnotherMember if other.is_file() => replace(file, other),
-        Damage::Unreadable => {
+        Corruption::Old if old.is_file() => replace(file, old),
+        Corruption::FromAnotherMember if other.is_file() => replace(file, other),
+        Corruption::Unreadable => {
             fs::remove_file(file).expect("removed");
             fs::create_dir(file).expect("a folder should replace the file");
         }
-        Damage::Deleted | Damage::Old | Damage::OfAnotherMember => fs::remove_file(file).expect("removed"),
+        Corruption::Deleted | Corruption::Old | Corruption::FromAnotherMember => {
+            fs::remove_file(file).expect("removed");
+        }
     }
 }
 
@@ -195,8 +200,8 @@ fn change_bytes(random: &mut StdRng, file: &Path) {
     opened.write_all(&bytes[..count]).expect("written");
 }
 
-/// Saves a copy of the member's current files for [`Damage::Old`].
-fn keep_old(folder: &Path, old: &Path) {
+/// Saves a copy of the member's current files for [`Corruption::Old`].
+fn save_old_copy(folder: &Path, old: &Path) {
     let _ = fs::remove_dir_all(old);
     for file in written_files(folder, |_| true) {
         let to = old.join(&file);
@@ -216,16 +221,16 @@ struct Repair<'a> {
 impl Repair<'_> {
     async fn run(mut self) {
         if !self.starts().await {
-            self.start_anew().await;
+            self.start_from_scratch().await;
         }
-        let began = Instant::now();
+        let started_at = Instant::now();
         while !self.takes_part().await {
             assert!(
-                began.elapsed() < 2 * TIMEOUT,
+                started_at.elapsed() < 2 * TIMEOUT,
                 "the member did not recover: {}",
-                self.told()
+                self.channel_info()
             );
-            if began.elapsed() > SELF_REPAIR_TIME {
+            if started_at.elapsed() > SELF_REPAIR_TIME {
                 self.follow_advice().await;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -236,10 +241,10 @@ impl Repair<'_> {
     async fn starts(&mut self) -> bool {
         let member = &mut self.cluster.members[self.member];
         member.node.launch();
-        let began = Instant::now();
+        let started_at = Instant::now();
         while member.node.is_running() && !member.node.log().contains(READY) {
             assert!(
-                began.elapsed() < TIMEOUT,
+                started_at.elapsed() < TIMEOUT,
                 "the node neither became ready nor exited"
             );
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -259,7 +264,7 @@ impl Repair<'_> {
     }
 
     /// Follows the lost-disk procedure of `docs/operating/recover.md`.
-    async fn start_anew(&mut self) {
+    async fn start_from_scratch(&mut self) {
         self.cluster.members[self.member].wipe();
         self.cluster.members[self.member].node.start();
         self.cluster.join(&[self.member]).await;
@@ -272,23 +277,23 @@ impl Repair<'_> {
         let envelope = self.cluster.signer().transaction(b"mended"[..].into()).bytes;
         info.consensus_relation == "consenter" && info.status == "active" && {
             self.oracle.sent(&envelope);
-            let answer = self.cluster.submit(self.member, envelope.clone()).await;
-            if answer.is_ok() {
+            let response = self.cluster.submit(self.member, envelope.clone()).await;
+            if response.is_ok() {
                 self.oracle.acknowledged(&envelope);
             }
-            answer.is_ok() && !self.told().contains("next: ")
+            response.is_ok() && !self.channel_info().contains("next: ")
         }
     }
 
     /// Returns the channel info that operators see at this member.
-    fn told(&self) -> String {
+    fn channel_info(&self) -> String {
         self.cluster.channel_info(self.member, self.cluster.channel())
     }
 
     async fn follow_advice(&self) {
-        let told = self.told();
+        let info = self.channel_info();
         let through = (self.member + 1) % self.cluster.all().len();
-        if told.contains("ordain channel remove") {
+        if info.contains("ordain channel remove") {
             let admin = self.cluster.members[self.member].addresses().admin.to_string();
             let connection = self.cluster.connection_file(self.member).display().to_string();
             let channel = self.cluster.channel().as_str();
@@ -304,8 +309,8 @@ impl Repair<'_> {
             ]);
             assert!(removed.status.success(), "{removed:?}");
             self.cluster.join(&[self.member]).await;
-        } else if told.contains("add it again") {
-            self.cluster.mend(through, self.member);
+        } else if info.contains("add it again") {
+            self.cluster.remove_and_add(through, self.member);
         }
     }
 }

@@ -40,8 +40,8 @@ fn join(cluster: &Cluster, node: usize, how: &[&str]) -> Result<(), String> {
     let Output { status, stderr, .. } = join_command(cluster, node, how)
         .output()
         .expect("the process should run");
-    let said = String::from_utf8_lossy(&stderr).into_owned();
-    status.success().then_some(()).ok_or(said)
+    let printed = String::from_utf8_lossy(&stderr).into_owned();
+    status.success().then_some(()).ok_or(printed)
 }
 
 async fn newest(cluster: &Cluster, node: usize) -> SealedBlock {
@@ -103,13 +103,13 @@ fn warning(cluster: &Cluster, node: usize, more: &[&str]) -> String {
 
 pub(crate) async fn recent_joiner_follows_then_orders_once_added() {
     let oracle = oracle();
-    let mut cluster = with_history(ClusterSpec::of(3), &oracle).await;
+    let mut cluster = with_history(ClusterSpec::with_members(3), &oracle).await;
     let admin = cluster.members[3].addresses().admin.to_string();
     assert!(warning(&cluster, 3, &[]).contains("cannot determine whether"));
-    let said = warning(&cluster, 3, &["--node-admin", &admin]);
+    let printed = warning(&cluster, 3, &["--node-admin", &admin]);
     assert!(
-        said.contains("the node has not joined the channel and has 0 of"),
-        "{said}"
+        printed.contains("the node has not joined the channel and has 0 of"),
+        "{printed}"
     );
 
     join(&cluster, 3, &["--recent"]).expect("the node should join");
@@ -120,7 +120,9 @@ pub(crate) async fn recent_joiner_follows_then_orders_once_added() {
             .contains("verified using 2 of 3 consenters")
     );
     cluster.orders(&[0], &oracle).await;
-    cluster.until_height(3, cluster.height_beside(3).await).await;
+    cluster
+        .until_height(3, cluster.highest_other_height(3).await)
+        .await;
     assert_eq!(warning(&cluster, 3, &["--node-admin", &admin]), "");
     let again = join(&cluster, 3, &["--recent"]).expect_err("it has the channel");
     assert!(again.contains("already exists"), "{again}");
@@ -130,7 +132,7 @@ pub(crate) async fn recent_joiner_follows_then_orders_once_added() {
 
 pub(crate) async fn recent_join_without_majority_requires_operator_hash() {
     let oracle = oracle();
-    let mut cluster = with_history(ClusterSpec::of(3), &oracle).await;
+    let mut cluster = with_history(ClusterSpec::with_members(3), &oracle).await;
     // The node is a consenter before it joins.
     cluster.add(0, 3).await;
     cluster.orders(&[0, 0], &oracle).await;
@@ -194,10 +196,10 @@ pub(crate) async fn bft_member_that_joined_recent_recognises_duplicates() {
 pub(crate) async fn crash_during_recent_join_leaves_follower_or_nothing() {
     const CRASHES: u32 = 8;
     let oracle = oracle();
-    let mut cluster = with_history(ClusterSpec::of(1), &oracle).await;
-    let began = Instant::now();
+    let mut cluster = with_history(ClusterSpec::with_members(1), &oracle).await;
+    let started_at = Instant::now();
     join(&cluster, 1, &["--recent"]).expect("the node should join");
-    let whole: Duration = began.elapsed();
+    let whole: Duration = started_at.elapsed();
     for crash in 1..=CRASHES {
         cluster
             .admin(1)
@@ -220,7 +222,9 @@ pub(crate) async fn crash_during_recent_join_leaves_follower_or_nothing() {
             join(&cluster, 1, &["--recent"]).expect("the node should join");
         }
         cluster.orders(&[0], &oracle).await;
-        cluster.until_height(1, cluster.height_beside(1).await).await;
+        cluster
+            .until_height(1, cluster.highest_other_height(1).await)
+            .await;
     }
     cluster.assert_no_error();
 }

@@ -25,7 +25,7 @@ const OTHER: &str = "other";
 const MESSAGE_BYTES_MAX: usize = 100 << 20;
 
 /// Delay before a message is resent.
-const SEND_PAUSE: Duration = Duration::from_millis(300);
+const RESEND_DELAY: Duration = Duration::from_millis(300);
 
 /// Error returned to a caller whose certificate does not belong to a member.
 const NOT_AUTHORIZED: &str = "certificate extracted from TLS connection isn't authorized";
@@ -49,12 +49,12 @@ impl Field {
             oracle: oracle(),
             other: oracle(),
         };
-        field.goes_on().await;
+        field.assert_progress().await;
         field
     }
 
     /// Asserts that the targeted node orders on both channels and that no process has panicked.
-    async fn goes_on(&self) {
+    async fn assert_progress(&self) {
         let other = ChannelId::parse(OTHER).expect("the channel name should be valid");
         self.cluster.orders(&[0, 1, 2], &self.oracle).await;
         let signer = self.cluster.signer_of(&other);
@@ -62,9 +62,9 @@ impl Field {
         self.cluster.assert_no_panic();
     }
 
-    /// Like `goes_on`, and also asserts that all nodes have the same chain.
+    /// Like `assert_progress`, and also asserts that all nodes have the same chain.
     async fn assert_converged(&self) {
-        self.goes_on().await;
+        self.assert_progress().await;
         self.cluster.assert_converged(&[0, 1, 2], &self.oracle).await;
     }
 
@@ -80,14 +80,14 @@ impl Field {
         let status = peer.send(messages).await;
         assert_refused(what, &status);
         self.until_counted(what, before).await;
-        self.goes_on().await;
+        self.assert_progress().await;
         status
     }
 
     /// Asserts that node 0 counts a rejection of this message from node 1. The stream may stay open, because the
     /// member's other messages are unaffected. Rejection logging is rate-limited, so the message is resent until it is
     /// logged.
-    async fn takes_no_notice_of(&self, what: &str, message: Bytes) {
+    async fn assert_rejects(&self, what: &str, message: Bytes) {
         let before = self.refusals();
         let peer = PeerConnection::open(&self.cluster, 0, &self.member()).await;
         let mut call = peer.call().await;
@@ -97,7 +97,7 @@ impl Field {
         let sending = async {
             // Sending fails once the node has closed the stream.
             while call.send(message.clone()).await.is_ok() {
-                tokio::time::sleep(SEND_PAUSE).await;
+                tokio::time::sleep(RESEND_DELAY).await;
             }
             std::future::pending::<()>().await;
         };
@@ -136,7 +136,7 @@ fn telling(members: usize) -> ClusterSpec {
     let variable = ("FABRIC_LOGGING_SPEC".to_owned(), logging.to_owned());
     let mut spec = ClusterSpec {
         variables: vec![variable],
-        ..ClusterSpec::of(members)
+        ..ClusterSpec::with_members(members)
     };
     spec.options.election_tick = 50;
     spec
@@ -177,16 +177,16 @@ pub(crate) async fn callers_without_member_certificate_are_rejected() {
         let status = peer.send(std::slice::from_ref(&message)).await;
         assert_not_authorized(&status);
         field.until_counted("a caller that is no member", before).await;
-        field.goes_on().await;
+        field.assert_progress().await;
     }
     let before = field.refusals();
-    let authority = std::fs::read(field.member().authority).expect("a certificate");
+    let ca = std::fs::read(field.member().ca).expect("a certificate");
     let target = Target {
         address: field.cluster.members[0].addresses().client.clone(),
-        tls: Some(client::tls::ClientTls::new(&authority, None).expect("TLS settings")),
+        tls: Some(client::tls::ClientTls::new(&ca, None).expect("TLS settings")),
     };
-    let nobody = RawConnection::open_to(&target, WINDOW_BYTES).await;
-    let mut call = nobody.call_path("/orderer.Cluster/Step").await;
+    let anonymous = RawConnection::open_to(&target, WINDOW_BYTES).await;
+    let mut call = anonymous.call_path("/orderer.Cluster/Step").await;
     let _ = call.send(message).await;
     assert_refused("a caller without certificate", &call.outcome().await.status);
     field.until_counted("a caller without certificate", before).await;
@@ -213,9 +213,9 @@ pub(crate) async fn undecodable_messages_are_rejected() {
     ];
     for (what, payload) in nonsense {
         field
-            .takes_no_notice_of(what, peer::consensus_bytes(CHANNEL, payload))
+            .assert_rejects(what, peer::consensus_bytes(CHANNEL, payload))
             .await;
-        field.goes_on().await;
+        field.assert_progress().await;
     }
     field.assert_converged().await;
 }
@@ -252,17 +252,17 @@ pub(crate) async fn messages_of_a_removed_member_are_refused() {
     };
     let message = peer::consensus(CHANNEL, &from_fourth);
     let peer = PeerConnection::open(&field.cluster, 0, &files).await;
-    let mut begun = peer.call().await;
-    begun
+    let mut started = peer.call().await;
+    started
         .send(message.clone())
         .await
         .expect("a member should be able to send");
     let before = field.refusals();
     field.cluster.remove(0, 3).await;
-    field.goes_on().await;
+    field.assert_progress().await;
     // Test both the existing stream and a new one.
-    let _ = begun.send(message.clone()).await;
-    let ended = tokio::time::timeout(Duration::from_secs(10), begun.outcome()).await;
+    let _ = started.send(message.clone()).await;
+    let ended = tokio::time::timeout(Duration::from_secs(10), started.outcome()).await;
     assert_refused(
         "a stream of a removed member",
         &ended.expect("the stream ends").status,
@@ -282,9 +282,9 @@ pub(crate) async fn messages_impersonating_another_member_are_rejected() {
         };
         let what = format!("a message from {from}");
         field
-            .takes_no_notice_of(&what, peer::consensus(CHANNEL, &message))
+            .assert_rejects(&what, peer::consensus(CHANNEL, &message))
             .await;
-        field.goes_on().await;
+        field.assert_progress().await;
     }
     field.assert_converged().await;
 }
@@ -409,7 +409,7 @@ pub(crate) async fn invalid_raft_messages_are_rejected() {
     let leader = field.cluster.leader().await;
     for (what, message) in messages {
         field
-            .takes_no_notice_of(what, peer::consensus(CHANNEL, &message))
+            .assert_rejects(what, peer::consensus(CHANNEL, &message))
             .await;
     }
     assert_eq!(
@@ -483,7 +483,7 @@ pub(crate) async fn replayed_messages_change_nothing() {
             let _ = consensus.send(peer::consensus(CHANNEL, &message)).await;
         }
     }
-    field.goes_on().await;
+    field.assert_progress().await;
     assert_eq!(
         field.cluster.leader().await,
         leader,

@@ -18,7 +18,7 @@ const SECOND_MSP: &str = "SecondMSP";
 
 /// A member without a leader serves blocks, and rejects submissions with the reason.
 pub(crate) async fn leaderless_member_still_serves_administrators() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(2)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(2)).await;
     let oracle = oracle();
     cluster.orders(&[0, 1], &oracle).await;
     let update = cluster.batch_update(0).await;
@@ -59,12 +59,12 @@ fn second_organisation(cluster: &Cluster, node: usize) -> OrgPaths {
 }
 
 /// Gives a stopped node the identity and TLS files of that organisation. Its administrators do not change.
-fn hand_over(cluster: &Cluster, node: usize, second: &OrgPaths) -> TlsFiles {
+fn move_to_organisation(cluster: &Cluster, node: usize, second: &OrgPaths) -> TlsFiles {
     let member = &cluster.members[node];
     let name = format!("o.{SECOND_DOMAIN}");
     let tls = second.node_tls(&name);
     let files = TlsFiles {
-        authority: tls.join("ca.crt"),
+        ca: tls.join("ca.crt"),
         certificate: tls.join("server.crt"),
         key: tls.join("server.key"),
     };
@@ -91,11 +91,11 @@ fn hand_over(cluster: &Cluster, node: usize, second: &OrgPaths) -> TlsFiles {
 }
 
 pub(crate) async fn one_update_adds_organisation_ca_and_member() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(2).with_spares(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(2).with_spares(1)).await;
     let oracle = oracle();
     cluster.orders(&[0, 1], &oracle).await;
     let second = second_organisation(&cluster, 2);
-    let files = hand_over(&cluster, 2, &second);
+    let files = move_to_organisation(&cluster, 2, &second);
     let address = cluster.members[2].addresses().cluster.clone();
     let org = GenesisOrg {
         name: SECOND_MSP.to_owned(),
@@ -149,7 +149,7 @@ async fn rotate(cluster: &mut Cluster, through: usize, node: usize) {
 
 /// The new member recognises no peer: the genesis block lists only certificates that have since been replaced.
 pub(crate) async fn member_joins_with_genesis_after_all_peers_rotated() {
-    let mut cluster = Cluster::new(&ClusterSpec::of(5));
+    let mut cluster = Cluster::new(&ClusterSpec::with_members(5));
     let (there, oracle) = ([0, 1, 2, 3], oracle());
     cluster.launch(&there);
     cluster.join(&there).await;
@@ -174,7 +174,7 @@ pub(crate) async fn member_joins_with_genesis_after_all_peers_rotated() {
 }
 
 pub(crate) async fn five_of_seven_form_quorum_with_one_outdated_member() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(7)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(7)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
     // From here on, this node has an outdated member set.

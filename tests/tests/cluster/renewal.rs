@@ -26,7 +26,7 @@ async fn with_new_files() -> (Cluster, Arc<Oracle>) {
     let interval = ["ORDERER_GENERAL_CERTRELOADINTERVAL", "200ms"].map(str::to_owned);
     let spec = ClusterSpec {
         variables: vec![interval.into()],
-        ..ClusterSpec::of(3)
+        ..ClusterSpec::with_members(3)
     };
     let (cluster, oracle) = (Cluster::start(&spec).await, oracle());
     cluster.orders(&ALL, &oracle).await;
@@ -41,10 +41,10 @@ async fn with_new_files() -> (Cluster, Arc<Oracle>) {
 }
 
 /// Keeps ordering for longer than a leader needs to detect that it is isolated.
-async fn goes_on_ordering(cluster: &Cluster, oracle: &Oracle) {
+async fn assert_keeps_ordering(cluster: &Cluster, oracle: &Oracle) {
     let long = cluster.spec().election_timeout() * 4;
-    let began = Instant::now();
-    while began.elapsed() < long {
+    let started_at = Instant::now();
+    while started_at.elapsed() < long {
         cluster.orders(&ALL, oracle).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -75,13 +75,13 @@ async fn restart(cluster: &mut Cluster, node: usize) {
 
 pub(crate) async fn new_files_are_harmless_and_adopted_one_by_one() {
     let (mut cluster, oracle) = with_new_files().await;
-    goes_on_ordering(&cluster, &oracle).await;
+    assert_keeps_ordering(&cluster, &oracle).await;
     // A config block reloads the CAs, but must not reload the node's own files.
     cluster.set_batch_count(0, 7).await;
-    goes_on_ordering(&cluster, &oracle).await;
+    assert_keeps_ordering(&cluster, &oracle).await;
     for node in ALL {
-        let told = cluster.members[node].node.stderr().matches(WAITS).count();
-        assert_eq!(told, 1, "node {node} should log this once");
+        let count = cluster.members[node].node.stderr().matches(WAITS).count();
+        assert_eq!(count, 1, "node {node} should log this once");
     }
     for node in followers_first(&cluster).await {
         let files = cluster.second_tls_files(node);
@@ -139,7 +139,7 @@ pub(crate) async fn renewal_by_adding_new_and_removing_old_members() {
 
 /// No config update can be ordered in this state, so recovery starts by restoring the old files.
 pub(crate) async fn premature_majority_restart_advises_restoring_old_files() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let old = [1, 2].map(|node| (node, cluster.members[node].tls_files()));
     let kept = cluster.folder().join("kept");
     std::fs::create_dir(&kept).expect("a folder");
@@ -158,9 +158,9 @@ pub(crate) async fn premature_majority_restart_advises_restoring_old_files() {
         .arg(cluster.connection_file_of("all", &ALL))
         .output()
         .expect("ordain should run");
-    let told = String::from_utf8_lossy(&doctor.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&doctor.stdout).into_owned();
     let advice = "next: first restore the old certificates and keys on a majority of the nodes";
-    assert!(told.contains(advice), "{told}");
+    assert!(stdout.contains(advice), "{stdout}");
     cluster.stop(&[1]);
     for (file, name) in [(&old[0].1.certificate, "crt"), (&old[0].1.key, "key")] {
         std::fs::copy(kept.join(format!("1.{name}")), file).expect("the old file");

@@ -18,7 +18,7 @@ const TWENTY: Restarts = Restarts {
 const ACKNOWLEDGED_MIN: usize = 21 * TWENTY.acknowledged;
 
 pub(crate) async fn twenty_simultaneous_restarts_cause_no_loss_or_errors() {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     // Shorten elections to 250 ms, because the test is about restarts.
     "25ms".clone_into(&mut spec.options.tick_interval);
     let mut cluster = Cluster::start(&spec).await;
@@ -31,7 +31,7 @@ pub(crate) async fn twenty_simultaneous_restarts_cause_no_loss_or_errors() {
 /// At level `accepted`, SUCCESS is returned before a majority has the envelope. A graceful shutdown must preserve that
 /// guarantee.
 pub(crate) async fn accepted_envelopes_survive_simultaneous_shutdown() {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     "25ms".clone_into(&mut spec.options.tick_interval);
     let mut cluster = Cluster::start(&spec).await;
     let few = Restarts {

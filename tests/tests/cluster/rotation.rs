@@ -15,7 +15,7 @@ use tests::fixture::http::Caller;
 use tests::fixture::metrics::Scrape;
 
 /// Number of acknowledgements that demonstrates progress.
-const GOES_ON: usize = 20;
+const PROGRESS_ACKS: usize = 20;
 
 fn reloading(spec: ClusterSpec) -> ClusterSpec {
     let interval = ["ORDERER_GENERAL_CERTRELOADINTERVAL", "200ms"].map(str::to_owned);
@@ -42,14 +42,14 @@ fn signed(cluster: &Cluster, arguments: &[&str]) -> Command {
 }
 
 /// Runs a command, which must exit with `status` and print all `parts`.
-fn assert_says(mut command: Command, status: i32, parts: &[&str]) -> String {
+fn assert_prints(mut command: Command, status: i32, parts: &[&str]) -> String {
     let output = command.output().expect("the process should run");
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert_eq!(output.status.code(), Some(status), "{command:?}: {said}");
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(status), "{command:?}: {printed}");
     for part in parts {
-        assert!(said.contains(part), "no {part:?} in:\n{said}");
+        assert!(printed.contains(part), "no {part:?} in:\n{printed}");
     }
-    said
+    printed
 }
 
 fn address(cluster: &Cluster, node: usize) -> String {
@@ -72,7 +72,7 @@ async fn assert_rotated(cluster: &Cluster) {
             "{keys:?}"
         );
     }
-    assert_says(
+    assert_prints(
         signed(cluster, &["config", "rotate", "--yes"]),
         0,
         &["nothing to rotate"],
@@ -82,7 +82,7 @@ async fn assert_rotated(cluster: &Cluster) {
 async fn reports_new_key(cluster: &Cluster) -> bool {
     let tls = cluster.admin_tls_files();
     let shows = Some((tls.certificate.as_path(), tls.key.as_path()));
-    let caller = Caller::tls(&cluster.members[0].addresses().operations, &tls.authority, shows);
+    let caller = Caller::tls(&cluster.members[0].addresses().operations, &tls.ca, shows);
     let (_, metrics) = caller.get("/metrics").await.expect("the metrics");
     Scrape::parse(&metrics).value("ordain_new_key_pending") > 0.0
 }
@@ -90,7 +90,7 @@ async fn reports_new_key(cluster: &Cluster) -> bool {
 pub(crate) async fn one_command_rotates_all_keys_under_load() {
     let spec = ClusterSpec {
         settings: "Metrics:\n  Provider: prometheus\n".to_owned(),
-        ..ClusterSpec::of(3)
+        ..ClusterSpec::with_members(3)
     };
     let mut cluster = Cluster::start(&reloading(spec)).await;
     let (all, oracle) = (cluster.all(), oracle());
@@ -108,29 +108,29 @@ pub(crate) async fn one_command_rotates_all_keys_under_load() {
     for member in &cluster.members {
         member.node.wait_for("next: ordain config rotate", TIMEOUT);
     }
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     assert!(reports_new_key(&cluster).await);
     let noticed = ["server.crt has a new key", "next: ordain config rotate"];
-    assert_says(ordain(&cluster, &["doctor"]), 3, &noticed);
+    assert_prints(ordain(&cluster, &["doctor"]), 3, &noticed);
     let mut doctor = Command::new(binaries::orderer());
     doctor
         .arg("doctor")
         .env("FABRIC_CFG_PATH", cluster.members[0].folder());
-    let said = assert_says(doctor, 2, &noticed);
-    assert!(!said.contains("old certificate"), "{said}");
+    let printed = assert_prints(doctor, 2, &noticed);
+    assert!(!printed.contains("old certificate"), "{printed}");
 
     let steps = [
         "channel fixture: new keys of",
         "channel alone",
         "will stall until",
     ];
-    assert_says(signed(&cluster, &["config", "rotate", "--dry-run"]), 0, &steps);
+    assert_prints(signed(&cluster, &["config", "rotate", "--dry-run"]), 0, &steps);
     let unsigned = [
         "missing signatures from OrdererMSP",
         "nothing was submitted",
         "--output",
     ];
-    assert_says(
+    assert_prints(
         ordain(
             &cluster,
             &["config", "rotate", "--yes", "--sign-as", "connection-all.json"],
@@ -145,10 +145,10 @@ pub(crate) async fn one_command_rotates_all_keys_under_load() {
         "nothing is changed so far"
     );
 
-    assert_says(signed(&cluster, &["config", "rotate", "--yes"]), 0, &[]);
+    assert_prints(signed(&cluster, &["config", "rotate", "--yes"]), 0, &[]);
     assert_rotated(&cluster).await;
     assert!(!reports_new_key(&cluster).await);
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.stop(&[2]);
     cluster.members[2].node.start();
@@ -164,7 +164,7 @@ pub(crate) async fn one_command_rotates_all_keys_under_load() {
 }
 
 pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let [first, second] = [0, 1].map(|node| address(&cluster, node));
     let old = cluster
@@ -183,12 +183,14 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
     // With one node down, rotating another would lose the quorum.
     cluster.stop(&[2]);
     let is_missed = |info: &client::participation::ChannelInfo| {
-        info.consensus.as_ref().is_some_and(|told| told.missing() == [3])
+        info.consensus
+            .as_ref()
+            .is_some_and(|consensus| consensus.missing() == [3])
     };
     cluster.until_info(0, "node 2 is missed", is_missed).await;
-    let hasty = ["config", "rotate", &first, "--yes", "--timeout", "2s"];
-    assert_says(
-        signed(&cluster, &hasty),
+    let short_timeout = ["config", "rotate", &first, "--yes", "--timeout", "2s"];
+    assert_prints(
+        signed(&cluster, &short_timeout),
         1,
         &[
             "for the channels to refresh their active members",
@@ -202,18 +204,20 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
     // If other signatures are needed, the update is written to a file. The node is then out of service until the
     // command runs again.
     let written = ["updates/fixture.pb", "ordain config sign"];
-    assert_says(
+    assert_prints(
         ordain(&cluster, &["config", "rotate", "--output", "updates"]),
         0,
         &written,
     );
-    assert_says(
+    assert_prints(
         signed(&cluster, &["config", "sign", "updates/fixture.pb"]),
         0,
         &[],
     );
     let is_complete = |info: &client::participation::ChannelInfo| {
-        info.consensus.as_ref().is_some_and(|told| told.active.len() == 3)
+        info.consensus
+            .as_ref()
+            .is_some_and(|consensus| consensus.active.len() == 3)
     };
     cluster.until_info(1, "all are active", is_complete).await;
     let submit = [
@@ -224,13 +228,13 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
         "--orderer",
         &second,
     ];
-    assert_says(ordain(&cluster, &submit), 0, &[]);
+    assert_prints(ordain(&cluster, &submit), 0, &[]);
     cluster.until_follower(0).await;
     cluster.members[1].install(&cluster.second_tls_files(1));
-    let said = assert_says(signed(&cluster, &["config", "rotate", "--yes"]), 0, &[&second]);
+    let printed = assert_prints(signed(&cluster, &["config", "rotate", "--yes"]), 0, &[&second]);
     assert!(
-        said.starts_with(&first),
-        "the excluded node should be rotated first:\n{said}"
+        printed.starts_with(&first),
+        "the excluded node should be rotated first:\n{printed}"
     );
 
     // A node that was restarted with its new files too early.
@@ -238,7 +242,7 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
     cluster.members[2].install(&cluster.second_tls_files(2));
     cluster.members[2].node.start();
     cluster.until_follower(2).await;
-    assert_says(
+    assert_prints(
         signed(&cluster, &["config", "rotate", "--yes"]),
         0,
         &["already uses these keys"],
@@ -279,7 +283,7 @@ pub(crate) async fn bft_rotation_restarts_only_for_enrolment_keys() {
     assert!(rotate.wait().expect("the operation should finish").success());
     assert_eq!(restarts, 1);
     assert_rotated(&cluster).await;
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     // The quorum now needs every node that has new keys.
     cluster.stop(&[2]);

@@ -48,15 +48,15 @@ async fn follow(connection: &Path, cursor: &Path, count: usize, seen: &mut Seen)
     for _ in 0..count {
         let transaction = transactions.next().await.expect("a transaction");
         let transaction = transaction.expect("one more transaction");
-        let place = (transaction.block, transaction.index);
-        let before = seen.insert(place, transaction.tx_id.to_string());
-        assert_eq!(before, None, "{place:?} came twice");
+        let position = (transaction.block, transaction.index);
+        let before = seen.insert(position, transaction.tx_id.to_string());
+        assert_eq!(before, None, "{position:?} came twice");
         transactions.save_cursor().expect("a saved cursor");
     }
 }
 
 pub(crate) async fn submissions_are_ordered_and_read_once_despite_killed_nodes() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let connection = connection_file(&cluster);
     let client = Client::open(&connection).expect("a client");
     let (receipts, stop) = (Receipts::default(), Arc::new(AtomicBool::new(false)));
@@ -66,18 +66,18 @@ pub(crate) async fn submissions_are_ordered_and_read_once_despite_killed_nodes()
     }
     // After a disconnect, the client waits for envelopes that may still be ordered before it resends them. The wait is
     // shorter than for an unreachable node, because the client detects that the process has exited.
-    let time_max = Options::default().settle;
-    let goes_on = async |what: &str| {
+    let timeout = Options::default().settle;
+    let assert_progress = async |what: &str| {
         let count = || receipts.lock().expect("receipts").len();
         let wanted = count() + RECEIPTS;
-        until(what, time_max, || count() >= wanted).await;
+        until(what, timeout, || count() >= wanted).await;
     };
 
     let (cursor, mut seen) = (cluster.folder().join("seen.cursor"), Seen::new());
     for node in 0..3 {
-        goes_on("receipts before a kill").await;
+        assert_progress("receipts before a kill").await;
         cluster.members[node].node.kill();
-        goes_on("receipts without a node").await;
+        assert_progress("receipts without a node").await;
         follow(&connection, &cursor, RUN, &mut seen).await;
         cluster.launch(&[node]);
         cluster.until_consenter(node).await;
@@ -90,11 +90,11 @@ pub(crate) async fn submissions_are_ordered_and_read_once_despite_killed_nodes()
 
     let receipts = receipts.lock().expect("receipts").clone();
     follow(&connection, &cursor, receipts.len() - seen.len(), &mut seen).await;
-    let told = receipts
+    let reported = receipts
         .iter()
         .map(|receipt| ((receipt.block, receipt.index), receipt.tx_id.to_string()));
     assert_eq!(
-        told.collect::<Seen>(),
+        reported.collect::<Seen>(),
         seen,
         "receipts should match the delivered transactions"
     );

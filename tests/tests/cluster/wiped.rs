@@ -11,11 +11,11 @@ use tests::oracle::Oracle;
 
 /// How long to confirm that no leader is elected while one of the two running nodes may not vote. Spans several
 /// election timeouts.
-const NOBODY_LEADS: Duration = Duration::from_secs(4);
+const LEADERLESS_PERIOD: Duration = Duration::from_secs(4);
 
 /// Starts three members, orders some blocks, stops the last member and applies `wipe` to it.
 async fn with_one_wiped(oracle: &Oracle, wipe: impl Fn(&Cluster, usize)) -> Cluster {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     cluster.orders(&cluster.all(), oracle).await;
     cluster.agree(&cluster.all(), oracle).await;
     for member in &mut cluster.members {
@@ -27,7 +27,7 @@ async fn with_one_wiped(oracle: &Oracle, wipe: impl Fn(&Cluster, usize)) -> Clus
 
 /// Asserts that the newly started `nodes` elect no leader, because too few of them may vote.
 pub(crate) async fn assert_does_not_vote(cluster: &Cluster, nodes: &[usize]) {
-    tokio::time::sleep(NOBODY_LEADS).await;
+    tokio::time::sleep(LEADERLESS_PERIOD).await;
     for node in nodes {
         let log = cluster.members[*node].node.log();
         assert!(
@@ -38,7 +38,7 @@ pub(crate) async fn assert_does_not_vote(cluster: &Cluster, nodes: &[usize]) {
 }
 
 /// Removes and re-adds a node that reports a lost log, and waits until it votes.
-pub(crate) async fn mend(cluster: &Cluster, oracle: &Oracle, node: usize) {
+pub(crate) async fn repair(cluster: &Cluster, oracle: &Oracle, node: usize) {
     cluster.orders(&[0, 1], oracle).await;
     // The node detects the loss once it hears from the leader.
     let height = cluster.equal_heights(&[0, 1], cluster.channel()).await;
@@ -49,7 +49,7 @@ pub(crate) async fn mend(cluster: &Cluster, oracle: &Oracle, node: usize) {
     cluster
         .until_info(0, "two members that are alive", two_are_alive)
         .await;
-    cluster.mend(0, node);
+    cluster.remove_and_add(0, node);
     cluster.until_consenter(node).await;
     cluster.orders(&[0, 1, node], oracle).await;
 }
@@ -69,7 +69,7 @@ pub(crate) async fn wiped_node_does_not_vote_until_repaired() {
     cluster.join(&[2]).await;
     assert_does_not_vote(&cluster, &[0, 2]).await;
     cluster.members[1].node.start();
-    mend(&cluster, &oracle, 2).await;
+    repair(&cluster, &oracle, 2).await;
     assert_counts(&mut cluster, &oracle).await;
 }
 
@@ -80,7 +80,7 @@ pub(crate) async fn node_without_log_does_not_vote_until_repaired() {
     assert_does_not_vote(&cluster, &[0, 2]).await;
     cluster.assert_stale_reads(2);
     cluster.members[1].node.start();
-    mend(&cluster, &oracle, 2).await;
+    repair(&cluster, &oracle, 2).await;
     assert_counts(&mut cluster, &oracle).await;
 }
 
@@ -98,7 +98,7 @@ fn restart_wiped(cluster: &mut Cluster, node: usize) {
 }
 
 pub(crate) async fn wiped_member_catches_up_with_readded_leader() {
-    let mut cluster = Cluster::start(&with_default_suspicion(ClusterSpec::of(3))).await;
+    let mut cluster = Cluster::start(&with_default_suspicion(ClusterSpec::with_members(3))).await;
     let oracle = oracle();
     for node in [0, 1] {
         cluster.remove(2, node).await;
@@ -134,7 +134,7 @@ async fn with_founder_wiped(mut cluster: Cluster, oracle: &Oracle) -> Cluster {
 
 /// The genesis block does not contain the address of any other node, so the command must choose a later block.
 pub(crate) async fn wiped_founder_joins_with_newest_config_block() {
-    let spec = with_default_suspicion(ClusterSpec::of(1).with_spares(2));
+    let spec = with_default_suspicion(ClusterSpec::with_members(1).with_spares(2));
     let oracle = oracle();
     let cluster = with_founder_wiped(Cluster::new(&spec), &oracle).await;
     let genesis = cluster.folder().join("founder.block");
@@ -161,7 +161,7 @@ pub(crate) async fn wiped_founder_joins_with_newest_config_block() {
 
 /// The genesis block lists one consenter, but the endpoints of all nodes.
 pub(crate) async fn wiped_founder_finds_channel_at_other_endpoints() {
-    let mut spec = with_default_suspicion(ClusterSpec::of(1).with_spares(2));
+    let mut spec = with_default_suspicion(ClusterSpec::with_members(1).with_spares(2));
     spec.addresses = (0..3).map(|_| local_addresses()).collect();
     spec.endpoints = Some(spec.addresses.iter().map(|node| node.client.clone()).collect());
     let oracle = oracle();
@@ -175,7 +175,7 @@ pub(crate) async fn wiped_founder_finds_channel_at_other_endpoints() {
 /// `docs/spec/dropin.md` §5: a stopped node whose snapshot folder was deleted, its log kept.
 pub(crate) async fn deleted_snapshots_are_recreated() {
     let oracle = oracle();
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     spec.options.snapshot_interval_size = 1 << 10;
     let mut cluster = Cluster::start(&spec).await;
     let all = cluster.all();

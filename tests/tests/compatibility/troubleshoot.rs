@@ -40,7 +40,7 @@ fn sources() -> Vec<String> {
 fn collect(folder: &Path, files: &mut Vec<String>) {
     for entry in fs::read_dir(folder).expect("a folder of sources") {
         let path = entry.expect("the folder entry should be readable").path();
-        if is_of_tests(&path) {
+        if is_test_file(&path) {
             continue;
         }
         if path.is_dir() {
@@ -52,7 +52,7 @@ fn collect(folder: &Path, files: &mut Vec<String>) {
 }
 
 /// Messages that occur only in tests are ignored.
-fn is_of_tests(path: &Path) -> bool {
+fn is_test_file(path: &Path) -> bool {
     path.ends_with("tests") || path.ends_with("tests.rs")
 }
 
@@ -78,8 +78,8 @@ fn every_quoted_message_occurs_in_the_sources() {
     let page = fs::read_to_string(workspace().join(PAGE)).expect("the page");
     let (texts, sources) = (texts(&page), sources());
     assert!(texts.len() > 50, "only {} texts were found", texts.len());
-    let is_there = |text: &str| sources.iter().any(|source| is_in(source, text));
-    let absent: Vec<&str> = texts.into_iter().filter(|text| !is_there(text)).collect();
+    let exists = |text: &str| sources.iter().any(|source| is_in(source, text));
+    let absent: Vec<&str> = texts.into_iter().filter(|text| !exists(text)).collect();
     assert!(
         absent.is_empty(),
         "{PAGE}: these messages do not occur in the sources:\n  {}",
@@ -90,12 +90,12 @@ fn every_quoted_message_occurs_in_the_sources() {
 #[test]
 fn message_is_matched_piece_by_piece() {
     let source = joined("#[error(\"cannot open {file}: it \\\n    is gone\")]");
-    for (text, is_there) in [
+    for (text, exists) in [
         ("cannot open ...: it is gone", true),
         ("... is gone", true),
         ("cannot close ...", false),
     ] {
-        assert_eq!(is_in(&source, text), is_there, "{text}");
+        assert_eq!(is_in(&source, text), exists, "{text}");
     }
     assert_eq!(
         texts("| text | x |\n|---|---|\n| `a ...` | `b` |\n| `c` | d |\n"),

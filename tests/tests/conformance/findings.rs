@@ -36,11 +36,11 @@ impl Findings {
 
     /// Compares two lists, and reports missing and unexpected items.
     pub(crate) fn same_list(&mut self, what: &str, expected: &[String], got: &[String]) {
-        let lacking = expected.iter().filter(|line| !got.contains(line));
+        let missing = expected.iter().filter(|line| !got.contains(line));
         let surplus = got.iter().filter(|line| !expected.contains(line));
         let before = self.0.len();
         self.0
-            .extend(lacking.map(|line| format!("{what}: expected {line}, got nothing like it")));
+            .extend(missing.map(|line| format!("{what}: expected {line}, got nothing like it")));
         self.0
             .extend(surplus.map(|line| format!("{what}: expected nothing like it, got {line}")));
         if self.0.len() == before && expected != got {

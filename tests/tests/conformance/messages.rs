@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::ClusterMessage;
-use consensus::raft::core::{Action, ConfigInForce, Event, Notice, RaftCore, Start, Tip};
+use consensus::raft::core::{Action, ActiveConfig, Event, Notice, RaftCore, Start, Tip};
 use consensus::wal::LogState;
 use orderer::processor::Rules;
 use prost::Message;
@@ -52,12 +52,12 @@ struct Written {
 pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> Result<(), String> {
     let case: Case = parse(case)?;
     let mut member = Member::open(&folder.block(&case.genesis)?, ConsenterId(case.consenter))?;
-    for (place, received) in case.messages.iter().enumerate() {
+    for (index, received) in case.messages.iter().enumerate() {
         for _ in 0..received.ticks {
             member.step(Event::Tick)?;
         }
         let (message, raft) = read(received)?;
-        let what = format!("message {place}, {:?}", raft.r#type());
+        let what = format!("message {index}, {:?}", raft.r#type());
         member.sent.clear();
         if raft.r#type() == MessageType::Snap {
             member.leader_state.clone_from(&raft.snapshot);
@@ -65,7 +65,7 @@ pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> R
         let from = ConsenterId(received.from);
         let taken = member.step(Event::Received { from, message });
         taken.map_err(|reason| format!("{what}: {reason}"))?;
-        findings.verdict(&what, true, &member.has_answered(&raft));
+        findings.verdict(&what, true, &member.has_responded(&raft));
     }
     let line = |block: &Written| format!("{} {}", block.number, block.header_hash_hex);
     let expected: Vec<_> = case.blocks.iter().map(line).collect();
@@ -104,8 +104,8 @@ impl Member {
     fn open(genesis: &Block, id: ConsenterId) -> Result<Self, String> {
         let mut configs = Configs::default();
         let rules = configs.first(genesis)?;
-        let place = usize::try_from(id.0 - 1).map_err(|error| error.to_string())?;
-        let shown = consenters(&rules)?.swap_remove(place).client_tls_cert;
+        let index = usize::try_from(id.0 - 1).map_err(|error| error.to_string())?;
+        let shown = consenters(&rules)?.swap_remove(index).client_tls_cert;
         let config = config_of(&rules, &shown)?;
         let voters = (1..=config.consenters.len() as u64).collect();
         let (core, actions) = RaftCore::open(Start {
@@ -131,19 +131,19 @@ impl Member {
             written: Vec::new(),
             sent: Vec::new(),
         };
-        member.carry_out_all(actions)?;
+        member.execute_all(actions)?;
         Ok(member)
     }
 
     fn step(&mut self, event: Event) -> Result<(), String> {
         let mut actions = Vec::new();
         self.core.step(event, &self.checks, &mut actions);
-        self.carry_out_all(actions)
+        self.execute_all(actions)
     }
 
-    fn carry_out_all(&mut self, mut actions: Vec<Action>) -> Result<(), String> {
+    fn execute_all(&mut self, mut actions: Vec<Action>) -> Result<(), String> {
         while !actions.is_empty() {
-            let reports = actions.drain(..).map(|action| self.carry_out(action));
+            let reports = actions.drain(..).map(|action| self.execute(action));
             let reports: Vec<_> = reports.collect::<Result<_, _>>()?;
             for event in reports.into_iter().flatten() {
                 self.core.step(event, &self.checks, &mut actions);
@@ -153,7 +153,7 @@ impl Member {
     }
 
     /// Executes one action and returns the resulting event, if any.
-    fn carry_out(&mut self, action: Action) -> Result<Option<Event>, String> {
+    fn execute(&mut self, action: Action) -> Result<Option<Event>, String> {
         Ok(match action {
             Action::Persist { number, .. } => Some(Event::Persisted { number }),
             Action::WriteBlock { number, block, .. } => {
@@ -204,8 +204,8 @@ impl Member {
     }
 
     /// Checks that the sender of `message` got the expected response.
-    fn has_answered(&self, message: &raftpb::Message) -> Result<(), String> {
-        let answer = match message.r#type() {
+    fn has_responded(&self, message: &raftpb::Message) -> Result<(), String> {
+        let response = match message.r#type() {
             MessageType::App | MessageType::Snap => MessageType::AppResp,
             MessageType::Heartbeat => MessageType::HeartbeatResp,
             MessageType::PreVote => MessageType::PreVoteResp,
@@ -214,17 +214,17 @@ impl Member {
             MessageType::TimeoutNow => MessageType::Vote,
             _ => return Ok(()),
         };
-        let is_vote = matches!(answer, MessageType::PreVoteResp | MessageType::VoteResp);
-        let is_answer = |sent: &&raftpb::Message| sent.to == message.from && sent.r#type() == answer;
-        match self.sent.iter().find(is_answer) {
-            None => Err(format!("no {answer:?} was sent")),
+        let is_vote = matches!(response, MessageType::PreVoteResp | MessageType::VoteResp);
+        let is_response = |sent: &&raftpb::Message| sent.to == message.from && sent.r#type() == response;
+        match self.sent.iter().find(is_response) {
+            None => Err(format!("no {response:?} was sent")),
             Some(sent) if is_vote && sent.reject => Err("the vote was refused".to_owned()),
             Some(_) => Ok(()),
         }
     }
 }
 
-fn config_of(rules: &Rules, shown: &Bytes) -> Result<ConfigInForce, String> {
+fn config_of(rules: &Rules, shown: &Bytes) -> Result<ActiveConfig, String> {
     core_config(rules, shown)?.ok_or_else(|| "the channel is not one of raft".to_owned())
 }
 

@@ -19,13 +19,13 @@ struct Case {
     msps_from: String,
     expect: bool,
     #[serde(flatten)]
-    asked: Asked,
+    asked: Query,
 }
 
 /// The query to evaluate against the case's config.
 #[derive(Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
-enum Asked {
+enum Query {
     /// Whether the signers satisfy this policy, which is not part of the config.
     Signature {
         policy_b64: Base64,
@@ -61,24 +61,24 @@ pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> R
     let case: Case = parse(case)?;
     let bundle = folder.bundle(&case.msps_from)?;
     match case.asked {
-        Asked::Signature {
+        Query::Signature {
             policy_b64,
             policy_compiles,
             signers,
         } => {
             let tree = compile(&bundle, policy_b64.0);
             findings.verdict("compiles", policy_compiles, &tree.as_ref().map(drop));
-            let met = tree.and_then(|tree| evaluate(&tree, OWN, &signers));
-            findings.verdict("policy", case.expect, &met);
+            let result = tree.and_then(|tree| evaluate(&tree, OWN, &signers));
+            findings.verdict("policy", case.expect, &result);
         }
-        Asked::Path { policy_path, signers } => {
+        Query::Path { policy_path, signers } => {
             findings.verdict(
                 "policy",
                 case.expect,
                 &evaluate(bundle.policies(), &policy_path, &signers),
             );
         }
-        Asked::Principal {
+        Query::Principal {
             principal_b64,
             identity_b64,
         } => {

@@ -81,13 +81,13 @@ const REFUSED: [(&str, &str); 2] = [
 pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> Result<(), String> {
     let case: Case = parse(case)?;
     let cases = folder.cases("updates")?;
-    let current = config_in_force(folder, &cases, &case.channel_config_from)?;
+    let current = initial_config(folder, &cases, &case.channel_config_from)?;
     let node = folder.identity(NODE_MSP, NODE_FOLDER)?;
-    judge(folder, &case, &current, &node, findings)
+    validate(folder, &case, &current, &node, findings)
 }
 
 /// Returns a case's initial config, which comes from a block or from a previous update.
-fn config_in_force(folder: &Folder, cases: &[Named], path: &str) -> Result<Arc<Bundle>, String> {
+fn initial_config(folder: &Folder, cases: &[Named], path: &str) -> Result<Arc<Bundle>, String> {
     let origin = origin(cases, path)?;
     let genesis = folder.bundle(&origin)?;
     if origin == path {
@@ -113,7 +113,7 @@ fn origin(cases: &[Named], path: &str) -> Result<String, String> {
     Err(format!("{path} is derived from itself"))
 }
 
-fn judge(
+fn validate(
     folder: &Folder,
     case: &Case,
     current: &Arc<Bundle>,
@@ -220,7 +220,11 @@ fn compare_text(expected: &Expected, ours: &str, findings: &mut Findings) {
 }
 
 /// Extracts the config from the generated envelope, whose last update must be the received update.
-fn open_config(checked: &ValidEnvelope, received: &Bytes, findings: &mut Findings) -> Result<Made, String> {
+fn open_config(
+    checked: &ValidEnvelope,
+    received: &Bytes,
+    findings: &mut Findings,
+) -> Result<Applied, String> {
     let opened = Opened::open(checked.envelope.entry().clone()).map_err(|error| error.to_string())?;
     findings.equal(
         "header type",
@@ -231,14 +235,14 @@ fn open_config(checked: &ValidEnvelope, received: &Bytes, findings: &mut Finding
     let last_update = envelope.last_update.unwrap_or_default().encode_to_vec();
     findings.equal("last update", &hex::encode(received), &hex::encode(last_update));
     let config = envelope.config.ok_or("the envelope has no config")?;
-    Ok(Made {
+    Ok(Applied {
         config,
         data: opened.data,
     })
 }
 
 /// The result of applying an update.
-struct Made {
+struct Applied {
     config: Config,
     /// The serialized config envelope.
     data: Bytes,
@@ -249,7 +253,7 @@ fn compare_config(
     path: &str,
     case: &Case,
     current: &Bundle,
-    made: &Made,
+    made: &Applied,
     findings: &mut Findings,
 ) -> Result<(), String> {
     let expected = folder.bytes(path)?;
@@ -314,7 +318,7 @@ fn lines(config: &Config) -> Result<BTreeMap<String, String>, String> {
 }
 
 /// Checks that a block with this envelope passes commit validation.
-fn commit(checked: &ValidEnvelope, current: &Bundle, made: &Made, findings: &mut Findings) {
+fn commit(checked: &ValidEnvelope, current: &Bundle, made: &Applied, findings: &mut Findings) {
     let block = block::next(BlockNumber(1), &[0; 32], vec![checked.envelope.entry().clone()]);
     match validator::validate(current, &block) {
         Ok(bundle) if *bundle.config() == made.config => {}
@@ -329,7 +333,7 @@ fn again(
     rules: &Arc<Rules>,
     node: &SigningIdentity,
     members: &Members,
-    made: &Made,
+    made: &Applied,
     findings: &mut Findings,
 ) -> Result<(), String> {
     let update = config_update::last_update(&checked.envelope).map_err(|error| error.to_string())?;

@@ -26,7 +26,7 @@ const BLOCK_TIME: Duration = Duration::from_secs(1);
 const DEPOSIT: &str = "b214faa5";
 /// Wei per unit of the asset.
 const UNIT: u128 = 1_000_000_000;
-const END_TIME_MAX: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of requests per batch.
 const BATCH_MAX: usize = 50;
 /// Anvil has the key of this address and signs for it. The voters use the next four keys.
@@ -49,7 +49,7 @@ impl Drop for Anvil {
     fn drop(&mut self) {
         // Errors are ignored because the process is killed next.
         let _ = self.process.signal(Signal::TERM);
-        let _ = self.process.wait_for_end(END_TIME_MAX);
+        let _ = self.process.wait_for_end(STOP_TIMEOUT);
     }
 }
 
@@ -79,7 +79,7 @@ impl Anvil {
             process,
         };
         until("anvil answers", async || {
-            anvil.rpc.try_ask("eth_chainId", json!([])).await.is_some()
+            anvil.rpc.try_request("eth_chainId", json!([])).await.is_some()
         })
         .await;
         tokio::spawn(mine(anvil.rpc.clone(), Arc::clone(&anvil.mining)));
@@ -105,7 +105,7 @@ impl Anvil {
         let voters: Vec<_> = voters.iter().map(encode).collect();
         let data = [bytecode, &head, &voters.concat()].concat();
         let transaction = json!([{"from": DEPOSITOR, "data": data}]);
-        let hash = self.rpc.ask("eth_sendTransaction", transaction).await;
+        let hash = self.rpc.request("eth_sendTransaction", transaction).await;
         until("the contract is there", async || {
             self.receipt(&hash).await.is_some()
         })
@@ -116,7 +116,10 @@ impl Anvil {
     }
 
     async fn receipt(&self, hash: &Value) -> Option<Value> {
-        let receipt = self.rpc.try_ask("eth_getTransactionReceipt", json!([hash])).await;
+        let receipt = self
+            .rpc
+            .try_request("eth_getTransactionReceipt", json!([hash]))
+            .await;
         receipt.filter(|receipt| !receipt.is_null())
     }
 
@@ -129,7 +132,7 @@ impl Anvil {
         let mut hashes = Vec::new();
         for batch in deposits.chunks(BATCH_MAX) {
             hashes.extend(self.send_deposits(batch).await);
-            self.rpc.ask("evm_mine", json!([])).await;
+            self.rpc.request("evm_mine", json!([])).await;
         }
         let missing = self.missing(&hashes).await;
         assert!(missing.is_empty(), "deposits in no block: {missing:?}");
@@ -139,7 +142,7 @@ impl Anvil {
     async fn send_deposits(&self, deposits: &[(String, u64)]) -> Vec<Value> {
         let sent = self
             .rpc
-            .ask("eth_getTransactionCount", json!([DEPOSITOR, "latest"]))
+            .request("eth_getTransactionCount", json!([DEPOSITOR, "latest"]))
             .await;
         let transaction = |(nonce, (account, amount)): (u64, &(String, u64))| {
             json!([{
@@ -152,22 +155,22 @@ impl Anvil {
             }])
         };
         let transactions: Vec<_> = (number(&sent)..).zip(deposits).map(transaction).collect();
-        self.rpc.ask_all("eth_sendTransaction", &transactions).await
+        self.rpc.request_all("eth_sendTransaction", &transactions).await
     }
 
     /// Returns the indices of the transactions that are not in any block.
     pub(crate) async fn missing(&self, hashes: &[Value]) -> Vec<usize> {
         let params: Vec<_> = hashes.iter().map(|hash| json!([hash])).collect();
-        let receipts = self.rpc.ask_all("eth_getTransactionReceipt", &params).await;
+        let receipts = self.rpc.request_all("eth_getTransactionReceipt", &params).await;
         let missing = receipts
             .iter()
             .enumerate()
             .filter(|(_, receipt)| receipt.is_null());
-        missing.map(|(place, _)| place).collect()
+        missing.map(|(index, _)| index).collect()
     }
 
     async fn newest(&self) -> u64 {
-        number(&self.rpc.ask("eth_blockNumber", json!([])).await)
+        number(&self.rpc.request("eth_blockNumber", json!([])).await)
     }
 
     /// Replaces the last `depth` blocks. With `keeps`, their transactions are included again in later blocks. Otherwise
@@ -181,15 +184,21 @@ impl Anvil {
         let newest = self.newest().await;
         let mut again = Vec::new();
         let kept = if keeps { depth } else { 0 };
-        for place in 0..kept {
-            let block = format!("{:#x}", newest + 1 + place - depth);
-            let block = self.rpc.ask("eth_getBlockByNumber", json!([block, false])).await;
+        for index in 0..kept {
+            let block = format!("{:#x}", newest + 1 + index - depth);
+            let block = self
+                .rpc
+                .request("eth_getBlockByNumber", json!([block, false]))
+                .await;
             for hash in block["transactions"].as_array().expect("transactions") {
-                let raw = self.rpc.ask("eth_getRawTransactionByHash", json!([hash])).await;
-                again.push(json!([raw, (place + 1).min(depth - 1)]));
+                let raw = self
+                    .rpc
+                    .request("eth_getRawTransactionByHash", json!([hash]))
+                    .await;
+                again.push(json!([raw, (index + 1).min(depth - 1)]));
             }
         }
-        self.rpc.ask("anvil_reorg", json!([depth, again])).await;
+        self.rpc.request("anvil_reorg", json!([depth, again])).await;
     }
 
     /// Returns the balances of these addresses, in units of the asset.
@@ -198,7 +207,7 @@ impl Anvil {
             .iter()
             .map(|address| json!([address, "latest"]))
             .collect();
-        let balances = self.rpc.ask_all("eth_getBalance", &params).await;
+        let balances = self.rpc.request_all("eth_getBalance", &params).await;
         let amount = |wei: &Value| {
             let wei = wei.as_str().expect("a number").trim_start_matches("0x");
             let wei = u128::from_str_radix(wei, 16).expect("a number");
@@ -214,7 +223,7 @@ async fn mine(rpc: Rpc, mining: Arc<Mutex<()>>) {
     loop {
         sleep(BLOCK_TIME).await;
         let _mining = mining.lock().await;
-        if rpc.try_ask("evm_mine", json!([])).await.is_none() {
+        if rpc.try_request("evm_mine", json!([])).await.is_none() {
             return;
         }
     }
@@ -230,41 +239,41 @@ struct Rpc {
 impl Rpc {
     async fn send(&self, body: &Value) -> Option<Value> {
         let request = self.http.post(&self.url).header(CONTENT_TYPE, "application/json");
-        let answer = request.body(body.to_string()).send().await.ok()?;
-        serde_json::from_str(&answer.text().await.ok()?).ok()
+        let response = request.body(body.to_string()).send().await.ok()?;
+        serde_json::from_str(&response.text().await.ok()?).ok()
     }
 
-    async fn try_ask(&self, method: &str, params: Value) -> Option<Value> {
+    async fn try_request(&self, method: &str, params: Value) -> Option<Value> {
         let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
         Some(self.send(&request).await?.get("result")?.clone())
     }
 
-    async fn ask(&self, method: &str, params: Value) -> Value {
-        let answer = self.try_ask(method, params).await;
-        answer.unwrap_or_else(|| panic!("{method} has no result"))
+    async fn request(&self, method: &str, params: Value) -> Value {
+        let response = self.try_request(method, params).await;
+        response.unwrap_or_else(|| panic!("{method} has no result"))
     }
 
     /// Returns one response per parameter set, in order.
-    async fn ask_all(&self, method: &str, all: &[Value]) -> Vec<Value> {
-        let mut answers = Vec::new();
+    async fn request_all(&self, method: &str, all: &[Value]) -> Vec<Value> {
+        let mut responses = Vec::new();
         for some in all.chunks(BATCH_MAX) {
             let request = |(id, params): (usize, &Value)| json!({"jsonrpc": "2.0", "id": id, "method": method, "params": params});
             let requests: Vec<_> = some.iter().enumerate().map(request).collect();
-            let answer = self
+            let response = self
                 .send(&Value::Array(requests))
                 .await
                 .expect("the request should get a response");
-            let found: BTreeMap<_, _> = answer.as_array().expect("a batch").iter().map(result).collect();
-            assert_eq!(found.len(), some.len(), "{answer}");
-            answers.extend(found.into_values());
+            let found: BTreeMap<_, _> = response.as_array().expect("a batch").iter().map(result).collect();
+            assert_eq!(found.len(), some.len(), "{response}");
+            responses.extend(found.into_values());
         }
-        answers
+        responses
     }
 }
 
-fn result(answer: &Value) -> (u64, Value) {
-    let id = answer["id"].as_u64().expect("an id");
-    let result = answer.get("result").unwrap_or_else(|| panic!("{answer}"));
+fn result(response: &Value) -> (u64, Value) {
+    let id = response["id"].as_u64().expect("an id");
+    let result = response.get("result").unwrap_or_else(|| panic!("{response}"));
     (id, result.clone())
 }
 

@@ -27,7 +27,7 @@ use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
 use anvil::Anvil;
-use voters::{Channel, VOTERS, addresses, liar, own_folder, vote};
+use voters::{Channel, VOTERS, addresses, byzantine_account, own_folder, vote};
 
 /// Name of the test below, used to start a voter process.
 const TEST: &str = "deposits_and_redemptions_count_once_despite_faults";
@@ -53,12 +53,12 @@ fn demo_deposits_and_redeems_ether() {
         .args(["demo", "--bridge"])
         .output();
     let output = output.expect("the program starts");
-    let told = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{told}{error}");
+    assert!(output.status.success(), "{stdout}{error}");
     assert!(
-        told.contains("the contract's balance equals the sum of the members' balances"),
-        "{told}"
+        stdout.contains("the contract's balance equals the sum of the members' balances"),
+        "{stdout}"
     );
 }
 
@@ -115,7 +115,7 @@ async fn bring_and_redeem() {
     let anvil = Anvil::start(channel.path(), &channel.tag(), &addresses()).await;
     let user = channel.user().await;
     channel.set_up(&user, &anvil.contract).await;
-    channel.tell_voters(&anvil);
+    channel.configure_voters(&anvil);
     (0..VOTERS.len()).for_each(|voter| channel.start_voter(voter));
 
     bring(&mut channel, &anvil, &user).await;
@@ -133,7 +133,11 @@ async fn bring_and_redeem() {
         paid == expected
     })
     .await;
-    assert_eq!(balance(&user, liar().account()), 0, "a fake deposit was credited");
+    assert_eq!(
+        balance(&user, byzantine_account().account()),
+        0,
+        "a fake deposit was credited"
+    );
     let accounts = (0..ACCOUNTS).map(|number| balance(&user, receiver(&user, number)));
     let held = anvil.balances(std::slice::from_ref(&anvil.contract)).await;
     assert_eq!(
@@ -156,7 +160,7 @@ async fn bring(channel: &mut Channel, anvil: &Anvil, user: &Member) {
         .missing(&hashes)
         .await
         .into_iter()
-        .map(|place| first[place])
+        .map(|index| first[index])
         .collect();
     deposit(anvil, user, &lost).await;
     kill_orderers(channel);

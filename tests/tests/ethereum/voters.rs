@@ -33,7 +33,7 @@ use super::{ETHER, TEST, TIMEOUT};
 const VOTER: &str = "ORDAIN_VOTER";
 /// Printed by a voter process once it is ready.
 const READY: &str = "this voter votes";
-const LIAR: &str = "liar";
+const BYZANTINE: &str = "liar";
 /// A fake deposit.
 const FALSE: u64 = 666;
 const NODES: usize = 3;
@@ -164,8 +164,8 @@ impl Channel {
     }
 
     /// Writes each voter's settings. The last voter is also made Byzantine.
-    pub(crate) fn tell_voters(&self, anvil: &Anvil) {
-        for (place, (files, [key, _])) in self.files.iter().zip(&KEYS).enumerate() {
+    pub(crate) fn configure_voters(&self, anvil: &Anvil) {
+        for (index, (files, [key, _])) in self.files.iter().zip(&KEYS).enumerate() {
             let file = files.folder.join("ethereum.key");
             fs::write(&file, key).expect("a key");
             fs::set_permissions(&file, fs::Permissions::from_mode(0o600))
@@ -183,8 +183,8 @@ impl Channel {
             let settings: BTreeMap<_, _> = settings.into();
             let text = serde_json::to_string(&settings).expect("text");
             fs::write(files.folder.join("eth_deposits.json"), text).expect("settings");
-            if place + 1 == VOTERS.len() {
-                fs::write(files.folder.join(LIAR), &anvil.contract)
+            if index + 1 == VOTERS.len() {
+                fs::write(files.folder.join(BYZANTINE), &anvil.contract)
                     .expect("the marker file should be writable");
             }
         }
@@ -249,21 +249,22 @@ pub(crate) fn own_folder() -> Option<PathBuf> {
 pub(crate) async fn vote(folder: &Path) {
     listeners::register().expect("the listener names should be unused");
     let text = fs::read_to_string(folder.join("eth_deposits.json")).expect("settings");
-    let told: Settings = serde_json::from_str(&text).expect("settings");
+    let listener_settings: Settings = serde_json::from_str(&text).expect("settings");
     let member = Member::start(settings(folder), Rules::default())
         .await
         .expect("an agent");
     member
         .listeners()
-        .run(listeners::ethereum::NAME, told)
+        .run(listeners::ethereum::NAME, listener_settings)
         .expect("the listener should be registered");
-    if let Ok(contract) = fs::read_to_string(folder.join(LIAR)) {
-        let told = Settings::from([("contract".to_owned(), contract)]);
-        let liar: ListenFunc = Arc::new(|_, service, store| Box::pin(lie(service, store)));
-        register_listener(LIAR, liar).expect("the listener name should be unused");
+    if let Ok(contract) = fs::read_to_string(folder.join(BYZANTINE)) {
+        let listener_settings = Settings::from([("contract".to_owned(), contract)]);
+        let byzantine: ListenFunc =
+            Arc::new(|_, service, store| Box::pin(report_fake_deposits(service, store)));
+        register_listener(BYZANTINE, byzantine).expect("the listener name should be unused");
         member
             .listeners()
-            .run(LIAR, told)
+            .run(BYZANTINE, listener_settings)
             .expect("the listener should be registered");
     }
     eprintln!("{READY}");
@@ -271,12 +272,15 @@ pub(crate) async fn vote(folder: &Path) {
 }
 
 /// Reports fake deposits to the Byzantine voter's own account.
-async fn lie(service: Service, store: Arc<dyn EventStore>) -> Result<(), services::listeners::ListenError> {
+async fn report_fake_deposits(
+    service: Service,
+    store: Arc<dyn EventStore>,
+) -> Result<(), services::listeners::ListenError> {
     let contract = hex::decode(service.settings["contract"].trim_start_matches("0x"))
         .expect("the address should be valid");
     for number in 0..100_u8 {
         let credit = CreditAccount {
-            account: liar().account().to_bytes(),
+            account: byzantine_account().account().to_bytes(),
             asset: ETHER.to_owned(),
             amount: FALSE,
             source: Some(Deposit {
@@ -292,6 +296,6 @@ async fn lie(service: Service, store: Arc<dyn EventStore>) -> Result<(), service
 }
 
 /// Returns the account that the fake deposits would credit.
-pub(crate) fn liar() -> AccountKey {
+pub(crate) fn byzantine_account() -> AccountKey {
     AccountKey::from_seed([0xee; 32])
 }

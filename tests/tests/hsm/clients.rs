@@ -20,7 +20,7 @@ async fn ordain_signs_updates_and_envelopes_with_token_keys() {
     let hsm = SoftHsm::behind_proxy(0);
     let mut cluster = Cluster::new(&ClusterSpec {
         key: KeyType::P256,
-        ..ClusterSpec::of(1)
+        ..ClusterSpec::with_members(1)
     });
     hsm.take_key(&cluster.node_msp(0));
     hsm.configure(&mut cluster.members[0].node);
@@ -43,10 +43,10 @@ async fn ordain_signs_updates_and_envelopes_with_token_keys() {
 
     hsm.name_in(&cluster.client_msp(), &format!("{PIN}7"));
     let output = broadcast();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert_contains(&said, "pkcs11.yaml: token \"ForOrdain\" rejected the PIN");
-    assert!(!said.contains(PIN), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    assert_contains(&stderr, "pkcs11.yaml: token \"ForOrdain\" rejected the PIN");
+    assert!(!stderr.contains(PIN), "{stderr}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -42,11 +42,7 @@ async fn start(spec: ClusterSpec, tokens: &[SoftHsm]) -> Cluster {
 async fn get(cluster: &Cluster, node: usize, path: &str) -> (u16, String) {
     let tls = cluster.admin_tls_files();
     let shows = Some((tls.certificate.as_path(), tls.key.as_path()));
-    let caller = Caller::tls(
-        &cluster.members[node].addresses().operations,
-        &tls.authority,
-        shows,
-    );
+    let caller = Caller::tls(&cluster.members[node].addresses().operations, &tls.ca, shows);
     caller.get(path).await.unwrap()
 }
 
@@ -65,11 +61,11 @@ async fn leader_loses_its_token(spec: ClusterSpec) -> Cluster {
     let cluster = start(spec, &tokens).await;
     let (all, oracle) = (cluster.all(), oracle());
     let gentle = LoadSpec {
-        pause: Duration::from_millis(20),
+        send_interval: Duration::from_millis(20),
         ..LoadSpec::default()
     };
     let load = Load::start(&cluster, &all, &oracle, gentle);
-    load.goes_on(20).await;
+    load.wait_for_progress(20).await;
     let leader = cluster.leader().await;
     tokens[leader].unplug();
     until_logged(&cluster, leader, FAILS).await;
@@ -83,7 +79,7 @@ async fn leader_loses_its_token(spec: ClusterSpec) -> Cluster {
     let refusal = cluster.submit(leader, envelope).await.unwrap_err().unavailable();
     assert_contains(&refusal, "intake is paused: HSM signing failed");
     cluster.leader_other_than(leader).await;
-    load.goes_on(50).await;
+    load.wait_for_progress(50).await;
 
     tokens[leader].plug_in();
     until_logged(&cluster, leader, IS_BACK).await;
@@ -97,17 +93,17 @@ async fn leader_loses_its_token(spec: ClusterSpec) -> Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn raft_leader_without_token_steps_down_without_loss() {
-    let mut cluster = leader_loses_its_token(ClusterSpec::of(3)).await;
+    let mut cluster = leader_loses_its_token(ClusterSpec::with_members(3)).await;
     cluster.stop(&cluster.all());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bft_leader_without_token_is_replaced_and_catches_up() {
-    let patient = ClusterSpec {
+    let tolerant = ClusterSpec {
         leader_silence: Duration::from_secs(3),
         ..ClusterSpec::bft(4)
     };
-    let mut cluster = leader_loses_its_token(patient).await;
+    let mut cluster = leader_loses_its_token(tolerant).await;
     cluster.stop(&cluster.all());
 }
 
@@ -147,7 +143,7 @@ async fn slow_token_signs_blocks_once_and_concurrently() {
     let cluster = start(
         ClusterSpec {
             batch,
-            ..ClusterSpec::of(1)
+            ..ClusterSpec::with_members(1)
         },
         &tokens,
     )
@@ -159,11 +155,11 @@ async fn slow_token_signs_blocks_once_and_concurrently() {
         cluster.info(0).await.unwrap().height,
     );
     let flood = LoadSpec {
-        pause: Duration::ZERO,
+        send_interval: Duration::ZERO,
         ..LoadSpec::default()
     };
     let load = Load::start(&cluster, &[0], &oracle, flood);
-    load.goes_on(300).await;
+    load.wait_for_progress(300).await;
     let at_a_time = || tokens[0].calls("sign").into_iter().max().unwrap();
     until("eight signatures at a time", TIMEOUT, || at_a_time() >= 8).await;
     load.stop().await;
@@ -179,9 +175,9 @@ async fn slow_token_signs_blocks_once_and_concurrently() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hanging_token_fails_until_it_responds_again() {
     let tokens = [SoftHsm::behind_proxy(0)];
-    let (cluster, oracle) = (start(ClusterSpec::of(1), &tokens).await, oracle());
+    let (cluster, oracle) = (start(ClusterSpec::with_members(1), &tokens).await, oracle());
     let load = Load::start(&cluster, &[0], &oracle, LoadSpec::default());
-    load.goes_on(10).await;
+    load.wait_for_progress(10).await;
     fs::write(tokens[0].path("hang"), "").unwrap();
     until_logged(&cluster, 0, FAILS).await;
     assert_contains(
@@ -197,7 +193,7 @@ async fn hanging_token_fails_until_it_responds_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn newly_rejected_pin_is_tried_only_once() {
     let tokens = [SoftHsm::behind_proxy(0)];
-    let (cluster, oracle) = (start(ClusterSpec::of(1), &tokens).await, oracle());
+    let (cluster, oracle) = (start(ClusterSpec::with_members(1), &tokens).await, oracle());
     let hsm = &tokens[0];
     let _load = Load::start(&cluster, &[0], &oracle, LoadSpec::default());
     hsm.unplug();

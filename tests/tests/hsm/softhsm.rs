@@ -118,8 +118,8 @@ impl SoftHsm {
 
     fn move_token(&self, from: &str, to: &str) {
         let token = only_file(self.path(from).as_ref());
-        let place = Path::new(&self.path(to)).join(token.file_name().unwrap());
-        fs::rename(token, place).unwrap();
+        let destination = Path::new(&self.path(to)).join(token.file_name().unwrap());
+        fs::rename(token, destination).unwrap();
     }
 
     /// Returns the value that the proxy recorded for each call with this name.

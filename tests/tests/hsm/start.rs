@@ -30,7 +30,7 @@ fn node() -> (SoftHsm, Network, PathBuf) {
 
 /// Returns the last log line of a failed start.
 fn refusal(network: &mut Network) -> String {
-    let status = network.node.start_in_vain(TIMEOUT);
+    let status = network.node.start_expecting_failure(TIMEOUT);
     let log = network.node.stderr();
     assert_eq!(status.code(), Some(2), "{log}");
     assert!(!log.contains(PIN), "{log}");
@@ -105,9 +105,9 @@ fn bad_pin_fails_startup_and_is_not_printed() {
 #[test]
 fn missing_key_error_names_library_label_and_id() {
     let (hsm, mut network, msp) = node();
-    let said = refusal(&mut network);
+    let printed = refusal(&mut network);
     for expected in ["has no private key", hsm.library(), LABEL, &ski(&msp)] {
-        assert_contains(&said, expected);
+        assert_contains(&printed, expected);
     }
 }
 

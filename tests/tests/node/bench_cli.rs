@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 const SECOND: &str = "second";
 
 /// Timeout for a benchmark to start producing blocks.
-const STEP_TIME_MAX: Duration = Duration::from_mins(1);
+const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Number of blocks that shows that a benchmark is running.
 const BLOCKS_MIN: u64 = 3;
@@ -62,12 +62,12 @@ impl Setting {
         let bench = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let bench = bench.spawn().expect("ordain should start");
         self.runtime.block_on(async {
-            let under_way = async {
+            let started = async {
                 while self.height().await < BLOCKS_MIN {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
             };
-            let waited = tokio::time::timeout(STEP_TIME_MAX, under_way).await;
+            let waited = tokio::time::timeout(STEP_TIMEOUT, started).await;
             waited.expect("the benchmark should start");
         });
         bench

@@ -40,9 +40,9 @@ async fn member_status_tracks_join_quorum_and_removal() {
 
     let address = cluster.members[3].addresses().cluster.to_string();
     cluster.configure(0, &["remove-consenter", &address]);
-    let began = Instant::now();
+    let started_at = Instant::now();
     while info(&cluster, 3).await.consensus_relation != "follower" {
-        assert!(began.elapsed() < TIMEOUT, "the node is still a consenter");
+        assert!(started_at.elapsed() < TIMEOUT, "the node is still a consenter");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let newest = cluster

@@ -32,7 +32,7 @@ const CHANNEL: &str = "raft-three";
 struct Vectors(PathBuf);
 
 impl Vectors {
-    fn of(keys: &str) -> Self {
+    fn from_keys(keys: &str) -> Self {
         Self(Path::new(env!("CARGO_MANIFEST_DIR")).join("vectors").join(keys))
     }
 
@@ -54,7 +54,7 @@ impl Vectors {
     }
 
     /// Validates the change as nodes would with all consenters alive.
-    fn judge(&self, edited: &Config) -> Result<(), String> {
+    fn validate(&self, edited: &Config) -> Result<(), String> {
         let current = self.current();
         let update = compute_update(CHANNEL, current.config(), edited).expect("an update");
         let mut envelope = UpdateEnvelope::new(current.channel_id().clone(), &update);
@@ -91,7 +91,7 @@ fn address(text: &str) -> Address {
 #[test]
 fn raft_validator_accepts_every_membership_edit() {
     for keys in KEY_FOLDERS {
-        let vectors = Vectors::of(keys);
+        let vectors = Vectors::from_keys(keys);
         let config = || vectors.current().config().clone();
         let (third, fourth) = (
             members(&vectors.current())[2].clone(),
@@ -118,7 +118,7 @@ fn raft_validator_accepts_every_membership_edit() {
         ];
         for (name, edited) in steps {
             let edited = edited.expect(name);
-            assert_eq!(vectors.judge(&edited), Ok(()), "{keys}: {name}");
+            assert_eq!(vectors.validate(&edited), Ok(()), "{keys}: {name}");
         }
     }
 }
@@ -126,13 +126,13 @@ fn raft_validator_accepts_every_membership_edit() {
 #[test]
 fn two_membership_changes_in_one_update_are_rejected() {
     for keys in KEY_FOLDERS {
-        let vectors = Vectors::of(keys);
+        let vectors = Vectors::from_keys(keys);
         let current = vectors.current();
         let members = members(&current);
         let edited = remove_consenter(current.config().clone(), &members[2])
             .expect("the first removal should succeed");
         let edited = remove_consenter(edited, &members[1]).expect("the second removal should succeed");
-        let error = vectors.judge(&edited).expect_err("two at once");
+        let error = vectors.validate(&edited).expect_err("two at once");
         assert!(error.contains("one at a time"), "{error}");
     }
 }
@@ -140,12 +140,12 @@ fn two_membership_changes_in_one_update_are_rejected() {
 #[test]
 fn edits_unrelated_to_consensus_are_accepted() {
     for keys in KEY_FOLDERS {
-        let vectors = Vectors::of(keys);
+        let vectors = Vectors::from_keys(keys);
         let change = BatchChange {
             max_message_count: Some(77),
             ..BatchChange::default()
         };
         let edited = set_batch(vectors.current().config().clone(), &change).expect("a batch");
-        assert_eq!(vectors.judge(&edited), Ok(()), "{keys}");
+        assert_eq!(vectors.validate(&edited), Ok(()), "{keys}");
     }
 }

@@ -62,7 +62,7 @@ impl Drop for Page {
 }
 
 async fn start(program: &Program) -> Cluster {
-    let mut spec = ClusterSpec::of(3).for_fabric();
+    let mut spec = ClusterSpec::with_members(3).for_fabric();
     spec.key = KeyType::P256;
     let mut cluster = Cluster::new(&spec);
     for member in &mut cluster.members {

@@ -17,7 +17,7 @@ async fn one_node(keys: KeySet, file: SettingsFile) {
         addresses: vec![local_addresses()],
         variables: Vec::new(),
     };
-    walk(&mut Cluster::of_deployment(&spec), keys).await;
+    walk(&mut Cluster::from_deployment(&spec), keys).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -29,14 +29,14 @@ fn ordain_doctor(cluster: &Cluster) -> Output {
 
 /// Repeats a command until it exits with `code`, because nodes need time to connect to each other.
 fn until(code: i32, run: impl Fn() -> Output) -> String {
-    let began = Instant::now();
+    let started_at = Instant::now();
     loop {
         let output = run();
         if output.status.code() == Some(code) {
             return stdout(&output);
         }
         assert!(
-            began.elapsed() < TIMEOUT,
+            started_at.elapsed() < TIMEOUT,
             "not {code}: {:?}\n{}{}",
             output.status,
             stdout(&output),
@@ -50,11 +50,11 @@ fn address(cluster: &Cluster, node: usize) -> String {
     cluster.members[node].addresses().cluster.to_string()
 }
 
-/// Returns the text and advice of the finding for `place`.
-fn finding(shown: &str, place: &str) -> String {
+/// Returns the text and advice of the finding for `location`.
+fn finding(shown: &str, location: &str) -> String {
     let from = shown
-        .find(place)
-        .unwrap_or_else(|| panic!("nothing about {place:?} in\n{shown}"));
+        .find(location)
+        .unwrap_or_else(|| panic!("nothing about {location:?} in\n{shown}"));
     let rest = &shown[from..];
     let next = rest.find("\n   next: ").map(|at| at + 1);
     let end = next.map_or(rest.len(), |at| {
@@ -65,7 +65,7 @@ fn finding(shown: &str, place: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn healthy_cluster_passes_and_consenters_are_dialled() {
-    let cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let shown = until(0, || ordain_doctor(&cluster));
     assert!(
         shown.contains("3 of 3 consenters are reachable with the correct certificate; a quorum requires 2"),
@@ -78,7 +78,7 @@ async fn healthy_cluster_passes_and_consenters_are_dialled() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_node_is_reported_with_quorum_impact() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     cluster.members[1].node.kill();
     let shown = until(3, || ordain_doctor(&cluster));
     let gone = address(&cluster, 1);
@@ -101,7 +101,7 @@ async fn stopped_node_is_reported_with_quorum_impact() {
 
 /// Starts a cluster of three whose last node uses a TLS key pair that is not in the config.
 async fn with_another_pair() -> Cluster {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let node = &mut cluster.members[2].node;
     node.terminate();
     assert!(node.wait_for_end(TIMEOUT).success());
@@ -115,11 +115,11 @@ async fn with_another_pair() -> Cluster {
 async fn tls_mismatch_is_reported_with_both_certificates() {
     let cluster = with_another_pair().await;
     let shown = until(3, || ordain_doctor(&cluster));
-    let place = format!(
+    let location = format!(
         "PROBLEM  consenter {} of fixture: the node presents a different key than the one in the config",
         address(&cluster, 2)
     );
-    let wrong = finding(&shown, &place);
+    let wrong = finding(&shown, &location);
     for part in [
         "         shown:     ",
         "CN=o3second.orderers.example, serial ",
@@ -133,7 +133,7 @@ async fn tls_mismatch_is_reported_with_both_certificates() {
 
 #[tokio::test]
 async fn quarantined_channel_is_reported_with_reason_and_remedy() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
     assert!(node.wait_for_end(TIMEOUT).success());
@@ -156,8 +156,8 @@ async fn quarantined_channel_is_reported_with_reason_and_remedy() {
         "{broken}"
     );
     assert!(broken.contains("ordain channel join"), "{broken}");
-    let beside = until(2, || orderer_doctor(&cluster, 0, &[]));
-    let broken = finding(&beside, "PROBLEM  channel fixture: ");
+    let running = until(2, || orderer_doctor(&cluster, 0, &[]));
+    let broken = finding(&running, "PROBLEM  channel fixture: ");
     assert!(
         broken.contains("blocks-00000000000000000000.v1 at byte ") && broken.contains("next: "),
         "{broken}"
@@ -176,7 +176,7 @@ fn orderer_doctor(cluster: &Cluster, node: usize, more: &[&str]) -> Output {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn local_doctor_reports_membership_and_peers() {
-    let cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let shown = until(0, || orderer_doctor(&cluster, 0, &[]));
     for part in [
         format!(
@@ -209,9 +209,9 @@ async fn bft_member_is_recognised_by_enrolment_key() {
 
     cluster.exchange_identity(0);
     let shown = until(2, || orderer_doctor(&cluster, 0, &[]));
-    let place =
+    let location =
         format!("PROBLEM  this node in fixture: the config lists a different enrolment key for {own}");
-    let wrong = finding(&shown, &place);
+    let wrong = finding(&shown, &location);
     assert!(
         wrong.contains("next: restore the old certificate and key in General.LocalMSPDir"),
         "{wrong}"
@@ -221,7 +221,7 @@ async fn bft_member_is_recognised_by_enrolment_key() {
 /// Simulates another organisation's MSP ID in `orderer.yaml`: the node would run, but its blocks would be rejected.
 #[tokio::test(flavor = "multi_thread")]
 async fn unacceptable_block_signer_is_reported() {
-    let cluster = Cluster::start(&ClusterSpec::of(1)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(1)).await;
     let doctor = || {
         let mut command = Command::new(binaries::orderer());
         command
@@ -256,7 +256,7 @@ fn bft_cluster() -> (Cluster, String) {
 #[test]
 fn stopped_bft_member_reports_wrong_msp_id_and_key() {
     let (cluster, block) = bft_cluster();
-    let own_place = |name: &str, value: &str| {
+    let own_finding = |name: &str, value: &str| {
         let mut doctor = Command::new(binaries::orderer());
         doctor.args(["doctor", "--block", &block]);
         doctor.env("FABRIC_CFG_PATH", cluster.members[0].folder());
@@ -292,7 +292,7 @@ fn stopped_bft_member_reports_wrong_msp_id_and_key() {
             format!("the config lists a different enrolment key for {own}"),
         ),
     ] {
-        let found = own_place(name, &value);
+        let found = own_finding(name, &value);
         assert!(found.contains(&expected), "{name}={value}: {found}");
     }
 }
@@ -341,7 +341,7 @@ async fn local_doctor_shows_both_certificates_on_tls_mismatch() {
 /// No other node could order a config update, so the config must be updated before the files are replaced.
 #[tokio::test(flavor = "multi_thread")]
 async fn sole_orderer_reports_tls_mismatch_on_every_interface() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
     assert!(node.wait_for_end(TIMEOUT).success());
@@ -354,13 +354,13 @@ async fn sole_orderer_reports_tls_mismatch_on_every_interface() {
     );
     let next = "next: restore the node's old certificate and key and restart the node";
     cluster.members[0].node.wait_for(&what, TIMEOUT);
-    let began = Instant::now();
+    let started_at = Instant::now();
     let reason = loop {
         let info = cluster.admin(0).info(cluster.channel()).await;
         if let Some(reason) = info.expect("the channel").reason {
             break reason;
         }
-        assert!(began.elapsed() < TIMEOUT, "no reason is given");
+        assert!(started_at.elapsed() < TIMEOUT, "no reason is given");
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     assert!(reason.contains(&what) && reason.contains(next), "{reason}");
@@ -371,7 +371,7 @@ async fn sole_orderer_reports_tls_mismatch_on_every_interface() {
 
 #[tokio::test]
 async fn startup_failure_is_reported_with_cause_and_advice() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
     assert!(node.wait_for_end(TIMEOUT).success());
@@ -439,9 +439,9 @@ async fn doctor_checks_bft_enrolment_key_and_quorum() {
     cluster.exchange_identity(3);
     let file = file.display().to_string();
     let shown = until(2, || orderer_doctor(&cluster, 3, &["--block", &file]));
-    let place =
+    let location =
         format!("PROBLEM  this node in fixture: the config lists a different enrolment key for {own}");
-    let wrong = finding(&shown, &place);
+    let wrong = finding(&shown, &location);
     assert!(
         wrong.contains("next: restore the old certificate and key in General.LocalMSPDir"),
         "{wrong}"

@@ -44,7 +44,7 @@ fn accepted_envelopes_are_ordered_before_shutdown() {
     }
     let chain = runtime.block_on(read_chain(&network));
     assert_eq!(
-        oracle.judge(&chain),
+        oracle.check(&chain),
         Vec::<String>::new(),
         "{:?}",
         oracle.counts()
@@ -81,7 +81,7 @@ fn single_envelope_streams_are_ordered_before_shutdown() {
         read_chain(&network).await
     });
     assert_eq!(
-        oracle.judge(&chain),
+        oracle.check(&chain),
         Vec::<String>::new(),
         "{:?}",
         oracle.counts()

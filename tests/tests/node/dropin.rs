@@ -78,8 +78,8 @@ fn node_listens_only_on_configured_addresses() {
         network.operations_address(),
     ];
     let ports = addresses.map(Address::port);
-    let told = ports.map(|port| as_the_kernel_writes(SocketAddrV4::new(LOCALHOST, port)));
-    assert_eq!(listeners(&network.node), BTreeSet::from(told));
+    let expected_addresses = ports.map(|port| as_the_kernel_writes(SocketAddrV4::new(LOCALHOST, port)));
+    assert_eq!(listeners(&network.node), BTreeSet::from(expected_addresses));
 }
 
 /// Generates a copy of the orderer organisation with the same names and expired certificates.
@@ -183,11 +183,11 @@ async fn join_is_logged() {
     let mut network = Network::new(&NetworkSpec::default());
     network.node.start();
     network.join().await;
-    let told = "Created and started new channel fixture";
-    network.node.wait_for(told, TIMEOUT);
+    let expected = "Created and started new channel fixture";
+    network.node.wait_for(expected, TIMEOUT);
     let log = network.node.log();
-    let place = |text: &str| log.find(text).unwrap_or_else(|| panic!("no {text:?} in\n{log}"));
-    assert!(place("Joining channel fixture") < place(told), "{log}");
+    let offset = |text: &str| log.find(text).unwrap_or_else(|| panic!("no {text:?} in\n{log}"));
+    assert!(offset("Joining channel fixture") < offset(expected), "{log}");
 }
 
 /// Number of connections, and of envelopes that each sends sequentially.
@@ -208,7 +208,7 @@ async fn fifty_sequential_clients_exceed_500_envelopes_per_second() {
         let envelopes = (0..ENVELOPES_EACH).map(|_| signer.transaction(Bytes::from_static(b"small")).bytes);
         clients.push((network.connect().await, envelopes.collect::<Vec<_>>()));
     }
-    let began = Instant::now();
+    let started_at = Instant::now();
     let streams: Vec<_> = clients
         .into_iter()
         .map(|(connection, envelopes)| {
@@ -222,18 +222,18 @@ async fn fifty_sequential_clients_exceed_500_envelopes_per_second() {
         })
         .collect();
     for stream in streams {
-        let answered = stream
+        let responded = stream
             .await
             .expect("no task should panic")
             .expect("all are accepted");
-        assert_eq!(answered, ENVELOPES_EACH as u64);
+        assert_eq!(responded, ENVELOPES_EACH as u64);
     }
-    let took = began.elapsed();
+    let elapsed = started_at.elapsed();
     let sent = u32::try_from(CONNECTIONS * ENVELOPES_EACH).expect("a count");
-    let rate = f64::from(sent) / took.as_secs_f64();
+    let rate = f64::from(sent) / elapsed.as_secs_f64();
     assert!(rate > 500.0, "{rate:.0} a second");
     let height = u64::from(sent) + 1;
-    let deadline = began + TIMEOUT;
+    let deadline = started_at + TIMEOUT;
     while network
         .admin()
         .info(network.channel())

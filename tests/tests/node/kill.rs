@@ -56,7 +56,7 @@ fn killed_node_loses_nothing_acknowledged_or_delivered() {
     );
     let chain = runtime.block_on(read_chain(&network));
     assert_eq!(
-        oracle.judge(&chain),
+        oracle.check(&chain),
         Vec::<String>::new(),
         "{:?}",
         oracle.counts()
@@ -79,7 +79,7 @@ async fn kill_under_load(network: &mut Network, oracle: &Arc<Oracle>, kill: u64)
             && now.delivered >= before.delivered + DELIVERED_MIN
     })
     .await;
-    tokio::time::sleep(pause_before(kill)).await;
+    tokio::time::sleep(delay_before(kill)).await;
     let sent = oracle.counts().sent;
     network.node.kill();
     let ends = load.finish().await;
@@ -88,10 +88,12 @@ async fn kill_under_load(network: &mut Network, oracle: &Arc<Oracle>, kill: u64)
         .find(|end| matches!(end, BroadcastError::Refused { .. }));
     assert!(refused.is_none(), "the node refused a good envelope: {refused:?}");
     // Each stream may hold one queued envelope that was never sent.
-    oracle.unanswered(before.sent..sent).saturating_sub(LOAD.streams)
+    oracle
+        .unacknowledged(before.sent..sent)
+        .saturating_sub(LOAD.streams)
 }
 
 /// Varies the kill time between two blocks: a delay of 0 to 10 ms, in a sequence with a long period.
-fn pause_before(kill: u64) -> Duration {
+fn delay_before(kill: u64) -> Duration {
     Duration::from_micros(kill * 1_730 % 10_000)
 }

@@ -110,7 +110,7 @@ fn path(path: &Path) -> &str {
 }
 
 /// Returns the paths and contents of all files in a folder.
-fn picture(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+fn folder_contents(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("a folder") {
@@ -138,18 +138,21 @@ fn running_nodes_folder_can_be_verified_and_copied() {
     );
     let seen = checked["channels"][0]["height"].as_u64().expect("a number");
     assert_eq!(seen, runtime().block_on(height(&network)));
-    let said = ended(&ledger(&folder, &["verify"]), 0);
+    let printed = ended(&ledger(&folder, &["verify"]), 0);
     assert!(
-        said.contains("a node is running on") && said.contains("no problems found"),
-        "{said}"
+        printed.contains("a node is running on") && printed.contains("no problems found"),
+        "{printed}"
     );
     let copy = folder.join("copy");
-    let said = ended(&ledger(&folder, &["export", CHANNEL, "-o", path(&copy)]), 0);
-    assert!(said.contains(&format!("blocks 0 to {} ", seen - 1)), "{said}");
-    let said = ended(&ledger(&folder, &["import", path(&copy)]), 1);
+    let printed = ended(&ledger(&folder, &["export", CHANNEL, "-o", path(&copy)]), 0);
     assert!(
-        said.contains("in use") && said.contains("stop the node"),
-        "{said}"
+        printed.contains(&format!("blocks 0 to {} ", seen - 1)),
+        "{printed}"
+    );
+    let printed = ended(&ledger(&folder, &["import", path(&copy)]), 1);
+    assert!(
+        printed.contains("in use") && printed.contains("stop the node"),
+        "{printed}"
     );
     runtime().block_on(order(&network, &[10]));
     stop(&mut network);
@@ -165,7 +168,7 @@ fn lock_held_by_verification_blocks_startup_and_is_reported() {
     let lock = fs::File::open(network.data_folder().join("ordain.lock")).expect("the lock");
     lock.lock_shared().expect("locked");
     let mut twin = network.twin();
-    assert_eq!(twin.start_in_vain(TIMEOUT).code(), Some(2));
+    assert_eq!(twin.start_expecting_failure(TIMEOUT).code(), Some(2));
     assert!(twin.stderr().contains("in use by another process"));
 }
 
@@ -192,8 +195,8 @@ fn channel_resumes_after_export_and_import() {
     fs::rename(network.data_folder(), folder.join("before")).expect("moved");
     fs::write(folder.join("genesis"), protos_bytes(&network)).expect("a file");
     let genesis = folder.join("genesis");
-    let said = ended(&ledger(&folder, &["import", path(&folder.join("part"))]), 1);
-    assert!(said.contains("block 0"), "{said}");
+    let printed = ended(&ledger(&folder, &["import", path(&folder.join("part"))]), 1);
+    assert!(printed.contains("block 0"), "{printed}");
     let imported = report(
         &ledger(
             &folder,
@@ -240,8 +243,8 @@ fn copy_of_another_network_fails_genesis_check() {
         "--location",
         path(&target),
     ];
-    let said = ended(&ledger(&folder, &arguments), 2);
-    assert!(said.contains("does not match --genesis"), "{said}");
+    let printed = ended(&ledger(&folder, &arguments), 2);
+    assert!(printed.contains("does not match --genesis"), "{printed}");
     assert_eq!(fs::read_dir(target.join("chains")).expect("a folder").count(), 0);
 }
 
@@ -267,19 +270,19 @@ fn killed_import_of_large_blocks_is_atomic() {
     );
     let import =
         |target: &Path| ledger_command(&folder, &["import", path(&copy), "--location", path(target)]);
-    let began = Instant::now();
+    let started_at = Instant::now();
     ended(
         &import(&folder.join("whole"))
             .output()
             .expect("orderer should run"),
         0,
     );
-    let took = began.elapsed();
+    let elapsed = started_at.elapsed();
     let (mut whole, mut nothing) = (0, 0);
     for kill in 0..KILLS {
         let target = folder.join(format!("target-{kill}"));
         let mut child = import(&target).spawn().expect("orderer should run");
-        std::thread::sleep(took * kill / (KILLS - 2));
+        std::thread::sleep(elapsed * kill / (KILLS - 2));
         let _ = child.kill(); // the process may have exited already
         child.wait().expect("the operation should finish");
         if target.join("chains").join(CHANNEL).exists() {
@@ -357,29 +360,29 @@ fn fabric_data_folders_are_rejected_and_left_unchanged() {
     let log = data.join("etcdraft/wal/ch1/0000000000000000-0000000000000000.wal");
     fs::create_dir_all(log.parent().expect("a folder")).expect("made");
     fs::write(&log, b"log").expect("written");
-    let before = picture(&data);
-    assert_eq!(network.node.start_in_vain(TIMEOUT).code(), Some(2));
-    let said = network.node.stderr();
+    let before = folder_contents(&data);
+    assert_eq!(network.node.start_expecting_failure(TIMEOUT).code(), Some(2));
+    let printed = network.node.stderr();
     assert!(
-        said.contains("0000000000000000-0000000000000000.wal is part of a Fabric Raft log"),
-        "{said}"
+        printed.contains("0000000000000000-0000000000000000.wal is part of a Fabric Raft log"),
+        "{printed}"
     );
-    assert_eq!(picture(&data), before);
+    assert_eq!(folder_contents(&data), before);
     fs::create_dir_all(data.join("chains/ch1")).expect("made");
     fs::write(data.join("chains/ch1/blockfile_000000"), b"blocks").expect("written");
-    let before = picture(&data);
-    assert_eq!(network.node.start_in_vain(TIMEOUT).code(), Some(2));
-    let said = network.node.stderr();
+    let before = folder_contents(&data);
+    assert_eq!(network.node.start_expecting_failure(TIMEOUT).code(), Some(2));
+    let printed = network.node.stderr();
     assert!(
-        said.contains("is a Fabric data folder") && said.contains("orderer ledger import --fabric"),
-        "{said}"
+        printed.contains("is a Fabric data folder") && printed.contains("orderer ledger import --fabric"),
+        "{printed}"
     );
     let folder = network.node.folder().to_owned();
-    let said = ended(&ledger(&folder, &["verify"]), 1);
-    assert!(said.contains("orderer ledger import --fabric"), "{said}");
-    let said = ended(&ledger(&folder, &["import", "--fabric", path(&data)]), 1);
-    assert!(said.contains("a different FileLedger.Location"), "{said}");
-    assert_eq!(picture(&data), before);
+    let printed = ended(&ledger(&folder, &["verify"]), 1);
+    assert!(printed.contains("orderer ledger import --fabric"), "{printed}");
+    let printed = ended(&ledger(&folder, &["import", "--fabric", path(&data)]), 1);
+    assert!(printed.contains("a different FileLedger.Location"), "{printed}");
+    assert_eq!(folder_contents(&data), before);
 }
 
 #[test]
@@ -392,25 +395,28 @@ fn pending_fabric_join_is_reported_for_rejoining() {
     }
     fs::write(reference.join("index/CURRENT"), b"MANIFEST-000001\n").expect("written");
     let import = ["import", "--fabric", path(&reference)];
-    let said = ended(&ledger(&folder, &import), 1);
-    assert!(said.contains("is not a Fabric orderer data folder"), "{said}");
+    let printed = ended(&ledger(&folder, &import), 1);
+    assert!(
+        printed.contains("is not a Fabric orderer data folder"),
+        "{printed}"
+    );
     // One of the channels has an empty block file.
     fs::create_dir(reference.join("chains/begun")).expect("made");
     fs::write(reference.join("chains/begun/blockfile_000000"), b"").expect("written");
     for name in ["noted", "begun"] {
         fs::write(reference.join(format!("pendingops/join/{name}.join")), b"block").expect("written");
     }
-    let before = picture(&reference);
+    let before = folder_contents(&reference);
     for more in [&["--dry-run"][..], &["--json"], &["--channel", "noted"], &[]] {
-        let said = ended(&ledger(&folder, &[&import[..], more].concat()), 0);
+        let printed = ended(&ledger(&folder, &[&import[..], more].concat()), 0);
         for name in ["noted", "begun"] {
             let file = reference.join(format!("pendingops/join/{name}.join"));
-            let is_named = said.contains(&format!("ordain channel join --block {}", file.display()));
+            let is_named = printed.contains(&format!("ordain channel join --block {}", file.display()));
             let is_wanted = name == "noted" || !more.contains(&"--channel");
-            assert_eq!(is_named, is_wanted, "{name}: {said}");
+            assert_eq!(is_named, is_wanted, "{name}: {printed}");
         }
     }
-    assert_eq!(picture(&reference), before);
+    assert_eq!(folder_contents(&reference), before);
 }
 
 #[test]
@@ -463,8 +469,8 @@ fn invalid_operations_exit_with_code_1() {
             .current_dir(folder.path())
             .output()
             .expect("orderer should run");
-        let said = ended(&output, 1);
-        assert!(said.contains(expected), "{arguments:?}: {said}");
+        let printed = ended(&output, 1);
+        assert!(printed.contains(expected), "{arguments:?}: {printed}");
     }
 }
 
@@ -494,7 +500,7 @@ fn as_reference(cluster: &Cluster, node: usize) -> PathBuf {
 fn three_members_migrate_together_from_fabric_folders() {
     let runtime = runtime();
     let oracle = oracle();
-    let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::of(3)));
+    let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::with_members(3)));
     let all = cluster.all();
     runtime.block_on(cluster.orders(&all, &oracle));
     let height = runtime.block_on(cluster.equal_heights(&all, cluster.channel()));
@@ -510,23 +516,23 @@ fn three_members_migrate_together_from_fabric_folders() {
     let mut words = Vec::new();
     for node in [0, 1] {
         let reference = as_reference(&cluster, node);
-        let before = picture(&reference);
+        let before = folder_contents(&reference);
         let folder = cluster.members[node].folder().to_owned();
         let fabric = ["import", "--fabric", path(&reference)];
-        let said = ended(&ledger(&folder, &[&fabric[..], &["--dry-run"]].concat()), 0);
-        let (_, token) = said
+        let printed = ended(&ledger(&folder, &[&fabric[..], &["--dry-run"]].concat()), 0);
+        let (_, token) = printed
             .split_once("--all-stopped-at ")
             .expect("the output should contain the common stop token");
         let token = token.lines().next().expect("a line").trim().to_owned();
         assert!(
-            said.contains(&format!("raft member {} of [1, 2, 3]", node + 1)),
-            "{said}"
+            printed.contains(&format!("raft member {} of [1, 2, 3]", node + 1)),
+            "{printed}"
         );
         // The import is rejected without `--all-stopped-at`, or with a different block.
-        let said = ended(&ledger(&folder, &fabric), 1);
+        let printed = ended(&ledger(&folder, &fabric), 1);
         assert!(
-            said.contains("--all-stopped-at") && said.contains("the channel was not imported"),
-            "{said}"
+            printed.contains("--all-stopped-at") && printed.contains("the channel was not imported"),
+            "{printed}"
         );
         let other = token.replace(&format!("@{height}@"), &format!("@{}@", height + 1));
         ended(
@@ -537,7 +543,11 @@ fn three_members_migrate_together_from_fabric_folders() {
             &ledger(&folder, &[&fabric[..], &["--all-stopped-at", &token]].concat()),
             0,
         );
-        assert_eq!(picture(&reference), before, "the original is left as it was");
+        assert_eq!(
+            folder_contents(&reference),
+            before,
+            "the original is left as it was"
+        );
         ended(&ledger(&folder, &["verify"]), 0);
         words.push(token);
     }
@@ -564,7 +574,7 @@ fn three_members_migrate_together_from_fabric_folders() {
 fn member_migrated_alone_votes_after_being_readded() {
     let runtime = runtime();
     let oracle = oracle();
-    let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::of(3)));
+    let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::with_members(3)));
     let all = cluster.all();
     runtime.block_on(cluster.orders(&all, &oracle));
     end(&mut cluster.members[2].node);
@@ -574,15 +584,15 @@ fn member_migrated_alone_votes_after_being_readded() {
         &ledger(&folder, &["import", "--fabric", path(&reference), "--others-run"]),
         0,
     );
-    let said = ended(&ledger(&folder, &["verify"]), 0);
-    assert!(said.contains("has no raft log for the channel"), "{said}");
+    let printed = ended(&ledger(&folder, &["verify"]), 0);
+    assert!(printed.contains("has no raft log for the channel"), "{printed}");
     runtime.block_on(async {
         cluster.orders(&[0, 1], &oracle).await;
         cluster.members[2].node.start();
         // The leader remembers the entries that this member has acknowledged.
         let height = cluster.equal_heights(&[0, 1], cluster.channel()).await;
         cluster.until_height(2, height).await;
-        cluster.mend(0, 2);
+        cluster.remove_and_add(0, 2);
         cluster.until_consenter(2).await;
         cluster.orders(&all, &oracle).await;
         cluster.members[0].node.kill();
@@ -594,7 +604,7 @@ fn member_migrated_alone_votes_after_being_readded() {
 fn stale_log_fails_verify_and_member_only_follows() {
     let runtime = runtime();
     let oracle = oracle();
-    let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::of(3)));
+    let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::with_members(3)));
     let all = cluster.all();
     runtime.block_on(cluster.orders(&all, &oracle));
     end(&mut cluster.members[2].node);

@@ -96,9 +96,12 @@ impl Raw {
             .header("content-type", "application/grpc")
             .body(())
             .expect("a request");
-        let (answer, _) = requests.send_request(request, true).expect("a stream");
+        let (response, _) = requests.send_request(request, true).expect("a stream");
         assert_eq!(
-            answer.await.expect("the request should get a response").headers()["grpc-status"],
+            response
+                .await
+                .expect("the request should get a response")
+                .headers()["grpc-status"],
             "12"
         );
     }
@@ -269,14 +272,14 @@ async fn spaced_pings_and_pings_around_responses_are_allowed() {
     }
 }
 
-/// Reads until the peer closes. Returns the data and the time since `began`, which precedes the start of the node's
+/// Reads until the peer closes. Returns the data and the time since `started_at`, which precedes the start of the node's
 /// timer.
-async fn read_to_the_end(mut stream: impl AsyncRead + Unpin, began: Instant) -> (Vec<u8>, Duration) {
+async fn read_to_the_end(mut stream: impl AsyncRead + Unpin, started_at: Instant) -> (Vec<u8>, Duration) {
     let mut read = Vec::new();
     let end = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut read)).await;
     // A close without TLS `close_notify` is an error, but also ends the stream.
     let _ = end.expect("the node ends the connection");
-    (read, began.elapsed())
+    (read, started_at.elapsed())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -289,18 +292,21 @@ async fn silent_connections_are_closed() {
         network.admin_address(),
         network.operations_address(),
     ] {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let silent = TcpStream::connect(address.to_string())
             .await
             .expect("the connection should succeed");
-        let (read, took) = read_to_the_end(silent, began).await;
-        assert!(read.is_empty() && bounds.contains(&took), "{address}: {took:?}");
+        let (read, elapsed) = read_to_the_end(silent, started_at).await;
+        assert!(
+            read.is_empty() && bounds.contains(&elapsed),
+            "{address}: {elapsed:?}"
+        );
     }
     // Complete the handshake, but send no further data.
-    let began = Instant::now();
+    let started_at = Instant::now();
     let silent = network.target().open().await.expect("a handshake");
-    let (_, took) = read_to_the_end(silent, began).await;
-    assert!(bounds.contains(&took), "{took:?}");
+    let (_, elapsed) = read_to_the_end(silent, started_at).await;
+    assert!(bounds.contains(&elapsed), "{elapsed:?}");
 }
 
 /// Preface and empty SETTINGS of a client.
@@ -316,12 +322,12 @@ async fn header_timeout_does_not_apply_to_messages() {
     ])
     .await;
     let mut stream = network.target().open().await.expect("a handshake");
-    let began = Instant::now();
+    let started_at = Instant::now();
     stream.write_all(BEGIN).await.expect("written");
     stream.write_all(HALF_A_HEAD).await.expect("written");
     stream.flush().await.expect("flushed");
-    let (read, took) = read_to_the_end(stream, began).await;
-    assert!(took >= Duration::from_millis(300), "{took:?}");
+    let (read, elapsed) = read_to_the_end(stream, started_at).await;
+    assert!(elapsed >= Duration::from_millis(300), "{elapsed:?}");
     let text = String::from_utf8_lossy(&read);
     assert!(
         text.contains("timed out after 400ms waiting for request headers"),
@@ -359,10 +365,14 @@ async fn stalled_handshakes_delay_others_only_until_timeout() {
                 .expect("the connection should succeed"),
         );
     }
-    let began = Instant::now();
+    let started_at = Instant::now();
     drop(network.connect().await);
     // Two rounds of two handshakes, each lasting one second.
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    assert!(
+        started_at.elapsed() < Duration::from_secs(10),
+        "{:?}",
+        started_at.elapsed()
+    );
     until("the silent ones are put out", TIMEOUT, || {
         silent
             .iter()

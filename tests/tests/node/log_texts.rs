@@ -20,7 +20,7 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     (
         "`Beginning to serve requests`",
         &[
-            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order",
+            "tests/tests/cluster/log_texts.rs::leaders_and_active_nodes_are_logged_in_order",
             "tests/tests/node/log_texts.rs::startup_logs_number_of_chains_and_followers",
         ],
     ),
@@ -30,27 +30,27 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     ),
     (
         "`Raft leader changed: 0 -> 1 channel=Ch node=1`",
-        &["tests/tests/cluster/told.rs::sole_member_leads_immediately_and_logs_it"],
+        &["tests/tests/cluster/log_texts.rs::sole_member_leads_immediately_and_logs_it"],
     ),
     (
         "`Raft leader changed: [0-9] -> `",
         &[
-            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order",
-            "tests/tests/cluster/told.rs::leaders_are_logged_again_after_restart",
-            "tests/tests/cluster/told.rs::channel_name_determines_the_first_leader",
+            "tests/tests/cluster/log_texts.rs::leaders_and_active_nodes_are_logged_in_order",
+            "tests/tests/cluster/log_texts.rs::leaders_are_logged_again_after_restart",
+            "tests/tests/cluster/log_texts.rs::channel_name_determines_the_first_leader",
         ],
     ),
     (
         "`Start accepting requests as Raft leader`",
         &[
-            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order",
-            "tests/tests/cluster/told.rs::sole_member_leads_immediately_and_logs_it",
+            "tests/tests/cluster/log_texts.rs::leaders_and_active_nodes_are_logged_in_order",
+            "tests/tests/cluster/log_texts.rs::sole_member_leads_immediately_and_logs_it",
         ],
     ),
     (
         "`Store ActiveNodes`",
         &[
-            "tests/tests/cluster/told.rs::leaders_are_logged_again_after_restart",
+            "tests/tests/cluster/log_texts.rs::leaders_are_logged_again_after_restart",
             "tests/tests/node/log_texts.rs::new_member_joins_without_logged_errors",
             "consensus/src/raft/core/tests/elections.rs::\
              follower_logs_active_members_only_on_change",
@@ -58,15 +58,15 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     ),
     (
         "`Current active nodes in cluster are: ",
-        &["tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order"],
+        &["tests/tests/cluster/log_texts.rs::leaders_and_active_nodes_are_logged_in_order"],
     ),
     (
         "`N stepped down to follower since quorum is not active`",
-        &["tests/tests/cluster/told.rs::leader_logs_loss_of_quorum"],
+        &["tests/tests/cluster/log_texts.rs::leader_logs_loss_of_quorum"],
     ),
     (
         "`TickIntervalOverride is set",
-        &["tests/tests/cluster/told.rs::overridden_tick_interval_is_logged"],
+        &["tests/tests/cluster/log_texts.rs::overridden_tick_interval_is_logged"],
     ),
     (
         "`Raft node stopped channel=Ch`",
@@ -74,16 +74,16 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     ),
     (
         "`Suspecting our own eviction from the channel`",
-        &["tests/tests/cluster/told.rs::evicted_node_logs_how_it_detected_eviction"],
+        &["tests/tests/cluster/log_texts.rs::evicted_node_logs_how_it_detected_eviction"],
     ),
     (
         "`Detected our own eviction from the channel in block",
-        &["tests/tests/cluster/told.rs::evicted_node_logs_how_it_detected_eviction"],
+        &["tests/tests/cluster/log_texts.rs::evicted_node_logs_how_it_detected_eviction"],
     ),
     (
         "`certificate extracted from TLS connection isn't authorized`",
         &[
-            "tests/tests/cluster/told.rs::evicted_node_logs_how_it_detected_eviction",
+            "tests/tests/cluster/log_texts.rs::evicted_node_logs_how_it_detected_eviction",
             "tests/tests/cluster/refused.rs::callers_without_member_certificate_are_rejected",
         ],
     ),
@@ -184,7 +184,7 @@ fn no_errors(members: &[Member]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn startup_logs_number_of_chains_and_followers() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(1).with_spares(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(1).with_spares(1)).await;
     cluster.launch(&[1]);
     cluster.join_with(1, cluster.genesis()).await;
     cluster.until_follower(1).await;
@@ -214,7 +214,7 @@ async fn startup_logs_number_of_chains_and_followers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_member_joins_without_logged_errors() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3).with_spares(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3).with_spares(1)).await;
     let (all, oracle) = ([0, 1, 2, 3], oracle());
     cluster.orders(&[0, 1, 2], &oracle).await;
     let leader = cluster.leader().await;
@@ -234,12 +234,12 @@ async fn new_member_joins_without_logged_errors() {
             .find(|line| line.contains("Store ActiveNodes ["))?;
         last.contains('4').then(|| last.to_owned())
     };
-    let told = cluster
+    let reported = cluster
         .wait_for_some("the new member among the active ones", list)
         .await;
     assert!(
-        told.ends_with(&format!("] channel=fixture node={}", follower + 1)),
-        "{told}"
+        reported.ends_with(&format!("] channel=fixture node={}", follower + 1)),
+        "{reported}"
     );
     line(&cluster.members[3].node, "Got block [1]");
     let writing = line(&cluster.members[leader].node, "Writing block [1] (Raft index: ");
@@ -251,7 +251,7 @@ async fn new_member_joins_without_logged_errors() {
 /// The leader sends the list repeatedly, but a follower logs it only once.
 #[tokio::test(flavor = "multi_thread")]
 async fn unchanged_active_list_is_logged_once() {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     // A member that stalls for an election timeout changes the list, or the leader.
     spec.options.election_tick = 30;
     let logging = "orderer.consensus.etcdraft=debug:info".to_owned();
@@ -260,14 +260,14 @@ async fn unchanged_active_list_is_logged_once() {
     let leader = cluster.leader().await;
     let follower = &cluster.members[(leader + 1) % 3].node;
     follower.wait_for("Store ActiveNodes [", TIMEOUT);
-    let told = |log: &str| log.matches("Current active nodes in cluster are: ").count();
-    let before = told(&cluster.members[leader].node.log());
-    let look = async || (told(&cluster.members[leader].node.log()) >= before + 3).then_some(());
+    let count_lists = |log: &str| log.matches("Current active nodes in cluster are: ").count();
+    let before = count_lists(&cluster.members[leader].node.log());
+    let poll = async || (count_lists(&cluster.members[leader].node.log()) >= before + 3).then_some(());
     cluster
-        .wait_for_some("the leader's list, three times more", look)
+        .wait_for_some("the leader's list, three times more", poll)
         .await;
-    let said = follower.log();
-    let lists: Vec<_> = said
+    let logged = follower.log();
+    let lists: Vec<_> = logged
         .lines()
         .filter_map(|line| line.split_once("Store ActiveNodes ").map(|(_, list)| list))
         .collect();
@@ -277,7 +277,7 @@ async fn unchanged_active_list_is_logged_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_member_halts_and_follows() {
-    let cluster = Cluster::start(&ClusterSpec::of(4)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(4)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
     let leader = cluster.leader().await;
@@ -295,7 +295,7 @@ async fn removed_member_halts_and_follows() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_addressed_by_another_id_halts_and_follows() {
-    let cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
     let message = raftpb::Message {
@@ -321,8 +321,8 @@ async fn member_addressed_by_another_id_halts_and_follows() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_rejecting_the_certificate_is_logged() {
-    let cluster = Cluster::start(&ClusterSpec::of(1)).await;
-    let other = Cluster::new(&ClusterSpec::of(1));
+    let cluster = Cluster::start(&ClusterSpec::with_members(1)).await;
+    let other = Cluster::new(&ClusterSpec::with_members(1));
     let mut target = cluster.target(0);
     // The client trusts only a different CA.
     target.tls = Some(other.admin_tls_files().client());
@@ -342,7 +342,7 @@ async fn client_rejecting_the_certificate_is_logged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_channel_is_logged_with_channel_and_client() {
-    let cluster = Cluster::start(&ClusterSpec::of(1)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(1)).await;
     let nowhere = protos::ChannelId::parse("nowhere").expect("a name");
     let envelope = || {
         cluster
@@ -383,38 +383,38 @@ async fn expired_client_is_logged_by_both_services() {
         [envelope],
     );
     assert!(sent.await.is_err());
-    let told = line(&network.node, "broadcast client identity expired");
-    assert!(told.contains("WARN [orderer.common.broadcast]"), "{told}");
+    let logged = line(&network.node, "broadcast client identity expired");
+    assert!(logged.contains("WARN [orderer.common.broadcast]"), "{logged}");
     let seek = Seek::one(Position::Oldest);
     let mut blocks = DeliverStream::new(&connection, expired, seek, Resume::NEVER);
     assert!(blocks.next().await.is_err());
-    let told = line(&network.node, "deliver client identity expired ");
-    assert!(told.contains("WARN [common.deliver]"), "{told}");
-    let (_, ago) = told.split_once("identity expired ").expect("the text");
+    let logged = line(&network.node, "deliver client identity expired ");
+    assert!(logged.contains("WARN [common.deliver]"), "{logged}");
+    let (_, ago) = logged.split_once("identity expired ").expect("the text");
     let (seconds, _) = ago
         .split_once("s before")
         .expect("the message should contain a duration");
-    assert!(seconds.parse::<f64>().is_ok(), "{told}");
+    assert!(seconds.parse::<f64>().is_ok(), "{logged}");
 }
 
 /// A node from unrelated organisations joins with the channel's genesis block.
 #[tokio::test(flavor = "multi_thread")]
 async fn forbidden_block_pull_is_logged() {
-    let cluster = Cluster::start(&ClusterSpec::of(1)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(1)).await;
     cluster.orders(&[0], &oracle()).await;
-    let mut strangers = Cluster::new(&ClusterSpec::of(1));
-    strangers.launch(&[0]);
-    let joined = strangers
+    let mut other_cluster = Cluster::new(&ClusterSpec::with_members(1));
+    other_cluster.launch(&[0]);
+    let joined = other_cluster
         .admin(0)
         .join(cluster.genesis().encode_to_vec().into())
         .await;
     joined.expect("the node's administrator should be able to join any channel");
-    let node = &strangers.members[0].node;
+    let node = &other_cluster.members[0].node;
     let source = &cluster.members[0].addresses().cluster;
     let text =
         format!("Received status:FORBIDDEN from {source}: forbidden pulling the channel channel=fixture");
     assert_line(node, "WARN [orderer.common.cluster.replication]", &text);
-    no_errors(&strangers.members);
+    no_errors(&other_cluster.members);
     let refused = line(
         &cluster.members[0].node,
         "is not authorized to read channel 'fixture'",

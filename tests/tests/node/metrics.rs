@@ -40,14 +40,14 @@ async fn send(network: &Network, level: Acknowledge, count: u32) {
         acknowledge: Some(level),
         ..BroadcastOptions::default()
     };
-    let answered = submit_all(&network.connect().await, options, envelopes).await;
+    let responded = submit_all(&network.connect().await, options, envelopes).await;
     assert_eq!(
-        answered.expect("all submissions should be accepted"),
+        responded.expect("all submissions should be accepted"),
         u64::from(count)
     );
 }
 
-async fn send_in_vain(network: &Network, envelope: Bytes) {
+async fn send_rejected(network: &Network, envelope: Bytes) {
     let connection = network.connect().await;
     let refused = submit_all(&connection, BroadcastOptions::default(), [envelope]).await;
     assert!(
@@ -66,9 +66,9 @@ fn node_counts_requests_and_blocks() {
         network.join().await;
         send(&network, Acknowledge::Accepted, SENT).await;
         send(&network, Acknowledge::Committed, SENT).await;
-        send_in_vain(&network, network.impostor().transaction(Bytes::new()).bytes).await;
+        send_rejected(&network, network.impostor().transaction(Bytes::new()).bytes).await;
         let elsewhere = ChannelId::parse("elsewhere").expect("a name");
-        send_in_vain(
+        send_rejected(
             &network,
             network.signer_of(&elsewhere).transaction(Bytes::new()).bytes,
         )
@@ -257,7 +257,7 @@ impl Scraped {
 fn members_report_leader_and_cluster_size() {
     runtime().block_on(async {
         // The expected counts assume a stable leader and no retried envelopes.
-        let mut spec = ClusterSpec::of(3).with_spares(1);
+        let mut spec = ClusterSpec::with_members(3).with_spares(1);
         spec.options.election_tick = 50;
         let mut scraped = Scraped::start(&spec).await;
         let of = |name: &str| format!("{name}{{channel=\"fixture\"}}");
@@ -305,12 +305,15 @@ fn members_report_leader_and_cluster_size() {
             let blocks_cut = scrape.get(&of("blockcutter_block_fill_duration_count"));
             assert_eq!(blocks_cut.unwrap_or_default(), leads * newest, "node {node}");
         }
-        let beside = scraped.scrapers[3].wait_for("the follower has all blocks", |scrape| {
+        let follower_scrape = scraped.scrapers[3].wait_for("the follower has all blocks", |scrape| {
             scrape.get(&of("ledger_blockchain_height")) == Some(newest + 1.0)
                 && scrape.get(&of("ordain_channel_lag_blocks")) == Some(0.0)
         });
-        assert_eq!(beside.value(&of("participation_consensus_relation")), 2.0);
-        assert_eq!(beside.get(&of("consensus_etcdraft_is_leader")), None);
+        assert_eq!(
+            follower_scrape.value(&of("participation_consensus_relation")),
+            2.0
+        );
+        assert_eq!(follower_scrape.get(&of("consensus_etcdraft_is_leader")), None);
 
         scraped.cluster.members[leader].node.kill();
         let next = scraped.cluster.leader_other_than(leader).await;
@@ -327,18 +330,18 @@ const STALLED: &str = "ordain_cluster_streams_stalled_count";
 
 /// A load that exceeds the flow-control windows of a stream to a peer.
 const LARGE: LoadSpec = LoadSpec {
-    pause: Duration::from_millis(50),
+    send_interval: Duration::from_millis(50),
     in_flight_max: 8,
     acknowledge: Acknowledge::Committed,
     data_bytes: 400_000,
 };
 
 /// Number of envelopes that demonstrates progress.
-const GOES_ON: usize = 10;
+const PROGRESS_ACKS: usize = 10;
 
 /// Three members with a short stream timeout and a stable leader.
 fn members_with_short_timeouts() -> ClusterSpec {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     spec.variables = vec![("ORDERER_GENERAL_CLUSTER_RPCTIMEOUT".to_owned(), "1s".to_owned())];
     spec.options.election_tick = 50;
     // Enough unacknowledged blocks to fill a consenter's window or the socket buffers.
@@ -358,7 +361,10 @@ fn stalled_and_dead_peers_show_in_egress_metrics() {
         cluster.orders(&all, &oracle).await;
         let leader = cluster.leader().await;
         let [sick, well] = [(leader + 1) % 3, (leader + 2) % 3];
-        let towards = [Towards::of(&cluster, sick), Towards::of(&cluster, well)];
+        let towards = [
+            Towards::for_node(&cluster, sick),
+            Towards::for_node(&cluster, well),
+        ];
         let seen = &scrapers[leader];
         let before = seen.scrape();
         assert_eq!(
@@ -369,7 +375,7 @@ fn stalled_and_dead_peers_show_in_egress_metrics() {
         assert_eq!(before.value(&towards[0].capacity), 200.0);
 
         let load = Load::start(&cluster, &[leader, well], &oracle, LARGE);
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         // TCP's user timeout equals the stall timeout. If a busy machine sends slowly, the kernel closes the connection
         // before the stream stalls, and the pause must be repeated.
         let is_stalled = (0..5).any(|_| {
@@ -381,10 +387,10 @@ fn stalled_and_dead_peers_show_in_egress_metrics() {
             stream_stalls(seen, &towards[0], &before)
         });
         assert!(is_stalled, "{:#?}", seen.scrape());
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         cluster.members[sick].node.kill();
         let gone = seen_gone(seen, &towards[0], &before);
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         load.stop().await;
         let now = seen.scrape();
         let [to_sick, to_well] = towards.each_ref().map(|series| now.value(&series.sent));
@@ -433,7 +439,7 @@ struct Towards {
 }
 
 impl Towards {
-    fn of(cluster: &Cluster, node: usize) -> Self {
+    fn for_node(cluster: &Cluster, node: usize) -> Self {
         let host = &cluster.members[node].addresses().cluster;
         let queue =
             |name: &str| format!("{name}{{channel=\"fixture\",host=\"{host}\",msg_type=\"consensus\"}}");
@@ -509,7 +515,7 @@ fn every_metric_is_documented_with_type_and_labels() {
 #[test]
 fn documented_and_dashboard_metrics_appear_in_scrape() {
     let scrapes = runtime().block_on(async {
-        let scraped = Scraped::start(&ClusterSpec::of(3).with_spares(1)).await;
+        let scraped = Scraped::start(&ClusterSpec::with_members(3).with_spares(1)).await;
         let (cluster, oracle) = (&scraped.cluster, oracle());
         cluster.orders(&[0, 1, 2], &oracle).await;
         cluster.agree(&[0, 1, 2], &oracle).await;
@@ -522,7 +528,7 @@ fn documented_and_dashboard_metrics_appear_in_scrape() {
     let documented = documented();
     let missing: Vec<_> = documented
         .keys()
-        .filter(|name| !is_of_bft(name)) // this is a Raft channel
+        .filter(|name| !is_bft_metric(name)) // this is a Raft channel
         .filter(|name| !shown.contains(*name))
         .collect();
     assert!(missing.is_empty(), "on the page and not in a scrape: {missing:?}");
@@ -537,18 +543,18 @@ fn documented_and_dashboard_metrics_appear_in_scrape() {
             let bare = ["_bucket", "_sum", "_count"]
                 .iter()
                 .find_map(|end| name.strip_suffix(end));
-            let is_there = shown.contains(&name)
+            let exists = shown.contains(&name)
                 || bare.is_some_and(|bare| {
                     scrapes
                         .iter()
                         .any(|scrape| scrape.kind(bare) == Some("histogram"))
                 });
-            assert!(is_there, "{source} queries {name}, which no node exports");
+            assert!(exists, "{source} queries {name}, which no node exports");
         }
     }
 }
 
-fn is_of_bft(name: &str) -> bool {
+fn is_bft_metric(name: &str) -> bool {
     let begins = ["consensus_BFT_", "consensus_smartbft_"];
     begins.iter().any(|begin| name.starts_with(begin))
 }
@@ -565,10 +571,13 @@ fn bft_channel_exports_bft_metrics() {
         cluster.equal_heights(&all, cluster.channel()).await;
         scraped.scrapers.iter().map(Scraper::scrape).collect::<Vec<_>>()
     });
-    let documented: BTreeSet<_> = documented().into_keys().filter(|name| is_of_bft(name)).collect();
+    let documented: BTreeSet<_> = documented()
+        .into_keys()
+        .filter(|name| is_bft_metric(name))
+        .collect();
     assert_eq!(documented.len(), 30);
     for scrape in &scrapes {
-        let shown = scrape.names().into_iter().filter(|name| is_of_bft(name));
+        let shown = scrape.names().into_iter().filter(|name| is_bft_metric(name));
         assert_eq!(shown.collect::<BTreeSet<_>>(), documented);
         let of = |name: &str| scrape.value(&format!("{name}{{channel=\"fixture\"}}"));
         assert_eq!(of("consensus_BFT_cluster_size"), 4.0);
@@ -649,7 +658,7 @@ type Received = Arc<Mutex<String>>;
 /// Checks the output of a single-node Raft channel that writes to this statsd server.
 fn check_statsd(network: &str, address: &str, received: &Received) {
     runtime().block_on(async {
-        let mut cluster = Cluster::new(&ClusterSpec::of(1));
+        let mut cluster = Cluster::new(&ClusterSpec::with_members(1));
         let variables = [
             ("ORDERER_METRICS_PROVIDER", "statsd"),
             ("ORDERER_METRICS_STATSD_NETWORK", network),

@@ -91,8 +91,8 @@ impl Field {
 
     /// Runs the migration and returns the steps that it reports.
     fn migrate(&mut self) -> Vec<String> {
-        let told = self.run(&format!("ordain config migrate-to-raft {ADMIN}"));
-        let steps = told.lines().filter(|line| line.contains(" is in block "));
+        let printed = self.run(&format!("ordain config migrate-to-raft {ADMIN}"));
+        let steps = printed.lines().filter(|line| line.contains(" is in block "));
         steps.map(str::to_owned).collect()
     }
 
@@ -159,12 +159,12 @@ fn migration_to_another_consenter_is_rejected_harmlessly() {
     let mut field = Field::new();
     field.start(1);
     field.run("ordain channel join");
-    let told = field.run(&format!(
+    let printed = field.run(&format!(
         "ordain config migrate-to-raft --tls-cert orderer2/tls/server.crt {ADMIN} || echo refused"
     ));
     assert!(
-        told.contains("does not use the keys in its consenter entry") && told.ends_with("refused\n"),
-        "{told}"
+        printed.contains("does not use the keys in its consenter entry") && printed.ends_with("refused\n"),
+        "{printed}"
     );
     field.run(&format!("ordain config maintenance off {ADMIN}"));
     field.run("echo still | ordain broadcast --acknowledge committed");

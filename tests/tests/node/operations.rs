@@ -31,13 +31,13 @@ async fn running(settings: &'static str) -> Network {
 }
 
 /// A caller without a certificate.
-fn anybody(network: &Network) -> Caller {
+fn anonymous_caller(network: &Network) -> Caller {
     let [_, tls] = network.node_folders();
     Caller::tls(network.operations_address(), &tls.join("ca.crt"), None)
 }
 
 /// A caller with a certificate from the nodes' organisation.
-fn somebody(network: &Network) -> Caller {
+fn trusted_caller(network: &Network) -> Caller {
     let [_, tls] = network.node_folders();
     let pair = (tls.join("server.crt"), tls.join("server.key"));
     let shows = Some((pair.0.as_path(), pair.1.as_path()));
@@ -45,7 +45,7 @@ fn somebody(network: &Network) -> Caller {
 }
 
 /// A caller with a certificate from an untrusted CA.
-fn stranger(network: &Network, folder: &Path) -> Caller {
+fn untrusted_caller(network: &Network, folder: &Path) -> Caller {
     let org =
         OrgSpec::new(OrgKind::Orderer, "strangers.example", KeyType::P256).with_node("o9", &["localhost"]);
     let made = crypto::make(folder, &[org], std::time::SystemTime::now()).expect("identities");
@@ -72,7 +72,7 @@ async fn json(caller: &Caller, path: &str) -> (u16, Value) {
 #[tokio::test]
 async fn with_tls_only_probes_need_no_certificate() {
     let network = running("").await;
-    let (anybody, somebody) = (anybody(&network), somebody(&network));
+    let (anonymous, trusted) = (anonymous_caller(&network), trusted_caller(&network));
     for (path, alone, known) in [
         ("/healthz", 200, 200),
         ("/version", 200, 200),
@@ -83,15 +83,15 @@ async fn with_tls_only_probes_need_no_certificate() {
         ("/elsewhere", 404, 404),
     ] {
         assert_eq!(
-            status(&anybody, path).await,
+            status(&anonymous, path).await,
             alone,
             "{path} without a certificate"
         );
-        assert_eq!(status(&somebody, path).await, known, "{path} with a certificate");
+        assert_eq!(status(&trusted, path).await, known, "{path} with a certificate");
     }
-    let (_, health) = json(&anybody, "/healthz").await;
+    let (_, health) = json(&anonymous, "/healthz").await;
     assert_eq!(health["status"], "OK");
-    let (_, version) = json(&anybody, "/version").await;
+    let (_, version) = json(&anonymous, "/version").await;
     assert_eq!(version["Version"], env!("CARGO_PKG_VERSION"));
     assert!(version["CommitSHA"].is_string(), "{version}");
 }
@@ -100,9 +100,9 @@ async fn with_tls_only_probes_need_no_certificate() {
 async fn untrusted_certificate_fails_the_handshake() {
     let network = running("").await;
     let folder = tempfile::tempdir().expect("a folder");
-    let error = stranger(&network, folder.path()).get("/healthz").await;
+    let error = untrusted_caller(&network, folder.path()).get("/healthz").await;
     assert!(error.is_err(), "{error:?}");
-    assert_eq!(status(&anybody(&network), "/healthz").await, 200);
+    assert_eq!(status(&anonymous_caller(&network), "/healthz").await, 200);
 }
 
 #[tokio::test]
@@ -112,10 +112,10 @@ async fn required_client_certificate_applies_to_all_routes() {
         .node
         .set_variable("ORDERER_OPERATIONS_TLS_CLIENTAUTHREQUIRED", "true");
     network.node.start();
-    let error = anybody(&network).get("/healthz").await;
+    let error = anonymous_caller(&network).get("/healthz").await;
     assert!(error.is_err(), "{error:?}");
-    assert_eq!(status(&somebody(&network), "/healthz").await, 200);
-    assert_eq!(status(&somebody(&network), "/logspec").await, 200);
+    assert_eq!(status(&trusted_caller(&network), "/healthz").await, 200);
+    assert_eq!(status(&trusted_caller(&network), "/logspec").await, 200);
 }
 
 #[tokio::test]
@@ -138,11 +138,11 @@ async fn without_tls_routes_are_open_and_metrics_need_prometheus() {
 #[tokio::test]
 async fn new_logging_spec_applies_immediately() {
     let network = running("").await;
-    let caller = somebody(&network);
+    let caller = trusted_caller(&network);
     let put = async |spec: &str| {
         let body = format!(r#"{{"spec":"{spec}"}}"#);
         caller
-            .ask(Method::PUT, "/logspec", body)
+            .request(Method::PUT, "/logspec", body)
             .await
             .expect("the request should get a response")
     };
@@ -186,19 +186,19 @@ async fn listener_opens_before_and_closes_after_channels() {
         log.find("Registrar initializing").expect("channels"),
     );
     assert!(opened < channels, "{log}");
-    let caller = anybody(&network);
+    let caller = anonymous_caller(&network);
     network.node.terminate();
     // From now on, every response must report the shutdown, until the listener closes.
-    let mut told = Vec::new();
+    let mut responses = Vec::new();
     while let Ok((status, body)) = caller.get("/readyz").await {
-        told.push((status, body));
+        responses.push((status, body));
     }
     assert!(network.node.wait_for_end(TIMEOUT).success());
-    let stopping = told
+    let stopping = responses
         .iter()
         .filter(|(status, body)| *status == 503 && body.contains("stopping"));
-    let ready = told.iter().filter(|(status, _)| *status == 200);
-    assert_eq!(stopping.count() + ready.count(), told.len(), "{told:?}");
+    let ready = responses.iter().filter(|(status, _)| *status == 200);
+    assert_eq!(stopping.count() + ready.count(), responses.len(), "{responses:?}");
 }
 
 #[test]
@@ -228,10 +228,14 @@ fn default_listener_uses_loopback_and_logs_its_port() {
 fn port_in_use_fails_startup_and_names_listener() {
     let mut network = Network::new(&NetworkSpec::default());
     let _taken = TcpListener::bind(("127.0.0.1", network.operations_address().port())).expect("a free port");
-    let status = network.node.start_in_vain(TIMEOUT);
+    let status = network.node.start_expecting_failure(TIMEOUT);
     assert_eq!(status.code(), Some(1));
-    let told = format!("cannot listen on {} (operations): ", network.operations_address());
-    assert!(network.node.stderr().contains(&told), "{}", network.node.stderr());
+    let expected = format!("cannot listen on {} (operations): ", network.operations_address());
+    assert!(
+        network.node.stderr().contains(&expected),
+        "{}",
+        network.node.stderr()
+    );
 }
 
 #[test]
@@ -281,7 +285,7 @@ async fn with_a_broken_channel() -> Network {
 #[tokio::test]
 async fn broken_channel_fails_readiness_but_not_liveness() {
     let network = with_a_broken_channel().await;
-    let caller = somebody(&network);
+    let caller = trusted_caller(&network);
     assert_eq!(status(&caller, "/healthz").await, 200);
     for (path, expected) in [
         ("/readyz", 503),
@@ -294,7 +298,7 @@ async fn broken_channel_fails_readiness_but_not_liveness() {
     ] {
         assert_eq!(status(&caller, path).await, expected, "{path}");
     }
-    let (_, short) = json(&anybody(&network), "/readyz").await;
+    let (_, short) = json(&anonymous_caller(&network), "/readyz").await;
     assert_eq!(short["status"], "not_ready");
     assert_eq!(short["reasons"][0]["code"], "quarantined");
     assert!(!short.to_string().contains("fixture"), "{short}");
@@ -349,7 +353,7 @@ pub(crate) fn status_until(connection: &Path, code: i32, text: &str) -> String {
 }
 
 fn until(connection: &Path, command: &str, code: i32, text: &str) -> String {
-    let began = Instant::now();
+    let started_at = Instant::now();
     loop {
         let output = ordain(connection, &[command]);
         let shown = stdout(&output);
@@ -357,7 +361,7 @@ fn until(connection: &Path, command: &str, code: i32, text: &str) -> String {
             return shown;
         }
         assert!(
-            began.elapsed() < TIMEOUT,
+            started_at.elapsed() < TIMEOUT,
             "no {text:?} with {code}: {:?}\n{shown}{}",
             output.status,
             String::from_utf8_lossy(&output.stderr)
@@ -375,14 +379,14 @@ async fn unjoined_channel_is_reported_with_join_command() {
         "next: ordain channel join --block fixture.block -c {}\n",
         connection.display()
     );
-    let told = format!("PROBLEM no node has joined channel fixture; {join}");
-    let shown = until(&connection, "status", 3, &told);
+    let expected = format!("PROBLEM no node has joined channel fixture; {join}");
+    let shown = until(&connection, "status", 3, &expected);
     assert!(
         shown.ends_with("degraded: 1 of 1 node ready, 1 problem\n"),
         "{shown}"
     );
-    let told = format!("PROBLEM  channel fixture: no node has joined the channel\n   {join}");
-    until(&connection, "doctor", 3, &told);
+    let expected = format!("PROBLEM  channel fixture: no node has joined the channel\n   {join}");
+    until(&connection, "doctor", 3, &expected);
 }
 
 #[tokio::test]
@@ -391,18 +395,18 @@ async fn seek_far_beyond_tip_reports_newest_block() {
     let output = ordain(&network.connection_file(), &["deliver", "--from", "999"]);
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(1), "{errors}");
-    let told = "error: block 999 does not exist yet: the newest block is 0\n";
-    assert!(errors.contains(told) && errors.contains("next: "), "{errors}");
+    let expected = "error: block 999 does not exist yet: the newest block is 0\n";
+    assert!(errors.contains(expected) && errors.contains("next: "), "{errors}");
 }
 
-fn connection_of_all(cluster: &Cluster) -> PathBuf {
+fn connection_to_all(cluster: &Cluster) -> PathBuf {
     cluster.connection_file_of("all", &cluster.all())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_tracks_node_loss_and_quorum_loss() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
-    let connection = connection_of_all(&cluster);
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
+    let connection = connection_to_all(&cluster);
     let well = status_until(&connection, 0, "3 of 3\n");
     assert!(well.ends_with("all well: 3 of 3 nodes ready\n"), "{well}");
     assert_eq!(well.matches(" leader ").count(), 1, "{well}");
@@ -431,8 +435,8 @@ async fn status_tracks_node_loss_and_quorum_loss() {
         1,
         "1 of 3 consenters are responding, 2 are needed (no_quorum)",
     );
-    let place = format!("not ready fixture at {}: ", address(&cluster, leader));
-    assert!(shown.contains(&place), "{shown}");
+    let prefix = format!("not ready fixture at {}: ", address(&cluster, leader));
+    assert!(shown.contains(&prefix), "{shown}");
     let left = cluster.connection_file(leader);
     let output = ordain(&left, &["status", "--json"]);
     assert_eq!(output.status.code(), Some(3));

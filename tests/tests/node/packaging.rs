@@ -38,7 +38,7 @@ fn unit_value(key: &str) -> String {
 #[test]
 fn unit_stop_timeout_exceeds_shutdown_bound() {
     let seconds = unit_value("TimeoutStopSec").parse().expect("seconds");
-    assert!(Duration::from_secs(seconds) > orderer::server::shutdown::TIME_MAX);
+    assert!(Duration::from_secs(seconds) > orderer::server::shutdown::TIMEOUT);
     assert_eq!(unit_value("KillSignal"), "SIGTERM");
     assert_eq!(unit_value("ExecReload"), "/bin/kill -HUP $MAINPID");
 }
@@ -138,7 +138,7 @@ async fn health_check_detects_unresponsive_node() {
             addresses: vec![local_addresses()],
             variables: variables.clone(),
         };
-        let mut cluster = Cluster::of_deployment(&spec);
+        let mut cluster = Cluster::from_deployment(&spec);
         assert_eq!(health(&variables), Some(1), "nothing runs, TLS {tls}");
         cluster.launch(&[0]);
         assert_eq!(health(&variables), Some(0), "a node serves, TLS {tls}");

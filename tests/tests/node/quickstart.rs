@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tests::fixture::binaries;
 
 /// Timeout for each step, allowing for a busy machine.
-const STEP_TIME_MAX: Duration = Duration::from_mins(5);
+const STEP_TIMEOUT: Duration = Duration::from_mins(5);
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -64,7 +64,7 @@ impl Running {
 
     /// Waits for a line with `text` in it.
     fn wait_for(&mut self, text: &str) -> String {
-        let deadline = Instant::now() + STEP_TIME_MAX;
+        let deadline = Instant::now() + STEP_TIMEOUT;
         loop {
             match self
                 .lines
@@ -128,21 +128,21 @@ impl Drop for Running {
     }
 }
 
-fn wait_until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + STEP_TIME_MAX;
+fn wait_until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + STEP_TIMEOUT;
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
         assert!(
             Instant::now() < deadline,
-            "timed out after {STEP_TIME_MAX:?} waiting for {what}"
+            "timed out after {STEP_TIMEOUT:?} waiting for {what}"
         );
         std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn wait_until_nobody_listens(address: &str) {
+fn wait_until_port_closes(address: &str) {
     wait_until("the node is gone", || {
         TcpStream::connect(address).is_err().then_some(())
     });
@@ -364,7 +364,7 @@ fn printed_commands_work_until_ctrl_c() {
     assert!(outputs.contains(HELLO_IN_BASE64), "{outputs}");
     run.signal(Signal::INT);
     assert_eq!(run.wait_for_end().code(), Some(0));
-    wait_until_nobody_listens(&address);
+    wait_until_port_closes(&address);
 }
 
 #[test]
@@ -375,7 +375,7 @@ fn a_killed_quickstart_leaves_no_node_behind() {
     run.wait_for("Serving until Ctrl-C");
     run.signal(Signal::KILL);
     run.wait_for_end();
-    wait_until_nobody_listens(&address);
+    wait_until_port_closes(&address);
     let output = quickstart(folder.path(), &["--count", "0", "--exit"])
         .output()
         .expect("the process should run");

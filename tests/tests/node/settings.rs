@@ -138,7 +138,7 @@ fn loopback() -> Address {
 }
 
 impl Listeners {
-    fn of(combination: Combination) -> Self {
+    fn from_combination(combination: Combination) -> Self {
         Self {
             combination,
             general: loopback(),
@@ -280,8 +280,8 @@ async fn assert_serves(world: &World, listeners: &Listeners) {
         ..
     } = listeners.combination;
     for shows in [false, true] {
-        let answers = speaks_http2(&listeners.general, of(general_tls, shows)).await;
-        assert!(answers, "{name}: general, with a certificate: {shows}");
+        let responses = speaks_http2(&listeners.general, of(general_tls, shows)).await;
+        assert!(responses, "{name}: general, with a certificate: {shows}");
     }
     assert_eq!(
         speaks_http2(&listeners.cluster, of(true, true)).await,
@@ -320,7 +320,7 @@ async fn common_listener_combinations_start_and_serve() {
         } else {
             Duration::ZERO
         };
-        let (world, listeners) = (World::aged(age), Listeners::of(combination));
+        let (world, listeners) = (World::aged(age), Listeners::from_combination(combination));
         let mut node = world.node(&listeners);
         node.start();
         assert_serves(&world, &listeners).await;
@@ -328,12 +328,12 @@ async fn common_listener_combinations_start_and_serve() {
             world.data().join("etcdraft/wal").is_dir(),
             "made with its parents"
         );
-        let told = node.stderr();
+        let stderr = node.stderr();
         for role in [
             "The enrollment certificate ",
             "The TLS server certificate of the general listener ",
         ] {
-            let expired = told
+            let expired = stderr
                 .lines()
                 .any(|line| line.contains(role) && line.contains(" expired on "));
             let is_shown = combination.general_tls || role.contains("enrollment");
@@ -353,15 +353,15 @@ async fn common_listener_combinations_start_and_serve() {
 fn missing_settings_file_lists_paths_and_suggests_quickstart() {
     let folder = TempDir::new().expect("a folder");
     let mut node = Node::new(folder.path());
-    let status = node.start_in_vain(TIMEOUT);
+    let status = node.start_expecting_failure(TIMEOUT);
     assert_eq!(status.code(), Some(1));
-    let told = node.stderr();
+    let stderr = node.stderr();
     for part in [
         &folder.path().display().to_string(),
         "/etc/hyperledger/fabric",
         "orderer quickstart",
     ] {
-        assert!(told.contains(part), "{part} in {told}");
+        assert!(stderr.contains(part), "{part} in {stderr}");
     }
 }
 
@@ -377,7 +377,10 @@ fn config_check(folder: &Path, arguments: &[&str], variables: &[(&str, &str)]) -
 
 #[test]
 fn config_check_exit_code_predicts_startup() {
-    let (world, listeners) = (World::aged(Duration::ZERO), Listeners::of(COMBINATIONS[0]));
+    let (world, listeners) = (
+        World::aged(Duration::ZERO),
+        Listeners::from_combination(COMBINATIONS[0]),
+    );
     let _node = world.node(&listeners);
     let folder = world.folder.path();
     let good = config_check(folder, &[], &[]);
@@ -409,7 +412,7 @@ fn config_check_exit_code_predicts_startup() {
 #[test]
 fn config_check_reports_expired_certificates_without_failing() {
     let world = World::aged(EXPIRED_BEFORE);
-    let _node = world.node(&Listeners::of(COMBINATIONS[3]));
+    let _node = world.node(&Listeners::from_combination(COMBINATIONS[3]));
     let checked = config_check(world.folder.path(), &[], &[]);
     let text = String::from_utf8(checked.stdout).expect("text");
     assert_eq!(checked.status.code(), Some(0), "{text}");
@@ -427,35 +430,35 @@ fn replace(world: &World, other: &World) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     let (world, other) = (World::aged(Duration::ZERO), World::aged(Duration::ZERO));
-    let listeners = Listeners::of(COMBINATIONS[0]);
+    let listeners = Listeners::from_combination(COMBINATIONS[0]);
     let mut node = world
         .node(&listeners)
         .with_variable("ORDERER_GENERAL_CERTRELOADINTERVAL", "50ms");
     node.start();
     let (old, new) = (world.client(true), other.client(true));
-    let old_authority = fs::read(world.tls().join("ca.crt")).expect("the CA certificate should be valid");
+    let old_ca = fs::read(world.tls().join("ca.crt")).expect("the CA certificate should be valid");
     for address in [&listeners.general, &listeners.cluster] {
         assert!(speaks_http2(address, Some(old.clone())).await);
         assert!(!speaks_http2(address, Some(new.clone())).await);
     }
     replace(&world, &other);
-    let told = |text: &str| node.stderr().contains(text);
+    let is_logged = |text: &str| node.stderr().contains(text);
     until("the operations listener has the new files", TIMEOUT, || {
-        told("TLS files for the operations listener were reloaded")
+        is_logged("TLS files for the operations listener were reloaded")
     })
     .await;
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
     assert!(!speaks_http2(&listeners.general, Some(old.clone())).await);
     // Other orderers identify the node by its key, so the cluster listener presents the old certificate but verifies
     // with the new CA.
-    assert!(told("takes effect on the next start"));
+    assert!(is_logged("takes effect on the next start"));
     let read = |name: &str| fs::read(other.tls().join(name)).expect("a TLS file");
     let (certificate, key) = (read("server.crt"), read("server.key"));
     let shown = ClientCertificate {
         certificate: &certificate,
         key: &key,
     };
-    let orderer = ClientTls::new(&old_authority, Some(shown)).expect("TLS settings");
+    let orderer = ClientTls::new(&old_ca, Some(shown)).expect("TLS settings");
     assert!(speaks_http2(&listeners.cluster, Some(orderer)).await);
     assert!(!speaks_http2(&listeners.cluster, Some(old)).await);
     let admin = AdminClient::new(&listeners.admin, Some(&new)).expect("a client");
@@ -464,7 +467,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     let junk = "-----BEGIN PRIVATE KEY-----\nbm8ga2V5IGF0IGFsbA==\n-----END PRIVATE KEY-----\n";
     fs::write(world.tls().join("server.key"), junk).expect("written");
     until("the bad key is told", TIMEOUT, || {
-        told("TLS files for the general listener could not be reloaded; the old files remain in use")
+        is_logged("TLS files for the general listener could not be reloaded; the old files remain in use")
     })
     .await;
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
@@ -483,7 +486,10 @@ fn secret_lines(file: &Path) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn most_verbose_log_contains_no_secrets() {
-    let (world, listeners) = (World::aged(Duration::ZERO), Listeners::of(COMBINATIONS[0]));
+    let (world, listeners) = (
+        World::aged(Duration::ZERO),
+        Listeners::from_combination(COMBINATIONS[0]),
+    );
     let mut node = world
         .node(&listeners)
         .with_variable("FABRIC_LOGGING_SPEC", "debug")
@@ -545,7 +551,10 @@ async fn created_files_are_private_to_the_user() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn world_readable_private_key_is_reported_at_startup() {
-    let (world, listeners) = (World::aged(Duration::ZERO), Listeners::of(COMBINATIONS[1]));
+    let (world, listeners) = (
+        World::aged(Duration::ZERO),
+        Listeners::from_combination(COMBINATIONS[1]),
+    );
     let key = world.tls().join("server.key");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("changed");
     let mut node = world.node(&listeners);

@@ -48,8 +48,8 @@ impl Collector {
                     .extend(spans.iter().cloned());
             }
         }
-        let answer = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}";
-        stream.write_all(answer.as_bytes()).await.expect("answered");
+        let response = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}";
+        stream.write_all(response.as_bytes()).await.expect("answered");
     }
 
     /// The spans of each trace, by their names.
@@ -92,7 +92,7 @@ fn traced(members: usize, endpoint: &str) -> ClusterSpec {
             variable("ORDERER_GENERAL_TRACING_ENDPOINT", endpoint),
             variable("ORDERER_GENERAL_TRACING_SAMPLERATIO", "1"),
         ],
-        ..ClusterSpec::of(members)
+        ..ClusterSpec::with_members(members)
     }
 }
 
@@ -136,8 +136,8 @@ async fn envelope_is_traced_from_broadcast_to_deliver() {
         for name in ["consensus", "write", "deliver"] {
             assert_eq!(attribute(&trace[name], "ordain.block"), block.to_string());
         }
-        let way = ["validate", "order", "consensus", "write"];
-        let begins: Vec<_> = way
+        let stages = ["validate", "order", "consensus", "write"];
+        let begins: Vec<_> = stages
             .iter()
             .map(|name| nanos(&trace[*name], "startTimeUnixNano"))
             .collect();
@@ -164,14 +164,14 @@ async fn hanging_collector_does_not_slow_ordering() {
     });
     let mut cluster = Cluster::start(&traced(1, &endpoint)).await;
     let oracle = oracle();
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(7) {
+    let started_at = Instant::now();
+    while started_at.elapsed() < Duration::from_secs(7) {
         let one = Instant::now();
         cluster.orders(&[0], &oracle).await;
         assert!(one.elapsed() < Duration::from_secs(2), "{:?}", one.elapsed());
     }
-    let told = "spans to the collector: http://127.0.0.1:";
-    cluster.members[0].node.wait_for(told, TIMEOUT);
+    let expected = "spans to the collector: http://127.0.0.1:";
+    cluster.members[0].node.wait_for(expected, TIMEOUT);
     cluster.members[0].node.terminate();
     let status = cluster.members[0].node.wait_for_end(TIMEOUT);
     assert!(status.success(), "{status}");

@@ -19,39 +19,44 @@ const CONNECTIONS: usize = 50;
 /// Measures the envelopes per second over `time`, for 50 connections that share one client certificate and submit
 /// sequentially.
 async fn rate(network: &Network, time: Duration) -> f64 {
-    let answered = Arc::new(AtomicU64::new(0));
+    let responded = Arc::new(AtomicU64::new(0));
     let mut connections = Vec::new();
     for _ in 0..CONNECTIONS {
         connections.push(network.connect().await);
     }
-    let began = Instant::now();
+    let started_at = Instant::now();
     let streams: Vec<_> = connections
         .into_iter()
         .map(|connection| {
-            let work = send_until(connection, network.signer(), began + time, Arc::clone(&answered));
+            let work = send_until(
+                connection,
+                network.signer(),
+                started_at + time,
+                Arc::clone(&responded),
+            );
             tokio::spawn(work)
         })
         .collect();
-    tokio::time::sleep_until((began + time).into()).await;
-    let count = answered.load(Ordering::Relaxed);
-    let took = began.elapsed();
+    tokio::time::sleep_until((started_at + time).into()).await;
+    let count = responded.load(Ordering::Relaxed);
+    let elapsed = started_at.elapsed();
     for stream in streams {
         stream.await.expect("no task should panic");
     }
-    f64::from(u32::try_from(count).expect("a count")) / took.as_secs_f64()
+    f64::from(u32::try_from(count).expect("a count")) / elapsed.as_secs_f64()
 }
 
-async fn send_until(connection: Connection, signer: EnvelopeSigner, end: Instant, answered: Arc<AtomicU64>) {
+async fn send_until(connection: Connection, signer: EnvelopeSigner, end: Instant, responded: Arc<AtomicU64>) {
     let options = BroadcastOptions {
         acknowledge: Some(Acknowledge::Accepted),
         in_flight_max: 1,
     };
-    let (sender, mut answers) = broadcast::open(&connection, options);
+    let (sender, mut responses) = broadcast::open(&connection, options);
     while Instant::now() < end {
         let envelope = signer.transaction(Bytes::from_static(b"small")).bytes;
         sender.send(envelope).await.expect("sent");
-        assert!(answers.next().await.expect("SUCCESS").is_some());
-        answered.fetch_add(1, Ordering::Relaxed);
+        assert!(responses.next().await.expect("SUCCESS").is_some());
+        responded.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -88,10 +93,10 @@ async fn hundred_messages_at_rate_twenty_take_about_five_seconds() {
     let envelopes: Vec<Bytes> = (0..100)
         .map(|_| network.signer().transaction(Bytes::from_static(b"x")).bytes)
         .collect();
-    let began = Instant::now();
+    let started_at = Instant::now();
     let options = BroadcastOptions::default();
-    let answered = broadcast::submit_all(&network.connect().await, options, envelopes).await;
-    assert_eq!(answered.expect("all submissions should be accepted"), 100);
-    let took = began.elapsed().as_secs_f64();
-    assert!((4.0..=9.0).contains(&took), "{took} s");
+    let responded = broadcast::submit_all(&network.connect().await, options, envelopes).await;
+    assert_eq!(responded.expect("all submissions should be accepted"), 100);
+    let elapsed = started_at.elapsed().as_secs_f64();
+    assert!((4.0..=9.0).contains(&elapsed), "{elapsed} s");
 }

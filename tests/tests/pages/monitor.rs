@@ -34,7 +34,7 @@ const FIRST_WORDS: [&str; 12] = [
     "process",
 ];
 /// Suffixes that Prometheus adds to histogram names.
-const OF_HISTOGRAMS: [&str; 3] = ["_bucket", "_sum", "_count"];
+const HISTOGRAM_SUFFIXES: [&str; 3] = ["_bucket", "_sum", "_count"];
 
 fn read(path: &str) -> String {
     let path = workspace().join(path);
@@ -55,7 +55,7 @@ fn paths(page: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_responds_at_every_documented_route() {
-    let mut spec = ClusterSpec::of(1);
+    let mut spec = ClusterSpec::with_members(1);
     "Metrics:\n  Provider: prometheus\n".clone_into(&mut spec.settings);
     let cluster = Cluster::start(&spec).await;
     let oracle = oracle();
@@ -64,7 +64,7 @@ async fn node_responds_at_every_documented_route() {
     assert!(paths.len() >= 6, "{paths:?}");
     let tls = cluster.admin_tls_files();
     let shows = Some((tls.certificate.as_path(), tls.key.as_path()));
-    let caller = Caller::tls(&cluster.members[0].addresses().operations, &tls.authority, shows);
+    let caller = Caller::tls(&cluster.members[0].addresses().operations, &tls.ca, shows);
     for path in paths {
         let (status, body) = caller
             .get(&path)
@@ -110,7 +110,7 @@ fn every_documented_metric_exists() {
         literals(&workspace().join(folder), &mut known);
     }
     let is_known = |name: &str| {
-        let of_histogram = OF_HISTOGRAMS.iter().filter_map(|end| name.strip_suffix(end));
+        let of_histogram = HISTOGRAM_SUFFIXES.iter().filter_map(|end| name.strip_suffix(end));
         known.contains(name) || of_histogram.into_iter().any(|base| known.contains(base))
     };
     let named = metrics(&read(PAGE));

@@ -47,13 +47,13 @@ fn network_init_prints_working_commands() {
         })
     };
     let nodes = [(); 3].map(|()| format!("127.0.0.1:{}", ports::free()));
-    let told = run(format!(
+    let instructions = run(format!(
         "ordain network init 'my network' --nodes {}",
         nodes.join(",")
     ));
-    let commands = told.lines().filter_map(|line| line.strip_prefix("  "));
+    let commands = instructions.lines().filter_map(|line| line.strip_prefix("  "));
     let (nodes, others): (Vec<&str>, Vec<&str>) = commands.partition(|command| command.ends_with("orderer"));
-    assert_eq!((nodes.len(), others.len()), (3, 4), "{told}");
+    assert_eq!((nodes.len(), others.len()), (3, 4), "{instructions}");
     for node in nodes {
         run(format!("({node} 2> orderer.log) &"));
     }

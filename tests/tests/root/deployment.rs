@@ -22,7 +22,7 @@ fn three_nodes(keys: KeySet, file: SettingsFile, variables: &[(&str, &str)]) -> 
         addresses: named_addresses(&net),
         variables: variables.collect(),
     };
-    (net, Cluster::of_deployment(&spec))
+    (net, Cluster::from_deployment(&spec))
 }
 
 pub(crate) async fn three_ecdsa_nodes_run_with_shipped_sample() {

@@ -22,7 +22,7 @@ use tests::oracle::Oracle;
 const PAUSED: &str = "intake is paused until disk space is available: disk full while writing";
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// Number of acknowledgements that demonstrates progress.
-const GOES_ON: usize = 100;
+const PROGRESS_ACKS: usize = 100;
 
 fn mount_small(folder: &Path, size: &str) {
     fs::create_dir_all(folder).expect("a folder");
@@ -67,13 +67,13 @@ pub(crate) async fn intake_stops_before_disk_is_full_and_resumes_with_margin() {
     orders(&network.connect().await, &network.signer()).await;
     take(&fillers[1], 10 * MB);
     network.node.wait_for("intake stops: ", TIMEOUT);
-    assert_refused_for_room(&network).await;
+    assert_refused_for_disk_space(&network).await;
     let now = entries(&network.connect().await, &network.signer()).await;
     assert!(now.is_superset(&before), "blocks should still be readable");
 
     fs::remove_file(&fillers[1]).expect("removed");
     tokio::time::sleep(Duration::from_millis(200)).await;
-    assert_refused_for_room(&network).await;
+    assert_refused_for_disk_space(&network).await;
     fs::remove_file(&fillers[0]).expect("removed");
     network
         .node
@@ -82,7 +82,7 @@ pub(crate) async fn intake_stops_before_disk_is_full_and_resumes_with_margin() {
     assert!(!network.node.stderr().contains(PAUSED), "no write ever failed");
 }
 
-async fn assert_refused_for_room(network: &Network) {
+async fn assert_refused_for_disk_space(network: &Network) {
     let envelope = network.signer().transaction(Bytes::from_static(b"no room")).bytes;
     let options = BroadcastOptions::default();
     match submit_all(&network.connect().await, options, [envelope]).await {
@@ -92,13 +92,13 @@ async fn assert_refused_for_room(network: &Network) {
             info,
         }) => {
             assert_eq!(Status::try_from(status), Ok(Status::ServiceUnavailable));
-            assert_says_no_room(&info);
+            assert_reports_full_disk(&info);
         }
         other => panic!("expected a rejection, got {other:?}"),
     }
 }
 
-fn assert_says_no_room(info: &str) {
+fn assert_reports_full_disk(info: &str) {
     assert!(
         info.starts_with("intake is paused: ") && info.contains("below General.DiskGuard.MinFree (20 MB)"),
         "{info}"
@@ -107,7 +107,7 @@ fn assert_says_no_room(info: &str) {
 
 /// Three members, each with small disks for its blocks and its log. Intake stops below 20 MB.
 async fn three_on_small_disks() -> Cluster {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     spec.variables = [("MINFREE", "20 MB"), ("INTERVAL", "20ms")]
         .map(|(key, value)| (format!("ORDERER_GENERAL_DISKGUARD_{key}"), value.to_owned()))
         .into();
@@ -128,14 +128,14 @@ async fn three_under_load() -> (Cluster, Arc<Oracle>, Load) {
     let cluster = three_on_small_disks().await;
     let oracle = oracle();
     let load = Load::start(&cluster, &cluster.all(), &oracle, LoadSpec::default());
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     (cluster, oracle, load)
 }
 
 /// Asserts that all members vote again and have the same chain, which matches the clients' acknowledgements.
 async fn all_agree(cluster: &Cluster, oracle: &Oracle, load: Load) {
     let all = cluster.all();
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, oracle).await;
 }
@@ -155,9 +155,9 @@ pub(crate) async fn leader_low_on_space_is_replaced_and_later_recovers() {
     oracle.sent(&envelope);
     let refused = cluster.submit(full, envelope.clone()).await;
     let info = refused.expect_err("there is no room").unavailable();
-    assert_says_no_room(&info);
+    assert_reports_full_disk(&info);
     oracle.refused(&envelope, &info);
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     cluster.orders(&others, &oracle).await;
     let height = cluster
         .info(others[0])
@@ -177,7 +177,7 @@ pub(crate) async fn leader_low_on_space_is_replaced_and_later_recovers() {
 
 /// The leader has no space for even one block or log entry. The other members must not depend on the leader writing
 /// either.
-pub(crate) async fn leader_with_suddenly_full_disks_blocks_nobody() {
+pub(crate) async fn leader_with_suddenly_full_disks_does_not_block_cluster() {
     let (cluster, oracle, load) = three_under_load().await;
     let full = cluster.leader().await;
     let others = [(full + 1) % 3, (full + 2) % 3];
@@ -187,7 +187,7 @@ pub(crate) async fn leader_with_suddenly_full_disks_blocks_nobody() {
         fill(filler);
     }
     cluster.leader_other_than(full).await;
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     cluster.orders(&others, &oracle).await;
     for filler in &fillers {
         fs::remove_file(filler).expect("removed");
@@ -197,7 +197,7 @@ pub(crate) async fn leader_with_suddenly_full_disks_blocks_nobody() {
 
 /// Opening the log writes the headers of files that are new, or that a power failure has left empty.
 pub(crate) async fn node_started_on_full_log_disk_orders_once_space_is_freed() {
-    let mut cluster = Cluster::new(&ClusterSpec::of(1));
+    let mut cluster = Cluster::new(&ClusterSpec::with_members(1));
     let member = &mut cluster.members[0];
     member.node.set_variable("ORDERER_GENERAL_DISKGUARD_MINFREE", "0");
     mount_small(&member.wal_folder(), "16m");
@@ -261,11 +261,14 @@ async fn assert_paused(network: &Network) {
     };
     // The envelope is larger than any space left in the file's last page.
     let envelope = || signer.transaction(Bytes::from(vec![0; 20_000])).bytes;
-    let told = || network.node.stderr().matches(PAUSED).count();
-    let before = told();
+    let count_logged = || network.node.stderr().matches(PAUSED).count();
+    let before = count_logged();
     let first = submit_all(&network.connect().await, options, [envelope()]).await;
     assert_eq!(first.expect("the full disk should not be detected yet"), 1);
-    until("the writer finds the disk full", TIMEOUT, || told() > before).await;
+    until("the writer finds the disk full", TIMEOUT, || {
+        count_logged() > before
+    })
+    .await;
     match submit_all(&network.connect().await, options, [envelope()]).await {
         Err(BroadcastError::Refused {
             index: 0,
@@ -292,5 +295,5 @@ async fn survive_a_kill(network: &mut Network, filler: &Path) {
     assert_eq!(entries(&network.connect().await, &network.signer()).await, before);
     fs::remove_file(filler).expect("removed");
     orders(&network.connect().await, &network.signer()).await;
-    Bystander::of(network).orders().await;
+    Bystander::existing(network).orders().await;
 }

@@ -11,7 +11,7 @@ use tests::fixture::cluster::relay::Relay;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 /// Number of acknowledgements that demonstrates progress.
-const GOES_ON: usize = 100;
+const PROGRESS_ACKS: usize = 100;
 
 /// Duration of a partition without a quorum. Spans several election timeouts.
 const CUT: Duration = Duration::from_secs(4);
@@ -19,7 +19,7 @@ const CUT: Duration = Duration::from_secs(4);
 /// Starts a working cluster on a private network.
 async fn on_a_network(nodes: usize) -> (Net, Cluster) {
     let net = Net::new(nodes);
-    let mut spec = ClusterSpec::of(nodes);
+    let mut spec = ClusterSpec::with_members(nodes);
     spec.addresses = net.node_addresses();
     let cluster = Cluster::start(&spec).await;
     (net, cluster)
@@ -38,11 +38,11 @@ async fn cut_off_leader(nodes: usize, companions: usize) {
     let (net, cluster) = on_a_network(nodes).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     let leader = cluster.leader().await;
     let minority: Vec<usize> = (0..=companions).map(|step| (leader + step) % nodes).collect();
     net.cut_off(&minority);
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     assert!(!minority.contains(&cluster.leader_other_than(leader).await));
     // The minority must not acknowledge anything.
     let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
@@ -56,11 +56,11 @@ async fn cut_off_leader(nodes: usize, companions: usize) {
         };
         log.wait_for(text, tests::fixture::cluster::check::TIMEOUT);
     }
-    let answer = cluster.submit_at(leader, Acknowledge::Accepted, envelope).await;
-    let text = answer.expect_err("the minority orders nothing").unavailable();
+    let response = cluster.submit_at(leader, Acknowledge::Accepted, envelope).await;
+    let text = response.expect_err("the minority orders nothing").unavailable();
     assert!(text.contains("no Raft leader"), "{text}");
     net.heal();
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -69,15 +69,15 @@ pub(crate) async fn isolated_follower_catches_up_without_disrupting_leader() {
     let (net, cluster) = on_a_network(3).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     for _ in 0..2 {
         net.cut_off(&[follower]);
         tokio::time::sleep(CUT).await;
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
         net.heal();
-        load.goes_on(GOES_ON).await;
+        load.wait_for_progress(PROGRESS_ACKS).await;
     }
     load.stop().await;
     cluster.orders(&all, &oracle).await;
@@ -93,7 +93,7 @@ pub(crate) async fn fully_partitioned_cluster_resumes_after_healing() {
     let (net, cluster) = on_a_network(3).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     for node in &all {
         net.unplug(*node);
     }
@@ -101,7 +101,7 @@ pub(crate) async fn fully_partitioned_cluster_resumes_after_healing() {
     for node in &all {
         net.plug(*node);
     }
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -115,11 +115,11 @@ pub(crate) async fn slow_follower_link_does_not_delay_others() {
     net.slow_down(slow, 1_000);
     let spec = LoadSpec {
         data_bytes: 10_000,
-        pause: Duration::from_millis(10),
+        send_interval: Duration::from_millis(10),
         ..LoadSpec::default()
     };
     let load = Load::start(&cluster, &[leader, quick], &oracle, spec);
-    load.goes_on(3 * GOES_ON).await;
+    load.wait_for_progress(3 * PROGRESS_ACKS).await;
     // Heartbeats are not queued behind blocks, so the slow follower keeps its leader.
     let log = cluster.members[slow].node.log();
     assert!(!log.contains("-> 0 channel"), "{log}");
@@ -136,15 +136,15 @@ pub(crate) async fn a_leader_behind_slow_links_keeps_leading() {
     net.slow_down(leader, 2_000);
     let spec = LoadSpec {
         data_bytes: 10_000,
-        pause: Duration::from_millis(20),
+        send_interval: Duration::from_millis(20),
         in_flight_max: 16,
         ..LoadSpec::default()
     };
     let load = Load::start(&cluster, &[leader], &oracle, spec);
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     assert_eq!(cluster.leader().await, leader, "the leader should not change");
     net.speed_up(leader);
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -153,7 +153,7 @@ pub(crate) async fn a_leader_behind_slow_links_keeps_leading() {
 pub(crate) async fn delayed_links_order_and_elect() {
     const DELAY: Duration = Duration::from_millis(80);
     let net = Net::new(3);
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     spec.addresses = net.addresses_behind_relays();
     let mut relays = Vec::new();
     for node in 0..3 {
@@ -163,13 +163,13 @@ pub(crate) async fn delayed_links_order_and_elect() {
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     let leader = cluster.leader().await;
     cluster.members[leader].node.kill();
     cluster.leader_other_than(leader).await;
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     cluster.members[leader].node.start();
-    load.goes_on(GOES_ON).await;
+    load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
     drop(relays);

@@ -25,7 +25,7 @@ use tests::fixture::cluster::netns;
 const SUITE: Suite = Suite {
     // Host names and overlay mounts are shared by all cases.
     at_a_time: 1,
-    case_time_max: Duration::from_mins(5),
+    case_timeout: Duration::from_mins(5),
 };
 
 fn main() -> ExitCode {
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
         deployment::simultaneous_restarts_of_three_nodes_lose_nothing,
         full_disk::intake_stops_before_disk_is_full_and_resumes_with_margin,
         full_disk::leader_low_on_space_is_replaced_and_later_recovers,
-        full_disk::leader_with_suddenly_full_disks_blocks_nobody,
+        full_disk::leader_with_suddenly_full_disks_does_not_block_cluster,
         full_disk::full_disk_pauses_intake_until_space_is_freed,
         full_disk::node_started_on_full_log_disk_orders_once_space_is_freed,
         install::page_commands_install_run_and_stop_a_node,

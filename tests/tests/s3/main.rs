@@ -24,11 +24,15 @@ async fn assert_waits(cluster: &Cluster, oracle: &Oracle) {
         .expect("the request should get a response")
         .height;
     cluster.grow(0, 6, oracle).await;
-    let said = cluster
-        .until_retention(0, "trouble", |said| said.trouble.is_some())
+    let retention = cluster
+        .until_retention(0, "trouble", |retention| retention.trouble.is_some())
         .await;
-    println!("{}", said.trouble.unwrap_or_default());
-    assert!(said.first_block < height, "{} of {height}", said.first_block);
+    println!("{}", retention.trouble.unwrap_or_default());
+    assert!(
+        retention.first_block < height,
+        "{} of {height}",
+        retention.first_block
+    );
 }
 
 /// Waits until all eligible blocks are pruned.
@@ -47,8 +51,8 @@ async fn assert_catches_up(cluster: &Cluster) {
     };
     cluster.wait_for_some("a pruning that succeeds", pruned).await;
     cluster
-        .until_retention(0, "no trouble", |said| {
-            said.first_block + 5 >= height && said.trouble.is_none()
+        .until_retention(0, "no trouble", |retention| {
+            retention.first_block + 5 >= height && retention.trouble.is_none()
         })
         .await;
 }
@@ -63,14 +67,14 @@ fn restart(cluster: &mut Cluster) {
 async fn stopped_slow_silent_or_truncating_server_loses_nothing() {
     let mut server = Server::new();
     let relay = Relay::before(server.address()).await;
-    let spec = ClusterSpec::of(1)
+    let spec = ClusterSpec::with_members(1)
         .with_small_segments()
         .with_ledger("Retain", "4 blocks");
     let (mut cluster, oracle) = (Cluster::start(&archiving_at(spec, relay.address)).await, oracle());
     cluster.grow(0, 12, &oracle).await;
     assert_catches_up(&cluster).await;
 
-    for fault in [Fault::HalfRequests, Fault::HalfAnswers, Fault::Silent] {
+    for fault in [Fault::HalfRequests, Fault::TruncatedResponse, Fault::Silent] {
         relay.set(fault);
         restart(&mut cluster);
         assert_waits(&cluster, &oracle).await;
@@ -110,7 +114,7 @@ async fn stopped_slow_silent_or_truncating_server_loses_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_settings_are_reported_and_new_prefix_stops_pruning() {
     let server = Server::new();
-    let spec = ClusterSpec::of(1)
+    let spec = ClusterSpec::with_members(1)
         .with_small_segments()
         .with_ledger("Retain", "4 blocks");
     let (mut cluster, oracle) = (
@@ -164,13 +168,14 @@ async fn memory_stays_flat_while_blocks_are_archived_and_read_back() {
     const MORE_BYTES_MAX: u64 = 256 << 20;
     let blocks: u64 = variables::number("ORDAIN_ARCHIVE_MB", 640);
     let server = Server::new();
-    let mut spec = archiving_at(ClusterSpec::of(1), server.address()).with_ledger("Retain", "64 MB");
+    let mut spec =
+        archiving_at(ClusterSpec::with_members(1), server.address()).with_ledger("Retain", "64 MB");
     spec.batch.max_message_count = 1;
     // glibc retains freed memory for each thread that has read a part, and the number of such threads varies.
     spec.variables
         .push(("MALLOC_ARENA_MAX".to_owned(), "1".to_owned()));
     let mut cluster = Cluster::start(&spec).await;
-    let (signer, began) = (cluster.signer(), Instant::now());
+    let (signer, started_at) = (cluster.signer(), Instant::now());
     let peak = |cluster: &Cluster| memory::peak_bytes(cluster.members[0].node.id());
     let data: Bytes = (0..ENVELOPE_BYTES).map(|_| rand::random::<u8>()).collect();
     let mut peaks = Vec::new();
@@ -184,7 +189,7 @@ async fn memory_stays_flat_while_blocks_are_archived_and_read_back() {
         let due = (part * (blocks / 4)).saturating_sub(128);
         while cluster.until_pruned(0, 0).await.first_block < due {
             assert!(
-                began.elapsed().as_secs() < 120 + blocks,
+                started_at.elapsed().as_secs() < 120 + blocks,
                 "the archive is too slow"
             );
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -194,14 +199,14 @@ async fn memory_stays_flat_while_blocks_are_archived_and_read_back() {
     let in_mb = |peaks: &[u64]| peaks.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>();
     println!(
         "{blocks} MB ordered and archived in {:?}; peak MB by quarter: {:?}",
-        began.elapsed(),
+        started_at.elapsed(),
         in_mb(&peaks)
     );
     assert!(peaks[3] < peaks[0] + MORE_BYTES_MAX);
 
     restart(&mut cluster);
     cluster.leader().await;
-    let (connection, began) = (
+    let (connection, started_at) = (
         cluster.connect(0).await.expect("the connection should succeed"),
         Instant::now(),
     );
@@ -219,7 +224,7 @@ async fn memory_stays_flat_while_blocks_are_archived_and_read_back() {
     }
     println!(
         "read back in {:?}; peak MB at the start and by quarter: {:?}",
-        began.elapsed(),
+        started_at.elapsed(),
         in_mb(&peaks)
     );
     assert!(peaks[4] < peaks[0] + MORE_BYTES_MAX);

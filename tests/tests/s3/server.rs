@@ -18,7 +18,7 @@ use tokio::sync::watch;
 const BUCKET: &str = "blocks";
 const KEY: &str = "fixture";
 const SECRET: &str = "fixture-secret";
-const START_TIME_MAX: Duration = Duration::from_mins(3);
+const START_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// `weed server`, with one bucket.
 pub(crate) struct Server {
@@ -77,9 +77,9 @@ impl Server {
         }
         let log = Log::append(&self.folder.path().join("log")).expect("a log");
         let process = Process::start(command, log).expect("`weed` of SeaweedFS is in PATH");
-        let began = Instant::now();
+        let started_at = Instant::now();
         while BlockingStream::connect(self.address()).is_err() {
-            let is_starting = began.elapsed() < START_TIME_MAX && matches!(process.ended(), Ok(None));
+            let is_starting = started_at.elapsed() < START_TIMEOUT && matches!(process.ended(), Ok(None));
             assert!(is_starting, "{}", process.log().text());
             std::thread::sleep(Duration::from_millis(100));
         }
@@ -140,7 +140,7 @@ pub(crate) enum Fault {
     /// Closes the connection in the middle of the first long request.
     HalfRequests,
     /// Closes the connection in the middle of the first long response.
-    HalfAnswers,
+    TruncatedResponse,
 }
 
 /// A fault-injecting TCP relay that stops with the runtime.
@@ -175,7 +175,7 @@ async fn relay(mut client: TcpStream, server: SocketAddr, fault: watch::Receiver
     let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
     tokio::select! {
         _ = pass(from_client, to_server, fault.clone(), Fault::HalfRequests) => {}
-        _ = pass(from_server, to_client, fault, Fault::HalfAnswers) => {}
+        _ = pass(from_server, to_client, fault, Fault::TruncatedResponse) => {}
     }
 }
 

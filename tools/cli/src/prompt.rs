@@ -9,9 +9,9 @@ pub fn confirm(question: &str, refused: &str) -> Result<(), Failure> {
     eprint!("{question}? [y/N] ");
     let failed = |error| Failure::new(format!("cannot prompt for confirmation: {error}"));
     io::stderr().flush().map_err(failed)?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).map_err(failed)?;
-    match answer.trim() {
+    let mut response = String::new();
+    io::stdin().read_line(&mut response).map_err(failed)?;
+    match response.trim() {
         "y" | "Y" | "yes" => Ok(()),
         _ => Err(Failure::new(refused)),
     }

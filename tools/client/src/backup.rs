@@ -443,7 +443,7 @@ mod tests {
 
     impl World {
         /// A copy of the first blocks.
-        fn of(blocks: &[SealedBlock]) -> Self {
+        fn with_blocks(blocks: &[SealedBlock]) -> Self {
             let world = Self {
                 folder: tempfile::tempdir().unwrap(),
             };
@@ -471,7 +471,7 @@ mod tests {
     #[test]
     fn reopened_copy_resumes_at_next_block() {
         let chain = chain();
-        let world = World::of(&chain[..2]);
+        let world = World::with_blocks(&chain[..2]);
         let mut copy = world.open().unwrap();
         assert_eq!((copy.next(), copy.cut_bytes()), (BlockNumber(2), 0));
         assert_eq!(copy.newest(), Some(&chain[1]));
@@ -482,15 +482,15 @@ mod tests {
         }
         assert_eq!(copy.bytes(), world.bytes().len() as u64);
         drop(copy);
-        assert_eq!(world.bytes(), World::of(&chain).bytes());
+        assert_eq!(world.bytes(), World::with_blocks(&chain).bytes());
         assert_eq!(world.open().unwrap().next().0, chain.len() as u64);
     }
 
     #[test]
     fn torn_tail_is_truncated_at_any_length() {
         let chain = chain();
-        let two = World::of(&chain[..2]).bytes().len();
-        let world = World::of(&chain[..3]);
+        let two = World::with_blocks(&chain[..2]).bytes().len();
+        let world = World::with_blocks(&chain[..3]);
         let whole = world.bytes();
         // Each open verifies a block, so test only a sample of lengths.
         for len in (two..whole.len()).step_by(97) {
@@ -506,7 +506,7 @@ mod tests {
     #[test]
     fn invalid_block_is_not_written() {
         let chain = chain();
-        let world = World::of(&chain[..2]);
+        let world = World::with_blocks(&chain[..2]);
         let before = world.bytes();
         let mut copy = world.open().unwrap();
         let mut changed = chain[2].decode().unwrap();
@@ -519,9 +519,9 @@ mod tests {
 
     #[test]
     fn modified_header_is_detected_on_open() {
-        let world = World::of(&chain()[..3]);
+        let world = World::with_blocks(&chain()[..3]);
         let whole = world.bytes();
-        let one = World::of(&chain()[..1]).bytes().len();
+        let one = World::with_blocks(&chain()[..1]).bytes().len();
         for offset in [one + 4, one + 40] {
             let mut bytes = whole.clone();
             bytes[offset] ^= 1;
@@ -538,7 +538,7 @@ mod tests {
 
     #[test]
     fn trailing_zeros_are_truncated_but_foreign_file_is_kept() {
-        let world = World::of(&chain()[..2]);
+        let world = World::with_blocks(&chain()[..2]);
         let whole = world.bytes();
         fs::write(world.path(), [&whole[..], &[0; 5000]].concat()).unwrap();
         assert_eq!(world.open().unwrap().cut_bytes(), 5000);
@@ -556,7 +556,7 @@ mod tests {
         let is_config = |sealed: &&SealedBlock| block::is_config_block(&sealed.decode().unwrap());
         let configs: Vec<_> = chain.iter().filter(is_config).cloned().collect();
         for first in 1..chain.len() {
-            let world = World::of(&[]);
+            let world = World::with_blocks(&[]);
             let open = || BlockCopy::open_from(&world.path(), chain[first].number(), configs.clone());
             let mut changed = chain[first].decode().unwrap();
             changed.header.as_mut().unwrap().previous_hash = vec![7; 32].into();
@@ -567,14 +567,14 @@ mod tests {
             for block in &chain[first..] {
                 open().unwrap().append(block).unwrap();
             }
-            assert!(World::of(&chain).bytes().ends_with(&world.bytes()));
+            assert!(World::with_blocks(&chain).bytes().ends_with(&world.bytes()));
             assert!(matches!(world.open(), Err(CopyError::Broken { .. })));
         }
     }
 
     #[test]
     fn second_writer_is_rejected() {
-        let world = World::of(&chain()[..1]);
+        let world = World::with_blocks(&chain()[..1]);
         let _open = world.open().unwrap();
         assert!(matches!(world.open(), Err(CopyError::InUse { .. })));
     }

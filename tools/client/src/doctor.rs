@@ -22,24 +22,24 @@ pub struct Finding {
 
 impl Finding {
     /// A successful check.
-    pub fn ok(place: impl Into<String>, what: impl Into<String>) -> Self {
-        diagnostics::Finding::ok(place, what).into()
+    pub fn ok(location: impl Into<String>, what: impl Into<String>) -> Self {
+        diagnostics::Finding::ok(location, what).into()
     }
 
     /// A warning with advice.
-    pub fn warning(place: impl Into<String>, what: impl Into<String>, next: impl Into<String>) -> Self {
+    pub fn warning(location: impl Into<String>, what: impl Into<String>, next: impl Into<String>) -> Self {
         Self {
             severity: Severity::Warning,
             next: Some(next.into()),
-            ..Self::ok(place, what)
+            ..Self::ok(location, what)
         }
     }
 
     /// A problem with advice.
-    pub fn problem(place: impl Into<String>, what: impl Into<String>, next: impl Into<String>) -> Self {
+    pub fn problem(location: impl Into<String>, what: impl Into<String>, next: impl Into<String>) -> Self {
         Self {
             severity: Severity::Problem,
-            ..Self::warning(place, what, next)
+            ..Self::warning(location, what, next)
         }
     }
 }
@@ -151,13 +151,13 @@ pub mod nodes {
     }
 
     /// The problems of a channel on a node.
-    pub fn of_channel(place: &str, channel: &ChannelStatus) -> Vec<Finding> {
-        without_codes(nodes::of_channel(place, channel))
+    pub fn of_channel(location: &str, channel: &ChannelStatus) -> Vec<Finding> {
+        without_codes(nodes::of_channel(location, channel))
     }
 
     /// Converts a reason to a finding: a problem if the reason is blocking, and a warning otherwise.
-    pub fn of_reason(place: &str, reason: &Reason) -> Finding {
-        nodes::of_reason(place, reason).into()
+    pub fn of_reason(location: &str, reason: &Reason) -> Finding {
+        nodes::of_reason(location, reason).into()
     }
 }
 

@@ -45,12 +45,12 @@ async fn session(path: &Path, genesis: &SealedBlock) -> Result<u64, Box<dyn std:
 
 /// One envelope on a stream that stays open.
 async fn stream(connection: &Connection, envelope: Bytes) -> Result<Option<u64>, BroadcastError> {
-    let (sender, mut answers): (BroadcastSender, BroadcastAnswers) =
+    let (sender, mut responses): (BroadcastSender, BroadcastAnswers) =
         broadcast::open(connection, BroadcastOptions::default());
     let slot: Result<Slot<'_>, StreamEnded> = sender.ready().await;
     let sent: Result<(), StreamEnded> = slot.and_then(|slot| slot.send(envelope));
     assert!(sent.is_ok(), "{}", broadcast::status_name(200));
-    answers.next().await
+    responses.next().await
 }
 
 async fn admin(file: &ConnectionFile, channel: &ChannelId) -> Result<ChannelInfo, AdminError> {
@@ -79,14 +79,14 @@ fn is_about_files(error: &ConnectionFileError) -> bool {
     }
 }
 
-fn tells(errors: (&ConnectError, &DeliverError, &VerifyError)) -> [String; 3] {
+fn messages(errors: (&ConnectError, &DeliverError, &VerifyError)) -> [String; 3] {
     [errors.0.to_string(), errors.1.to_string(), errors.2.to_string()]
 }
 
 #[test]
 fn code_using_old_paths_compiles() {
     // Reference each item once to prove that it exists with these types.
-    let _ = (session, stream, admin, tells);
+    let _ = (session, stream, admin, messages);
     let _: fn(&[u8], Option<ClientCertificate<'_>>) -> Result<ClientTls, TlsError> = ClientTls::new;
     let _: fn(&Path, &str) -> Result<MspFolder, MspFolderError> = MspFolder::read;
     let _: fn(&EnvelopeSigner, HeaderType, Bytes, Nonce, SystemTime) -> SignedEnvelope = EnvelopeSigner::sign;

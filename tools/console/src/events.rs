@@ -19,7 +19,7 @@ const EVENT_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) fn events(app: &App) -> impl IntoResponse + use<> {
     let sent = EventCursor {
         live: app.live.subscribe(),
-        has_begun: false,
+        has_started: false,
         resets: app.live.borrow().resets,
         block: None,
         index: IndexProgress::default(),
@@ -39,7 +39,7 @@ pub(crate) fn events(app: &App) -> impl IntoResponse + use<> {
 /// State last sent to a browser.
 struct EventCursor {
     live: watch::Receiver<LiveState>,
-    has_begun: bool,
+    has_started: bool,
     resets: u64,
     block: Option<u64>,
     index: IndexProgress,
@@ -49,11 +49,11 @@ impl EventCursor {
     /// Waits for a change. Returns none when the channel is closed.
     async fn next(&mut self) -> Option<Vec<Event>> {
         loop {
-            if self.has_begun {
+            if self.has_started {
                 tokio::time::sleep(EVENT_INTERVAL).await;
                 self.live.changed().await.ok()?;
             }
-            self.has_begun = true;
+            self.has_started = true;
             let events = self.events();
             if !events.is_empty() {
                 return Some(events);

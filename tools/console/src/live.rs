@@ -21,7 +21,7 @@ use crate::view::block::BlockLine;
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Time after which a node that does not order the channel is replaced by another one.
 const STALE_TIMEOUT: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time window of the envelope rate.
 const RATE_TIME: Duration = Duration::from_mins(1);
 /// Maximum number of blocks tracked in the time window.
@@ -105,7 +105,7 @@ async fn follow(app: &App) {
             Ok(newest) => newest,
             Err(error) => {
                 app.live.send_modify(|live| live.error = Some(error.to_string()));
-                sleep(PAUSE).await;
+                sleep(POLL_INTERVAL).await;
                 continue;
             }
         };
@@ -118,7 +118,7 @@ async fn follow(app: &App) {
             live.error = None;
         });
         if !receive(app, height, newest).await {
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -148,12 +148,12 @@ async fn receive(app: &App, height: u64, newest: Tip) -> bool {
         return false;
     };
     let mut blocks = reader.stream(seek, Resume::NEVER);
-    let (mut has_any, began) = (false, Instant::now());
+    let (mut has_any, started_at) = (false, Instant::now());
     loop {
         let wait = if newest.is_fresh {
             SILENCE_MAX
         } else {
-            STALE_TIMEOUT.saturating_sub(began.elapsed())
+            STALE_TIMEOUT.saturating_sub(started_at.elapsed())
         };
         if wait.is_zero() {
             return true;
@@ -201,7 +201,7 @@ async fn index(app: &App, cache: &Path) {
             Err(error) => {
                 let problem = Some(error.to_string());
                 app.live.send_modify(|live| live.index.problem = problem);
-                sleep(PAUSE).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -212,7 +212,7 @@ async fn fill_index(app: &App, cache: &Path) -> Result<(), FillError> {
     // The sender lives as long as the app.
     drop(app.live.subscribe().wait_for(has_height).await);
     let Ok(reader) = app.source.reader().await else {
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
         return Ok(());
     };
     let index = match app.index() {

@@ -38,7 +38,7 @@ const CONTENT_POLICY: &str =
 
 static RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 
-type Answer<T> = Result<Json<T>, Refusal>;
+type JsonResult<T> = Result<Json<T>, Refusal>;
 /// The channel that the request names.
 type Channel = Extension<Arc<App>>;
 type Numbers<T> = Result<Path<T>, PathRejection>;
@@ -87,8 +87,8 @@ async fn check_host(State(guard): State<Arc<Guard>>, request: Request, next: Nex
     let mut response = match (checked, token) {
         (Err(refusal), _) => refusal.into_response(),
         (Ok(()), Some(token)) => {
-            let answer = log_in(&guard, &token, &request);
-            answer.unwrap_or_else(IntoResponse::into_response)
+            let reply = log_in(&guard, &token, &request);
+            reply.unwrap_or_else(IntoResponse::into_response)
         }
         (Ok(()), None) => next.run(request).await,
     };
@@ -181,7 +181,7 @@ struct Overview {
     stale: bool,
 }
 
-async fn overview(Extension(app): Channel) -> Answer<Overview> {
+async fn overview(Extension(app): Channel) -> JsonResult<Overview> {
     let live = app.live().await?;
     Ok(Json(Overview {
         channel: app.source.channel().to_string(),
@@ -208,7 +208,10 @@ struct ListParameters {
     chaincode: Option<String>,
 }
 
-async fn block_list(Extension(app): Channel, query: Parameters<ListParameters>) -> Answer<blocks::BlockPage> {
+async fn block_list(
+    Extension(app): Channel,
+    query: Parameters<ListParameters>,
+) -> JsonResult<blocks::BlockPage> {
     let query = parameters(query)?;
     // Forms send empty strings for unselected filters.
     let chosen = |text: Option<String>| text.filter(|text| !text.is_empty());
@@ -221,7 +224,7 @@ async fn block_list(Extension(app): Channel, query: Parameters<ListParameters>) 
     Ok(Json(blocks::blocks(&app, query.before, count, filter).await?))
 }
 
-async fn one_block(Extension(app): Channel, path: Numbers<u64>) -> Answer<block::BlockView> {
+async fn one_block(Extension(app): Channel, path: Numbers<u64>) -> JsonResult<block::BlockView> {
     Ok(Json(block::block(&app, numbers(path)?).await?))
 }
 
@@ -235,7 +238,7 @@ async fn envelope_list(
     Extension(app): Channel,
     path: Numbers<u64>,
     query: Parameters<EnvelopeParameters>,
-) -> Answer<block::EnvelopePage> {
+) -> JsonResult<block::EnvelopePage> {
     let (number, query) = (numbers(path)?, parameters(query)?);
     let block = app.source.decoded(number).await?;
     Ok(Json(block::page(&app, &block, query.from)))
@@ -244,7 +247,7 @@ async fn envelope_list(
 async fn one_envelope(
     Extension(app): Channel,
     path: Numbers<(u64, usize)>,
-) -> Answer<envelope::EnvelopeView> {
+) -> JsonResult<envelope::EnvelopeView> {
     let (number, index) = numbers(path)?;
     Ok(Json(envelope::envelope(&app, number, index).await?))
 }
@@ -277,11 +280,11 @@ async fn payload_bytes(Extension(app): Channel, path: Numbers<(u64, usize)>) -> 
 async fn search_payloads(
     Extension(app): Channel,
     query: Parameters<search::SearchQuery>,
-) -> Answer<search::SearchPage> {
+) -> JsonResult<search::SearchPage> {
     Ok(Json(search::search(&app, parameters(query)?).await?))
 }
 
-async fn activity(Extension(app): Channel) -> Answer<blocks::Activity> {
+async fn activity(Extension(app): Channel) -> JsonResult<blocks::Activity> {
     Ok(Json(blocks::activity(&app).await?))
 }
 
@@ -299,11 +302,11 @@ struct FindParameters {
     text: String,
 }
 
-async fn find(Extension(app): Channel, query: Parameters<FindParameters>) -> Answer<blocks::SearchHit> {
+async fn find(Extension(app): Channel, query: Parameters<FindParameters>) -> JsonResult<blocks::SearchHit> {
     Ok(Json(blocks::find(&app, &parameters(query)?.text).await?))
 }
 
-async fn channel_config(Extension(app): Channel) -> Answer<config::ConfigView> {
+async fn channel_config(Extension(app): Channel) -> JsonResult<config::ConfigView> {
     Ok(Json(config::config(&app).await?))
 }
 
@@ -315,7 +318,7 @@ struct ChangesParameters {
 async fn config_changes(
     Extension(app): Channel,
     query: Parameters<ChangesParameters>,
-) -> Answer<changes::ConfigChanges> {
+) -> JsonResult<changes::ConfigChanges> {
     Ok(Json(
         changes::config_changes(&app, parameters(query)?.before).await?,
     ))
@@ -324,7 +327,7 @@ async fn config_changes(
 async fn explain_update(
     Extension(app): Channel,
     update: Result<Bytes, BytesRejection>,
-) -> Answer<explain::Explanation> {
+) -> JsonResult<explain::Explanation> {
     let update = update.map_err(|error| {
         let next = format!("config updates are limited to {} MiB", UPDATE_BYTES_MAX >> 20);
         Refusal::new(error.status(), error.body_text(), next)

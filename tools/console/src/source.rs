@@ -88,7 +88,9 @@ impl Source {
         Ok(Self {
             client: Mutex::new(verifying_client(file, service)),
             file: file.clone(),
-            msp_id: Signer::of(signer.creator()).msp_id.unwrap_or_default(),
+            msp_id: Signer::from_serialized(signer.creator())
+                .msp_id
+                .unwrap_or_default(),
             nodes: BlockSource::new(&targets, signer, service),
             service,
             cache: Mutex::default(),
@@ -278,8 +280,8 @@ struct BlockCache {
 
 impl BlockCache {
     fn get(&mut self, number: u64) -> Option<SealedBlock> {
-        let place = self.blocks.iter().position(|block| block.number().0 == number)?;
-        let block = self.blocks.remove(place)?;
+        let index = self.blocks.iter().position(|block| block.number().0 == number)?;
+        let block = self.blocks.remove(index)?;
         self.blocks.push_back(block.clone());
         Some(block)
     }

@@ -22,7 +22,7 @@ use tower::ServiceExt as _;
 
 use super::*;
 
-const TIME_MAX: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn recorded(channel: &str, count: u64) -> Vec<SealedBlock> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain");
@@ -129,16 +129,16 @@ impl Browser {
         }
     }
 
-    async fn ask(&self, path: &str) -> Response {
-        let answer = self.router.clone().oneshot(request(path, &self.cookie));
-        tokio::time::timeout(TIME_MAX, answer)
+    async fn request(&self, path: &str) -> Response {
+        let response = self.router.clone().oneshot(request(path, &self.cookie));
+        tokio::time::timeout(TIMEOUT, response)
             .await
             .expect("an answer")
             .unwrap()
     }
 
     async fn json(&self, path: &str) -> (StatusCode, Value) {
-        let response = self.ask(path).await;
+        let response = self.request(path).await;
         let status = response.status();
         (status, serde_json::from_slice(&body(response).await).unwrap())
     }
@@ -174,9 +174,7 @@ impl Browser {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(TIME_MAX, reached)
-            .await
-            .expect("an overview");
+        tokio::time::timeout(TIMEOUT, reached).await.expect("an overview");
     }
 }
 
@@ -260,9 +258,9 @@ async fn blocks_and_transactions_are_found_and_filtered() {
         .collect();
     assert_eq!(json!([numbers, config["searched"]]), json!([[3, 0], 5]));
     for (text, status) in [("99", 404_u16), (&*"0".repeat(64), 404), ("nothing", 400)] {
-        let (found, answer) = browser.json(&format!("/api/find?text={text}")).await;
+        let (found, response) = browser.json(&format!("/api/find?text={text}")).await;
         assert_eq!(found, status, "{text}");
-        assert!(answer["error"].is_string() && answer["next"].is_string());
+        assert!(response["error"].is_string() && response["next"].is_string());
     }
 }
 
@@ -315,7 +313,7 @@ async fn hostile_blocks_are_shown_and_do_not_verify() {
     assert_eq!(block["types"]["unreadable"], 4);
     let large = browser.get("/api/blocks/1/envelopes/0").await;
     assert_eq!(large["payload"], json!({ "kind": "large", "bytes": LARGE }));
-    let download = browser.ask("/api/blocks/1/envelopes/0/bytes").await;
+    let download = browser.request("/api/blocks/1/envelopes/0/bytes").await;
     let disposition = download.headers()["content-disposition"].to_str().unwrap();
     assert!(disposition.starts_with("attachment"), "{disposition}");
     assert_eq!(body(download).await.len(), LARGE);
@@ -336,23 +334,30 @@ async fn missing_block_error_suggests_other_sources() {
         ..Faults::default()
     };
     let browser = Browser::open("raft-three", recorded("raft-three", 1), faults).await;
-    let (status, answer) = browser.json("/api/blocks/5").await;
+    let (status, response) = browser.json("/api/blocks/5").await;
     assert_eq!(status, StatusCode::NOT_FOUND);
-    assert!(answer["next"].as_str().unwrap().contains("backup"), "{answer}");
+    assert!(
+        response["next"].as_str().unwrap().contains("backup"),
+        "{response}"
+    );
 }
 
 #[tokio::test]
 async fn new_blocks_are_sent_as_events() {
     let browser = Browser::open("raft-three", recorded("raft-three", 5), Faults::default()).await;
-    let mut events = browser.ask("/api/events").await.into_body().into_data_stream();
-    let told = async {
+    let mut events = browser
+        .request("/api/events")
+        .await
+        .into_body()
+        .into_data_stream();
+    let received = async {
         let mut text = String::new();
         while !text.contains("event: block") || !text.contains("\"number\":4") {
             let chunk = events.next().await.expect("an event").unwrap();
             text.push_str(std::str::from_utf8(&chunk).unwrap());
         }
     };
-    tokio::time::timeout(TIME_MAX, told)
+    tokio::time::timeout(TIMEOUT, received)
         .await
         .expect("the newest block");
 }
@@ -437,7 +442,7 @@ async fn rows_have_a_preview_and_payloads_download_as_signed() {
     let browser = Browser::open(CHANNEL, chain(&[&[b"{\"price\": 1.10}\n"]]), Faults::default()).await;
     let rows = browser.get("/api/blocks/1/envelopes").await;
     assert_eq!(rows["items"][0]["preview"], "{\"price\": 1.10}\\n");
-    let payload = browser.ask("/api/blocks/1/envelopes/0/payload").await;
+    let payload = browser.request("/api/blocks/1/envelopes/0/payload").await;
     assert_eq!(body(payload).await, "{\"price\": 1.10}\n");
 }
 

@@ -73,7 +73,7 @@ pub struct LogTail {
 }
 
 impl LogTail {
-    fn of(log: &Log) -> Self {
+    fn from_log(log: &Log) -> Self {
         Self {
             file: log.file().to_owned(),
             lines: log.last_lines(LOG_TAIL_LINES),
@@ -129,7 +129,7 @@ impl Node {
             let (mut ready, deadline) = (log.watch(READY), Instant::now() + START_TIMEOUT);
             while !ready.is_found() {
                 if Instant::now() > deadline {
-                    let log = LogTail::of(&log);
+                    let log = LogTail::from_log(&log);
                     return Err(NodeError::NotReady { name, log });
                 }
                 sleep(POLL_INTERVAL).await;
@@ -143,7 +143,7 @@ impl Node {
         UnexpectedExit {
             name: self.name.clone(),
             status: describe(self.wait().await),
-            log: LogTail::of(self.process.log()),
+            log: LogTail::from_log(self.process.log()),
         }
     }
 
@@ -164,7 +164,7 @@ impl Node {
         Err(NodeError::Stop {
             name: self.name.clone(),
             status,
-            log: LogTail::of(self.process.log()),
+            log: LogTail::from_log(self.process.log()),
         })
     }
 

@@ -89,10 +89,10 @@ impl Process {
         child.wait()
     }
 
-    /// Waits until the log contains `text`. Returns false if the process exits first or `time_max` elapses.
-    pub fn wait_for(&self, text: &str, time_max: Duration) -> bool {
+    /// Waits until the log contains `text`. Returns false if the process exits first or `timeout` elapses.
+    pub fn wait_for(&self, text: &str, timeout: Duration) -> bool {
         let mut watcher = self.log.watch(text);
-        let deadline = Instant::now() + time_max;
+        let deadline = Instant::now() + timeout;
         loop {
             // Check before reading the log, so that the read sees everything that the process wrote.
             let is_over = Instant::now() > deadline || !matches!(self.ended(), Ok(None));
@@ -106,9 +106,9 @@ impl Process {
         }
     }
 
-    /// Waits for the process to exit. Returns `None` if `time_max` elapses first.
-    pub fn wait_for_end(&self, time_max: Duration) -> io::Result<Option<ExitStatus>> {
-        let deadline = Instant::now() + time_max;
+    /// Waits for the process to exit. Returns `None` if `timeout` elapses first.
+    pub fn wait_for_end(&self, timeout: Duration) -> io::Result<Option<ExitStatus>> {
+        let deadline = Instant::now() + timeout;
         loop {
             let ended = self.ended()?;
             if ended.is_some() || Instant::now() > deadline {

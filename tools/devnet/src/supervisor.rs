@@ -315,17 +315,17 @@ pub struct Stopped;
 impl Control {
     /// Sends SIGKILL and waits for the exit. The node stays down.
     pub async fn kill(&self, node: usize) -> Result<(), Stopped> {
-        self.ask(|done| Request::Kill { node, done }).await
+        self.request(|done| Request::Kill { node, done }).await
     }
 
     pub async fn restart(&self, node: usize) -> Result<Result<RestartedNode, NodeError>, Stopped> {
-        self.ask(|done| Request::Restart { node, done }).await
+        self.request(|done| Request::Restart { node, done }).await
     }
 
-    async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Result<T, Stopped> {
-        let (done, answer) = oneshot::channel();
+    async fn request<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Result<T, Stopped> {
+        let (done, response) = oneshot::channel();
         self.0.send(request(done)).await.map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)
+        response.await.map_err(|_| Stopped)
     }
 }
 

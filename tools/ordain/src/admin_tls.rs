@@ -10,7 +10,10 @@ use super::Failure;
 
 /// Returns the file's `admin_tls`, or else its `tls` if the listener uses TLS. Probes the listener at `address`, or
 /// else the first one in the file that responds.
-pub(super) async fn of(file: &ConnectionFile, address: Option<&str>) -> Result<Option<TlsFiles>, Failure> {
+pub(super) async fn resolve(
+    file: &ConnectionFile,
+    address: Option<&str>,
+) -> Result<Option<TlsFiles>, Failure> {
     let Some(general) = file.tls.as_ref().filter(|_| file.admin_tls.is_none()) else {
         return Ok(file.admin_tls.clone());
     };
@@ -22,8 +25,8 @@ pub(super) async fn of(file: &ConnectionFile, address: Option<&str>) -> Result<O
     let tls = general.load()?;
     for address in addresses {
         let address: Address = address.parse().map_err(Failure::usage)?;
-        if let Some(speaks) = speaks_tls(&address, &tls).await {
-            return Ok(speaks.then(|| general.clone()));
+        if let Some(uses_tls) = speaks_tls(&address, &tls).await {
+            return Ok(uses_tls.then(|| general.clone()));
         }
     }
     Ok(None)
@@ -32,7 +35,7 @@ pub(super) async fn of(file: &ConnectionFile, address: Option<&str>) -> Result<O
 /// The general address and the admin listener of each node in `file` that has one.
 pub(super) async fn listeners(file: &ConnectionFile) -> Result<Vec<(String, AdminClient)>, Failure> {
     let file = ConnectionFile {
-        admin_tls: of(file, None).await?,
+        admin_tls: resolve(file, None).await?,
         ..file.clone()
     };
     let admins = file.admins()?;

@@ -113,7 +113,7 @@ impl Args {
             acknowledge: self.acknowledge.map(Acknowledge::from),
             in_flight_max: self.in_flight.get(),
         };
-        let (from, kind, (sender, answers)) = open(&connection, options).await?;
+        let (from, kind, (sender, responses)) = open(&connection, options).await?;
         let pending = PendingEnvelopes::default();
         let source = Sender {
             signer,
@@ -122,15 +122,15 @@ impl Args {
             pending: pending.clone(),
         };
         let mut sending = Box::pin(source.send(self.files, self.raw));
-        let answers = Receiver {
-            answers,
+        let responses = Receiver {
+            responses,
             pending,
             from,
-            time_max: self.timeout,
-            answered: Instant::now(),
+            timeout: self.timeout,
+            last_response: Instant::now(),
             is_reported: false,
         };
-        let mut receiving = Box::pin(answers.receive(self.json));
+        let mut receiving = Box::pin(responses.receive(self.json));
         // A rejection stops the command even while standard input stays open.
         tokio::select! {
             sent = &mut sending => sent.and(receiving.await),
@@ -220,13 +220,13 @@ impl Sender {
 }
 
 struct Receiver {
-    answers: BroadcastAnswers,
+    responses: BroadcastAnswers,
     pending: PendingEnvelopes,
     /// Name of the remote node or quorum, for error messages.
     from: String,
-    time_max: Option<Duration>,
+    timeout: Option<Duration>,
     /// Time of the last response.
-    answered: Instant,
+    last_response: Instant,
     /// Whether the delay of the next response has been reported.
     is_reported: bool,
 }
@@ -248,19 +248,19 @@ impl Receiver {
 
     async fn next(&mut self) -> Result<Option<u64>, Failure> {
         loop {
-            if let Ok(answer) = tokio::time::timeout(POLL_INTERVAL, self.answers.next()).await {
-                (self.answered, self.is_reported) = (Instant::now(), false);
-                if answer.as_ref().is_err_and(BroadcastError::is_outcome_unknown) {
-                    self.name_unanswered();
+            if let Ok(response) = tokio::time::timeout(POLL_INTERVAL, self.responses.next()).await {
+                (self.last_response, self.is_reported) = (Instant::now(), false);
+                if response.as_ref().is_err_and(BroadcastError::is_outcome_unknown) {
+                    self.print_unacknowledged();
                 }
-                return Ok(answer?);
+                return Ok(response?);
             }
             self.check_delay()?;
         }
     }
 
     /// Prints the ids of envelopes with an unknown outcome, so that the user can search for them.
-    fn name_unanswered(&self) {
+    fn print_unacknowledged(&self) {
         for (name, _) in self.pending.lock().iter() {
             eprintln!("unanswered: {name}");
         }
@@ -273,11 +273,10 @@ impl Receiver {
             (pending.len(), pending.front().map(|(_, sent)| *sent))
         };
         let Some(sent) = sent else { return Ok(()) };
-        let (from, late) = (&self.from, sent.max(self.answered).elapsed());
-        if let Some(time_max) = self.time_max.filter(|time_max| late >= *time_max) {
-            self.name_unanswered();
-            let message =
-                format!("no response from {from} within {time_max:?}; envelopes in flight: {count}");
+        let (from, late) = (&self.from, sent.max(self.last_response).elapsed());
+        if let Some(timeout) = self.timeout.filter(|timeout| late >= *timeout) {
+            self.print_unacknowledged();
+            let message = format!("no response from {from} within {timeout:?}; envelopes in flight: {count}");
             return Err(Failure::new(message).hint(
                 "these envelopes may or may not be ordered: search for their ids with ordain find before \
                  sending them again; ordain status shows whether the nodes are healthy",

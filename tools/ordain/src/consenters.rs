@@ -62,7 +62,7 @@ pub(crate) async fn survey(
     current: &Bundle,
     new: &Bundle,
 ) -> Result<RunningNodes, Failure> {
-    let mut nodes = ask_admin_listeners(file).await;
+    let mut nodes = query_admin_listeners(file).await;
     let listed = file.orderers.iter().map(|node| node.address.clone());
     let consenters = [entries(current), entries(new)].concat();
     let mut addresses: Vec<_> = consenters.iter().map(address).chain(listed).collect();
@@ -78,13 +78,13 @@ pub(crate) async fn survey(
 
 /// The keys of the connection file's nodes. Config commands do not require access to admin listeners, so unusable settings for
 /// them count as no response.
-pub(crate) async fn ask_admin_listeners(file: &ConnectionFile) -> RunningNodes {
+pub(crate) async fn query_admin_listeners(file: &ConnectionFile) -> RunningNodes {
     let file = ConnectionFile {
-        admin_tls: admin_tls::of(file, None).await.unwrap_or_default(),
+        admin_tls: admin_tls::resolve(file, None).await.unwrap_or_default(),
         operations_tls: None,
         ..file.clone()
     };
-    match Nodes::of_file(&file) {
+    match Nodes::from_file(&file) {
         Ok(nodes) => RunningNodes::ask(&nodes.access).await,
         Err(_) => RunningNodes::default(),
     }

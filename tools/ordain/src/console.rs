@@ -119,8 +119,8 @@ impl Args {
 
 /// The operations and admin listeners that the connection file names.
 async fn listeners(connection: &ConnectionFile) -> Result<Nodes, Failure> {
-    let admin_tls = timeout(ADMIN_PROBE_TIMEOUT, admin_tls::of(connection, None)).await;
-    Nodes::of_file(&ConnectionFile {
+    let admin_tls = timeout(ADMIN_PROBE_TIMEOUT, admin_tls::resolve(connection, None)).await;
+    Nodes::from_file(&ConnectionFile {
         admin_tls: admin_tls.unwrap_or(Ok(None))?,
         ..connection.clone()
     })

@@ -70,12 +70,12 @@ impl Args {
 async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
     let status = nodes.status().await;
     // The causes of forks come first, since the nodes report only their effects.
-    let (mut findings, of_configs) = of_channels(nodes, &status).await?;
+    let (mut findings, of_configs) = check_channels(nodes, &status).await?;
     findings.extend(nodes::findings(&status));
     let missing = status.missing_channel.iter();
     findings.extend(missing.map(|name| {
-        let place = format!("channel {name}");
-        Finding::problem(Code::ChannelMissing, place, "no node has joined the channel")
+        let location = format!("channel {name}");
+        Finding::problem(Code::ChannelMissing, location, "no node has joined the channel")
             .with_next(nodes.join_command(options))
     }));
     findings.extend(of_configs);
@@ -83,7 +83,10 @@ async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
 }
 
 /// Reports solo channels that exist on several nodes, and checks each channel using the newest config from any node.
-async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Finding>, Vec<Finding>), Failure> {
+async fn check_channels(
+    nodes: &Nodes,
+    status: &ClusterStatus,
+) -> Result<(Vec<Finding>, Vec<Finding>), Failure> {
     let anonymous = ClientTls::for_authorities([], None).map_err(Failure::new)?;
     let tls = nodes.tls.as_ref().unwrap_or(&anonymous);
     let file = nodes.file.as_ref();
@@ -94,12 +97,13 @@ async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Findi
         .filter(|(_, node)| node.answered());
     let reachable: Vec<_> = reachable.map(|(access, _)| access.clone()).collect();
     let running = RunningNodes::ask(&reachable).await;
-    let (told, mut solo, mut findings) = (nodes::expiring(status), Vec::new(), Vec::new());
+    let (expiring, mut solo, mut findings) = (nodes::expiring(status), Vec::new(), Vec::new());
     for (name, nodes) in by_channel(&nodes.access, status) {
         match newest_config(&name, &nodes, file).await {
             Ok(config) => {
-                solo.extend(of_solo(&config, &nodes));
-                findings.extend(channel::findings(&config, tls, SystemTime::now(), &told, &running).await);
+                solo.extend(check_solo(&config, &nodes));
+                findings
+                    .extend(channel::findings(&config, tls, SystemTime::now(), &expiring, &running).await);
                 findings.extend(policies::findings(&config));
             }
             Err(reason) => findings.push(Finding::warning(
@@ -113,7 +117,7 @@ async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Findi
 }
 
 /// Reports a problem if a solo channel exists on several `nodes`.
-fn of_solo(config: &Bundle, nodes: &[&NodeAccess]) -> Option<Finding> {
+fn check_solo(config: &Bundle, nodes: &[&NodeAccess]) -> Option<Finding> {
     (config.orderer().consensus_type.kind == SOLO && nodes.len() > 1).then(|| {
         let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
         Finding::problem(

@@ -53,14 +53,14 @@ impl Args {
         let source = BlockSource::new(&file.targets()?, file.signer()?, service);
         choose(&source).await?;
         let folder = self.cache.unwrap_or_else(transaction_index::default_folder);
-        let place = search(&source, &folder, &self.id).await?;
+        let location = search(&source, &folder, &self.id).await?;
         if service == DeliverService::Orderer {
-            let confirmed = confirm(&file, place, &self.id);
+            let confirmed = confirm(&file, location, &self.id);
             Wait::default()
                 .until("verification of the block", confirmed)
                 .await??;
         }
-        let Location { block, envelope } = place;
+        let Location { block, envelope } = location;
         if self.json {
             return output::json(&SearchHit { block, envelope });
         }
@@ -73,12 +73,12 @@ impl Args {
 
 /// On a BFT channel, checks a search result against the verified block, because the index is built from the unverified
 /// blocks of a single node.
-async fn confirm(file: &ConnectionFile, place: Location, id: &IdPrefix) -> Result<(), Failure> {
+async fn confirm(file: &ConnectionFile, location: Location, id: &IdPrefix) -> Result<(), Failure> {
     let client = lenient_client(file)?;
-    let Some(mut blocks) = client.bft_blocks(place.block).await? else {
+    let Some(mut blocks) = client.bft_blocks(location.block).await? else {
         return Ok(());
     };
-    let has_id = blocks.next().await?.is_some_and(|block| match place.envelope {
+    let has_id = blocks.next().await?.is_some_and(|block| match location.envelope {
         None => id.matches(block.hash()),
         Some(envelope) => {
             let (_, ids) = BlockSummary::read(&block);
@@ -89,7 +89,7 @@ async fn confirm(file: &ConnectionFile, place: Location, id: &IdPrefix) -> Resul
     if has_id {
         return Ok(());
     }
-    let block = place.block;
+    let block = location.block;
     Err(Failure::new(format!(
         "a node reported the id in block {block}, but the verified block does not contain it"
     ))

@@ -30,7 +30,7 @@ pub(crate) async fn wait_for_change(
     file: &ConnectionFile,
     (current, update): (&Bundle, &UpdateEnvelope),
     ordered: OrderedUpdate,
-    time_max: Duration,
+    timeout: Duration,
 ) {
     let Some(new) = consenters::applied(current, update) else {
         return;
@@ -55,7 +55,7 @@ pub(crate) async fn wait_for_change(
         block: ordered.number.0,
         consenters: after.len(),
     };
-    match goal.wait(channel, &new_nodes, &old_nodes, time_max).await {
+    match goal.wait(channel, &new_nodes, &old_nodes, timeout).await {
         Ok(()) if added.is_empty() => eprintln!("{channel} is running with {} consenters", after.len()),
         Ok(()) => eprintln!("{} is an active member of {channel}", added.join(", ")),
         Err(failure) => output::warn(&[format!("{failure}; run ordain doctor to find the cause")]),
@@ -67,10 +67,10 @@ pub(crate) async fn wait_for_start(
     channel: &ChannelId,
     nodes: &[AdminClient],
     consenters: usize,
-    time_max: Duration,
+    timeout: Duration,
 ) -> Result<(), Failure> {
     Goal { block: 0, consenters }
-        .wait(channel, nodes, &[], time_max)
+        .wait(channel, nodes, &[], timeout)
         .await
 }
 
@@ -107,7 +107,7 @@ impl Goal {
         channel: &ChannelId,
         added: &[AdminClient],
         kept: &[AdminClient],
-        time_max: Duration,
+        timeout: Duration,
     ) -> Result<(), Failure> {
         let poll = async {
             loop {
@@ -119,7 +119,7 @@ impl Goal {
             }
         };
         let what = format!("the consenters of {channel} to become active");
-        Wait::at_most(Some(time_max)).until(what, poll).await
+        Wait::at_most(Some(timeout)).until(what, poll).await
     }
 
     /// Whether all `added` nodes are ordering, and every ordering node sees them as active. A `kept` node may lag for

@@ -42,8 +42,8 @@ pub(super) struct Nodes {
 
 impl Nodes {
     /// The listeners that a connection file names.
-    pub(super) fn of_file(file: &ConnectionFile) -> Result<Self, Failure> {
-        of_file(file, TlsArgs::default())
+    pub(super) fn from_file(file: &ConnectionFile) -> Result<Self, Failure> {
+        from_file(file, TlsArgs::default())
     }
 
     /// The status of all nodes, and of the connection file's channel.
@@ -86,10 +86,10 @@ impl NodesArgs {
         if let Some(file) = &mut file {
             crate::connect::refuse_profile(file)?;
             let admin = self.admin.first().map(Address::to_string);
-            file.admin_tls = admin_tls::of(file, admin.as_deref()).await?;
+            file.admin_tls = admin_tls::resolve(file, admin.as_deref()).await?;
         }
         if let Some(file) = file.as_ref().filter(|_| named.is_empty()) {
-            return of_file(file, self.tls);
+            return from_file(file, self.tls);
         }
         let (operations_tls, admin_tls) = file
             .map(|file| (file.operations_tls, file.admin_tls))
@@ -141,7 +141,7 @@ fn listed(
         .collect()
 }
 
-fn of_file(file: &ConnectionFile, tls: TlsArgs) -> Result<Nodes, Failure> {
+fn from_file(file: &ConnectionFile, tls: TlsArgs) -> Result<Nodes, Failure> {
     let operations_tls = load(tls.clone(), file.operations_tls.clone())?;
     let admin_tls = load(tls, file.admin_tls.clone())?;
     let parse = |text: &String| text.parse::<Address>().map_err(Failure::usage);

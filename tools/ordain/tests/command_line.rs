@@ -262,11 +262,11 @@ fn mismatched_key_is_reported_with_hint() {
     let output = ordain(folder.path(), &format!("channel list --admin 127.0.0.1:1 {tls}"));
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
-    let told = format!(
+    let expected = format!(
         "error: {one}/client.crt: client certificate and key are unusable: the key does not match the certificate\n  \
          next: specify a matching certificate and key\n"
     );
-    assert_eq!(text, told);
+    assert_eq!(text, expected);
 }
 
 #[test]
@@ -316,9 +316,9 @@ fn folder_as_connection_file_is_reported() {
     std::fs::create_dir(folder.path().join("connection.json")).unwrap();
     let output = ordain(folder.path(), "status");
     assert!(!output.status.success());
-    let told = stderr(&output);
+    let printed = stderr(&output);
     assert!(
-        told.contains("connection.json") && told.contains("Is a directory"),
-        "{told}"
+        printed.contains("connection.json") && printed.contains("Is a directory"),
+        "{printed}"
     );
 }

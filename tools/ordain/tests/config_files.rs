@@ -70,12 +70,12 @@ written to update.pb
 "
     );
     let explain = "config explain update.pb --config old.block --json";
-    let look =
+    let run_json =
         |arguments: &str| -> Value { serde_json::from_str(&succeed(folder.path(), arguments)).unwrap() };
-    assert_eq!(look(explain)["policies"][0]["missing"][0], "OrdererMSP.admin");
+    assert_eq!(run_json(explain)["policies"][0]["missing"][0], "OrdererMSP.admin");
     let sign = format!("config sign update.pb --sign-as {ORG1_ADMIN} --sign-as {ORDERER_ADMIN}");
     assert_eq!(succeed(folder.path(), &sign), "update.pb: 2 signatures\n");
-    let signed = look(explain);
+    let signed = run_json(explain);
     assert_eq!(
         (&signed["allowed"], &signed["signatures"]),
         (&Value::Bool(true), &Value::from(2))
@@ -98,7 +98,7 @@ written to update.pb
         "{}",
         stderr(&again)
     );
-    assert_eq!(look(explain)["signatures"], 2);
+    assert_eq!(run_json(explain)["signatures"], 2);
 }
 
 #[test]
@@ -179,12 +179,12 @@ fn bare_update_is_distinguished_from_invalid_file() {
     let diff = "diff --channel mych --original old.pb --updated new.pb --output bare.pb";
     succeed(folder.path(), diff);
     std::fs::write(folder.path().join("junk"), "junk").unwrap();
-    for (file, is_told) in [("bare.pb", true), ("junk", false), ("old.block", false)] {
+    for (file, is_reported) in [("bare.pb", true), ("junk", false), ("old.block", false)] {
         let output = ordain(folder.path(), &format!("config sign {file}"));
         let text = stderr(&output);
         assert_eq!(output.status.code(), Some(1), "{text}");
         assert!(text.contains("is not a config update"), "{text}");
-        assert_eq!(text.contains("use ordain config diff"), is_told, "{text}");
+        assert_eq!(text.contains("use ordain config diff"), is_reported, "{text}");
     }
 }
 

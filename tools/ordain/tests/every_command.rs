@@ -189,8 +189,8 @@ fn default_connection_file_comes_from_folder_or_variable() {
     let (folder, elsewhere) = (folder(), tempfile::tempdir().unwrap());
     write_connection(folder.path());
     let named = folder.path().join("connection.json");
-    for place in [folder.path(), elsewhere.path()] {
-        std::fs::write(place.join("there"), BLOCK).unwrap();
+    for location in [folder.path(), elsewhere.path()] {
+        std::fs::write(location.join("there"), BLOCK).unwrap();
     }
     for command in REMOTE {
         let here = ordain(folder.path(), &words(command));

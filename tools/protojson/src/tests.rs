@@ -402,7 +402,7 @@ impl Maker<'_> {
     }
 }
 
-fn made(type_index: usize, supply: &[u8]) -> (String, Vec<u8>) {
+fn generate(type_index: usize, supply: &[u8]) -> (String, Vec<u8>) {
     let names = type_names();
     let types: Vec<_> = names.iter().map(|name| schema::find(name).unwrap()).collect();
     let kind = types[type_index % types.len()].clone();
@@ -445,7 +445,7 @@ proptest! {
         type_index in any::<usize>(),
         supply in prop::collection::vec(any::<u8>(), 0..400),
     ) {
-        let (name, bytes) = made(type_index, &supply);
+        let (name, bytes) = generate(type_index, &supply);
         check_stable(&name, &bytes, STRICT)?;
         check_stable(&name, &bytes, LENIENT)?;
     }
@@ -457,7 +457,7 @@ proptest! {
         at in any::<prop::sample::Index>(),
         piece in "[\\[\\]{}:,\"\\\\0-9eun -]{0,4}|null|\\PC{0,3}",
     ) {
-        let (name, bytes) = made(type_index, &supply);
+        let (name, bytes) = generate(type_index, &supply);
         if let Ok(text) = decode(&name, &bytes, LENIENT) {
             let mut changed: Vec<char> = text.chars().collect();
             let at = at.index(changed.len());
@@ -475,7 +475,7 @@ proptest! {
         supply in prop::collection::vec(any::<u8>(), 0..200),
         at in any::<prop::sample::Index>(),
     ) {
-        let (name, bytes) = made(type_index, &supply);
+        let (name, bytes) = generate(type_index, &supply);
         let cut = at.index(bytes.len() + 1);
         check_stable(&name, &bytes[..cut], LENIENT)?;
     }

@@ -49,8 +49,8 @@ impl Backoff {
 }
 
 /// Multiplies a delay by a random factor between 1 and 2, so that peers do not retry simultaneously.
-pub fn with_jitter(pause: Duration) -> Duration {
-    pause.mul_f64(1.0 + rand::random::<f64>())
+pub fn with_jitter(delay: Duration) -> Duration {
+    delay.mul_f64(1.0 + rand::random::<f64>())
 }
 
 #[cfg(test)]
@@ -61,17 +61,17 @@ mod tests {
     fn delay_doubles_to_maximum_and_resets_on_success() {
         let max = Duration::from_secs(1);
         let mut backoff = Backoff::new(Duration::from_millis(100), max);
-        let pauses: Vec<_> = (0..100).map(|_| backoff.next_pause()).collect();
-        assert_eq!(pauses[..4], [100, 200, 400, 800].map(Duration::from_millis));
-        assert!(pauses[4..].iter().all(|pause| *pause == max));
+        let delays: Vec<_> = (0..100).map(|_| backoff.next_pause()).collect();
+        assert_eq!(delays[..4], [100, 200, 400, 800].map(Duration::from_millis));
+        assert!(delays[4..].iter().all(|delay| *delay == max));
         backoff.reset();
-        assert_eq!((backoff.failures(), backoff.next_pause()), (0, pauses[0]));
+        assert_eq!((backoff.failures(), backoff.next_pause()), (0, delays[0]));
         assert_eq!(Backoff::new(max, max / 2).next_pause(), max / 2);
     }
 
     #[test]
     fn jitter_at_most_doubles_the_delay() {
-        let pause = Duration::from_secs(1);
-        assert!((0..1000).all(|_| (pause..=2 * pause).contains(&with_jitter(pause))));
+        let delay = Duration::from_secs(1);
+        assert!((0..1000).all(|_| (delay..=2 * delay).contains(&with_jitter(delay))));
     }
 }

@@ -21,7 +21,7 @@ use crate::history::{HistoryError, advance};
 use crate::{Backoff, Error, Options};
 
 /// Delays after rounds in which all orderers failed.
-const ROUND_PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// Addresses, identity and options of a channel.
 #[derive(Debug)]
@@ -136,8 +136,8 @@ impl Channel {
     pub(crate) async fn block(&self, connection: &Connection, seek: Seek) -> Result<SealedBlock, NodeError> {
         let mut stream = DeliverStream::new(connection, self.signer.clone(), seek, Resume::NEVER);
         let late = || NodeError::Temporary("timed out waiting for a block".to_owned());
-        let answer = timeout(self.options.silence, stream.next()).await;
-        let block = answer.map_err(|_| late())??;
+        let response = timeout(self.options.silence, stream.next()).await;
+        let block = response.map_err(|_| late())??;
         block.ok_or_else(|| NodeError::Untrusted("the orderer sent no block".to_owned()))
     }
 
@@ -250,7 +250,7 @@ impl Rotation {
         self.has_idle |= matches!(error, NodeError::NotOrdering(_));
         *channel.last_error.lock().unwrap_or_else(PoisonError::into_inner) = error.to_string();
         let is_round = self.failures.is_multiple_of(count);
-        if is_round && self.may_ask_idle() {
+        if is_round && self.may_query_idle() {
             (self.best_effort, self.has_idle, self.refusals) = (true, false, 0);
             return Ok(());
         }
@@ -262,12 +262,12 @@ impl Rotation {
         if is_round {
             (self.best_effort, self.has_idle, self.refusals) = (false, false, 0);
             let rounds = u32::try_from(self.failures / count).unwrap_or(u32::MAX);
-            sleep(ROUND_PAUSES.pause_after(rounds)).await;
+            sleep(ROUND_BACKOFF.pause_after(rounds)).await;
         }
         Ok(())
     }
 
-    fn may_ask_idle(&self) -> bool {
+    fn may_query_idle(&self) -> bool {
         self.stale_reads == StaleReads::Allowed && self.has_idle && !self.best_effort
     }
 }

@@ -13,7 +13,7 @@ use crate::atomic_file::AtomicFile;
 /// The last transaction that an application has processed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Place {
+pub(crate) struct CursorPosition {
     pub(crate) channel: String,
     pub(crate) block: u64,
     /// Hash of that block's header in hex, which identifies the chain.
@@ -22,9 +22,9 @@ pub(crate) struct Place {
     pub(crate) index: usize,
 }
 
-impl Place {
+impl CursorPosition {
     /// The transaction at `index` of `block`.
-    pub(crate) fn of(channel: &ChannelId, block: &SealedBlock, index: usize) -> Self {
+    pub(crate) fn new(channel: &ChannelId, block: &SealedBlock, index: usize) -> Self {
         let hash = block.hash().iter().fold(String::new(), |mut hash, byte| {
             let _ = write!(hash, "{byte:02x}"); // writing to a `String` cannot fail
             hash
@@ -39,7 +39,7 @@ impl Place {
 
     /// Whether this position is in `block`, rather than in a block with the same number on another chain.
     pub(crate) fn is_in(&self, channel: &ChannelId, block: &SealedBlock) -> bool {
-        *self == Self::of(channel, block, self.index)
+        *self == Self::new(channel, block, self.index)
     }
 }
 
@@ -47,66 +47,66 @@ impl Place {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
     path: PathBuf,
-    place: Option<Place>,
+    position: Option<CursorPosition>,
 }
 
 impl Cursor {
     /// Reads `path`. If the file does not exist, starts before the first transaction.
     pub(crate) fn read(path: &Path) -> Result<Self, Error> {
-        let place = match fs::read(path) {
-            Ok(text) => Some(serde_json::from_slice(&text).map_err(|error| wrong(path, &error))?),
+        let position = match fs::read(path) {
+            Ok(text) => Some(serde_json::from_slice(&text).map_err(|error| invalid_cursor(path, &error))?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(wrong(path, &error)),
+            Err(error) => return Err(invalid_cursor(path, &error)),
         };
         Ok(Self {
             path: path.to_owned(),
-            place,
+            position,
         })
     }
 
-    pub(crate) fn place(&self) -> Option<&Place> {
-        self.place.as_ref()
+    pub(crate) fn position(&self) -> Option<&CursorPosition> {
+        self.position.as_ref()
     }
 
-    /// Saves `place` durably: writes a new file, syncs it, and renames it.
-    pub(crate) fn save(&mut self, place: Place) -> Result<(), Error> {
-        if self.place.as_ref() == Some(&place) {
+    /// Saves `position` durably: writes a new file, syncs it, and renames it.
+    pub(crate) fn save(&mut self, position: CursorPosition) -> Result<(), Error> {
+        if self.position.as_ref() == Some(&position) {
             return Ok(());
         }
-        write(&self.path, &place).map_err(|error| wrong(&self.path, &error))?;
-        self.place = Some(place);
+        write(&self.path, &position).map_err(|error| invalid_cursor(&self.path, &error))?;
+        self.position = Some(position);
         Ok(())
     }
 
     /// Checks that the cursor belongs to `channel`.
     pub(crate) fn check(&self, channel: &ChannelId) -> Result<(), Error> {
-        match &self.place {
-            Some(place) if place.channel != channel.as_str() => Err(wrong(
+        match &self.position {
+            Some(position) if position.channel != channel.as_str() => Err(invalid_cursor(
                 &self.path,
-                &format!("the cursor belongs to channel {}", place.channel),
+                &format!("the cursor belongs to channel {}", position.channel),
             )),
             _ => Ok(()),
         }
     }
 }
 
-fn wrong(path: &Path, reason: &dyn std::fmt::Display) -> Error {
+fn invalid_cursor(path: &Path, reason: &dyn std::fmt::Display) -> Error {
     Error::Cursor {
         path: path.to_owned(),
         reason: reason.to_string(),
     }
 }
 
-fn write(path: &Path, place: &Place) -> io::Result<()> {
-    AtomicFile::create(path, ".new", 0o666)?.write(&serde_json::to_vec(place)?)
+fn write(path: &Path, position: &CursorPosition) -> io::Result<()> {
+    AtomicFile::create(path, ".new", 0o666)?.write(&serde_json::to_vec(position)?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn place(index: usize) -> Place {
-        Place {
+    fn position(index: usize) -> CursorPosition {
+        CursorPosition {
             channel: "test".to_owned(),
             block: 7,
             hash: "00".repeat(32),
@@ -119,10 +119,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("seen.cursor");
         let mut cursor = Cursor::read(&path).unwrap();
-        assert_eq!(cursor.place(), None);
-        cursor.save(place(1)).unwrap();
-        cursor.save(place(2)).unwrap();
-        assert_eq!(Cursor::read(&path).unwrap().place(), Some(&place(2)));
+        assert_eq!(cursor.position(), None);
+        cursor.save(position(1)).unwrap();
+        cursor.save(position(2)).unwrap();
+        assert_eq!(Cursor::read(&path).unwrap().position(), Some(&position(2)));
         assert_eq!(
             fs::read_dir(folder.path()).unwrap().count(),
             1,
@@ -145,6 +145,6 @@ mod tests {
     fn missing_directory_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
         let mut cursor = Cursor::read(&folder.path().join("none/seen.cursor")).unwrap();
-        assert!(cursor.save(place(1)).is_err());
+        assert!(cursor.save(position(1)).is_err());
     }
 }

@@ -16,8 +16,8 @@ use crate::msp_folder;
 pub(crate) fn signer() -> EnvelopeSigner {
     let folder = tempfile::tempdir().unwrap();
     let org = OrgSpec::new(OrgKind::Peer, "org1.test", KeyType::Ed25519).with_users(1);
-    let made = crypto::make(folder.path(), &[org], SystemTime::now()).unwrap();
-    let msp = made[0].user_msp("User1@org1.test");
+    let generated = crypto::make(folder.path(), &[org], SystemTime::now()).unwrap();
+    let msp = generated[0].user_msp("User1@org1.test");
     let identity = msp_folder::signing_identity(&msp, "Org1MSP").unwrap();
     EnvelopeSigner::new(Arc::new(identity), ChannelId::parse(CHANNEL).unwrap())
 }

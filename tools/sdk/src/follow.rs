@@ -13,7 +13,7 @@ use protos::{BlockNumber, SealedBlock, TxId, block};
 use crate::Error;
 use crate::blocks::{Blocks, FirstBlock};
 use crate::channel::{Channel, StaleReads};
-use crate::cursor::{Cursor, Place};
+use crate::cursor::{Cursor, CursorPosition};
 
 /// The first transaction to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,8 +78,8 @@ impl Transactions {
                 cursor.check(channel.signer.channel())?;
                 // Start at the cursor's block: it may contain unprocessed transactions, and its hash identifies the
                 // chain.
-                let first = cursor.place().cloned();
-                let first = first.map_or(FirstBlock::Number(BlockNumber::GENESIS), FirstBlock::Place);
+                let first = cursor.position().cloned();
+                let first = first.map_or(FirstBlock::Number(BlockNumber::GENESIS), FirstBlock::Cursor);
                 (first, Some(cursor))
             }
         };
@@ -127,7 +127,9 @@ impl Transactions {
             });
         };
         match (&self.block, self.last) {
-            (Some(block), Some(index)) => cursor.save(Place::of(self.channel.signer.channel(), block, index)),
+            (Some(block), Some(index)) => {
+                cursor.save(CursorPosition::new(self.channel.signer.channel(), block, index))
+            }
             _ => Ok(()),
         }
     }
@@ -138,9 +140,9 @@ impl Transactions {
         })?;
         let is_config = block.number() == BlockNumber::GENESIS || block::is_config_block(&decoded);
         let entries = decoded.data.filter(|_| !is_config).unwrap_or_default().data;
-        let place = self.cursor.as_ref().and_then(Cursor::place);
-        let done = place.filter(|place| place.block == block.number().0);
-        let done = done.map_or(0, |place| place.index + 1);
+        let position = self.cursor.as_ref().and_then(Cursor::position);
+        let done = position.filter(|position| position.block == block.number().0);
+        let done = done.map_or(0, |position| position.index + 1);
         let left = entries.into_iter().enumerate().skip(done);
         self.entries = left.collect::<Vec<_>>().into_iter();
         (self.block, self.last) = (Some(block), None);

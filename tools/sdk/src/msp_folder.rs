@@ -112,7 +112,7 @@ fn in_token(_: &Path, _: &str, _: Certificate) -> io::Result<SigningIdentity> {
 fn first_certificate(folder: &Path) -> Result<String, MspFolderError> {
     for path in files(folder)? {
         let file = fs::read(&path).map_err(|source| MspFolderError::Read { path, source })?;
-        if let Some(text) = Certificate::text_of(&file) {
+        if let Some(text) = Certificate::pem_text(&file) {
             return Ok(text);
         }
     }

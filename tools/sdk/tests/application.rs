@@ -25,7 +25,7 @@ const OPTIONS: Options = Options {
 };
 
 /// Returns an address without a listener.
-fn nobody() -> SocketAddr {
+fn unused_address() -> SocketAddr {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap()
 }
@@ -90,7 +90,7 @@ async fn many_submissions_share_one_stream() {
 #[tokio::test]
 async fn client_fails_over_when_orderer_is_down() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
-    let client = client(&[nobody(), nobody(), address]);
+    let client = client(&[unused_address(), unused_address(), address]);
     client.submit("one").await.unwrap();
     client.send("two").await.unwrap();
     assert_eq!(ordered(&orderer, address).await, ["one", "two"]);
@@ -102,7 +102,7 @@ async fn all_orderers_down_reports_reason_in_time() {
         patience: Duration::from_millis(500),
         ..OPTIONS
     };
-    let client = client_with(&[nobody()], options);
+    let client = client_with(&[unused_address()], options);
     for outcome in [
         client.submit("a").await.map(drop),
         client.send("a").await.map(drop),
@@ -123,7 +123,7 @@ async fn envelope_is_resent_after_break_before_ordering() {
         ..Faults::default()
     };
     let (orderer, first) = FakeOrderer::start(faults, 1, None).await;
-    let (_beside, second) = orderer.start_beside(Faults::default()).await;
+    let (_replica, second) = orderer.start_replica(Faults::default()).await;
     let receipt = client(&[first, second]).submit("hello").await.unwrap();
     assert_eq!(receipt.block, 1);
     assert_eq!(ordered(&orderer, second).await, ["hello"]);
@@ -136,7 +136,7 @@ async fn envelope_is_not_resent_after_break_following_ordering() {
         ..Faults::default()
     };
     let (orderer, first) = FakeOrderer::start(faults, 1, None).await;
-    let (_beside, second) = orderer.start_beside(Faults::default()).await;
+    let (_replica, second) = orderer.start_replica(Faults::default()).await;
     let client = client(&[first, second]);
     assert_eq!(client.submit("hello").await.unwrap().block, 1);
     assert_eq!(client.submit("again").await.unwrap().block, 2);
@@ -150,7 +150,7 @@ async fn client_fails_over_from_silent_orderer() {
         ..Faults::default()
     };
     let (orderer, first) = FakeOrderer::start(faults, 1, None).await;
-    let (_beside, second) = orderer.start_beside(Faults::default()).await;
+    let (_replica, second) = orderer.start_replica(Faults::default()).await;
     let client = client(&[first, second]);
     client.submit("hello").await.unwrap();
     assert_eq!(ordered(&orderer, second).await, ["hello"]);
@@ -164,7 +164,7 @@ async fn unknown_outcome_is_reported_without_resending() {
         ..Faults::default()
     };
     let (orderer, first) = FakeOrderer::start(faults, 1, None).await;
-    let (_beside, second) = orderer.start_beside(Faults::default()).await;
+    let (_replica, second) = orderer.start_replica(Faults::default()).await;
     let options = Options {
         patience: Duration::from_secs(1),
         ..OPTIONS
@@ -222,7 +222,7 @@ async fn leaderless_orderer_is_skipped() {
         ..Faults::default()
     };
     let (orderer, first) = FakeOrderer::start(faults, 1, None).await;
-    let (_beside, second) = orderer.start_beside(Faults::default()).await;
+    let (_replica, second) = orderer.start_replica(Faults::default()).await;
     client(&[first, second]).submit("hello").await.unwrap();
     assert_eq!(ordered(&orderer, second).await, ["hello"]);
 }
@@ -242,8 +242,8 @@ async fn broken_streams_cause_no_gaps_or_duplicates() {
         ..Faults::default()
     };
     let (orderer, good) = FakeOrderer::start(Faults::default(), 1, None).await;
-    let (_breaks, first) = orderer.start_beside(faults).await;
-    let (_too, second) = orderer.start_beside(faults).await;
+    let (_breaks, first) = orderer.start_replica(faults).await;
+    let (_too, second) = orderer.start_replica(faults).await;
     submit(good, 9).await;
     let mut transactions = client(&[first, second]).follow(Start::Oldest).await.unwrap();
     for number in 0..9 {
@@ -259,7 +259,7 @@ async fn client_fails_over_from_stalled_orderer() {
         height_max: Some(3),
         ..Faults::default()
     };
-    let (_behind, behind) = orderer.start_beside(faults).await;
+    let (_behind, behind) = orderer.start_replica(faults).await;
     submit(good, 5).await;
     let mut transactions = client(&[behind, good]).follow(Start::Oldest).await.unwrap();
     for number in 0..5 {
@@ -273,7 +273,7 @@ async fn existing_blocks_are_marked_stale_without_consensus() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     submit(address, 2).await;
     orderer.is_idle.store(true, Ordering::SeqCst);
-    let client = client(&[nobody(), address]);
+    let client = client(&[unused_address(), address]);
     let mut transactions = client.follow(Start::Oldest).await.unwrap();
     for number in 0..2 {
         let next = tokio::time::timeout(OPTIONS.silence * 10, transactions.next()).await;
@@ -298,7 +298,7 @@ async fn ordering_node_is_preferred_over_lagging_one() {
         height_max: Some(2),
         ..Faults::default()
     };
-    let (lagging, behind) = orderer.start_beside(faults).await;
+    let (lagging, behind) = orderer.start_replica(faults).await;
     lagging.is_idle.store(true, Ordering::SeqCst);
     submit(good, 3).await;
     let client = client(&[behind, good]);

@@ -77,10 +77,14 @@ fn file(folder: &Path, orderers: &[SocketAddr], genesis: Option<&SealedBlock>) -
     }
 }
 
-/// Creates a client of one Byzantine orderer that serves `lies`, and three correct orderers.
-async fn client_of_liar(folder: &Path, lies: Vec<SealedBlock>, genesis: Option<&SealedBlock>) -> Client {
+/// Creates a client of one Byzantine orderer that serves `forged`, and three correct orderers.
+async fn client_with_byzantine_orderer(
+    folder: &Path,
+    forged: Vec<SealedBlock>,
+    genesis: Option<&SealedBlock>,
+) -> Client {
     let mut orderers = Vec::new();
-    for blocks in [lies, chain(), chain(), chain()] {
+    for blocks in [forged, chain(), chain(), chain()] {
         orderers.push(orderer(Faults::default(), blocks).await);
     }
     client(folder, &orderers, genesis)
@@ -89,12 +93,12 @@ async fn client_of_liar(folder: &Path, lies: Vec<SealedBlock>, genesis: Option<&
 #[tokio::test]
 async fn block_requires_quorum_signatures() {
     let chain = chain();
-    let mut lies = chain.clone();
-    lies[1] = with_two_signatures(&chain[1]);
+    let mut forged = chain.clone();
+    forged[1] = with_two_signatures(&chain[1]);
     // Without a genesis block in the connection file, the client uses the one that several orderers agree on.
     for genesis in [Some(&chain[0]), None] {
         let folder = tempfile::tempdir().unwrap();
-        let client = client_of_liar(folder.path(), lies.clone(), genesis).await;
+        let client = client_with_byzantine_orderer(folder.path(), forged.clone(), genesis).await;
         let mut blocks = client.blocks(0).await.unwrap();
         for expected in &chain {
             assert_eq!(blocks.next().await.unwrap().unwrap(), *expected);
@@ -108,10 +112,10 @@ async fn single_orderer_cannot_forge_consensus_type_or_height() {
     let raft = chain_of("raft-three").remove(0);
     let far = protos::block::next(BlockNumber(1_000_000), &[7; 32], Vec::new());
     let far = SealedBlock::seal(&far).unwrap();
-    for lies in [vec![raft], [&chain[..], &[far]].concat()] {
+    for forged in [vec![raft], [&chain[..], &[far]].concat()] {
         for genesis in [Some(&chain[0]), None] {
             let folder = tempfile::tempdir().unwrap();
-            let client = client_of_liar(folder.path(), lies.clone(), genesis).await;
+            let client = client_with_byzantine_orderer(folder.path(), forged.clone(), genesis).await;
             assert_eq!(client.bft_consenters().await, Some(4));
             assert_eq!(client.height().await.unwrap(), chain.len() as u64);
         }
@@ -126,8 +130,8 @@ async fn rejection_requires_two_of_four_orderers() {
     };
     for (bad, is_taken) in [(1, true), (2, false)] {
         let mut orderers = Vec::new();
-        for place in 0..4 {
-            let faults = if place < bad { refusing } else { Faults::default() };
+        for index in 0..4 {
+            let faults = if index < bad { refusing } else { Faults::default() };
             orderers.push(orderer(faults, chain()).await);
         }
         let folder = tempfile::tempdir().unwrap();
@@ -142,12 +146,12 @@ async fn rejection_requires_two_of_four_orderers() {
 }
 
 /// Returns the header type that a client uses for data on a channel with these blocks.
-async fn type_of_data(blocks: Vec<SealedBlock>) -> i32 {
+async fn data_header_type(blocks: Vec<SealedBlock>) -> i32 {
     let height = BlockNumber(blocks.len() as u64);
     let (first, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
     let mut orderers = vec![address];
     for _ in 0..3 {
-        orderers.push(first.start_beside(Faults::default()).await.1);
+        orderers.push(first.start_replica(Faults::default()).await.1);
     }
     let folder = tempfile::tempdir().unwrap();
     let sender = client(folder.path(), &orderers, None);
@@ -168,11 +172,11 @@ async fn type_of_data(blocks: Vec<SealedBlock>) -> i32 {
 #[tokio::test]
 async fn data_is_sent_as_endorser_transaction_only_on_bft() {
     assert_eq!(
-        type_of_data(chain()).await,
+        data_header_type(chain()).await,
         HeaderType::EndorserTransaction as i32
     );
     assert_eq!(
-        type_of_data(chain_of("raft-three")).await,
+        data_header_type(chain_of("raft-three")).await,
         HeaderType::Message as i32
     );
 }
@@ -214,20 +218,20 @@ impl Members {
     }
 
     /// A client that lists the first `listed` members, and waits long enough for a loaded machine.
-    fn client(&self, listed: usize, has_genesis: bool, patience: Duration) -> Client {
+    fn client(&self, listed: usize, has_genesis: bool, timeout: Duration) -> Client {
         let folder = tempfile::tempdir().unwrap();
         let genesis = has_genesis.then_some(&self.raft.blocks[0]);
         let options = Options {
-            patience,
+            patience: timeout,
             ..Options::default()
         };
         Client::new(&file(folder.path(), &self.addresses[..listed], genesis), options).unwrap()
     }
 }
 
-const PATIENT: Duration = Duration::from_mins(1);
+const LONG_TIMEOUT: Duration = Duration::from_mins(1);
 /// For tests that wait for the client to give up.
-const IMPATIENT: Duration = Duration::from_millis(300);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 const COMMITTED: BroadcastOptions = BroadcastOptions {
     acknowledge: Some(Acknowledge::Committed),
     in_flight_max: 8,
@@ -262,7 +266,7 @@ async fn member_that_hides_the_migration_cannot_forge_blocks() {
     members.serve(&members.raft.clone().with_data(9, "forged").blocks, &real);
     for (listed, has_genesis) in [(4, true), (4, false), (3, true), (2, true)] {
         for first in [0, 2, 5, 7] {
-            let client = members.client(listed, has_genesis, PATIENT);
+            let client = members.client(listed, has_genesis, LONG_TIMEOUT);
             assert_delivers(&client, &real[first..]).await;
             assert_eq!(client.bft_consenters().await, Some(4));
         }
@@ -281,11 +285,11 @@ async fn member_that_shows_the_migration_cannot_forge_earlier_blocks() {
             &real[..height],
         );
         for first in [0, 2, 4] {
-            assert_delivers(&members.client(4, true, PATIENT), &real[first..height]).await;
+            assert_delivers(&members.client(4, true, LONG_TIMEOUT), &real[first..height]).await;
         }
     }
     members.serve(&[&forged[..], &real[forged.len()..]].concat(), &real);
-    let mut blocks = members.client(1, true, PATIENT).blocks(1).await.unwrap();
+    let mut blocks = members.client(1, true, LONG_TIMEOUT).blocks(1).await.unwrap();
     assert!(matches!(blocks.next().await, Err(Error::Untrusted { .. })));
 }
 
@@ -295,7 +299,7 @@ async fn raft_config_from_one_of_four_is_not_trusted() {
     let forged = members.raft.clone().with_data(3, "forged").blocks;
     members.serve(&forged, &forged);
     for has_genesis in [true, false] {
-        let client = members.client(4, has_genesis, IMPATIENT);
+        let client = members.client(4, has_genesis, SHORT_TIMEOUT);
         let error = client.blocks(0).await.unwrap_err();
         assert!(matches!(error, Error::Unavailable { .. }), "{error}");
         client.bft_broadcast(COMMITTED).await.unwrap_err();
@@ -311,7 +315,7 @@ async fn single_member_is_not_trusted_while_others_deny_reads() {
     let members = Members::start(&[Faults::default(), forbidding, forbidding, forbidding]).await;
     let forged = members.raft.clone().with_data(3, "forged").blocks;
     members.serve(&forged, &forged);
-    let error = members.client(4, true, PATIENT).blocks(0).await.unwrap_err();
+    let error = members.client(4, true, LONG_TIMEOUT).blocks(0).await.unwrap_err();
     assert!(matches!(error, Error::Refused { .. }), "{error}");
 }
 
@@ -321,7 +325,7 @@ async fn raft_is_read_with_a_minority_down_or_one_node_listed() {
     let raft = members.raft.clone().with_data(3, "real").blocks;
     members.serve(&raft, &raft);
     for listed in 1..=4 {
-        assert_delivers(&members.client(listed, true, PATIENT), &raft).await;
+        assert_delivers(&members.client(listed, true, LONG_TIMEOUT), &raft).await;
     }
 }
 
@@ -337,7 +341,7 @@ async fn client_never_reverts_from_bft_to_raft() {
     let members = Members::start(&[Faults::default(); 4]).await;
     let real = members.migrated().blocks;
     members.serve(&real, &real);
-    let client = members.client(1, true, PATIENT);
+    let client = members.client(1, true, LONG_TIMEOUT);
     assert_eq!(client.bft_consenters().await, Some(4));
     members.serve(&members.raft.clone().with_data(9, "forged").blocks, &real);
     outlive_cached_config().await;
@@ -352,7 +356,7 @@ async fn open_stream_detects_hidden_migration() {
     let members = Members::start(&[Faults::default(); 4]).await;
     let raft = members.raft.clone().with_data(3, "real");
     members.serve(&raft.blocks, &raft.blocks);
-    let mut blocks = members.client(4, true, PATIENT).blocks(3).await.unwrap();
+    let mut blocks = members.client(4, true, LONG_TIMEOUT).blocks(3).await.unwrap();
     assert_eq!(blocks.next().await.unwrap().unwrap(), raft.blocks[3]);
     outlive_cached_config().await;
     let real = raft.clone().migrated().with_data(2, "real").blocks;
@@ -371,9 +375,9 @@ async fn one_success_of_two_listed_members_is_not_commit() {
     let members = Members::start(&[losing(), breaking, Faults::default(), Faults::default()]).await;
     let folder = tempfile::tempdir().unwrap();
     let targets = file(folder.path(), &members.addresses[..2], None).targets();
-    let (sender, mut answers) = BroadcastGroup::new(targets.unwrap()).open(4, COMMITTED);
+    let (sender, mut responses) = BroadcastGroup::new(targets.unwrap()).open(4, COMMITTED);
     sender.send("an envelope".into()).await.unwrap();
-    assert!(answers.next().await.unwrap_err().is_outcome_unknown());
+    assert!(responses.next().await.unwrap_err().is_outcome_unknown());
 }
 
 #[tokio::test]
@@ -381,17 +385,17 @@ async fn commit_with_one_listed_member_waits_for_block() {
     let members = Members::start(&[losing(); 4]).await;
     let mut chain = members.migrated();
     members.serve(&chain.blocks, &chain.blocks);
-    let client = members.client(1, true, PATIENT);
-    let (sender, mut answers) = client.bft_broadcast(COMMITTED).await.unwrap().unwrap();
+    let client = members.client(1, true, LONG_TIMEOUT);
+    let (sender, mut responses) = client.bft_broadcast(COMMITTED).await.unwrap().unwrap();
     let envelope = client.signer().transaction("an order".into()).bytes;
     sender.send(envelope.clone()).await.unwrap();
-    timeout(IMPATIENT, answers.next()).await.unwrap_err();
+    timeout(SHORT_TIMEOUT, responses.next()).await.unwrap_err();
     // A member has added an unknown field.
     chain.append([&envelope[..], &[0xfa, 0x01, 0x01, 0x7f]].concat().into());
     members.serve(&chain.blocks, &chain.blocks);
-    assert_eq!(answers.next().await.unwrap(), Some(0));
+    assert_eq!(responses.next().await.unwrap(), Some(0));
     drop(sender);
-    assert_eq!(answers.next().await.unwrap(), None);
+    assert_eq!(responses.next().await.unwrap(), None);
 }
 
 #[tokio::test]
@@ -406,7 +410,7 @@ async fn quorum_blocks_of_another_channel_are_not_delivered() {
         other.append(signer.transaction("foreign".into()).bytes);
     }
     members.serve(&other.blocks, &real);
-    assert_delivers(&members.client(4, true, PATIENT), &real[9..]).await;
+    assert_delivers(&members.client(4, true, LONG_TIMEOUT), &real[9..]).await;
 }
 
 fn pruned(block: u64) -> Faults {
@@ -422,14 +426,17 @@ async fn migration_block_needs_a_linked_quorum_or_two_members() {
     let real = members.migrated().blocks;
     let forged = members.raft.clone().with_data(3, "forged").migrated().blocks;
     members.serve(&[&forged[..], &real[forged.len()..]].concat(), &real);
-    assert_eq!(members.client(4, true, PATIENT).bft_consenters().await, None);
+    assert_eq!(members.client(4, true, LONG_TIMEOUT).bft_consenters().await, None);
     members.serve(&real, &real);
-    assert_eq!(members.client(4, true, PATIENT).bft_consenters().await, Some(4));
+    assert_eq!(
+        members.client(4, true, LONG_TIMEOUT).bft_consenters().await,
+        Some(4)
+    );
 
     let members = Members::start(&[pruned(5); 4]).await;
     let real = members.migrated().blocks;
     members.serve(&real, &real);
-    assert_delivers(&members.client(4, true, PATIENT), &real[7..]).await;
+    assert_delivers(&members.client(4, true, LONG_TIMEOUT), &real[7..]).await;
 }
 
 #[tokio::test]
@@ -437,7 +444,7 @@ async fn first_block_after_pruned_ones_is_delivered() {
     let members = Members::start(&[pruned(6); 4]).await;
     let real = members.migrated().with_data(1, "real").blocks;
     members.serve(&real, &real);
-    assert_delivers(&members.client(4, true, PATIENT), &real[7..]).await;
+    assert_delivers(&members.client(4, true, LONG_TIMEOUT), &real[7..]).await;
 }
 
 #[tokio::test]
@@ -446,11 +453,11 @@ async fn height_is_verified_when_too_few_members_respond() {
         let members = Members::start(&[Faults::default(), Faults::default(), last, last]).await;
         let real = members.migrated().blocks;
         members.serve(&real, &real);
-        let client = members.client(listed, true, PATIENT);
+        let client = members.client(listed, true, LONG_TIMEOUT);
         assert_eq!(client.bft_consenters().await, Some(4));
-        let mut lies = members.migrated().with_data(1, "forged").blocks;
-        lies[real.len()] = with_two_signatures(&lies[real.len()]);
-        members.serve(&lies, &real);
+        let mut forged = members.migrated().with_data(1, "forged").blocks;
+        forged[real.len()] = with_two_signatures(&forged[real.len()]);
+        members.serve(&forged, &real);
         assert_eq!(client.height().await.unwrap(), real.len() as u64);
     }
 }

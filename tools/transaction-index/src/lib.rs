@@ -44,7 +44,7 @@ const CACHE_BYTES: usize = 24 << 20;
 type Id = [u8; 16];
 
 /// Maps an id to a block number and a 1-based envelope index, or 0 for the block itself.
-const PLACES: TableDefinition<'_, &Id, (u64, u32)> = TableDefinition::new("places");
+const LOCATIONS: TableDefinition<'_, &Id, (u64, u32)> = TableDefinition::new("places");
 /// [`BlockSummary`] by number.
 const BLOCKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("blocks");
 
@@ -206,7 +206,7 @@ impl TransactionIndex {
             .set_concurrency_mode(ConcurrencyMode::MultiWriter)
             .create(path)?;
         let write = database.begin_write()?;
-        write.open_table(PLACES)?;
+        write.open_table(LOCATIONS)?;
         write.open_table(BLOCKS)?;
         write.commit()?;
         Ok(Self { database })
@@ -227,7 +227,7 @@ impl TransactionIndex {
         {
             let mut known = write.open_table(BLOCKS)?;
             let mut tip = newest(&known)?;
-            let mut new_places: Vec<(Id, (u64, u32))> = Vec::new();
+            let mut new_locations: Vec<(Id, (u64, u32))> = Vec::new();
             for IndexedBlock { summary, ids } in blocks {
                 match is_new(&known, tip.as_ref(), summary) {
                     Ok(true) => {}
@@ -238,9 +238,9 @@ impl TransactionIndex {
                     }
                 }
                 known.insert(summary.number, &summary.encode_to_vec()[..])?;
-                new_places
+                new_locations
                     .extend(Hash::try_from(&summary.hash[..]).map(|hash| (id(&hash), (summary.number, 0))));
-                new_places.extend(
+                new_locations.extend(
                     ids.iter().map(|(index, tx_id)| {
                         (id(tx_id.as_bytes()), (summary.number, index.saturating_add(1)))
                     }),
@@ -248,12 +248,12 @@ impl TransactionIndex {
                 tip = Some((summary.number, summary.hash.clone()));
             }
             // Insert in key order, because adjacent keys share a database page.
-            new_places.sort_unstable();
-            let mut places = write.open_table(PLACES)?;
-            for (id, place) in new_places {
+            new_locations.sort_unstable();
+            let mut locations = write.open_table(LOCATIONS)?;
+            for (id, location) in new_locations {
                 // For duplicate transaction ids, the first occurrence wins.
-                if places.get(&id)?.is_none() {
-                    places.insert(&id, place)?;
+                if locations.get(&id)?.is_none() {
+                    locations.insert(&id, location)?;
                 }
             }
         }
@@ -264,9 +264,9 @@ impl TransactionIndex {
     /// Removes everything.
     pub fn clear(&self) -> Result<(), IndexError> {
         let write = self.database.begin_write()?;
-        write.delete_table(PLACES)?;
+        write.delete_table(LOCATIONS)?;
         write.delete_table(BLOCKS)?;
-        write.open_table(PLACES)?;
+        write.open_table(LOCATIONS)?;
         write.open_table(BLOCKS)?;
         write.commit()?;
         Ok(())
@@ -274,19 +274,19 @@ impl TransactionIndex {
 
     /// Finds a transaction by its id, or a block by its hash.
     pub fn find(&self, wanted: &[u8; 32]) -> Result<Option<Location>, IndexError> {
-        let places = self.database.begin_read()?.open_table(PLACES)?;
-        let found = places.get(&id(wanted))?;
-        Ok(found.map(|place| location(place.value())))
+        let locations = self.database.begin_read()?.open_table(LOCATIONS)?;
+        let found = locations.get(&id(wanted))?;
+        Ok(found.map(|stored| location(stored.value())))
     }
 
     /// Finds the transaction or block whose id starts with `prefix`, in the blocks below `height`.
     ///
     /// Pass the height that [`catch_up`] or [`fill`] reported: later blocks may belong to a chain that was replaced.
     pub fn find_prefix(&self, prefix: &IdPrefix, height: u64) -> Result<Lookup, IndexError> {
-        let places = self.database.begin_read()?.open_table(PLACES)?;
+        let locations = self.database.begin_read()?.open_table(LOCATIONS)?;
         let keys = prefix.keys();
         let mut lookup = Lookup::Missing;
-        for entry in places.range(keys.start()..=keys.end())? {
+        for entry in locations.range(keys.start()..=keys.end())? {
             let found = location(entry?.1.value());
             if found.block >= height {
                 continue;

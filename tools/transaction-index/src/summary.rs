@@ -84,12 +84,12 @@ impl EnvelopeHead {
                 kind: UNREADABLE.to_owned(),
                 ..Self::default()
             },
-            |opened| Self::of(&opened),
+            |opened| Self::from_opened(&opened),
         )
     }
 
     /// Reads the headers of an opened envelope.
-    pub fn of(opened: &Opened) -> Self {
+    pub fn from_opened(opened: &Opened) -> Self {
         let header = &opened.channel_header;
         let signed = opened.signature_header().unwrap_or_default();
         let is_transaction = header.r#type == HeaderType::EndorserTransaction as i32;

@@ -59,17 +59,17 @@ fn blocks_and_transactions_are_found_by_hash_and_id() {
     assert_eq!(index.range().unwrap(), Some((0, 5)));
     for IndexedBlock { summary, ids } in &blocks {
         let hash = summary.hash[..].try_into().unwrap();
-        let place = Location {
+        let location = Location {
             block: summary.number,
             envelope: None,
         };
-        assert_eq!(index.find(&hash).unwrap(), Some(place));
+        assert_eq!(index.find(&hash).unwrap(), Some(location));
         for (envelope, id) in ids {
-            let place = Location {
+            let location = Location {
                 envelope: Some(*envelope),
-                ..place
+                ..location
             };
-            assert_eq!(index.find(id.as_bytes()).unwrap(), Some(place));
+            assert_eq!(index.find(id.as_bytes()).unwrap(), Some(location));
         }
     }
     assert!(blocks[1].ids.len() > 1);

@@ -61,7 +61,7 @@ impl FundsCheck {
                 return;
             }
         };
-        let warning = self.shortfall.lasts(owed, balance).then(|| {
+        let warning = self.shortfall.is_persistent(owed, balance).then(|| {
             format!(
                 "the contract of {asset} holds {balance}, but owes {owed} for the amount in circulation and \
                  unpaid redemptions{NEXT}do not redeem, check that FirstBlock is not after the contract's \
@@ -82,7 +82,7 @@ struct Shortfall(bool);
 
 impl Shortfall {
     /// Returns whether this is the second consecutive shortfall.
-    fn lasts(&mut self, owed: u64, balance: u64) -> bool {
+    fn is_persistent(&mut self, owed: u64, balance: u64) -> bool {
         let is_short = balance < owed;
         std::mem::replace(&mut self.0, is_short) && is_short
     }
@@ -95,8 +95,8 @@ mod tests {
     #[test]
     fn shortfall_is_reported_on_second_consecutive_check() {
         let mut shortfall = Shortfall::default();
-        let looks = [(10, 10), (11, 10), (10, 11), (11, 10), (12, 10), (12, 12)];
-        let lasting = looks.map(|(owed, balance)| shortfall.lasts(owed, balance));
-        assert_eq!(lasting, [false, false, false, false, true, false]);
+        let checks = [(10, 10), (11, 10), (10, 11), (11, 10), (12, 10), (12, 12)];
+        let persistent = checks.map(|(owed, balance)| shortfall.is_persistent(owed, balance));
+        assert_eq!(persistent, [false, false, false, false, true, false]);
     }
 }

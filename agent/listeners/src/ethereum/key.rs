@@ -77,7 +77,7 @@ impl fmt::Debug for Key {
 #[cfg(test)]
 impl Key {
     /// A fixed key for each number.
-    pub(crate) fn of(number: u8) -> Self {
+    pub(crate) fn from_number(number: u8) -> Self {
         Self::parse(hex::encode([number; 32]).as_bytes()).unwrap()
     }
 }
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn signature_recovers_the_signing_key() {
-        let key = Key::of(7);
+        let key = Key::from_number(7);
         for number in 0..20u8 {
             let hash = keccak256([number]);
             let signature = key.sign(&hash).unwrap().to_bytes();

@@ -133,7 +133,7 @@ async fn run(
         .settings
         .keys()
         .any(|name| name.eq_ignore_ascii_case("FirstBlock"))
-        && !deposits::has_begun(&*store).await?
+        && !deposits::has_started(&*store).await?
     {
         start.first_block = deployment::first_block(&providers).await;
     }
@@ -154,7 +154,7 @@ async fn run(
         (interval, settings.turn),
     );
     let back = back.run(deposits.seen());
-    let reading = keep_reading(deposits, funds, interval);
+    let reading = read_loop(deposits, funds, interval);
     let signing = lists::sign_all(&service, &escrow, &keys);
     // An error in one task stops all three, and they are restarted together.
     tokio::select! {
@@ -164,7 +164,7 @@ async fn run(
     }
 }
 
-async fn keep_reading<C: Chain>(
+async fn read_loop<C: Chain>(
     mut deposits: Deposits<C>,
     mut funds: FundsCheck,
     interval: Duration,

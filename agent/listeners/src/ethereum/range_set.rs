@@ -10,7 +10,7 @@ pub(crate) struct RangeSet(BTreeMap<u64, u64>);
 
 impl RangeSet {
     /// Creates a set from half-open ranges.
-    pub(crate) fn of(ranges: impl IntoIterator<Item = (u64, u64)>) -> Self {
+    pub(crate) fn from_ranges(ranges: impl IntoIterator<Item = (u64, u64)>) -> Self {
         Self(ranges.into_iter().filter(|(from, to)| from < to).collect())
     }
 
@@ -20,13 +20,13 @@ impl RangeSet {
     }
 
     /// The range that contains a number.
-    fn range_of(&self, number: u64) -> Option<(u64, u64)> {
+    fn range_containing(&self, number: u64) -> Option<(u64, u64)> {
         let (from, to) = self.0.range(..=number).next_back()?;
         (number < *to).then_some((*from, *to))
     }
 
     pub(crate) fn has(&self, number: u64) -> bool {
-        self.range_of(number).is_some()
+        self.range_containing(number).is_some()
     }
 
     pub(crate) fn insert(&mut self, number: u64) {
@@ -34,14 +34,16 @@ impl RangeSet {
         let Some(next) = number.checked_add(1).filter(|_| !self.has(number)) else {
             return;
         };
-        let before = number.checked_sub(1).and_then(|before| self.range_of(before));
+        let before = number
+            .checked_sub(1)
+            .and_then(|before| self.range_containing(before));
         let from = before.map_or(number, |(from, _)| from);
         let to = self.0.remove(&next).unwrap_or(next);
         self.0.insert(from, to);
     }
 
     pub(crate) fn remove(&mut self, number: u64) {
-        let Some((from, to)) = self.range_of(number) else {
+        let Some((from, to)) = self.range_containing(number) else {
             return;
         };
         self.0.remove(&from);
@@ -96,7 +98,7 @@ mod tests {
             (Some(1), None)
         );
         assert!(numbers.has(5) && !numbers.has(1) && !numbers.has(6));
-        assert_eq!(RangeSet::of(numbers.ranges()), numbers);
+        assert_eq!(RangeSet::from_ranges(numbers.ranges()), numbers);
         assert!(RangeSet::default().missing(0..0, 9).is_empty());
     }
 }

@@ -5,14 +5,14 @@ use services::modules::resolution::KV_SET;
 use services::wire::resolution::KvSet;
 
 /// Converts text to bytes. Binary data is written as 0x followed by hexadecimal digits.
-pub fn bytes_of(text: &str) -> Vec<u8> {
+pub fn text_to_bytes(text: &str) -> Vec<u8> {
     let digits = text.strip_prefix("0x");
     let bytes = digits.and_then(|digits| hex::decode(digits).ok());
     bytes.unwrap_or_else(|| text.as_bytes().to_vec())
 }
 
 /// Returns the body for an event's text: the encoded fields for a `kv_set`, or else the text itself.
-pub(super) fn of_text(kind: &str, text: String) -> Vec<u8> {
+pub(super) fn body_from_text(kind: &str, text: String) -> Vec<u8> {
     let set = if kind == KV_SET { kv_set(&text) } else { None };
     set.map_or_else(|| text.into_bytes(), |set| set.encode_to_vec())
 }
@@ -22,8 +22,8 @@ fn kv_set(text: &str) -> Option<KvSet> {
     let (key, rest) = text.strip_prefix("key=")?.split_once(" value=")?;
     let (value, number) = rest.rsplit_once(" number=")?;
     Some(KvSet {
-        key: bytes_of(key).into(),
-        value: bytes_of(value).into(),
+        key: text_to_bytes(key).into(),
+        value: text_to_bytes(value).into(),
         number: number.parse().ok()?,
     })
 }
@@ -54,9 +54,9 @@ mod tests {
             ("key=rate value=0x01ff number=1", set(b"rate", &[1, 0xff], 1)),
             ("key=rate value=1.25", b"key=rate value=1.25".to_vec()),
         ] {
-            assert_eq!(of_text(KV_SET, text.to_owned()), expected, "{text}");
+            assert_eq!(body_from_text(KV_SET, text.to_owned()), expected, "{text}");
         }
         let text = "key=rate value=1.25 number=3";
-        assert_eq!(of_text("delivery", text.to_owned()), text.as_bytes());
+        assert_eq!(body_from_text("delivery", text.to_owned()), text.as_bytes());
     }
 }

@@ -47,7 +47,7 @@ use rate::Rate;
 use request::{Event, Refusal};
 use settings::WebhookSettings;
 
-pub use body::bytes_of;
+pub use body::text_to_bytes;
 pub(crate) use settings::FILES;
 
 /// Name of the listener.
@@ -111,16 +111,16 @@ fn router(server: Arc<WebhookServer>) -> Router {
         .with_state(server)
 }
 
-fn answer(status: StatusCode, body: &serde_json::Value) -> Response {
+fn json_response(status: StatusCode, body: &serde_json::Value) -> Response {
     let json = [(CONTENT_TYPE, "application/json")];
     (status, json, Body::from(format!("{body}\n"))).into_response()
 }
 
 async fn take(State(server): State<Arc<WebhookServer>>, request: Request) -> Response {
     match timeout(HANDLER_TIMEOUT, server.take(request)).await {
-        Ok(Ok(())) => answer(StatusCode::OK, &json!({"status": "kept"})),
+        Ok(Ok(())) => json_response(StatusCode::OK, &json!({"status": "kept"})),
         Ok(Err(Refusal(status, why))) => {
-            let mut response = answer(status, &json!({"error": why}));
+            let mut response = json_response(status, &json!({"error": why}));
             if matches!(
                 status,
                 StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
@@ -133,7 +133,7 @@ async fn take(State(server): State<Arc<WebhookServer>>, request: Request) -> Res
         }
         Err(_) => {
             let why = "the event has not been persisted yet; next: send the same request again with a fresh signature";
-            answer(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": why}))
+            json_response(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": why}))
         }
     }
 }
@@ -152,14 +152,14 @@ impl WebhookServer {
 
     /// Handles a request. Returns when the event is durable.
     async fn take(&self, request: Request) -> Result<(), Refusal> {
-        let Ok(_room) = self.capacity.try_acquire() else {
+        let Ok(_permit) = self.capacity.try_acquire() else {
             let why =
                 format!("{IN_FLIGHT_MAX} requests are already in flight; next: send the request again later");
             return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, why));
         };
         let (head, body) = request.into_parts();
         let body = read_body(body).await?;
-        let header = |name: &str| text_of(&head.headers, name);
+        let header = |name: &str| header_text(&head.headers, name);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let signature = (header("ordain-time"), header("ordain-signature"));
         request::verify(&self.secret, signature, &body, now.as_secs())?;
@@ -178,10 +178,10 @@ impl WebhookServer {
             );
             return Err(Refusal(StatusCode::FORBIDDEN, why));
         }
-        self.keep(&event).await
+        self.store_event(&event).await
     }
 
-    async fn keep(&self, event: &Event) -> Result<(), Refusal> {
+    async fn store_event(&self, event: &Event) -> Result<(), Refusal> {
         let Some(claim) = self.keys.claim(event.key) else {
             let why = "a request with this key is in flight; next: wait for its response, or send the request again later";
             return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
@@ -196,12 +196,12 @@ impl WebhookServer {
             }
             None => {}
         }
-        let told = if event.is_retracted {
+        let result = if event.is_retracted {
             self.store.retract(&event.kind, &event.body).await
         } else {
             self.store.broadcast(&event.kind, &event.body).await
         };
-        told.map_err(refusal)?;
+        result.map_err(refusal)?;
         claim.remember(&digest).await.map_err(refusal)
     }
 }
@@ -219,7 +219,7 @@ async fn read_body(body: Body) -> Result<bytes::Bytes, Refusal> {
     read.map_err(too_slow)?.map_err(|_| too_large())
 }
 
-fn text_of<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 

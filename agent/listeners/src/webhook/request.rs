@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use super::body;
 
 /// Maximum clock skew between sender and agent, in seconds. Limits replays.
-const CLOCKS_APART_MAX: u64 = 300;
+const CLOCK_SKEW_MAX: u64 = 300;
 const KEY_BYTES_MAX: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub(super) fn verify(
         ));
     }
     match time.parse::<u64>() {
-        Ok(time) if time.abs_diff(now) <= CLOCKS_APART_MAX => Ok(()),
+        Ok(time) if time.abs_diff(now) <= CLOCK_SKEW_MAX => Ok(()),
         _ => Err(Refusal::unauthorized(
             "ordain-time differs from the server's clock by more than 5 minutes; next: synchronize the \
              clocks, and sign each request with the current time",
@@ -88,7 +88,7 @@ pub(super) fn read(body: &[u8]) -> Result<Event, Refusal> {
         )));
     }
     let body = match (event.text, event.base64) {
-        (Some(text), None) => body::of_text(&event.kind, text),
+        (Some(text), None) => body::body_from_text(&event.kind, text),
         (None, Some(text)) => {
             let decoded = STANDARD.decode(text);
             decoded.map_err(|_| Refusal::bad("the `base64` field is not valid padded base64"))?

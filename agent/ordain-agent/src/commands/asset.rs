@@ -102,8 +102,8 @@ impl Args {
         let mut api = agent.connect().await?;
         let (response, verb, asset, amount) = match self.action {
             Action::List { json } => {
-                let answer = api.list_assets(ChannelRequest { channel }).await?;
-                return list(answer.into_inner().assets, json);
+                let reply = api.list_assets(ChannelRequest { channel }).await?;
+                return list(reply.into_inner().assets, json);
             }
             Action::Issue {
                 asset,
@@ -121,8 +121,8 @@ impl Args {
                     amount,
                     once: !again,
                 };
-                let is_alike = |open: &OpenOrder| open.kind == "issue" && open.asset == asset;
-                let response = orders::wait(&api.clone(), &channel, api.issue(request), is_alike).await?;
+                let is_same = |open: &OpenOrder| open.kind == "issue" && open.asset == asset;
+                let response = orders::wait(&api.clone(), &channel, api.issue(request), is_same).await?;
                 (response, "issued", asset, amount)
             }
             Action::Transfer {
@@ -143,11 +143,11 @@ impl Args {
                     known_only: to.known_only,
                     once: !again,
                 };
-                let is_alike = |open: &OpenOrder| {
+                let is_same = |open: &OpenOrder| {
                     open.kind == "transfer"
                         && (&open.asset, open.amount, &open.note) == (&asset, amount, &note)
                 };
-                let response = orders::wait(&api.clone(), &channel, api.transfer(request), is_alike).await?;
+                let response = orders::wait(&api.clone(), &channel, api.transfer(request), is_same).await?;
                 (response, "transferred", asset, amount)
             }
             Action::Redeem {
@@ -163,8 +163,8 @@ impl Args {
                     to,
                     once: !again,
                 };
-                let is_alike = |open: &OpenOrder| open.kind == "redeem" && open.asset == asset;
-                let response = orders::wait(&api.clone(), &channel, api.redeem(request), is_alike).await?;
+                let is_same = |open: &OpenOrder| open.kind == "redeem" && open.asset == asset;
+                let response = orders::wait(&api.clone(), &channel, api.redeem(request), is_same).await?;
                 (response, "redeemed", asset, amount)
             }
         };

@@ -93,7 +93,7 @@ async fn copy_all(agent: &AgentArgs, config: &Config, backup: &Path) -> Result<(
         let copy = Store::create(&folder.join(OWN))?;
         match Store::open(&own) {
             Ok(records) => copy_records(&records, &copy).await?,
-            Err(error) if error.is_in_use() => ask_for_records(agent, name, &copy).await?,
+            Err(error) if error.is_in_use() => request_records(agent, name, &copy).await?,
             Err(error) => return Err(error.into()),
         }
         // The records control the funds, so they are kept even if the state is corrupt.
@@ -159,12 +159,12 @@ async fn copy_records(from: &Store, to: &Store) -> Result<(), StoreError> {
 }
 
 /// Gets the records from the running agent, which has the file open.
-async fn ask_for_records(agent: &AgentArgs, channel: String, to: &Store) -> Result<(), Failure> {
+async fn request_records(agent: &AgentArgs, channel: String, to: &Store) -> Result<(), Failure> {
     let api = agent.connect().await?;
     let mut api = api.max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let mut answers = api.read_records(ChannelRequest { channel }).await?.into_inner();
-    while let Some(answer) = answers.message().await? {
-        let records = answer.records.into_iter();
+    let mut responses = api.read_records(ChannelRequest { channel }).await?.into_inner();
+    while let Some(response) = responses.message().await? {
+        let records = response.records.into_iter();
         let records = records.map(|record| (record.key.into(), Some(record.value.into())));
         to.write(records.collect()).await?;
     }

@@ -28,8 +28,8 @@ impl Args {
             channel: agent.channel(),
             account: self.account.unwrap_or_default(),
         };
-        let answer = agent.connect().await?.list_balances(request).await?;
-        let balances = answer.into_inner().balances;
+        let response = agent.connect().await?.list_balances(request).await?;
+        let balances = response.into_inner().balances;
         if self.json {
             let by_asset = balances
                 .into_iter()

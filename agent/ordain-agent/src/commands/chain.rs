@@ -37,11 +37,11 @@ pub(super) async fn check(
     file: &ConnectionFile,
     range: Range<u64>,
 ) -> Result<Availability, ConnectionFileError> {
-    let (signer, answers) = (file.signer()?, orderers::heights(file).await?);
+    let (signer, responses) = (file.signer()?, orderers::heights(file).await?);
     let mut sources = Vec::new();
     let mut reason = "the connection file does not list any orderers".to_owned();
-    for (target, (address, answer)) in file.targets()?.into_iter().zip(answers) {
-        match answer {
+    for (target, (address, response)) in file.targets()?.into_iter().zip(responses) {
+        match response {
             Ok(height) => sources.push((target, height)),
             Err(error) => reason = format!("{address}: {error}"),
         }
@@ -118,7 +118,7 @@ pub(super) async fn findings(agent: &AgentArgs, config: &Config) -> Vec<Finding>
 /// Checks whether the orderers have pruned blocks of one channel. `height` is the agent's height, or `None` if the
 /// agent is not running.
 async fn finding(file: &ConnectionFile, height: Option<u64>) -> Option<Finding> {
-    let place = format!("channel {}", file.channel);
+    let location = format!("channel {}", file.channel);
     let missing = async |first: u64| match check(file, first..first.saturating_add(SAMPLE)).await {
         Ok(Availability::Missing(number)) => Some(number),
         _ => None,
@@ -131,12 +131,12 @@ async fn finding(file: &ConnectionFile, height: Option<u64>) -> Option<Finding> 
             format!("the agent cannot continue: it needs block {number}, which the orderers have pruned");
         let next = "stop the agent and run ordain-agent state import with a recent snapshot from another member, or add \
              an orderer that has all blocks to the connection file";
-        return Some(Finding::problem(Code::BlocksPruned, place, what).with_next(next));
+        return Some(Finding::problem(Code::BlocksPruned, location, what).with_next(next));
     }
     let number = missing(0).await?;
     let what =
         format!("the orderers have pruned block {number}, so the state cannot be rebuilt from the chain");
     let next = "run ordain-agent backup, which includes a snapshot, more often than the orderers prune blocks, or add \
          an orderer that has all blocks to the connection file";
-    Some(Finding::warning(Code::BlocksPruned, place, what).with_next(next))
+    Some(Finding::warning(Code::BlocksPruned, location, what).with_next(next))
 }

@@ -97,7 +97,7 @@ impl ChannelFiles {
         }
         match Store::open(&state) {
             Ok(store) => writer.push_all(&store.view()?)?,
-            Err(error) if error.is_in_use() => self.ask_agent(agent, &mut writer).await?,
+            Err(error) if error.is_in_use() => self.request_from_agent(agent, &mut writer).await?,
             Err(error) => return Err(error.into()),
         }
         match writer.finish(key) {
@@ -107,7 +107,7 @@ impl ChannelFiles {
     }
 
     /// Gets the records from the running agent, which has the file open.
-    async fn ask_agent(&self, agent: &AgentArgs, writer: &mut Writer) -> Result<(), Failure> {
+    async fn request_from_agent(&self, agent: &AgentArgs, writer: &mut Writer) -> Result<(), Failure> {
         let mut api =
             SnapshotsClient::new(agent.transport().await?).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let channel = self.name.clone();

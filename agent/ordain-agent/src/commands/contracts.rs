@@ -40,8 +40,8 @@ async fn fetch(api: &mut Agent, channel: &str) -> Result<Vec<Contract>, Failure>
     let request = ChannelRequest {
         channel: channel.to_owned(),
     };
-    let answer = api.list_contracts(request).await?;
-    Ok(answer.into_inner().contracts)
+    let response = api.list_contracts(request).await?;
+    Ok(response.into_inner().contracts)
 }
 
 fn row(contract: &Contract) -> [String; 7] {

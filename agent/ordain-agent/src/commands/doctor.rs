@@ -39,18 +39,18 @@ pub(crate) struct Args {
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
         let config = agent.settings()?;
-        let mut findings = of_settings(&config);
+        let mut findings = check_settings(&config);
         for channel in &config.channels {
-            findings.extend(of_channel(channel).await);
+            findings.extend(check_channel(channel).await);
         }
-        findings.extend(of_agent(agent).await);
+        findings.extend(check_agent(agent).await);
         findings.extend(chain::findings(agent, &config).await);
         if !self.leaving.is_empty() {
             let request = v1::ChannelRequest {
                 channel: agent.channel(),
             };
             let voters = agent.connect_to_votes().await?.list_voters(request).await?;
-            findings.push(of_leaving(&voters.into_inner().voters, &self.leaving));
+            findings.push(check_leaving_voters(&voters.into_inner().voters, &self.leaving));
         }
         let diagnosis = Diagnosis { findings };
         if self.json {
@@ -66,10 +66,10 @@ impl Args {
     }
 }
 
-fn of_settings(config: &Config) -> Vec<Finding> {
-    let place = config.file.display().to_string();
+fn check_settings(config: &Config) -> Vec<Finding> {
+    let location = config.file.display().to_string();
     let warnings = config.warnings.iter();
-    let warnings = warnings.map(|warning| Finding::warning(Code::AgentSetting, &place, warning));
+    let warnings = warnings.map(|warning| Finding::warning(Code::AgentSetting, &location, warning));
     let file = config.account_key.display().to_string();
     let key = match owner::read_key(config) {
         Err(failure) => {
@@ -89,14 +89,14 @@ fn of_settings(config: &Config) -> Vec<Finding> {
     warnings.chain([key]).collect()
 }
 
-async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
-    let place = channel.connection.display().to_string();
+async fn check_channel(channel: &ChannelConfig) -> Vec<Finding> {
+    let location = channel.connection.display().to_string();
     let file = match ConnectionFile::read(&channel.connection) {
         Ok(file) => file,
         Err(error) => {
             return vec![Finding::problem(
                 Code::InvalidConnectionFile,
-                place,
+                location,
                 error.to_string(),
             )];
         }
@@ -107,54 +107,54 @@ async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
         findings.push(
             Finding::problem(
                 Code::InvalidConnectionFile,
-                &place,
+                &location,
                 "the connection file does not specify a genesis block",
             )
             .with_next(next),
         );
     }
-    findings.extend(of_single_orderer(&place, &file));
+    findings.extend(check_single_orderer(&location, &file));
     match orderers::heights(&file).await {
         Err(error) => findings.push(Finding::problem(
             Code::InvalidConnectionFile,
-            &place,
+            &location,
             error.to_string(),
         )),
-        Ok(answers) => findings.extend(answers.into_iter().map(of_orderer)),
+        Ok(responses) => findings.extend(responses.into_iter().map(orderer_finding)),
     }
-    findings.extend(of_others(channel).await);
+    findings.extend(check_other_agents(channel).await);
     let listeners = channel.listeners.iter();
-    findings.extend(listeners.filter_map(|(name, settings)| of_listener(name, settings)));
+    findings.extend(listeners.filter_map(|(name, settings)| check_listener(name, settings)));
     findings
 }
 
-fn of_single_orderer(place: &str, file: &ConnectionFile) -> Option<Finding> {
+fn check_single_orderer(location: &str, file: &ConnectionFile) -> Option<Finding> {
     let what = "the file lists only one orderer, so the agent cannot fail over or detect whether the orderer lags or \
          withholds blocks";
     let addresses: BTreeSet<_> = file.orderers.iter().map(|orderer| &orderer.address).collect();
-    (addresses.len() == 1).then(|| Finding::warning(Code::SingleOrderer, place, what))
+    (addresses.len() == 1).then(|| Finding::warning(Code::SingleOrderer, location, what))
 }
 
 /// Checks a listener's settings. The agent runs the listener only while its organisation is a voter.
-fn of_listener(name: &str, settings: &Settings) -> Option<Finding> {
+fn check_listener(name: &str, settings: &Settings) -> Option<Finding> {
     let error = ::listeners::check(name, settings).err()?;
     let next = "correct Channel.Listeners; see docs/services/settings.md";
-    let place = format!("listener {name}");
-    Some(Finding::problem(Code::AgentSetting, place, error.to_string()).with_next(next))
+    let location = format!("listener {name}");
+    Some(Finding::problem(Code::AgentSetting, location, error.to_string()).with_next(next))
 }
 
-fn of_orderer((address, height): orderers::Answer) -> Finding {
-    let place = format!("orderer {address}");
+fn orderer_finding((address, height): orderers::HeightResult) -> Finding {
+    let location = format!("orderer {address}");
     match height {
-        Ok(height) => Finding::ok(place, format!("{height} blocks")),
+        Ok(height) => Finding::ok(location, format!("{height} blocks")),
         Err(reason) => {
-            Finding::warning(Code::OrdererUnreachable, place, &reason).with_next(orderers::advice(&reason))
+            Finding::warning(Code::OrdererUnreachable, location, &reason).with_next(orderers::advice(&reason))
         }
     }
 }
 
 /// Connects to guards and partners.
-async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
+async fn check_other_agents(channel: &ChannelConfig) -> Vec<Finding> {
     let Some(files) = &channel.tls else {
         return Vec::new();
     };
@@ -178,10 +178,10 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
     let partners = partners.map(|(name, address)| ("partner", name, address));
     let mut findings = Vec::new();
     for (part, name, address) in guards.chain(partners) {
-        let place = format!("{part} {name}");
+        let location = format!("{part} {name}");
         let Ok(address) = address.parse() else {
             findings.push(
-                Finding::problem(Code::AgentSetting, place, "invalid address")
+                Finding::problem(Code::AgentSetting, location, "invalid address")
                     .with_next("specify the address as HOST:PORT"),
             );
             continue;
@@ -191,22 +191,22 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
             tls: Some(tls.clone()),
         };
         findings.push(match target.connect().await {
-            Ok(_) => Finding::ok(place, "answers"),
-            Err(error) => Finding::warning(Code::PeerUnreachable, place, error.to_string()),
+            Ok(_) => Finding::ok(location, "answers"),
+            Err(error) => Finding::warning(Code::PeerUnreachable, location, error.to_string()),
         });
     }
     findings
 }
 
-async fn of_agent(agent: &AgentArgs) -> Vec<Finding> {
-    let answer = async {
+async fn check_agent(agent: &AgentArgs) -> Vec<Finding> {
+    let response = async {
         let transport = agent.open(Duration::ZERO).await?;
         freshness::wait_for_confirmation(&transport, freshness::CONFIRMATION_TIMEOUT).await;
         let mut api = AgentClient::new(transport);
-        let answer = api.get_status(v1::GetStatusRequest {}).await?;
-        Ok::<_, Failure>(answer.into_inner())
+        let response = api.get_status(v1::GetStatusRequest {}).await?;
+        Ok::<_, Failure>(response.into_inner())
     };
-    let status = match answer.await {
+    let status = match response.await {
         Ok(status) => status,
         Err(failure) => {
             return vec![Finding::problem(
@@ -218,46 +218,46 @@ async fn of_agent(agent: &AgentArgs) -> Vec<Finding> {
     };
     let channels = status.channels.into_iter();
     let findings = channels.flat_map(|channel| {
-        let place = format!("channel {}", channel.channel);
+        let location = format!("channel {}", channel.channel);
         let findings = channel.findings.into_iter();
-        findings.map(move |finding| of_finding(&place, finding))
+        findings.map(move |finding| convert_finding(&location, finding))
     });
     findings.collect()
 }
 
 /// Checks that the remaining voters hold the two thirds of the voting power that contracts on other chains require for
 /// payouts.
-fn of_leaving(voters: &[v1::Voter], leaving: &[String]) -> Finding {
-    let place = format!("without {}", leaving.join(", "));
+fn check_leaving_voters(voters: &[v1::Voter], leaving: &[String]) -> Finding {
+    let location = format!("without {}", leaving.join(", "));
     if let Some(unknown) = leaving
         .iter()
         .find(|name| !voters.iter().any(|voter| voter.organisation == **name))
     {
         return Finding::warning(
             Code::UnknownVoter,
-            place,
+            location,
             format!("{unknown} is not a voter of this channel"),
         );
     }
     if escrow::is_payable_without(voters, leaving) {
         return Finding::ok(
-            place,
+            location,
             "the remaining voters can sign payouts from contracts on other chains",
         );
     }
     let what = "more than a third of the voting power for contracts on other chains is missing, so funds cannot be \
          withdrawn from them";
-    Finding::problem(Code::EscrowAtRisk, place, what)
+    Finding::problem(Code::EscrowAtRisk, location, what)
 }
 
-fn of_finding(place: &str, finding: v1::Finding) -> Finding {
+fn convert_finding(location: &str, finding: v1::Finding) -> Finding {
     match finding.severity() {
-        v1::Severity::Ok => Finding::ok(place, finding.what),
+        v1::Severity::Ok => Finding::ok(location, finding.what),
         v1::Severity::Warning => {
-            Finding::warning(Code::AgentStatus, place, finding.what).with_next(finding.next)
+            Finding::warning(Code::AgentStatus, location, finding.what).with_next(finding.next)
         }
         v1::Severity::Problem => {
-            Finding::problem(Code::AgentStatus, place, finding.what).with_next(finding.next)
+            Finding::problem(Code::AgentStatus, location, finding.what).with_next(finding.next)
         }
     }
 }
@@ -280,7 +280,7 @@ mod tests {
         let voters = ["bank", "north", "south", "west"].map(voter);
         let severity = |leaving: &[&str]| {
             let leaving: Vec<_> = leaving.iter().map(ToString::to_string).collect();
-            of_leaving(&voters, &leaving).severity
+            check_leaving_voters(&voters, &leaving).severity
         };
         assert_eq!(severity(&["west"]), Severity::Ok);
         assert_eq!(severity(&["west", "south"]), Severity::Problem);
@@ -296,6 +296,6 @@ mod tests {
         };
         let expected =
             Finding::problem(Code::AgentStatus, "channel trade", "the clock is stalled").with_next("wait");
-        assert_eq!(of_finding("channel trade", finding), expected);
+        assert_eq!(convert_finding("channel trade", finding), expected);
     }
 }

@@ -37,8 +37,8 @@ impl Args {
             module: self.module,
             follow: self.follow,
         };
-        let answer = agent.connect().await?.read_events(request).await?;
-        let mut messages = answer.into_inner();
+        let response = agent.connect().await?.read_events(request).await?;
+        let mut messages = response.into_inner();
         while let Some(message) = messages.message().await? {
             for event in &message.events {
                 output::json(&to_json(event))?;

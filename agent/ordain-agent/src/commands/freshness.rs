@@ -17,8 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Warns on standard error, once per command. If `channel` is given, only that channel is checked.
 pub(super) async fn warn_if_stale(transport: &Channel, channel: Option<&str>, timeout: Duration) {
-    static HAS_ASKED: AtomicBool = AtomicBool::new(false);
-    if HAS_ASKED.swap(true, Ordering::Relaxed) {
+    static HAS_QUERIED: AtomicBool = AtomicBool::new(false);
+    if HAS_QUERIED.swap(true, Ordering::Relaxed) {
         return;
     }
     let stale = wait_for_confirmation(transport, timeout).await.into_iter();

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use super::Agent;
-use super::waiting::{QUIET_TIME, QUIET_TIME_OF_BLOCK, failure_of_call};
+use super::waiting::{BLOCK_QUIET_TIME, QUIET_TIME, call_failure};
 use crate::api::v1::{ChannelRequest, OpenOrder, TakeBackOrderRequest};
 
 /// The recipient of an order: a lower-case account, or the name of a partner.
@@ -50,7 +50,7 @@ pub(super) async fn open(api: &mut Agent, channel: &str) -> Result<Vec<OpenOrder
         channel: channel.to_owned(),
     };
     match api.list_open_orders(request).await {
-        Ok(answer) => Ok(answer.into_inner().orders),
+        Ok(response) => Ok(response.into_inner().orders),
         Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
         Err(status) => Err(status.into()),
     }
@@ -91,30 +91,30 @@ pub(super) fn describe(order: &OpenOrder) -> String {
     format!("open: {kind} of {amount} {asset} to {to}{note}: {waits_for}")
 }
 
-/// Waits for the response to an order, reports progress, and cancels the order on Ctrl-C if possible. `is_alike`
+/// Waits for the response to an order, reports progress, and cancels the order on Ctrl-C if possible. `is_same`
 /// identifies the order by its content.
 pub(super) async fn wait<T>(
     api: &Agent,
     channel: &str,
-    answer: impl Future<Output = Result<T, Status>>,
-    is_alike: impl Fn(&OpenOrder) -> bool,
+    response: impl Future<Output = Result<T, Status>>,
+    is_same: impl Fn(&OpenOrder) -> bool,
 ) -> Result<T, Failure> {
     let mut api = api.clone();
     // The call does not start until it is polled, so orders that are already pending belong to other callers.
     let before = open(&mut api, channel).await?;
-    let is_own = |order: &OpenOrder| is_alike(order) && before.iter().all(|other| other.id != order.id);
-    let mut answer = pin!(answer);
+    let is_own = |order: &OpenOrder| is_same(order) && before.iter().all(|other| other.id != order.id);
+    let mut response = pin!(response);
     let begin = Instant::now();
     let mut quiet = pin!(sleep(QUIET_TIME));
     let mut has_reported = false;
     loop {
         tokio::select! {
-            answer = &mut answer => return answer.map_err(|status| failure_of_call(status, "statement")),
+            response = &mut response => return response.map_err(|status| call_failure(status, "statement")),
             () = &mut quiet, if !has_reported => {
                 let open = open(&mut api, channel).await.unwrap_or_default();
                 let own = open.iter().find(|order| is_own(order));
-                if own.is_some_and(|own| own.may_be_ordered) && begin.elapsed() < QUIET_TIME_OF_BLOCK {
-                    quiet.as_mut().reset(begin + QUIET_TIME_OF_BLOCK);
+                if own.is_some_and(|own| own.may_be_ordered) && begin.elapsed() < BLOCK_QUIET_TIME {
+                    quiet.as_mut().reset(begin + BLOCK_QUIET_TIME);
                     continue;
                 }
                 has_reported = true;
@@ -148,9 +148,9 @@ async fn cancel(api: &mut Agent, channel: &str, own: Option<OpenOrder>) -> Resul
         channel: channel.to_owned(),
         id: own.id,
     };
-    let answer = api.take_back_order(request).await?.into_inner();
+    let response = api.take_back_order(request).await?.into_inner();
     let (kind, amount, asset) = (own.kind, own.amount, own.asset);
-    Ok(if answer.is_taken_back {
+    Ok(if response.is_taken_back {
         format!("cancelled: the {kind} of {amount} {asset} will not be executed")
     } else {
         format!(

@@ -135,8 +135,8 @@ impl Args {
                 let opening = api.open_payment_channel(request);
                 let outcome_hint = "the agent will keep trying, and the payment channel will open if the partner signs within \
                      30 s and the ordering channel accepts it; check the result with ordain-agent payment list";
-                let answer = waiting.work(opening, outcome_hint).await?;
-                Receipts::read(&answer).print_id(&answer.get_ref().id)
+                let reply = waiting.work(opening, outcome_hint).await?;
+                Receipts::read(&reply).print_id(&reply.get_ref().id)
             }
             Action::Send(args) => args.run(&mut api, channel).await,
             Action::Request { asset, amount } => {
@@ -145,11 +145,11 @@ impl Args {
                     asset,
                     amount,
                 };
-                let answer = api.request_payment(request).await?;
-                let answer = answer.into_inner();
+                let reply = api.request_payment(request).await?;
+                let reply = reply.into_inner();
                 output::result(
-                    &answer.invoice,
-                    &json!({"invoice": answer.invoice, "hash": answer.hash}),
+                    &reply.invoice,
+                    &json!({"invoice": reply.invoice, "hash": reply.hash}),
                 )
             }
             Action::Sub(args) => args.run(&mut api, channel).await,

@@ -10,8 +10,8 @@ pub(super) async fn list(api: &mut Agent, channel: &str) -> Result<Vec<PaymentCh
     let request = ChannelRequest {
         channel: channel.to_owned(),
     };
-    let answer = api.list_payment_channels(request).await?;
-    Ok(answer.into_inner().payment_channels)
+    let response = api.list_payment_channels(request).await?;
+    Ok(response.into_inner().payment_channels)
 }
 
 /// Returns the payment channel with this id, id prefix or partner.

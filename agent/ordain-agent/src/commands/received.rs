@@ -62,7 +62,7 @@ pub(super) async fn newest(api: &mut Agent, channel: &str) -> Result<Vec<Value>,
         ..ReadPaymentsRequest::default()
     };
     let mut messages = match api.read_payments(request).await {
-        Ok(answer) => answer.into_inner(),
+        Ok(response) => response.into_inner(),
         Err(status) if status.code() == Code::Unimplemented => return Ok(Vec::new()),
         Err(status) => return Err(status.into()),
     };

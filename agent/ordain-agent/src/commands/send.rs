@@ -87,13 +87,13 @@ impl Args {
             payments: vec![payment],
         };
         let paying = async {
-            let mut answers = api.pay(stream::iter([request])).await?.into_inner();
-            Ok(answers.message().await?.unwrap_or_default())
+            let mut responses = api.pay(stream::iter([request])).await?.into_inner();
+            Ok(responses.message().await?.unwrap_or_default())
         };
         let outcome_hint = "the payment will still be made as soon as possible, so do not send it again; run ordain-agent \
              payment list to check the balance";
-        let answer = waiting.work(paying, outcome_hint).await?;
-        match answer.results.first() {
+        let response = waiting.work(paying, outcome_hint).await?;
+        match response.results.first() {
             Some(result) if result.error.is_empty() => Receipts::default().print("paid", paid),
             Some(result) => Err(Failure::new(&result.error)),
             None => Err(Failure::new("the agent closed the stream without a response")

@@ -230,7 +230,7 @@ fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> R
     let signature = setup::sign(&identity, &channel, &setup.body);
     let signed = setup_file::sign(file, &text, &signature)?;
     fs::write(file, signed).map_err(|error| Failure::file(file, &error))?;
-    warn_of_signer(&genesis, identity.serialized());
+    warn_about_signer(&genesis, identity.serialized());
     let count = setup.signatures.len() + 1;
     output::result(
         format_args!("{}: signatures: {count}", file.display()),
@@ -240,7 +240,7 @@ fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> R
 
 /// Warns if the signature would not count. This is not an error, because signing works offline and the config may have
 /// changed since the genesis block.
-fn warn_of_signer(genesis: &SealedBlock, creator: &[u8]) {
+fn warn_about_signer(genesis: &SealedBlock, creator: &[u8]) {
     let config = genesis
         .decode()
         .ok()
@@ -309,7 +309,7 @@ async fn submit(agent: &AgentArgs, file: &Path) -> Result<(), Failure> {
     if current.as_ref() == Some(&next) {
         return output::result("the setup is already active", &result(false, None));
     }
-    warn_of_leaving(agent, &next).await?;
+    warn_about_leaving_voters(agent, &next).await?;
     let request = SubmitSetupRequest {
         channel: agent.channel(),
         setup: Some(setup),
@@ -335,7 +335,7 @@ async fn submit(agent: &AgentArgs, file: &Path) -> Result<(), Failure> {
 }
 
 /// Warns if departing voters are still needed to sign the new voter list.
-async fn warn_of_leaving(agent: &AgentArgs, next: &Setup) -> Result<(), Failure> {
+async fn warn_about_leaving_voters(agent: &AgentArgs, next: &Setup) -> Result<(), Failure> {
     let named: Vec<_> = resolution::voters_named(next).collect();
     if named.is_empty() {
         return Ok(());
@@ -394,7 +394,7 @@ mod tests {
     use super::*;
     use crate::refusal::refuse;
 
-    fn made(last: Option<Setup>, rules: Option<RulesArg>) -> (String, Setup) {
+    fn build_setup(last: Option<Setup>, rules: Option<RulesArg>) -> (String, Setup) {
         let found = GetSetupResponse {
             setup: last,
             ..GetSetupResponse::default()
@@ -412,7 +412,7 @@ mod tests {
 
     #[test]
     fn a_new_channel_begins_with_the_newest_rules() {
-        let (text, setup) = made(None, None);
+        let (text, setup) = build_setup(None, None);
         assert_eq!(setup, setup::defaults());
         assert_eq!(RulesVersion::of(&setup), RulesVersion::NEWEST);
         assert!(text.contains("older versions stop"), "{text}");
@@ -422,13 +422,13 @@ mod tests {
     fn rules_version_changes_only_on_request() {
         let mut old = setup::defaults();
         RulesVersion::V1.name_in(&mut old);
-        let (text, next) = made(Some(old.clone()), None);
+        let (text, next) = build_setup(Some(old.clone()), None);
         assert_eq!((next.sequence, &next.modules), (2, &old.modules));
         assert!(!text.contains("older versions stop"), "{text}");
-        let (text, next) = made(Some(old), Some(RulesArg::Newest));
+        let (text, next) = build_setup(Some(old), Some(RulesArg::Newest));
         assert_eq!(RulesVersion::of(&next), RulesVersion::NEWEST);
         assert!(text.contains("older versions stop"), "{text}");
-        let (text, _) = made(Some(next), Some(RulesArg::Newest));
+        let (text, _) = build_setup(Some(next), Some(RulesArg::Newest));
         assert!(!text.contains("older versions stop"), "{text}");
     }
 

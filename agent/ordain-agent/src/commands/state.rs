@@ -97,9 +97,9 @@ impl Args {
 }
 
 pub(crate) async fn show(agent: &AgentArgs, json: bool) -> Result<(), Failure> {
-    let answer = agent.connect().await?.get_status(GetStatusRequest {}).await?;
+    let response = agent.connect().await?.get_status(GetStatusRequest {}).await?;
     let wanted = agent.channel();
-    let mut channels = answer.into_inner().channels;
+    let mut channels = response.into_inner().channels;
     channels.retain(|channel| wanted.is_empty() || channel.channel == wanted);
     if json {
         let channels: Vec<_> = channels.iter().map(to_json).collect();

@@ -71,8 +71,8 @@ impl Args {
         };
         let is_own = request.account.is_empty();
         let mut api = agent.connect().await?;
-        let answer = api.read_statement(request).await?;
-        let complete_from = answer.metadata().get(BOOKINGS_FROM);
+        let response = api.read_statement(request).await?;
+        let complete_from = response.metadata().get(BOOKINGS_FROM);
         if let Some(block) = complete_from
             .and_then(|block| block.to_str().ok())
             .filter(|block| *block != "0")
@@ -81,7 +81,7 @@ impl Args {
                 "bookings before block {block} are missing: the agent started from a snapshot, or Channel.KeepBookings has pruned them"
             )]);
         }
-        let mut messages = answer.into_inner();
+        let mut messages = response.into_inner();
         let mut report = Report::start(self.excel, self.output)?;
         while let Some(message) = messages.message().await? {
             report.add(&message.bookings, line, to_json)?;

@@ -245,8 +245,8 @@ async fn wait<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
     next: &str,
 ) -> Result<Response<T>, Failure> {
-    if let Ok(answer) = timeout(limit.timeout, call).await {
-        return Ok(answer?);
+    if let Ok(response) = timeout(limit.timeout, call).await {
+        return Ok(response?);
     }
     let channels = timeout(STARTUP_TIMEOUT, list(api))
         .await
@@ -263,8 +263,8 @@ async fn wait<T>(
 }
 
 async fn list(api: &Api) -> Result<Vec<SwapChannel>, Failure> {
-    let answer = api.clone().list_swap_channels(ListSwapChannelsRequest {}).await?;
-    Ok(answer.into_inner().swap_channels)
+    let response = api.clone().list_swap_channels(ListSwapChannelsRequest {}).await?;
+    Ok(response.into_inner().swap_channels)
 }
 
 fn is_named(channel: &SwapChannel, name: &str) -> bool {
@@ -319,7 +319,7 @@ fn table(channels: &[SwapChannel]) -> Result<(), Failure> {
                 .partners_offer
                 .as_ref()
                 .map(|offer| offered("to accept the partner's offer", offer)),
-            Some(channel.trouble.clone()).filter(|trouble| !trouble.is_empty()),
+            Some(channel.trouble.clone()).filter(|problem| !problem.is_empty()),
         ];
         for note in notes.iter().flatten() {
             output::line(format_args!("{}: {note}", format::short(&channel.id)))?;

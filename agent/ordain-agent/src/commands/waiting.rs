@@ -15,7 +15,7 @@ use crate::format::duration;
 /// Delay before a command prints its first progress message.
 pub(super) const QUIET_TIME: Duration = Duration::from_secs(2);
 /// Delay before the first progress message while waiting for a block, which usually takes a few seconds.
-pub(super) const QUIET_TIME_OF_BLOCK: Duration = Duration::from_secs(10);
+pub(super) const BLOCK_QUIET_TIME: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -64,17 +64,17 @@ impl CommandWaiter {
     pub(super) async fn until_possible(&mut self, not_done: &str) -> Result<(), Failure> {
         loop {
             let found = self.find().await?;
-            let Some(obstacle) = found.as_ref().and_then(obstacle) else {
+            let Some(blocked_by) = found.as_ref().and_then(blocking_reason) else {
                 return Ok(());
             };
             if self.begin.elapsed() >= self.limit {
-                let message = format!("{not_done}, and nothing is pending: {obstacle}");
+                let message = format!("{not_done}, and nothing is pending: {blocked_by}");
                 let next = "run ordain-agent doctor for details, then try again. If the partner is permanently \
                      unavailable, run ordain-agent payment close";
                 return Err(Failure::new(message).hint(next));
             }
             if self.begin.elapsed() >= QUIET_TIME {
-                self.report(obstacle);
+                self.report(blocked_by);
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -89,7 +89,7 @@ impl CommandWaiter {
     ) -> Result<T, Failure> {
         tokio::select! {
             biased;
-            done = work => done.map_err(|status| failure_of_call(status, "payment list")),
+            done = work => done.map_err(|status| call_failure(status, "payment list")),
             Ok(()) = signal::ctrl_c() => Err(Failure::interrupted("interrupted, but the agent has already received the request").hint(outcome_hint)),
             late = self.until_timeout() => Err(late.hint(outcome_hint)),
         }
@@ -105,9 +105,9 @@ impl CommandWaiter {
                 continue;
             }
             let found = self.find().await.ok().flatten();
-            let obstacle = found.as_ref().and_then(obstacle);
-            let (reason, quiet_time) = match obstacle {
-                Some(obstacle) => (obstacle, QUIET_TIME),
+            let blocked_by = found.as_ref().and_then(blocking_reason);
+            let (reason, quiet_time) = match blocked_by {
+                Some(blocked_by) => (blocked_by, QUIET_TIME),
                 None => self.usual(found.as_ref()),
             };
             if is_late {
@@ -136,7 +136,7 @@ impl CommandWaiter {
             (Subject::Channel(_), Some(channel)) if channel.stage == "open" => signature("the partner"),
             _ => (
                 "the transaction has not been included in a block yet".to_owned(),
-                QUIET_TIME_OF_BLOCK,
+                BLOCK_QUIET_TIME,
             ),
         }
     }
@@ -168,7 +168,7 @@ impl Subject {
 }
 
 /// Converts the error of a mutating call. `command` names the command that shows the call's outcome.
-pub(super) fn failure_of_call(status: Status, command: &str) -> Failure {
+pub(super) fn call_failure(status: Status, command: &str) -> Failure {
     // A status sent by the agent has no source.
     if status.source().is_none() {
         return status.into();
@@ -184,6 +184,6 @@ pub(super) fn failure_of_call(status: Status, command: &str) -> Failure {
 }
 
 /// Returns the reason that the agent gives for blocked payments, if any.
-fn obstacle(channel: &PaymentChannel) -> Option<String> {
+fn blocking_reason(channel: &PaymentChannel) -> Option<String> {
     Some(channel.waits_for.clone()).filter(|reason| !reason.is_empty())
 }

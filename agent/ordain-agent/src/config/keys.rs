@@ -8,7 +8,7 @@ const FILE: Kind = Kind::Path(Base::ConfigFile);
 const FILES: Kind = Kind::Paths(Base::ConfigFile);
 
 /// Number of per-channel keys. These are the sections `Channel` and `Relay`, which come first.
-const OF_CHANNEL: usize = 47;
+const CHANNEL_KEY_COUNT: usize = 47;
 
 const KEYS: &[Key] = &[
     key("Channel.Connection", FILE, "connection.json"),
@@ -94,7 +94,7 @@ pub(super) static TABLE: Table = Table {
 /// Keys in the settings file of an additional channel.
 pub(super) static CHANNEL: Table = Table {
     prefix: "ORDAIN_AGENT",
-    keys: KEYS.split_at(OF_CHANNEL).0,
+    keys: KEYS.split_at(CHANNEL_KEY_COUNT).0,
     open_sections: &[],
     removed: &[],
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ::settings::Assembly;
-use ::settings::likely::nearest;
+use ::settings::suggest::nearest;
 use services::listeners::{Settings, registered_listeners};
 
 const KEY: &str = "Channel.Listeners";
@@ -25,16 +25,16 @@ pub(super) fn listeners(assembly: &mut Assembly<'_>) -> BTreeMap<String, Setting
     let known: Vec<_> = registered_listeners().into_keys().collect();
     for name in listeners.keys().filter(|name| !known.contains(name)) {
         let hint = match nearest(name, known.iter().map(String::as_str)) {
-            Some(meant) => format!("did you mean {meant}?"),
+            Some(suggestion) => format!("did you mean {suggestion}?"),
             None => format!("available listeners: {}", known.join(", ")),
         };
         assembly.problem(KEY, format!("{KEY}: unknown listener {name}; {hint}"));
     }
-    let beside = |(name, settings): (String, Settings)| {
-        let settings = ::listeners::beside(values.folder(), &name, settings);
+    let resolve_paths = |(name, settings): (String, Settings)| {
+        let settings = ::listeners::resolve_paths(values.folder(), &name, settings);
         (name, settings)
     };
-    listeners.into_iter().map(beside).collect()
+    listeners.into_iter().map(resolve_paths).collect()
 }
 
 #[cfg(test)]

@@ -26,9 +26,9 @@ pub(crate) use relay::{ASSET_METADATA, DIFFICULTY_METADATA, GatewayConfig, Relay
 /// Environment variable that names the settings file.
 const VARIABLE: &str = "ORDAIN_AGENT_CONFIG";
 /// Default settings files. If none exists, environment variables and defaults apply.
-const PLACES: [&str; 2] = ["agent.yaml", "/etc/ordain/agent.yaml"];
+const DEFAULT_PATHS: [&str; 2] = ["agent.yaml", "/etc/ordain/agent.yaml"];
 /// The expected form of amounts.
-const OF_ASSET: &str = "expected ASSET=AMOUNT, such as eur=5000";
+const EXPECTED_ASSET_AMOUNT: &str = "expected ASSET=AMOUNT, such as eur=5000";
 /// Minimum number of blocks to keep, so that the agent can read the outcome of a message before the outcome is pruned.
 const KEPT_BLOCKS_MIN: u64 = 1000;
 /// Default name of the account's key file.
@@ -87,7 +87,7 @@ pub(crate) struct ChannelConfig {
     /// Organisations whose payment channels this agent guards.
     pub(crate) guard_for: Vec<String>,
     /// Whether payments continue when no guard responds.
-    pub(crate) goes_on_without_guard: bool,
+    pub(crate) continues_without_guard: bool,
     /// How to handle the account's payment channels of which the agent has no record.
     pub(crate) unknown_channels: UnknownChannels,
     /// How much history is kept.
@@ -115,10 +115,10 @@ impl Config {
             let named = environment.get(VARIABLE).filter(|name| !name.is_empty());
             named.map(PathBuf::from)
         });
-        let found = named.or_else(|| first_present(PLACES.map(PathBuf::from)));
+        let found = named.or_else(|| first_present(DEFAULT_PATHS.map(PathBuf::from)));
         match found {
             Some(file) => Self::parse(&file, &read(&file)?, environment),
-            None => Self::parse(Path::new(PLACES[0]), "", environment),
+            None => Self::parse(Path::new(DEFAULT_PATHS[0]), "", environment),
         }
     }
 
@@ -160,8 +160,8 @@ impl ChannelConfig {
 
 /// Returns the first path that exists, even if it is a folder, which then fails to read. Docker creates a folder in
 /// place of a missing mounted file, and falling back to the defaults would create a different account.
-fn first_present(places: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
-    places.into_iter().find(|place| place.exists())
+fn first_present(paths: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
+    paths.into_iter().find(|path| path.exists())
 }
 
 fn read(file: &Path) -> Result<String, SettingsError> {
@@ -200,16 +200,16 @@ fn channel(assembly: &mut Assembly<'_>) -> ChannelConfig {
         listen,
         tls,
         partners,
-        accept: amounts(assembly, "Channel.Accept", OF_ASSET),
-        accept_from_one: amounts(assembly, "Channel.AcceptFromOne", OF_ASSET),
-        accept_from_all: amounts(assembly, "Channel.AcceptFromAll", OF_ASSET),
+        accept: amounts(assembly, "Channel.Accept", EXPECTED_ASSET_AMOUNT),
+        accept_from_one: amounts(assembly, "Channel.AcceptFromOne", EXPECTED_ASSET_AMOUNT),
+        accept_from_all: amounts(assembly, "Channel.AcceptFromAll", EXPECTED_ASSET_AMOUNT),
         shortest_window: assembly.values.duration("Channel.ShortestWindow"),
         longest_window: assembly.values.duration("Channel.LongestWindow"),
-        forward: amounts(assembly, "Channel.Forward", OF_ASSET),
+        forward: amounts(assembly, "Channel.Forward", EXPECTED_ASSET_AMOUNT),
         hop_delta: assembly.values.duration("Channel.HopDelta"),
         guards,
         guard_for: assembly.values.list("Channel.GuardFor").to_vec(),
-        goes_on_without_guard: assembly.values.text("Channel.WithoutGuard") == "go on",
+        continues_without_guard: assembly.values.text("Channel.WithoutGuard") == "go on",
         unknown_channels: match assembly.values.text("Channel.UnknownPaymentChannels") {
             "leave" => UnknownChannels::Leave,
             _ => UnknownChannels::Close,

@@ -210,7 +210,7 @@ fn accounts(assembly: &mut Assembly<'_>, path: &str, max: usize) -> BTreeSet<Acc
 }
 
 fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
-    let [connect, answer, idle] = ["ConnectTime", "AnswerTime", "IdleTime"].map(|name| {
+    let [connect, response, idle] = ["ConnectTime", "AnswerTime", "IdleTime"].map(|name| {
         let path = format!("Relay.{name}");
         let time = assembly.values.duration(&path);
         if time.is_zero() {
@@ -220,7 +220,7 @@ fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
     });
     Timeouts {
         connect,
-        answer,
+        answer: response,
         idle,
     }
 }

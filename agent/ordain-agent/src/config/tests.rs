@@ -51,7 +51,7 @@ Channel:
     assert_eq!(channel.partners["south"], "south.example:9052");
     assert_eq!(channel.guards, ["guard.example:9052"]);
     assert_eq!(channel.guard_for, ["SouthMSP"]);
-    assert!(channel.goes_on_without_guard);
+    assert!(channel.continues_without_guard);
     let tls = channel.tls.as_ref().unwrap();
     assert_eq!(tls.ca, Path::new("/etc/members.pem"));
 }

@@ -51,13 +51,13 @@ pub(super) async fn cheat(
     let versions = timeout(TIMEOUT, until_paid(bank, id, next_event)).await;
     let versions =
         versions.map_err(|_| Failure::new("timed out waiting for the payment channel's payout"))?;
-    let [(shown, first), (refuted, answer), ..] = versions[..] else {
+    let [(shown, first), (refuted, response), ..] = versions[..] else {
         network.print("no guard responded, so the old state was not challenged");
         return Ok(false);
     };
     let text = format!(
         "the bank's agent acts as the shop's guard: state {refuted} refutes state {shown}, {} later",
-        match answer - first {
+        match response - first {
             1 => "one block".to_owned(),
             blocks => format!("{blocks} blocks"),
         }
@@ -101,10 +101,10 @@ async fn until_paid(member: &Member, id: &Bytes, mut next: u64) -> Vec<(u64, u64
                 versions.push((decoded.version, event.block));
             }
         }
-        let is_there = member
+        let exists = member
             .replica()
             .read(|state| payment_channel(state, id).is_some());
-        if !is_there.unwrap_or(true) || position.changed().await.is_err() {
+        if !exists.unwrap_or(true) || position.changed().await.is_err() {
             return versions;
         }
     }

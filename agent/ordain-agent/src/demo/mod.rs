@@ -95,7 +95,7 @@ impl Args {
         let channel = ChannelId::parse("demo").map_err(Failure::new)?;
         let files = members::make(folder.path(), &channel, &MEMBERS).map_err(Failure::new)?;
         let network = DemoNetwork {
-            began: Instant::now(),
+            started_at: Instant::now(),
             files,
         };
         network
@@ -146,7 +146,7 @@ async fn join(folder: &TempDir) -> Result<(), Failure> {
 
 /// The members' files and the demo's start time.
 struct DemoNetwork {
-    began: Instant,
+    started_at: Instant,
     files: Vec<MemberFiles>,
 }
 
@@ -155,7 +155,7 @@ impl DemoNetwork {
     fn print(&self, what: &str) {
         print_line(format_args!(
             "{:6.1} s  {what}",
-            self.began.elapsed().as_secs_f64()
+            self.started_at.elapsed().as_secs_f64()
         ));
     }
 

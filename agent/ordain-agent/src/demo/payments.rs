@@ -103,12 +103,12 @@ impl PaymentsDemo {
         agents: &Agents,
         id: &Bytes,
     ) -> Result<Option<services::wire::settlement::Signed>, Failure> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let first = self.payments / 100;
         pay(&agents.customer, id, first).await?;
         let old = agents.customer.payments().newest(id).map_err(Failure::new)?;
         pay(&agents.customer, id, self.payments - first).await?;
-        let seconds = began.elapsed().as_secs_f64();
+        let seconds = started_at.elapsed().as_secs_f64();
         #[expect(clippy::cast_precision_loss, reason = "the rate is shown in thousands")]
         let rate = self.payments as f64 / seconds / 1000.0;
         let text = format!(

@@ -53,7 +53,7 @@ const STAKE: u64 = 10_000;
 const REQUESTS: u64 = 1000;
 /// Connections of the HTTP client.
 const CONNECTIONS: u64 = 8;
-const ANSWER: &str = "tea: EUR 4.20\n";
+const RESPONSE: &str = "tea: EUR 4.20\n";
 /// Number of events read per batch.
 const EVENTS_MAX: usize = 1000;
 
@@ -125,9 +125,9 @@ async fn run_session(
     gateway: SocketAddr,
     difficulty: u64,
 ) -> Result<(u64, bool), Failure> {
-    let (first_event, began) = (bank.replica().position().borrow().next_event, Instant::now());
+    let (first_event, started_at) = (bank.replica().position().borrow().next_event, Instant::now());
     send_requests(gateway).await?;
-    let rate = REQUESTS * 1000 / millis(began.elapsed()).max(1);
+    let rate = REQUESTS * 1000 / millis(started_at.elapsed()).max(1);
     let text = format!(
         "the customer's application sends {} requests at {} per second, and every request and response is signed",
         HumanCount(REQUESTS),
@@ -151,7 +151,7 @@ async fn run_session(
     let text = format!(
         "the shop is paid {}, {:.1} s after the first request",
         report::money(settled.paid),
-        began.elapsed().as_secs_f64()
+        started_at.elapsed().as_secs_f64()
     );
     network.print(&text);
     let is_complete = difficulty > 1 || stored == REQUESTS;
@@ -165,8 +165,8 @@ async fn run_session(
 async fn start_http_server() -> Result<String, Failure> {
     let listener = TcpListener::bind("127.0.0.1:0").await.map_err(Failure::new)?;
     let url = format!("http://{}", listener.local_addr().map_err(Failure::new)?);
-    let answers = Router::new().fallback(|| async { ANSWER });
-    tokio::spawn(async move { axum::serve(listener, answers).await });
+    let responses = Router::new().fallback(|| async { RESPONSE });
+    tokio::spawn(async move { axum::serve(listener, responses).await });
     Ok(url)
 }
 
@@ -244,14 +244,14 @@ fn message(kind: Kind) -> RelayMessage {
 
 /// Sends the same request repeatedly on several connections.
 async fn send_requests(address: SocketAddr) -> Result<(), Failure> {
-    let asking = (0..CONNECTIONS).map(|_| tokio::spawn(ask(address, REQUESTS / CONNECTIONS)));
+    let asking = (0..CONNECTIONS).map(|_| tokio::spawn(request_repeatedly(address, REQUESTS / CONNECTIONS)));
     for asked in try_join_all(asking).await.map_err(Failure::new)? {
         asked?;
     }
     Ok(())
 }
 
-async fn ask(address: SocketAddr, count: u64) -> Result<(), Failure> {
+async fn request_repeatedly(address: SocketAddr, count: u64) -> Result<(), Failure> {
     let stream = TcpStream::connect(address).await.map_err(Failure::new)?;
     let connected = http1::handshake(TokioIo::new(stream)).await;
     let (mut client, connection) = connected.map_err(Failure::new)?;
@@ -264,7 +264,7 @@ async fn ask(address: SocketAddr, count: u64) -> Result<(), Failure> {
         let status = response.status();
         let body = response.into_body().collect().await.map_err(Failure::new)?;
         let body = body.to_bytes();
-        if status != StatusCode::OK || body != ANSWER {
+        if status != StatusCode::OK || body != RESPONSE {
             let text = String::from_utf8_lossy(&body);
             return Err(Failure::new(format!("a request failed with {status}: {text}")));
         }
@@ -310,8 +310,8 @@ async fn follow(network: &DemoNetwork, bank: &Member, mut next: u64) -> Result<(
 async fn catch_up(member: &Member, other: &Member) -> Result<(), Failure> {
     let height = other.replica().position().borrow().height;
     let mut position = member.replica().position();
-    let is_there = position.wait_for(|position| position.height >= height);
-    is_there.await.map_err(Failure::new)?;
+    let exists = position.wait_for(|position| position.height >= height);
+    exists.await.map_err(Failure::new)?;
     Ok(())
 }
 

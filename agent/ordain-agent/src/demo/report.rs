@@ -18,7 +18,7 @@ pub(super) async fn balances(expected: &[(&Member, u64)]) -> Result<bool, Failur
     let mut are_right = true;
     for (member, amount) in expected {
         // A replica that has just started needs time to catch up.
-        let _ = timeout(TIMEOUT, comes_to(member, *amount)).await;
+        let _ = timeout(TIMEOUT, wait_for_balance(member, *amount)).await;
         let balance = balance(member)?;
         let remark = if balance == *amount {
             String::new()
@@ -42,7 +42,7 @@ fn balance(member: &Member) -> Result<u64, Failure> {
     Ok(found.map_or(0, |(_, amount)| amount))
 }
 
-async fn comes_to(member: &Member, amount: u64) {
+async fn wait_for_balance(member: &Member, amount: u64) {
     let mut position = member.replica().position();
     while !balance(member).is_ok_and(|balance| balance == amount) {
         if position.changed().await.is_err() {

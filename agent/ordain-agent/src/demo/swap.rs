@@ -49,9 +49,9 @@ struct SwapDemo {
 }
 
 pub(super) async fn run() -> Result<(), Failure> {
-    let began = Instant::now();
-    let (euros, euro_node, _euro_folder) = start_channel(0, began).await?;
-    let (dollars, dollar_node, _dollar_folder) = start_channel(1, began).await?;
+    let started_at = Instant::now();
+    let (euros, euro_node, _euro_folder) = start_channel(0, started_at).await?;
+    let (dollars, dollar_node, _dollar_folder) = start_channel(1, started_at).await?;
     let demo = SwapDemo {
         networks: [euros, dollars],
     };
@@ -63,13 +63,13 @@ pub(super) async fn run() -> Result<(), Failure> {
     outcome
 }
 
-async fn start_channel(index: usize, began: Instant) -> Result<(DemoNetwork, Node, TempDir), Failure> {
+async fn start_channel(index: usize, started_at: Instant) -> Result<(DemoNetwork, Node, TempDir), Failure> {
     let folder = TempDir::with_prefix("ordain-demo-").map_err(Failure::new)?;
     let channel = ChannelId::parse(LEDGERS[index].0).map_err(Failure::new)?;
     let files = members::make(folder.path(), &channel, &[BANK, CUSTOMER, SHOP]).map_err(Failure::new)?;
     let node = start_node(folder.path()).await?;
     join(&folder).await?;
-    Ok((DemoNetwork { began, files }, node, folder))
+    Ok((DemoNetwork { started_at, files }, node, folder))
 }
 
 fn amount(index: usize, amounts: [u64; 2]) -> Amount {

@@ -190,8 +190,8 @@ impl Delivery {
             let mut delivery = delivery?;
             Some(match delivery.next_block().await {
                 Ok(Ok(block)) => (Ok(block), Some(delivery)),
-                Ok(Err(answer)) => {
-                    let r#type = Some(deliver_response::Type::Status(answer.into()));
+                Ok(Err(response)) => {
+                    let r#type = Some(deliver_response::Type::Status(response.into()));
                     (Ok(DeliverResponse { r#type }.encode_to_vec().into()), None)
                 }
                 Err(status) => (Err(status), None),

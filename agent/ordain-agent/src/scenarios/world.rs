@@ -133,13 +133,13 @@ impl World {
 
     /// Makes the member close its payment channels, and waits until they are paid out.
     fn close_all(&mut self) -> Result<(), String> {
-        let began = self.now;
+        let started_at = self.now;
         while !self.are_all_closing() || self.has_old_state() {
-            if self.now > began + CLOSING_TIMEOUT {
+            if self.now > started_at + CLOSING_TIMEOUT {
                 return Err("the member cannot close a payment channel".to_owned());
             }
             info!("the member closes all payment channels");
-            let from_backup = self.now > began + RECOVERY_TIME;
+            let from_backup = self.now > started_at + RECOVERY_TIME;
             self.member
                 .request(|member| member::close_all(member, from_backup));
             self.wait(SETTLING_TIME)?;
@@ -184,9 +184,9 @@ impl World {
         [&self.member].into_iter().chain(&self.guard)
     }
 
-    fn step(&mut self, time_max: Duration) {
+    fn step(&mut self, timeout: Duration) {
         let is_busy = self.observe_chain() | self.switch.take_traffic();
-        let time = time_max.min(if is_busy { BUSY_STEP } else { IDLE_STEP });
+        let time = timeout.min(if is_busy { BUSY_STEP } else { IDLE_STEP });
         for agent in self.agents() {
             self.trace.set_context(self.now, agent.org());
             agent.advance(time);

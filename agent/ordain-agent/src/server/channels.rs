@@ -227,7 +227,7 @@ fn member_settings(settings: &ChannelConfig, folder: &Path, key: &AccountKey) ->
         partners: settings.partners.clone(),
         guards: settings.guards.clone(),
         guard_for: settings.guard_for.clone(),
-        without_guard: if settings.goes_on_without_guard {
+        without_guard: if settings.continues_without_guard {
             WithoutGuard::GoOn
         } else {
             WithoutGuard::Wait

@@ -52,7 +52,7 @@ pub(super) fn millis(time: Duration) -> u64 {
 }
 
 /// Warnings about money that is lost if the agent stops for too long.
-pub(super) fn warnings(place: &str, contracts: &[OpenContract]) -> Vec<Finding> {
+pub(super) fn warnings(location: &str, contracts: &[OpenContract]) -> Vec<Finding> {
     let urgent = contracts.iter().filter(|contract| contract.is_urgent);
     let warnings = urgent.map(|contract| {
         let OpenContract { asset, amount, .. } = contract;
@@ -62,7 +62,7 @@ pub(super) fn warnings(place: &str, contracts: &[OpenContract]) -> Vec<Finding> 
         let what = format!("{amount} {asset} must be claimed{until}: {}", contract.next);
         let next = "keep the agent running; it claims the funds automatically. Run ordain-agent payment contracts to \
              see the progress";
-        Finding::warning(place, what, next)
+        Finding::warning(location, what, next)
     });
     warnings.collect()
 }

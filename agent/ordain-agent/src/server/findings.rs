@@ -33,7 +33,7 @@ pub(crate) struct Snapshot {
     /// The errors from the last attempt, if no orderer responded.
     pub(crate) no_orderer: Option<String>,
     /// The most recent error that interrupted following the channel.
-    pub(crate) trouble: Option<String>,
+    pub(crate) last_error: Option<String>,
     /// The error that prevents the agent from writing its files.
     pub(crate) disk: Option<String>,
     /// The signing error of the HSM that holds the organisation's key.
@@ -43,7 +43,7 @@ pub(crate) struct Snapshot {
     /// Assets whose balances do not add up.
     pub(crate) wrong_sums: Vec<WrongSum>,
     /// A feature that a later block needs and this binary lacks.
-    pub(crate) lacks: Option<String>,
+    pub(crate) missing_feature: Option<String>,
     pub(crate) has_setup: bool,
     /// A name in the setup that no organisation of the channel has.
     pub(crate) unknown_name: Option<String>,
@@ -76,7 +76,7 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(crate) fn of(channel: &Channel) -> Result<Self, StoreError> {
+    pub(crate) fn from_channel(channel: &Channel) -> Result<Self, StoreError> {
         let member = &channel.member;
         let position = member.replica().position().borrow().clone();
         let setup = member.replica().read(setup::current)?;
@@ -91,12 +91,12 @@ impl Snapshot {
             height: position.height,
             orderer_height: gate.orderer_height(),
             no_orderer: gate.orderer_errors(),
-            trouble: position.trouble,
+            last_error: position.trouble,
             disk: member.disk_trouble(),
             hsm: member.submitter().signing_fault().map(|fault| fault.to_string()),
             difference: position.difference,
             wrong_sums: channel.sums.wrong(),
-            lacks: position.lacks,
+            missing_feature: position.lacks,
             has_setup: setup.sequence > 0,
             unknown_name: setup::unknown_name(&setup, &Setup::default(), &position.config).map(str::to_owned),
             missing_role: setup::missing_role(&setup, member.organisation(), creator, &position.config)
@@ -111,11 +111,11 @@ impl Snapshot {
                 .err(),
             consensus: position.config.orderer().consensus_type.kind.clone(),
             restored: restored.map(|channel| channel.partner_name).collect(),
-            partners: PartnersStatus::of(member.payments()),
+            partners: PartnersStatus::from_payments(member.payments()),
             // Errors are logged elsewhere.
             contracts: member.arbitrator().contracts().unwrap_or_default(),
-            relay: relay::Snapshot::of(&channel.relay).unwrap_or_default(),
-            voting: VotingStatus::of(member)?,
+            relay: relay::Snapshot::from_relay(&channel.relay).unwrap_or_default(),
+            voting: VotingStatus::from_member(member)?,
         })
     }
 
@@ -125,17 +125,17 @@ impl Snapshot {
     }
 
     pub(crate) fn findings(&self, channel: &str) -> Vec<Finding> {
-        let place = format!("channel {channel}");
-        let mut findings = vec![self.position(&place), self.trust(&place)];
+        let location = format!("channel {channel}");
+        let mut findings = vec![self.position(&location), self.trust(&location)];
         findings.extend(self.disk.as_ref().map(|reason| {
             let what = format!("the agent cannot write its files, so its payments are blocked: {reason}");
             let next = "free up disk space or repair the disk; the agent resumes automatically";
-            Finding::problem(&place, what, next)
+            Finding::problem(&location, what, next)
         }));
         findings.extend(self.hsm.as_ref().map(|fault| {
             let what = format!("the agent's messages to the channel are blocked because {fault}");
             Finding::problem(
-                &place,
+                &location,
                 what,
                 "reconnect the token; the agent resumes automatically",
             )
@@ -143,73 +143,77 @@ impl Snapshot {
         findings.extend(
             self.difference
                 .as_ref()
-                .map(|difference| differs(&place, difference)),
+                .map(|difference| differs(&location, difference)),
         );
-        findings.extend(self.wrong_sums.iter().map(|sum| wrong_sum(&place, sum)));
-        findings.extend(self.lacks.as_ref().map(|lacks| {
+        findings.extend(self.wrong_sums.iter().map(|sum| wrong_sum(&location, sum)));
+        findings.extend(self.missing_feature.as_ref().map(|missing| {
             let next = "upgrade the agent before the channel reaches this block; until then the agent works normally";
-            Finding::warning(&place, lacks, next)
+            Finding::warning(&location, missing, next)
         }));
-        findings.extend(self.setup(&place));
+        findings.extend(self.setup(&location));
         findings.extend(self.unknown_name.as_ref().map(|name| {
             let what = format!(
                 "the setup refers to {name}, but no organisation of the channel has this MSP id: its votes \
                  and ticks are not counted, so only the other organisations decide"
             );
             let next = "if the MSP id is mistyped, have the administrators sign a setup with the correct id";
-            Finding::warning(&place, what, next)
+            Finding::warning(&location, what, next)
         }));
-        findings.extend(self.missing_role.as_ref().map(|name| missing_role(&place, name)));
+        findings.extend(
+            self.missing_role
+                .as_ref()
+                .map(|name| missing_role(&location, name)),
+        );
         findings.extend(
             self.unknown_guarded
                 .iter()
-                .map(|name| unknown_guarded(&place, name)),
+                .map(|name| unknown_guarded(&location, name)),
         );
-        findings.extend(self.rules(&place));
-        findings.extend(self.clock(&place));
+        findings.extend(self.rules(&location));
+        findings.extend(self.clock(&location));
         findings.extend(
             self.envelope_limit
                 .as_ref()
-                .map(|reason| Finding::warning(&place, reason, checks::raise_envelope_limit())),
+                .map(|reason| Finding::warning(&location, reason, checks::raise_envelope_limit())),
         );
         findings.extend(self.refusals.iter().map(|refusal| {
             let what = format!("the orderers are rejecting a message from this agent: {refusal}");
             let next = "the agent retries automatically; check the identity in the connection file";
-            Finding::warning(&place, what, next)
+            Finding::warning(&location, what, next)
         }));
-        findings.extend(self.restored.iter().map(|partner| restored(&place, partner)));
-        findings.extend(self.partners.findings(&place));
-        findings.extend(contracts::warnings(&place, &self.contracts));
-        findings.extend(self.relay.findings(&place));
-        findings.extend(self.voting.findings(&place));
+        findings.extend(self.restored.iter().map(|partner| restored(&location, partner)));
+        findings.extend(self.partners.findings(&location));
+        findings.extend(contracts::warnings(&location, &self.contracts));
+        findings.extend(self.relay.findings(&location));
+        findings.extend(self.voting.findings(&location));
         findings
     }
 
-    fn position(&self, place: &str) -> Finding {
+    fn position(&self, location: &str) -> Finding {
         let (height, behind) = (self.height, self.behind());
-        let trouble = self
-            .trouble
+        let error = self
+            .last_error
             .as_ref()
             .filter(|_| behind > 0 || self.gate.is_some());
-        if let Some(trouble) = trouble {
-            let what = format!("the agent is stalled at height {height}: {trouble}");
-            return Finding::problem(place, what, orderers::advice(trouble));
+        if let Some(error) = error {
+            let what = format!("the agent is stalled at height {height}: {error}");
+            return Finding::problem(location, what, orderers::advice(error));
         }
         if let Some(reason) = &self.no_orderer {
             let what = format!("the agent has {height} blocks, and no orderer is responding: {reason}");
-            return Finding::problem(place, what, orderers::advice(reason));
+            return Finding::problem(location, what, orderers::advice(reason));
         }
         match &self.gate {
-            Some(closed) => gate_closed(place, height, closed),
+            Some(closed) => gate_closed(location, height, closed),
             None => Finding::ok(
-                place,
+                location,
                 format!("the agent has {height} blocks, the same as the orderers"),
             ),
         }
     }
 
     /// Describes the trust model. Informational only.
-    fn trust(&self, place: &str) -> Finding {
+    fn trust(&self, location: &str) -> Finding {
         let what = match self.consensus.as_str() {
             "BFT" => "each block must be signed by a quorum of orderers".to_owned(),
             other => format!(
@@ -217,16 +221,16 @@ impl Snapshot {
                  trust every orderer operator; type BFT requires signatures from a quorum of orderers"
             ),
         };
-        Finding::ok(place, what)
+        Finding::ok(location, what)
     }
 
-    fn setup(&self, place: &str) -> Option<Finding> {
+    fn setup(&self, location: &str) -> Option<Finding> {
         let what = "there is no setup, so there are no assets and no payments yet";
         let next = "run ordain-agent setup make to generate a draft setup for the administrators to sign";
-        (!self.has_setup && self.behind() == 0).then(|| Finding::warning(place, what, next))
+        (!self.has_setup && self.behind() == 0).then(|| Finding::warning(location, what, next))
     }
 
-    fn rules(&self, place: &str) -> Option<Finding> {
+    fn rules(&self, location: &str) -> Option<Finding> {
         let open: Vec<_> = self.rules.leaves_open().collect();
         let (rules, newest) = (self.rules as u32, RulesVersion::NEWEST as u32);
         let what = format!(
@@ -235,11 +239,11 @@ impl Snapshot {
         );
         let next = "once every member runs an agent of this version, have the administrators sign the output of \
              ordain-agent setup make --rules newest";
-        (self.has_setup && !open.is_empty()).then(|| Finding::warning(place, what, next))
+        (self.has_setup && !open.is_empty()).then(|| Finding::warning(location, what, next))
     }
 
-    fn clock(&self, place: &str) -> Option<Finding> {
-        let time_max = OWED_TIME_MIN.max(self.interval.saturating_mul(INTERVALS_MAX));
+    fn clock(&self, location: &str) -> Option<Finding> {
+        let timeout = OWED_TIME_MIN.max(self.interval.saturating_mul(INTERVALS_MAX));
         let what = format!(
             "the channel's clock has been stalled for {} s, and a deadline depends on it",
             self.owed.as_secs()
@@ -247,11 +251,11 @@ impl Snapshot {
         let next = "more than half of the ticker organisations must run an agent with the role specified in the setup; \
              run ordain-agent setup show to list them (if none are listed, the orderer organisations are the \
              tickers)";
-        (self.owed > time_max).then(|| Finding::problem(place, what, next))
+        (self.owed > timeout).then(|| Finding::problem(location, what, next))
     }
 }
 
-fn gate_closed(place: &str, height: u64, closed: &Closed) -> Finding {
+fn gate_closed(location: &str, height: u64, closed: &Closed) -> Finding {
     let (what, next) = match closed {
         Closed::FastClock => (
             "the channel's clock runs faster than its configured interval, so dispute windows end early; the \
@@ -281,24 +285,24 @@ fn gate_closed(place: &str, height: u64, closed: &Closed) -> Finding {
             "wait for the next block; if none arrives, run ordain doctor to check the orderers",
         ),
     };
-    Finding::problem(place, what, next)
+    Finding::problem(location, what, next)
 }
 
-fn missing_role(place: &str, name: &str) -> Finding {
+fn missing_role(location: &str, name: &str) -> Finding {
     let what = format!(
         "the setup requires {name}, but this agent's identity lacks that role, so its ticks or votes are not counted"
     );
     let next = "use an identity with that role in the connection file, or have the administrators sign a setup without \
          the role. No action is needed if another agent of the organisation has the role";
-    Finding::warning(place, what, next)
+    Finding::warning(location, what, next)
 }
 
-fn unknown_guarded(place: &str, name: &str) -> Finding {
+fn unknown_guarded(location: &str, name: &str) -> Finding {
     let what = format!(
         "Channel.GuardFor lists {name}, but no organisation of the channel has this MSP id, so the entry has no effect"
     );
     let next = "if the MSP id is mistyped, correct it and restart the agent; if that organisation has left, remove the entry";
-    Finding::warning(place, what, next)
+    Finding::warning(location, what, next)
 }
 
 /// The finding for a channel that failed to start.
@@ -311,7 +315,7 @@ pub(super) fn did_not_start(channel: &str, reason: &str) -> Finding {
     )
 }
 
-fn differs(place: &str, difference: &Difference) -> Finding {
+fn differs(location: &str, difference: &Difference) -> Finding {
     let (first, last) = difference.blocks;
     let what = format!(
         "the agent's state of module {} differs from that of most other agents; it diverged between blocks \
@@ -320,16 +324,16 @@ fn differs(place: &str, difference: &Difference) -> Finding {
     );
     let next = "compare the agents' versions, then run ordain-agent state rebuild and restart this agent. The agent \
          will not sign payments until the states match";
-    Finding::problem(place, what, next)
+    Finding::problem(location, what, next)
 }
 
-fn wrong_sum(place: &str, sum: &WrongSum) -> Finding {
+fn wrong_sum(location: &str, sum: &WrongSum) -> Finding {
     let next = "do not accept this asset, and ask other members to run ordain-agent doctor: if their agents report no \
          problem, run ordain-agent state rebuild and restart this agent; otherwise report a bug in the rules";
-    Finding::problem(place, format!("the balances do not add up: {sum}"), next)
+    Finding::problem(location, format!("the balances do not add up: {sum}"), next)
 }
 
-fn restored(place: &str, partner: &str) -> Finding {
+fn restored(location: &str, partner: &str) -> Finding {
     let what = format!(
         "a payment channel with {partner} was restored from a backup or has no local record; it will be \
          closed as soon as the partner or a guard provides its latest state"
@@ -339,7 +343,7 @@ fn restored(place: &str, partner: &str) -> Finding {
          state is lost, run ordain-agent payment close {partner} --from-backup to close the payment channel \
          with the state from the backup, which forfeits any payments received since the backup"
     );
-    Finding::warning(place, what, next)
+    Finding::warning(location, what, next)
 }
 
 #[cfg(test)]
@@ -370,7 +374,7 @@ mod tests {
         assert_eq!(worst(&good()).0, Severity::Ok);
         // An old error does not matter once the agent has every block.
         let recovered = Snapshot {
-            trouble: Some("a connection broke".to_owned()),
+            last_error: Some("a connection broke".to_owned()),
             ..good()
         };
         assert_eq!(worst(&recovered).0, Severity::Ok);
@@ -437,7 +441,7 @@ mod tests {
         );
         let stopped = Snapshot {
             orderer_height: 11,
-            trouble: Some("no rules for `votes`".to_owned()),
+            last_error: Some("no rules for `votes`".to_owned()),
             ..good()
         };
         assert_reported(&stopped, Severity::Problem, "no rules for `votes`");
@@ -492,7 +496,7 @@ mod tests {
         };
         assert_reported(&narrow, Severity::Warning, "would never be ordered");
         let old = Snapshot {
-            lacks: Some("from block 20 onwards: version 2 of `asset`".to_owned()),
+            missing_feature: Some("from block 20 onwards: version 2 of `asset`".to_owned()),
             ..good()
         };
         assert_reported(&old, Severity::Warning, "from block 20 onwards");

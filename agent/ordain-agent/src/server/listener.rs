@@ -79,9 +79,9 @@ impl Serve for Services {
         request: Request<RequestBody>,
         _peer: &Peer,
     ) -> impl Future<Output = Response<Body>> + Send {
-        let answer = self.routes.clone().oneshot(request);
+        let reply = self.routes.clone().oneshot(request);
         async move {
-            match answer.await {
+            match reply.await {
                 Ok(response) => sanitized(response),
                 Err(never) => match never {},
             }
@@ -133,7 +133,7 @@ pub(super) async fn start(
             .hint("another agent may be using this address; set API.ListenAddress to a different port")
     };
     let bound = bind(&settings.listen).await.map_err(failed)?;
-    let bounds = Bounds::of(&LIMITS, Counter::default());
+    let bounds = Bounds::from_limits(&LIMITS, Counter::default());
     let incoming = Incoming::bounded(bound, acceptor.clone(), bounds).map_err(failed)?;
     let address = incoming.local_addr();
     let http2 = Http2 {

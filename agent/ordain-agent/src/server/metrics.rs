@@ -147,7 +147,7 @@ impl Metrics {
         self.height.with(&[name]).set_count(position.height);
         self.beat.with(&[name]).set_count(position.beat);
         self.differs.with(&[name]).set_flag(position.difference.is_some());
-        if let Ok(snapshot) = Snapshot::of(channel) {
+        if let Ok(snapshot) = Snapshot::from_channel(channel) {
             self.behind.with(&[name]).set_count(snapshot.behind());
             let urgent = snapshot.contracts.iter().filter(|contract| contract.is_urgent);
             self.urgent.with(&[name]).set_count(urgent.count());

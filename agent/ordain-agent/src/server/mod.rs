@@ -166,7 +166,7 @@ async fn start_operations(
     let options = ListenerOptions {
         listen: settings.listen.clone(),
         tls: settings.tls.clone(),
-        handshake_time_max: HANDSHAKE_TIMEOUT,
+        handshake_timeout: HANDSHAKE_TIMEOUT,
         limits: LIMITS,
     };
     let started = Operations::start(options, Arc::clone(watched) as _, logging).await;

@@ -20,7 +20,7 @@ const PAGE_RECORDS_MAX: usize = 1000;
 /// Size limit of a response, well below the 4 MiB that clients accept. A response always has at least one record.
 const PAGE_BYTES: usize = 1 << 20;
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 pub(super) struct Service {
     pub(super) channels: Arc<Channels>,
@@ -40,7 +40,10 @@ impl Service {
 
 #[tonic::async_trait]
 impl Modules for Service {
-    async fn submit_message(&self, request: Request<SubmitMessageRequest>) -> Answer<SubmitMessageResponse> {
+    async fn submit_message(
+        &self,
+        request: Request<SubmitMessageRequest>,
+    ) -> RpcResult<SubmitMessageResponse> {
         let request = request.into_inner();
         let member = &self.channels.get(&request.channel)?.member;
         let code = member.submit_message(&request.module, &request.data).await;
@@ -48,7 +51,7 @@ impl Modules for Service {
         Ok(Response::new(SubmitMessageResponse { code }))
     }
 
-    async fn get_module_record(&self, request: Request<GetModuleRecordRequest>) -> Answer<ModuleRecord> {
+    async fn get_module_record(&self, request: Request<GetModuleRecordRequest>) -> RpcResult<ModuleRecord> {
         let GetModuleRecordRequest { channel, module, key } = request.into_inner();
         let value = self.member_with(&channel, &module)?.module_record(&module, &key);
         let missing = || Status::not_found(format!("`{module}` has no record '{}'", key.escape_ascii()));
@@ -59,7 +62,7 @@ impl Modules for Service {
     async fn list_module_records(
         &self,
         request: Request<ListModuleRecordsRequest>,
-    ) -> Answer<ListModuleRecordsResponse> {
+    ) -> RpcResult<ListModuleRecordsResponse> {
         let request = request.into_inner();
         let member = self.member_with(&request.channel, &request.module)?;
         let records = member.module_records(&request.module, &request.prefix, &request.first);

@@ -27,7 +27,7 @@ impl AgentProbe {
     }
 
     /// Builds the readiness response. The findings are included only for known clients.
-    fn answer(&self, is_known: bool) -> Response {
+    fn response(&self, is_known: bool) -> Response {
         let Some(channels) = self.channels.get() else {
             let body = json!({"status": "starting"});
             return reply::json(StatusCode::SERVICE_UNAVAILABLE, &body, "\n");
@@ -52,7 +52,7 @@ impl AgentProbe {
 fn findings(channels: &Channels) -> Vec<Finding> {
     let running = channels
         .running()
-        .flat_map(|(name, channel)| match Snapshot::of(channel) {
+        .flat_map(|(name, channel)| match Snapshot::from_channel(channel) {
             Ok(snapshot) => snapshot.findings(name),
             Err(error) => vec![Finding::problem(
                 format!("channel {name}"),
@@ -75,6 +75,6 @@ impl Program for AgentProbe {
     }
 
     fn ready(self: Arc<Self>, _query: String, is_known: bool) -> BoxFuture<'static, Response> {
-        async move { self.answer(is_known) }.boxed()
+        async move { self.response(is_known) }.boxed()
     }
 }

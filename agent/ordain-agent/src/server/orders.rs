@@ -71,8 +71,8 @@ fn repeated(
     (to, amount, note): (&str, u64, &str),
 ) -> Option<member::OpenOrder> {
     let is_same = |open: &member::OpenOrder| {
-        let is_alike = open.kind == kind && open.asset == asset && open.to == to;
-        is_alike && open.note == note && (!note.is_empty() || open.amount == amount)
+        let is_same_order = open.kind == kind && open.asset == asset && open.to == to;
+        is_same_order && open.note == note && (!note.is_empty() || open.amount == amount)
     };
     open.into_iter().find(is_same)
 }

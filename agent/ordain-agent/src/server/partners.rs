@@ -17,7 +17,7 @@ pub(crate) struct PartnersStatus {
 }
 
 impl PartnersStatus {
-    pub(super) fn of(payments: &Payments) -> Self {
+    pub(super) fn from_payments(payments: &Payments) -> Self {
         Self {
             copies: payments.closed_as_copies(),
             other_agents: payments.other_agents(),
@@ -26,9 +26,12 @@ impl PartnersStatus {
         }
     }
 
-    pub(super) fn findings(&self, place: &str) -> Vec<Finding> {
-        let others = self.other_agents.iter().map(|other| of_other(place, other));
-        let guards = self.guards.iter().map(|guard| of_guard(place, guard));
+    pub(super) fn findings(&self, location: &str) -> Vec<Finding> {
+        let others = self
+            .other_agents
+            .iter()
+            .map(|other| other_agent_finding(location, other));
+        let guards = self.guards.iter().map(|guard| guard_finding(location, guard));
         let copies = self.copies.iter().map(|partner| {
             let what = format!(
                 "the agent's records of a payment channel with {partner} came from a backup or an old copy; \
@@ -38,19 +41,19 @@ impl PartnersStatus {
                 "run ordain-agent payment open {partner} ASSET --own AMOUNT to open a new payment channel \
                  now; the old one will be paid out when its dispute window ends"
             );
-            Finding::warning(place, what, next)
+            Finding::warning(location, what, next)
         });
         let unguarded = self.only_guards.iter().map(|partner| {
             let what = format!(
                 "the only guard is {partner} itself, so payment channels with {partner} are unguarded while this agent is offline"
             );
-            Finding::warning(place, what, "add an agent of another organisation to Channel.Guards")
+            Finding::warning(location, what, "add an agent of another organisation to Channel.Guards")
         });
         others.chain(guards).chain(copies).chain(unguarded).collect()
     }
 }
 
-fn of_other(place: &str, other: &OtherAgent) -> Finding {
+fn other_agent_finding(location: &str, other: &OtherAgent) -> Finding {
     let OtherAgent { partner, address, .. } = other;
     let next = "one of the two agents is running on a copy or backup of the other's folder: stop that agent";
     if other.is_refused {
@@ -58,22 +61,22 @@ fn of_other(place: &str, other: &OtherAgent) -> Finding {
             "another agent with this account's key is connected to {partner} from {address}; this agent will \
              not make payments or close channels with that partner"
         );
-        return Finding::problem(place, what, next);
+        return Finding::problem(location, what, next);
     }
     let what = format!(
         "another agent with this account's key tried to connect to {partner} from {address}, and was refused"
     );
-    Finding::warning(place, what, next)
+    Finding::warning(location, what, next)
 }
 
-fn of_guard(place: &str, trouble: &GuardTrouble) -> Finding {
-    let GuardTrouble { guard, reason, .. } = trouble;
+fn guard_finding(location: &str, problem: &GuardTrouble) -> Finding {
+    let GuardTrouble { guard, reason, .. } = problem;
     let what = format!("the guard {guard} is rejecting this agent's states: {reason}");
     let next = "fix the reported cause; see docs/services/settings.md for how to configure guards";
-    if trouble.holds_up {
-        return Finding::problem(place, format!("payments are blocked because {what}"), next);
+    if problem.holds_up {
+        return Finding::problem(location, format!("payments are blocked because {what}"), next);
     }
-    Finding::warning(place, what, next)
+    Finding::warning(location, what, next)
 }
 
 #[cfg(test)]

@@ -180,8 +180,8 @@ mod tests {
 
     #[test]
     fn every_payment_in_rejected_message_gets_the_error() {
-        let answer = refused(2, "no such payment channel");
-        let errors = answer.results.iter().map(|result| result.error.as_str());
+        let response = refused(2, "no such payment channel");
+        let errors = response.results.iter().map(|result| result.error.as_str());
         assert_eq!(errors.collect::<Vec<_>>(), ["no such payment channel"; 2]);
     }
 }

@@ -99,7 +99,7 @@ fn pending(channel: &Channel, info: &PaymentChannelInfo) -> Vec<Payment> {
             reference: pay.reference,
         }
     });
-    resumed.chain(channel.pending.of(&info.id)).collect()
+    resumed.chain(channel.pending.in_channel(&info.id)).collect()
 }
 
 fn balances(assets: Vec<AssetBalance>) -> Vec<PaymentChannelBalance> {

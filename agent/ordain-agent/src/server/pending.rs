@@ -26,7 +26,7 @@ struct Entries {
 
 impl PendingPayments {
     /// Returns the pending payments in the payment channel `id`.
-    pub(super) fn of(&self, id: &Bytes) -> Vec<Payment> {
+    pub(super) fn in_channel(&self, id: &Bytes) -> Vec<Payment> {
         let entries = self.0.lock();
         let own = entries.payments.values().filter(|(channel, _)| channel == id);
         own.map(|(_, payment)| payment.clone()).collect()
@@ -104,17 +104,17 @@ mod tests {
     async fn abandoned_payment_is_listed_until_it_completes() {
         let pending = Arc::<PendingPayments>::default();
         pending.track(ID, Payment::default(), async {}.boxed()).await;
-        assert_eq!(pending.of(&ID), []);
+        assert_eq!(pending.in_channel(&ID), []);
 
-        let (answer, paying) = oneshot::channel::<()>();
+        let (response, paying) = oneshot::channel::<()>();
         let call = pending.track(ID, Payment::default(), paying.boxed());
         assert!(call.now_or_never().is_none());
-        assert_eq!(pending.of(&ID), [Payment::default()]);
-        assert_eq!(pending.of(&Bytes::from_static(b"other")), []);
+        assert_eq!(pending.in_channel(&ID), [Payment::default()]);
+        assert_eq!(pending.in_channel(&Bytes::from_static(b"other")), []);
 
-        answer.send(()).expect("the payment is still running");
+        response.send(()).expect("the payment is still running");
         yield_now().await;
-        assert_eq!(pending.of(&ID), []);
+        assert_eq!(pending.in_channel(&ID), []);
     }
 
     #[tokio::test]
@@ -124,6 +124,6 @@ mod tests {
             let endless = std::future::pending::<()>().boxed();
             pending.track(ID, Payment::default(), endless).now_or_never();
         }
-        assert_eq!(pending.of(&ID).len(), PENDING_MAX);
+        assert_eq!(pending.in_channel(&ID).len(), PENDING_MAX);
     }
 }

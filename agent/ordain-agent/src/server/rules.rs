@@ -39,7 +39,7 @@ pub(super) fn findings(member: &Member, channel: &str) -> Result<Vec<Finding>, S
 }
 
 impl RulesStatus {
-    fn findings(&self, place: &str) -> Vec<Finding> {
+    fn findings(&self, location: &str) -> Vec<Finding> {
         let mut findings = Vec::new();
         if let Some(number) = self.replayable_order {
             let what = format!(
@@ -48,7 +48,7 @@ impl RulesStatus {
             );
             let next = "transfer a small amount to the account so that the agent can void the order. Check the \
                  statement before you repeat the order";
-            findings.push(Finding::warning(place, what, next));
+            findings.push(Finding::warning(location, what, next));
         }
         if let Some(millis) = self.voter_change_ms {
             let what = format!(
@@ -57,20 +57,20 @@ impl RulesStatus {
             );
             let next = "review the change with ordain-agent setup show and ordain-agent events --module resolution; if \
                  you do not trust it, close your payment channels and redeem your funds before it takes effect";
-            findings.push(Finding::warning(place, what, next));
+            findings.push(Finding::warning(location, what, next));
         }
         if self.has_short_voter_delay {
             let what = "the setup's voter_delay is less than an hour, so the escrow's voters can be replaced before \
                  members can redeem their funds";
             let next = "have the administrators sign a setup with a longer resolution.voter_delay";
-            findings.push(Finding::warning(place, what, next));
+            findings.push(Finding::warning(location, what, next));
         }
         if self.bookings_from > 0 {
             let what = format!(
                 "statements are complete from block {} onwards",
                 self.bookings_from
             );
-            findings.push(Finding::ok(place, what));
+            findings.push(Finding::ok(location, what));
         }
         findings
     }

@@ -39,7 +39,7 @@ const NEXT_SETUP: &[u8] = b"next";
 /// Maximum number of messages per call that are processed concurrently. gRPC flow control holds back the rest.
 const CONCURRENT_MESSAGES_MAX: usize = 16;
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 pub(super) struct Service {
     pub(super) channels: Arc<Channels>,
@@ -67,11 +67,11 @@ impl Agent for Service {
     type ReadEventsStream = BoxStream<'static, Result<ReadEventsResponse, Status>>;
     type ReadRecordsStream = BoxStream<'static, Result<ReadRecordsResponse, Status>>;
 
-    async fn get_status(&self, _request: Request<GetStatusRequest>) -> Answer<GetStatusResponse> {
-        status::of(&self.channels).map(Response::new)
+    async fn get_status(&self, _request: Request<GetStatusRequest>) -> RpcResult<GetStatusResponse> {
+        status::collect(&self.channels).map(Response::new)
     }
 
-    async fn get_setup(&self, request: Request<ChannelRequest>) -> Answer<GetSetupResponse> {
+    async fn get_setup(&self, request: Request<ChannelRequest>) -> RpcResult<GetSetupResponse> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         let replica = channel.member.replica();
         let read = replica.read(|state| {
@@ -86,7 +86,7 @@ impl Agent for Service {
         }))
     }
 
-    async fn submit_setup(&self, request: Request<SubmitSetupRequest>) -> Answer<Done> {
+    async fn submit_setup(&self, request: Request<SubmitSetupRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let channel = self.channels.get(&request.channel)?;
         let setup = request
@@ -107,7 +107,7 @@ impl Agent for Service {
         Ok(response)
     }
 
-    async fn list_assets(&self, request: Request<ChannelRequest>) -> Answer<ListAssetsResponse> {
+    async fn list_assets(&self, request: Request<ChannelRequest>) -> RpcResult<ListAssetsResponse> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         let assets = channel.member.replica().read(|state| {
             let assets = setup::current(state).assets.into_iter();
@@ -137,7 +137,7 @@ impl Agent for Service {
         }))
     }
 
-    async fn issue(&self, request: Request<IssueRequest>) -> Answer<Done> {
+    async fn issue(&self, request: Request<IssueRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let member = &self.channels.get(&request.channel)?.member;
         let to = match request.account.as_str() {
@@ -151,7 +151,7 @@ impl Agent for Service {
         orders::done(member, Kind::Issue, &asset, member.issue(&asset, to, amount)).await
     }
 
-    async fn transfer(&self, request: Request<TransferRequest>) -> Answer<Done> {
+    async fn transfer(&self, request: Request<TransferRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let member = &self.channels.get(&request.channel)?.member;
         let to = orders::recipient(member, "to", &request.to, request.known_only)?;
@@ -165,7 +165,7 @@ impl Agent for Service {
         orders::done(member, Kind::Spend, &asset, order).await
     }
 
-    async fn redeem(&self, request: Request<RedeemRequest>) -> Answer<Done> {
+    async fn redeem(&self, request: Request<RedeemRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let member = &self.channels.get(&request.channel)?.member;
         let next = member.replica().position().borrow().height;
@@ -180,19 +180,22 @@ impl Agent for Service {
         orders::done(member, Kind::Spend, &request.asset, order).await
     }
 
-    async fn list_open_orders(&self, request: Request<ChannelRequest>) -> Answer<ListOpenOrdersResponse> {
+    async fn list_open_orders(&self, request: Request<ChannelRequest>) -> RpcResult<ListOpenOrdersResponse> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         Ok(Response::new(orders::list(&channel.member)))
     }
 
-    async fn take_back_order(&self, request: Request<TakeBackOrderRequest>) -> Answer<TakeBackOrderResponse> {
+    async fn take_back_order(
+        &self,
+        request: Request<TakeBackOrderRequest>,
+    ) -> RpcResult<TakeBackOrderResponse> {
         let request = request.into_inner();
         let member = &self.channels.get(&request.channel)?.member;
         let is_taken_back = member.take_back(&request.id).await;
         Ok(Response::new(TakeBackOrderResponse { is_taken_back }))
     }
 
-    async fn list_balances(&self, request: Request<ListBalancesRequest>) -> Answer<ListBalancesResponse> {
+    async fn list_balances(&self, request: Request<ListBalancesRequest>) -> RpcResult<ListBalancesResponse> {
         let request = request.into_inner();
         let member = &self.channels.get(&request.channel)?.member;
         let account = account(&request.account, member.account())?;
@@ -206,7 +209,7 @@ impl Agent for Service {
     async fn read_statement(
         &self,
         request: Request<ReadStatementRequest>,
-    ) -> Answer<Self::ReadStatementStream> {
+    ) -> RpcResult<Self::ReadStatementStream> {
         let request = request.into_inner();
         let member = self.channels.get(&request.channel)?.member.clone();
         let account = account(&request.account, member.account())?;
@@ -225,7 +228,7 @@ impl Agent for Service {
     async fn open_payment_channel(
         &self,
         request: Request<OpenPaymentChannelRequest>,
-    ) -> Answer<OpenPaymentChannelResponse> {
+    ) -> RpcResult<OpenPaymentChannelResponse> {
         let request = request.into_inner();
         let channel = self.channels.get(&request.channel)?;
         let opening = Opening {
@@ -243,15 +246,15 @@ impl Agent for Service {
         Ok(receipts::attach_change(response, &channel.member, &id))
     }
 
-    async fn pay(&self, request: Request<Streaming<PayRequest>>) -> Answer<Self::PayStream> {
+    async fn pay(&self, request: Request<Streaming<PayRequest>>) -> RpcResult<Self::PayStream> {
         let mut payer = PayCall::new(Arc::clone(&self.channels));
         let requests = request.into_inner();
-        let answers = requests.map(move |request| payer.pay(request));
+        let responses = requests.map(move |request| payer.pay(request));
         // Messages already read from the client get a response even during shutdown.
-        Ok(Response::new(answers.buffered(CONCURRENT_MESSAGES_MAX).boxed()))
+        Ok(Response::new(responses.buffered(CONCURRENT_MESSAGES_MAX).boxed()))
     }
 
-    async fn finish_payment_channel(&self, request: Request<PaymentChannelRequest>) -> Answer<Done> {
+    async fn finish_payment_channel(&self, request: Request<PaymentChannelRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let (channel, id) = (self.channels.get(&request.channel)?, id(&request.id)?);
         channel.member.payments().finish(&id).await.map_err(failed)?;
@@ -262,7 +265,7 @@ impl Agent for Service {
         ))
     }
 
-    async fn close_payment_channel(&self, request: Request<PaymentChannelRequest>) -> Answer<Done> {
+    async fn close_payment_channel(&self, request: Request<PaymentChannelRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let (channel, id) = (self.channels.get(&request.channel)?, id(&request.id)?);
         let payments = channel.member.payments();
@@ -282,7 +285,7 @@ impl Agent for Service {
     async fn list_payment_channels(
         &self,
         request: Request<ChannelRequest>,
-    ) -> Answer<ListPaymentChannelsResponse> {
+    ) -> RpcResult<ListPaymentChannelsResponse> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         Ok(Response::new(ListPaymentChannelsResponse {
             payment_channels: payments::list(channel),
@@ -292,12 +295,12 @@ impl Agent for Service {
     async fn request_payment(
         &self,
         request: Request<RequestPaymentRequest>,
-    ) -> Answer<RequestPaymentResponse> {
+    ) -> RpcResult<RequestPaymentResponse> {
         let invoice = payments::request(&self.channels, request.get_ref()).await;
         invoice.map(Response::new)
     }
 
-    async fn pay_invoice(&self, request: Request<PayInvoiceRequest>) -> Answer<PayInvoiceResponse> {
+    async fn pay_invoice(&self, request: Request<PayInvoiceRequest>) -> RpcResult<PayInvoiceResponse> {
         let receipt = payments::pay_invoice(&self.channels, request.get_ref()).await;
         receipt.map(Response::new)
     }
@@ -305,49 +308,52 @@ impl Agent for Service {
     async fn open_sub_channel(
         &self,
         request: Request<OpenSubChannelRequest>,
-    ) -> Answer<OpenSubChannelResponse> {
+    ) -> RpcResult<OpenSubChannelResponse> {
         let opened = payments::open_sub(&self.channels, request.get_ref()).await;
         opened.map(Response::new)
     }
 
-    async fn settle_sub_channel(&self, request: Request<SubChannelRequest>) -> Answer<Done> {
+    async fn settle_sub_channel(&self, request: Request<SubChannelRequest>) -> RpcResult<Done> {
         let settled = payments::settle_sub(&self.channels, request.get_ref()).await;
         settled.map(Response::new)
     }
 
-    async fn watch_payments(&self, request: Request<ChannelRequest>) -> Answer<Self::WatchPaymentsStream> {
+    async fn watch_payments(&self, request: Request<ChannelRequest>) -> RpcResult<Self::WatchPaymentsStream> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         Ok(self.stream(streams::payments(channel.member.payments().received())))
     }
 
-    async fn read_payments(&self, request: Request<ReadPaymentsRequest>) -> Answer<Self::ReadPaymentsStream> {
+    async fn read_payments(
+        &self,
+        request: Request<ReadPaymentsRequest>,
+    ) -> RpcResult<Self::ReadPaymentsStream> {
         let request = request.into_inner();
         let channel = self.channels.get(&request.channel)?;
         let payments = channel.member.payments().clone();
         Ok(self.stream(streams::received(payments, request)))
     }
 
-    async fn read_events(&self, request: Request<ReadEventsRequest>) -> Answer<Self::ReadEventsStream> {
+    async fn read_events(&self, request: Request<ReadEventsRequest>) -> RpcResult<Self::ReadEventsStream> {
         let request = request.into_inner();
         let channel = self.channels.get(&request.channel)?;
         Ok(self.stream(streams::events(channel.member.replica().clone(), request)))
     }
 
-    async fn read_records(&self, request: Request<ChannelRequest>) -> Answer<Self::ReadRecordsStream> {
+    async fn read_records(&self, request: Request<ChannelRequest>) -> RpcResult<Self::ReadRecordsStream> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         let now = channel.member.records().view().map_err(failed)?;
         // This stream is not cut off on shutdown, because an incomplete backup could be mistaken for a complete one.
         Ok(Response::new(streams::records(now)))
     }
 
-    async fn list_contracts(&self, request: Request<ChannelRequest>) -> Answer<ListContractsResponse> {
+    async fn list_contracts(&self, request: Request<ChannelRequest>) -> RpcResult<ListContractsResponse> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         contracts::list(&channel.member).map(Response::new)
     }
 }
 
 /// The response for a message that is in a block.
-fn done<E: std::fmt::Display>(result: Result<services::Code, E>) -> Answer<Done> {
+fn done<E: std::fmt::Display>(result: Result<services::Code, E>) -> RpcResult<Done> {
     accept(result.map_err(failed)?)?;
     Ok(Response::new(Done {}))
 }

@@ -10,7 +10,7 @@ use crate::api::v1;
 use crate::refusal::failed;
 
 /// The status of all channels.
-pub(super) fn of(channels: &Channels) -> Result<v1::GetStatusResponse, Status> {
+pub(super) fn collect(channels: &Channels) -> Result<v1::GetStatusResponse, Status> {
     let running = channels.running().map(|(name, channel)| {
         let mut status = running(name, channel)?;
         status
@@ -34,7 +34,7 @@ pub(super) fn of(channels: &Channels) -> Result<v1::GetStatusResponse, Status> {
 }
 
 fn running(name: &str, channel: &Channel) -> Result<v1::ChannelStatus, Status> {
-    let snapshot = Snapshot::of(channel).map_err(failed)?;
+    let snapshot = Snapshot::from_channel(channel).map_err(failed)?;
     let member = &channel.member;
     let position = member.replica().position().borrow().clone();
     let digests = member.replica().beat_digests().into_iter();

@@ -15,7 +15,7 @@ use crate::api::v1::{self, Done, swaps_server};
 use crate::format::short;
 use crate::refusal::failed;
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 pub(super) struct Service {
     pub(super) channels: Arc<Channels>,
@@ -40,7 +40,7 @@ impl swaps_server::Swaps for Service {
     async fn open_swap_channel(
         &self,
         request: Request<v1::OpenSwapChannelRequest>,
-    ) -> Answer<v1::OpenSwapChannelResponse> {
+    ) -> RpcResult<v1::OpenSwapChannelResponse> {
         let request = request.into_inner();
         let opening = SwapOpening {
             partner: request.partner,
@@ -56,12 +56,12 @@ impl swaps_server::Swaps for Service {
     async fn list_swap_channels(
         &self,
         _request: Request<v1::ListSwapChannelsRequest>,
-    ) -> Answer<v1::ListSwapChannelsResponse> {
+    ) -> RpcResult<v1::ListSwapChannelsResponse> {
         let swap_channels = self.swaps()?.list().into_iter().map(to_api).collect();
         Ok(Response::new(v1::ListSwapChannelsResponse { swap_channels }))
     }
 
-    async fn offer_exchange(&self, request: Request<v1::OfferExchangeRequest>) -> Answer<Done> {
+    async fn offer_exchange(&self, request: Request<v1::OfferExchangeRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         if request.valid_for_ms == 0 {
             return Err(Status::invalid_argument("valid_for_ms must be greater than 0"));
@@ -74,14 +74,14 @@ impl swaps_server::Swaps for Service {
     async fn accept_exchange(
         &self,
         request: Request<v1::AcceptExchangeRequest>,
-    ) -> Answer<v1::AcceptExchangeResponse> {
+    ) -> RpcResult<v1::AcceptExchangeResponse> {
         let request = request.into_inner();
         let (id, exchange) = (id(&request.id)?, read_exchange(request.exchange)?);
         let version = self.swaps()?.accept(&id, &exchange).await.map_err(status)?;
         Ok(Response::new(v1::AcceptExchangeResponse { version }))
     }
 
-    async fn withdraw_offer(&self, request: Request<v1::SwapChannelRequest>) -> Answer<Done> {
+    async fn withdraw_offer(&self, request: Request<v1::SwapChannelRequest>) -> RpcResult<Done> {
         let withdrawn = self.swaps()?.withdraw(&id(&request.get_ref().id)?).await;
         if matches!(withdrawn, Ok(false)) {
             return Err(Status::not_found(
@@ -92,12 +92,12 @@ impl swaps_server::Swaps for Service {
         done(withdrawn.map(drop))
     }
 
-    async fn finish_swap_channel(&self, request: Request<v1::SwapChannelRequest>) -> Answer<Done> {
+    async fn finish_swap_channel(&self, request: Request<v1::SwapChannelRequest>) -> RpcResult<Done> {
         let id = id(&request.get_ref().id)?;
         Ok(self.with_receipts(done(self.swaps()?.finish(&id).await)?, &id))
     }
 
-    async fn close_swap_channel(&self, request: Request<v1::SwapChannelRequest>) -> Answer<Done> {
+    async fn close_swap_channel(&self, request: Request<v1::SwapChannelRequest>) -> RpcResult<Done> {
         done(self.swaps()?.close(&id(&request.get_ref().id)?).await)
     }
 }
@@ -127,7 +127,7 @@ pub(super) fn warnings(channels: &Channels, name: &str) -> Vec<Finding> {
     warnings.collect()
 }
 
-fn done(result: Result<(), SwapError>) -> Answer<Done> {
+fn done(result: Result<(), SwapError>) -> RpcResult<Done> {
     result.map(|()| Response::new(Done {})).map_err(status)
 }
 

@@ -23,7 +23,7 @@ use crate::refusal::{accept, failed};
 /// Maximum number of resolutions per response, which keeps it well below the 4 MiB that clients accept.
 const LISTED_MAX: usize = 1000;
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 pub(super) struct Service {
     pub(super) channels: Arc<Channels>,
@@ -40,7 +40,7 @@ impl Votes for Service {
     async fn list_resolutions(
         &self,
         request: Request<v1::ChannelRequest>,
-    ) -> Answer<v1::ListResolutionsResponse> {
+    ) -> RpcResult<v1::ListResolutionsResponse> {
         let member = self.member(&request.get_ref().channel)?;
         let mut found = member.listeners().find("", LISTED_MAX + 1).map_err(failed)?;
         let are_more = found.len() > LISTED_MAX;
@@ -55,14 +55,14 @@ impl Votes for Service {
         }))
     }
 
-    async fn get_resolution(&self, request: Request<v1::ResolutionRequest>) -> Answer<v1::Resolution> {
+    async fn get_resolution(&self, request: Request<v1::ResolutionRequest>) -> RpcResult<v1::Resolution> {
         let request = request.into_inner();
         let member = self.member(&request.channel)?;
         let info = find(member, &request.id)?;
         Ok(Response::new(to_api(info, member.organisation())))
     }
 
-    async fn vote(&self, request: Request<v1::VoteRequest>) -> Answer<v1::Resolution> {
+    async fn vote(&self, request: Request<v1::VoteRequest>) -> RpcResult<v1::Resolution> {
         let request = request.into_inner();
         let member = self.member(&request.channel)?;
         check_seat(member)?;
@@ -76,7 +76,7 @@ impl Votes for Service {
         Ok(Response::new(to_api(find(member, &id)?, member.organisation())))
     }
 
-    async fn take_back_vote(&self, request: Request<v1::ResolutionRequest>) -> Answer<v1::Done> {
+    async fn take_back_vote(&self, request: Request<v1::ResolutionRequest>) -> RpcResult<v1::Done> {
         let request = request.into_inner();
         let member = self.member(&request.channel)?;
         let info = find(member, &request.id)?;
@@ -91,7 +91,7 @@ impl Votes for Service {
         Ok(Response::new(v1::Done {}))
     }
 
-    async fn list_voters(&self, request: Request<v1::ChannelRequest>) -> Answer<v1::ListVotersResponse> {
+    async fn list_voters(&self, request: Request<v1::ChannelRequest>) -> RpcResult<v1::ListVotersResponse> {
         let member = self.member(&request.get_ref().channel)?;
         let voters = voters(member).map_err(failed)?.into_iter();
         let voters = voters.map(|(organisation, voter)| v1::Voter {
@@ -106,7 +106,7 @@ impl Votes for Service {
         }))
     }
 
-    async fn get_value(&self, request: Request<v1::GetValueRequest>) -> Answer<v1::GetValueResponse> {
+    async fn get_value(&self, request: Request<v1::GetValueRequest>) -> RpcResult<v1::GetValueResponse> {
         let request = request.into_inner();
         let replica = self.member(&request.channel)?.replica();
         let record = replica.read(|state| resolution::kv(state, &request.key));
@@ -117,13 +117,13 @@ impl Votes for Service {
         }))
     }
 
-    async fn get_escrow(&self, request: Request<v1::GetEscrowRequest>) -> Answer<v1::Escrow> {
+    async fn get_escrow(&self, request: Request<v1::GetEscrowRequest>) -> RpcResult<v1::Escrow> {
         let request = request.into_inner();
         let member = self.member(&request.channel)?;
         escrow(member, &request.asset).map(Response::new)
     }
 
-    async fn bring_signature(&self, request: Request<v1::BringSignatureRequest>) -> Answer<v1::Done> {
+    async fn bring_signature(&self, request: Request<v1::BringSignatureRequest>) -> RpcResult<v1::Done> {
         let request = request.into_inner();
         let member = self.member(&request.channel)?;
         let name = format!(
@@ -150,7 +150,7 @@ impl Votes for Service {
     async fn list_listeners(
         &self,
         request: Request<v1::ChannelRequest>,
-    ) -> Answer<v1::ListListenersResponse> {
+    ) -> RpcResult<v1::ListListenersResponse> {
         let listeners = self.member(&request.get_ref().channel)?.listeners();
         Ok(Response::new(v1::ListListenersResponse {
             listeners: listeners.states().into_iter().map(listener).collect(),

@@ -35,7 +35,7 @@ use crate::refusal::{accept, failed};
 /// Maximum number of watched payment channels per ordering channel. Equals a guard's limit per organisation.
 const WATCHED_MAX: usize = 100_000;
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 pub(super) struct Service {
     channels: Arc<Channels>,
@@ -74,7 +74,10 @@ impl Watcher for Service {
     type ListWatchedStream = BoxStream<'static, Result<WatchedChannel, Status>>;
     type ReadWatchedEventsStream = BoxStream<'static, Result<WatchedEvent, Status>>;
 
-    async fn start_watching(&self, request: Request<StartWatchingRequest>) -> Answer<StartWatchingResponse> {
+    async fn start_watching(
+        &self,
+        request: Request<StartWatchingRequest>,
+    ) -> RpcResult<StartWatchingResponse> {
         let request = request.into_inner();
         let watcher = self.member(&request.channel)?.watcher();
         let first = SignedState {
@@ -100,7 +103,7 @@ impl Watcher for Service {
         Ok(Response::new(StartWatchingResponse { id }))
     }
 
-    async fn publish_state(&self, request: Request<PublishStateRequest>) -> Answer<Done> {
+    async fn publish_state(&self, request: Request<PublishStateRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let id = id(&request.id)?;
         let state = request.state.ok_or_else(|| missing("state"))?;
@@ -115,7 +118,7 @@ impl Watcher for Service {
         })
     }
 
-    async fn publish_preimage(&self, request: Request<PublishPreimageRequest>) -> Answer<Done> {
+    async fn publish_preimage(&self, request: Request<PublishPreimageRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let (watcher, id) = (self.member(&request.channel)?.watcher(), id(&request.id)?);
         let preimage = <[u8; 32]>::try_from(&request.preimage[..]).map_err(|_| {
@@ -127,7 +130,7 @@ impl Watcher for Service {
         published(watcher.preimage(Ct::new(), id, preimage).await)
     }
 
-    async fn stop_watching(&self, request: Request<WatchedRequest>) -> Answer<Done> {
+    async fn stop_watching(&self, request: Request<WatchedRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let id = id(&request.id)?;
         let stopped = match self.multi_ledger_for(&id) {
@@ -144,7 +147,7 @@ impl Watcher for Service {
         Ok(Response::new(Done {}))
     }
 
-    async fn list_watched(&self, request: Request<ChannelRequest>) -> Answer<Self::ListWatchedStream> {
+    async fn list_watched(&self, request: Request<ChannelRequest>) -> RpcResult<Self::ListWatchedStream> {
         let watcher = self.member(&request.get_ref().channel)?.watcher();
         let channels = stream::unfold((watcher, Bytes::new()), |(watcher, last)| async move {
             let kept = watcher.kept_after(&last).await?;
@@ -163,7 +166,7 @@ impl Watcher for Service {
     async fn read_watched_events(
         &self,
         request: Request<ReadWatchedEventsRequest>,
-    ) -> Answer<Self::ReadWatchedEventsStream> {
+    ) -> RpcResult<Self::ReadWatchedEventsStream> {
         let request = request.into_inner();
         let id = id(&request.id)?;
         if let Some(watcher) = self.multi_ledger_for(&id) {
@@ -196,7 +199,7 @@ impl Watcher for Service {
         Ok(Response::new(until_stopped(events, &self.stop)))
     }
 
-    async fn open_watched(&self, request: Request<OpenWatchedRequest>) -> Answer<Done> {
+    async fn open_watched(&self, request: Request<OpenWatchedRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let (id, leader, follower) = (id(&request.id)?, request.leader, request.follower);
         let code = if let Some(watcher) = self.multi_ledger_for(&id) {
@@ -213,7 +216,7 @@ impl Watcher for Service {
         Ok(Response::new(Done {}))
     }
 
-    async fn close_watched(&self, request: Request<CloseWatchedRequest>) -> Answer<Done> {
+    async fn close_watched(&self, request: Request<CloseWatchedRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let id = id(&request.id)?;
         let code = if let Some(watcher) = self.multi_ledger_for(&id) {
@@ -230,7 +233,7 @@ impl Watcher for Service {
         Ok(Response::new(Done {}))
     }
 
-    async fn move_watched(&self, request: Request<MoveWatchedRequest>) -> Answer<Done> {
+    async fn move_watched(&self, request: Request<MoveWatchedRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let signed = Move {
             id: id(&request.id)?,
@@ -246,7 +249,7 @@ impl Watcher for Service {
     async fn start_watching_multi_ledger(
         &self,
         request: Request<StartWatchingMultiLedgerRequest>,
-    ) -> Answer<StartWatchingResponse> {
+    ) -> RpcResult<StartWatchingResponse> {
         let request = request.into_inner();
         let first = MultiLedgerState {
             params: request.params.ok_or_else(|| missing("params"))?,
@@ -271,7 +274,7 @@ impl Watcher for Service {
     async fn list_watched_multi_ledger(
         &self,
         _request: Request<ListWatchedMultiLedgerRequest>,
-    ) -> Answer<ListWatchedMultiLedgerResponse> {
+    ) -> RpcResult<ListWatchedMultiLedgerResponse> {
         let watched = self.multi_ledger()?.list().into_iter();
         let channels = watched.map(|(id, watched)| WatchedMultiLedgerChannel {
             id: hex::encode(id),
@@ -368,7 +371,7 @@ fn not_watched(error: &WatchError) -> Status {
     }
 }
 
-fn published(result: Result<(), PublishError>) -> Answer<Done> {
+fn published(result: Result<(), PublishError>) -> RpcResult<Done> {
     let Err(error) = result else {
         return Ok(Response::new(Done {}));
     };

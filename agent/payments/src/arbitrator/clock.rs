@@ -56,14 +56,14 @@ struct Waiter {
     lock: Option<Hash>,
     beat: Option<u64>,
     preimages: Vec<Hash>,
-    bell: oneshot::Sender<()>,
+    wake: oneshot::Sender<()>,
 }
 
 /// A one-shot alarm. Also fires for events that occurred between its creation and the wait.
 pub struct Alarm {
     clock: BeatStream,
     number: u64,
-    bell: oneshot::Receiver<()>,
+    wake: oneshot::Receiver<()>,
 }
 
 impl BeatStream {
@@ -78,12 +78,12 @@ impl BeatStream {
     /// Creates an alarm for events of a payment channel, or of one of its locks. Call this before reading the state, so
     /// that no event is missed.
     pub fn listen(&self, channel: &Id, lock: Option<Hash>) -> Alarm {
-        let (bell, ringing) = oneshot::channel();
-        let number = self.0.queue.lock().add(channel, lock, bell);
+        let (wake, ringing) = oneshot::channel();
+        let number = self.0.queue.lock().add(channel, lock, wake);
         Alarm {
             clock: self.clone(),
             number,
-            bell: ringing,
+            wake: ringing,
         }
     }
 
@@ -107,10 +107,10 @@ impl BeatStream {
         mut position: watch::Receiver<Position>,
         mut next: u64,
     ) {
-        let mut learnt = self.0.preimages.changes();
+        let mut added = self.0.preimages.changes();
         loop {
             let beat = position.borrow_and_update().beat;
-            learnt.mark_unchanged();
+            added.mark_unchanged();
             if let Err(error) = self.dispatch_events(&replica, &mut next) {
                 tracing::warn!("cannot read payment channel events, retrying at the next block: {error}");
             }
@@ -118,7 +118,7 @@ impl BeatStream {
             self.0.queue.lock().notify_beat(beat);
             let is_over = tokio::select! {
                 changed = position.changed() => changed.is_err(),
-                changed = learnt.changed() => changed.is_err(),
+                changed = added.changed() => changed.is_err(),
             };
             if is_over {
                 return;
@@ -145,8 +145,8 @@ impl BeatStream {
     fn notify_preimages(&self) {
         let mut queue = self.0.queue.lock();
         let wanted = queue.preimages.iter();
-        let learnt = wanted.filter(|(hash, _)| self.0.preimages.get(hash).is_some());
-        let numbers: Vec<_> = learnt.map(|(_, number)| *number).collect();
+        let revealed = wanted.filter(|(hash, _)| self.0.preimages.get(hash).is_some());
+        let numbers: Vec<_> = revealed.map(|(_, number)| *number).collect();
         queue.wake(numbers);
     }
 }
@@ -171,7 +171,7 @@ impl Alarm {
             .lock()
             .wait(self.number, beat, preimages.clone());
         if !is_time && !preimages.iter().any(is_known) {
-            let _ = (&mut self.bell).await; // the queue outlives all waiters
+            let _ = (&mut self.wake).await; // the queue outlives all waiters
         }
     }
 }
@@ -183,7 +183,7 @@ impl Drop for Alarm {
 }
 
 impl WaitQueue {
-    fn add(&mut self, channel: &Id, lock: Option<Hash>, bell: oneshot::Sender<()>) -> u64 {
+    fn add(&mut self, channel: &Id, lock: Option<Hash>, wake: oneshot::Sender<()>) -> u64 {
         self.last += 1;
         self.channels.insert((channel.clone(), self.last));
         let waiting = Waiter {
@@ -191,7 +191,7 @@ impl WaitQueue {
             lock,
             beat: None,
             preimages: Vec::new(),
-            bell,
+            wake,
         };
         self.waiting.insert(self.last, waiting);
         self.last
@@ -229,7 +229,7 @@ impl WaitQueue {
                 {
                     self.woken += 1;
                 }
-                let _ = waiting.bell.send(()); // the task may have stopped waiting
+                let _ = waiting.wake.send(()); // the task may have stopped waiting
             }
         }
     }

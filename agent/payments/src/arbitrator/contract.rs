@@ -45,7 +45,7 @@ pub enum ChannelStatus {
 /// Snapshot of a payment channel.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct View {
-    pub(super) standing: ChannelStatus,
+    pub(super) status: ChannelStatus,
     pub(super) times: Times,
     /// The default value if the payment channel is not open.
     pub(super) params: Params,
@@ -96,7 +96,7 @@ impl View {
         Self {
             times: Times::read(state, params.window),
             end,
-            standing: match channel.dispute {
+            status: match channel.dispute {
                 _ if params.assets.is_empty() => ChannelStatus::Unopened,
                 None => ChannelStatus::Open,
                 Some(dispute) => ChannelStatus::Disputed(Box::new(dispute)),
@@ -147,7 +147,7 @@ impl Contract {
         if self.is_credited {
             return Action::Upstream;
         }
-        let dispute = match &view.standing {
+        let dispute = match &view.status {
             // The replica is being rebuilt.
             ChannelStatus::Unopened | ChannelStatus::Open => return Action::Wait(None),
             ChannelStatus::Disputed(dispute) => Some(&**dispute),
@@ -256,14 +256,14 @@ pub(super) fn is_in_time(lock: &Lock, revealed: Option<u64>) -> bool {
     revealed.is_some_and(|beat| beat < lock.expiry)
 }
 
-/// The contracts of a payment channel whose registered state is `standing`.
+/// The contracts of a payment channel whose registered state is `registered`.
 ///
 /// `others` are the locks of other states that could have been enforced. The outgoing ones are refunded, so the
 /// matching incoming locks must be cancelled. `newest` holds the states to register in place of an outdated one.
 pub(super) fn contracts(
     id: &Id,
     part: Part,
-    standing: &LedgerState,
+    registered: &LedgerState,
     others: &[Lock],
     newest: Option<Register>,
 ) -> Vec<Contract> {
@@ -279,7 +279,7 @@ pub(super) fn contracts(
         ..contract(ContractKind::Breach, None)
     }));
     let mut hashes = BTreeSet::new();
-    for lock in &standing.locks {
+    for lock in &registered.locks {
         hashes.insert(&lock.hash);
         let kind = if lock.from() == part {
             ContractKind::OutgoingContest

@@ -33,7 +33,7 @@ pub(super) struct Decisions {
     /// Locks whose preimages must be revealed as soon as they are known.
     pub(super) wanted: Vec<Hash>,
     /// The beat of the next check, unless an event triggers one earlier.
-    pub(super) look_at: Option<u64>,
+    pub(super) check_at: Option<u64>,
 }
 
 /// The newest complete ledger state of a payment channel.
@@ -113,7 +113,7 @@ impl Decisions {
     }
 
     fn recheck(&mut self, beat: u64) {
-        self.look_at = Some(self.look_at.map_or(beat, |other| other.min(beat)));
+        self.check_at = Some(self.check_at.map_or(beat, |other| other.min(beat)));
     }
 }
 

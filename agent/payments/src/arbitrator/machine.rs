@@ -156,8 +156,8 @@ mod tests {
             stage: Stage::Disputed,
             ..restored
         };
-        let answered = step(S::BroadcastCommit, &disputed);
-        assert_eq!(answered, Some(Step::Enter(S::ContractClosed)));
+        let responded = step(S::BroadcastCommit, &disputed);
+        assert_eq!(responded, Some(Step::Enter(S::ContractClosed)));
     }
 
     #[test]

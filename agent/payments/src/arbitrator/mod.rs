@@ -215,8 +215,8 @@ impl ChainArbitrator {
     /// Starts supervising all payment channels, including those that were being closed before a restart. Must be called
     /// once, within a runtime.
     pub async fn start(&self, ct: Ct) -> Result<(), ArbError> {
-        let begun = ct.run_until_cancelled(async { self.begin() }).await;
-        begun.unwrap_or(Err(ArbError::Cancelled))
+        let started = ct.run_until_cancelled(async { self.begin() }).await;
+        started.unwrap_or(Err(ArbError::Cancelled))
     }
 
     fn begin(&self) -> Result<(), ArbError> {
@@ -295,7 +295,7 @@ impl ChainArbitrator {
 
     /// Starts supervising a payment channel. Returns after the first check.
     pub async fn watch_new_channel(&self, id: Id) -> Result<(), ArbError> {
-        self.order(&id, Command::Look).await
+        self.order(&id, Command::Check).await
     }
 
     /// Closes a payment channel unilaterally. The decision is durable when this returns.
@@ -306,7 +306,7 @@ impl ChainArbitrator {
     /// Reports that both members have signed a final state. This call is optional, because the arbitrator soon detects
     /// the final state automatically.
     pub async fn notify_cooperative_close(&self, id: Id) -> Result<(), ArbError> {
-        self.order(&id, Command::Look).await
+        self.order(&id, Command::Check).await
     }
 
     /// Replaces the source of a payment channel's states.
@@ -369,11 +369,11 @@ impl ChainArbitrator {
     /// Returns when the command and its direct effects are durable.
     async fn order(&self, id: &Id, order: Command) -> Result<(), ArbError> {
         let orders = self.find(id, |handle| handle.orders.clone())?;
-        let (answer, answered) = oneshot::channel();
+        let (response, responded) = oneshot::channel();
         // The task ends when the payment channel is resolved.
-        let sent = orders.send(Box::new((order, answer))).await;
+        let sent = orders.send(Box::new((order, response))).await;
         sent.map_err(|_| ArbError::Unknown)?;
-        answered.await.unwrap_or(Err(ArbError::Unknown))
+        responded.await.unwrap_or(Err(ArbError::Unknown))
     }
 
     fn find<T>(&self, id: &Id, get: impl FnOnce(&Handle) -> T) -> Result<T, ArbError> {

@@ -100,11 +100,11 @@ impl<'a> ChannelInput<'a> {
 
     /// `log` holds the contracts in the payment channel's log, if there is one.
     fn contracts(mut self, log: Option<&Vec<Contract>>) -> Vec<OpenContract> {
-        if log.is_some() && self.view.standing == ChannelStatus::Unopened {
-            self.view.standing = ChannelStatus::Over; // the log proves that it was once open
+        if log.is_some() && self.view.status == ChannelStatus::Unopened {
+            self.view.status = ChannelStatus::Over; // the log proves that it was once open
         }
         let contracts = log.map_or(&[][..], |log| &log[..]);
-        match &self.view.standing {
+        match &self.view.status {
             ChannelStatus::Unopened => Vec::new(),
             ChannelStatus::Open if log.is_none() => self.locks(),
             ChannelStatus::Open if self.family.as_ref().is_some_and(|family| family.is_unchecked) => self
@@ -116,7 +116,7 @@ impl<'a> ChannelInput<'a> {
             ChannelStatus::Disputed(_) if contracts.is_empty() => {
                 self.balances("the agent checks how the payment channel was closed", true)
             }
-            ChannelStatus::Disputed(_) | ChannelStatus::Over => self.of_log(contracts),
+            ChannelStatus::Disputed(_) | ChannelStatus::Over => self.contracts_from_log(contracts),
         }
     }
 
@@ -181,7 +181,7 @@ impl<'a> ChannelInput<'a> {
     }
 
     /// Contracts of a closed payment channel.
-    fn of_log(&self, contracts: &[Contract]) -> Vec<OpenContract> {
+    fn contracts_from_log(&self, contracts: &[Contract]) -> Vec<OpenContract> {
         let is_breach = contracts
             .iter()
             .any(|contract| contract.kind() == ContractKind::Breach);
@@ -195,8 +195,8 @@ impl<'a> ChannelInput<'a> {
                 None if contract.kind() == ContractKind::Breach => {}
                 None if is_breach => {
                     let next = "an old state was registered; the agent refutes it with the newest one";
-                    let answered = self.balances(next, is_due);
-                    rows.extend(answered.into_iter().map(|row| OpenContract {
+                    let responded = self.balances(next, is_due);
+                    rows.extend(responded.into_iter().map(|row| OpenContract {
                         is_urgent: true,
                         ..row
                     }));
@@ -236,7 +236,7 @@ impl<'a> ChannelInput<'a> {
     fn balances(&self, next: &'static str, is_due: bool) -> Vec<OpenContract> {
         let params = &self.view.params;
         let part = params.part_of(self.parts.key.account()).unwrap_or(Part::Leader);
-        let amounts = match &self.view.standing {
+        let amounts = match &self.view.status {
             ChannelStatus::Disputed(dispute) => shares(dispute, part),
             _ => self.family.as_ref().map(|family| {
                 let balances = newest(family).balances.unwrap_or_default();

@@ -16,7 +16,7 @@ use state::wire::settlement::settlement_message::Kind;
 use state::wire::swap_channel::{SwapChannelMessage, swap_channel_message};
 
 /// Delay after a message was rejected or could not be stored.
-const PAUSE: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) struct Submissions {
     submitter: Submitter,
@@ -82,7 +82,7 @@ async fn submit(submitter: Submitter, key: String, module: &str, message: impl M
         Ok(code) => tracing::error!("the ordering channel rejected {key} with code {code}"),
         Err(error) => tracing::warn!("cannot submit {key}: {error}"),
     }
-    sleep(PAUSE).await;
+    sleep(RETRY_DELAY).await;
     key
 }
 

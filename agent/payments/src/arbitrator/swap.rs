@@ -32,7 +32,7 @@ pub(crate) trait SwapHalf: Send + Sync {
 pub(crate) struct SwapStatus {
     pub(crate) agreement: Agreement,
     /// Index of the arbitrator's ledger in the agreement.
-    pub(crate) place: usize,
+    pub(crate) ledger_index: usize,
     pub(crate) part: Part,
     pub(crate) partner_name: String,
     /// Version of the member's latest complete state.
@@ -43,22 +43,22 @@ pub(crate) struct SwapStatus {
 }
 
 /// Returns the terms of one ledger's half as payment channel params.
-pub(crate) fn half_params(agreement: &Agreement, place: usize) -> Params {
-    let terms = &agreement.ledgers()[place];
+pub(crate) fn half_params(agreement: &Agreement, ledger_index: usize) -> Params {
+    let terms = &agreement.ledgers()[ledger_index];
     Params {
         leader: agreement.account(Part::Leader).to_bytes(),
         follower: agreement.account(Part::Follower).to_bytes(),
         assets: vec![terms.asset.clone()],
-        first: Some(half(agreement.first(), place)),
+        first: Some(half(agreement.first(), ledger_index)),
         window: terms.window,
         ..Params::default()
     }
 }
 
-fn half(balances: &Balances, place: usize) -> Balances {
+fn half(balances: &Balances, ledger_index: usize) -> Balances {
     Balances {
-        leader: vec![balances.leader[place]],
-        follower: vec![balances.follower[place]],
+        leader: vec![balances.leader[ledger_index]],
+        follower: vec![balances.follower[ledger_index]],
     }
 }
 
@@ -77,7 +77,7 @@ impl SwapStatus {
         let state = agreement.state_or_first(channel.registered());
         let ledger = LedgerState {
             version: state.version,
-            balances: state.balances.map(|balances| half(&balances, self.place)),
+            balances: state.balances.map(|balances| half(&balances, self.ledger_index)),
             ..LedgerState::default()
         };
         let closing = replica.swap_closing(agreement.id())?;
@@ -89,7 +89,7 @@ impl SwapStatus {
             } else {
                 Stage::Disputed
             },
-            params: Some(half_params(agreement, self.place)),
+            params: Some(half_params(agreement, self.ledger_index)),
             dispute: (!channel.is_closed).then(|| Dispute {
                 ledger: Some(ledger.clone()),
                 ..Dispute::default()

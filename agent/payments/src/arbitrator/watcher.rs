@@ -118,26 +118,26 @@ impl StateReader {
 
     /// The status of a payment channel.
     pub fn standing(&self, id: &[u8]) -> Result<ChannelStatus, StoreError> {
-        Ok(self.view(id, None)?.0.standing)
+        Ok(self.view(id, None)?.0.status)
     }
 
     /// A snapshot of a payment channel, and the beat at which a hash was revealed.
     pub(super) fn view(&self, id: &[u8], hash: Option<&Hash>) -> Result<(View, Option<u64>), StoreError> {
-        let look = || {
+        let check = || {
             self.0.read(|state| {
                 let revealed = hash.and_then(|hash| revealed_at(state, hash));
                 (View::read(state, id), revealed)
             })
         };
-        let seen = look()?;
-        if seen.0.standing != ChannelStatus::Unopened || self.0.events_about(id, 0, 1)?.is_empty() {
+        let seen = check()?;
+        if seen.0.status != ChannelStatus::Unopened || self.0.events_about(id, 0, 1)?.is_empty() {
             return Ok(seen);
         }
         // Events are read after the state: a payment channel that was once open but is missing from the state has been
         // paid out.
-        let (mut view, revealed) = look()?;
-        if view.standing == ChannelStatus::Unopened {
-            view.standing = ChannelStatus::Over;
+        let (mut view, revealed) = check()?;
+        if view.status == ChannelStatus::Unopened {
+            view.status = ChannelStatus::Over;
         }
         Ok((view, revealed))
     }
@@ -150,10 +150,10 @@ impl ChainWatcher {
 
     /// Returns the current findings. `open_until` is the last beat at which the payment channel can be opened, or
     /// `None` if its terms are unknown.
-    pub(super) fn look(&self, open_until: Option<u64>) -> Result<Findings, StoreError> {
+    pub(super) fn check(&self, open_until: Option<u64>) -> Result<Findings, StoreError> {
         let (view, _) = self.state.view(&self.id, None)?;
         let is_void = open_until.is_none_or(|until| view.times.now > until);
-        Ok(match view.standing {
+        Ok(match view.status {
             ChannelStatus::Unopened if is_void => Findings::new(Stage::Void),
             ChannelStatus::Unopened => Findings::new(Stage::Unopened),
             ChannelStatus::Open => Findings::new(Stage::Open),

@@ -32,7 +32,7 @@ const EVENTS: usize = 60;
 const CUTS_MAX: u64 = 40;
 
 /// A sub-channel ID (empty for the payment channel itself) and a version or request number within it.
-type Place = (Id, u64);
+type Slot = (Id, u64);
 
 struct Line {
     /// Leader and follower.
@@ -40,9 +40,9 @@ struct Line {
     /// Messages in flight: recipient, sub-channel and content.
     wire: Vec<(usize, Id, Kind)>,
     /// Each party's requested changes, by request number.
-    wanted: [BTreeMap<Place, Change>; 2],
+    wanted: [BTreeMap<Slot, Change>; 2],
     /// The requests of each state that the leader has proposed.
-    proposed: BTreeMap<Place, Vec<Request>>,
+    proposed: BTreeMap<Slot, Vec<Request>>,
     /// Number of secrets used so far. Each is used once.
     secrets: u8,
     /// A member has restarted, so the two must reconnect.
@@ -64,7 +64,7 @@ impl Line {
     }
 
     /// Performs the writes. On a power failure, restarts the member and returns false.
-    async fn keep(&mut self, who: usize, writes: Writes) -> bool {
+    async fn persist(&mut self, who: usize, writes: Writes) -> bool {
         let side = &mut self.sides[who];
         let is_kept = writes.is_empty() || side.store.write(writes).await.is_ok();
         if !is_kept {
@@ -77,7 +77,7 @@ impl Line {
     /// Applies the effects of an event, sending each message `copies` times.
     async fn take(&mut self, who: usize, steps: Steps, copies: usize) {
         let writes = self.sides[who].writes(&steps);
-        if !self.keep(who, writes).await {
+        if !self.persist(who, writes).await {
             return;
         }
         let is_newer = steps.ledger.is_newer;
@@ -102,7 +102,7 @@ impl Line {
         if is_newer {
             let settled = self.sides[who].pair.forget_settled();
             let forget = settled.iter().map(|sub| ([SUBS, sub].concat(), None));
-            self.keep(who, forget.collect()).await;
+            self.persist(who, forget.collect()).await;
         }
     }
 
@@ -191,7 +191,7 @@ impl Line {
         });
         let known = shown.map(|shown| ([PREIMAGES, &hash(&shown)].concat(), Some(shown.to_vec())));
         let known = known.collect();
-        if !self.keep(who, known).await {
+        if !self.persist(who, known).await {
             return;
         }
         let side = &mut self.sides[who];
@@ -257,12 +257,12 @@ impl Line {
     /// result.
     fn check(&self) {
         let mut state = params().first_state();
-        let (mut stands, mut settled) = (BTreeMap::new(), BTreeSet::new());
+        let (mut current, mut settled) = (BTreeMap::new(), BTreeSet::new());
         for (sub, version) in self.sides[1].signed.keys() {
             let requests = &self.proposed[&(sub.clone(), *version)];
             for request in requests {
                 let slot = (sub.clone(), request.number);
-                stands.insert((request.part() as usize, slot), request.clone());
+                current.insert((request.part() as usize, slot), request.clone());
                 if let Some(Change::SettleLock(settle)) = &request.change
                     && !request.is_refused()
                 {
@@ -282,14 +282,14 @@ impl Line {
         for side in &self.sides {
             for (part, reported) in side.reported.iter().enumerate() {
                 let is_true =
-                    |(slot, request): (&Place, &Request)| stands.get(&(part, slot.clone())) == Some(request);
+                    |(slot, request): (&Slot, &Request)| current.get(&(part, slot.clone())) == Some(request);
                 assert!(
                     reported.iter().all(is_true),
                     "a reported result is not in a signed state"
                 );
             }
         }
-        for ((part, slot), request) in stands {
+        for ((part, slot), request) in current {
             let wanted = &self.wanted[part][&slot];
             let is_settling = matches!(wanted, Change::SettleSub(_)); // the leader has added the balances
             assert!(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::Place;
+use super::Slot;
 use crate::pair::{HashFacts, Pair, PairContext, Steps};
 use crate::preimages::{Hash, hash};
 use crate::wire::payments::pair_message::Kind;
@@ -29,9 +29,9 @@ pub(super) struct Side {
     pub(super) store: Store,
     pub(super) pair: Pair,
     /// The results reported to this member, by party.
-    pub(super) reported: [BTreeMap<Place, Request>; 2],
+    pub(super) reported: [BTreeMap<Slot, Request>; 2],
     /// The content that this member signed for each version.
-    pub(super) signed: BTreeMap<Place, Bytes>,
+    pub(super) signed: BTreeMap<Slot, Bytes>,
 }
 
 pub(super) fn each(amount: u64) -> Balances {

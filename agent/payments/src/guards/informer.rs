@@ -17,7 +17,7 @@ use state::account::Account;
 use state::modules::settlement::states::{Id, LEDGER_STATE, SUB_STATE, canonical, channel_id, sub_id};
 use state::wire::settlement::{LedgerState, Params, Signed, Sub, SubState};
 
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct Informer<M> {
     pub(super) member: M,
@@ -46,7 +46,7 @@ impl<M: GuardedMember> Informer<M> {
             let differs = matches!(error, PublishError::Stale | PublishError::Conflict);
             must_compare |= differs;
             if !differs || logged.as_ref() == Some(&error) {
-                sleep(RETRY_PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
             logged = Some(error);
         }
@@ -95,7 +95,7 @@ impl<M: GuardedMember> Informer<M> {
         let ledger = start(guard, first(None)).await?;
         let mut subs: BTreeMap<Id, StatesPub> = BTreeMap::new();
         loop {
-            let news = self.wanted.borrow_and_update().clone();
+            let wanted = self.wanted.borrow_and_update().clone();
             // A guard stores and uses updates even if it refuses to confirm them, so send the remaining updates too.
             let mut confirmed = Ok(());
             let mut note = |result| match result {
@@ -105,13 +105,13 @@ impl<M: GuardedMember> Informer<M> {
                 }
                 _ => result,
             };
-            if let Some(state) = news.ledger.clone().filter(|_| news.ledger != sent.ledger) {
+            if let Some(state) = wanted.ledger.clone().filter(|_| wanted.ledger != sent.ledger) {
                 note(ledger.publish(Ct::new(), state).await)?;
             }
-            for preimage in news.preimages.difference(&sent.preimages) {
+            for preimage in wanted.preimages.difference(&sent.preimages) {
                 note(ledger.preimage(Ct::new(), *preimage).await)?;
             }
-            for (id, shown) in news
+            for (id, shown) in wanted
                 .subs
                 .iter()
                 .filter(|(id, shown)| sent.subs.get(*id) != Some(*shown))
@@ -127,15 +127,15 @@ impl<M: GuardedMember> Informer<M> {
             confirmed?;
             let settled: Vec<Id> = subs
                 .keys()
-                .filter(|id| !news.subs.contains_key(*id))
+                .filter(|id| !wanted.subs.contains_key(*id))
                 .cloned()
                 .collect();
             for id in settled {
                 subs.remove(&id);
                 let _ = guard.stop_watching(Ct::new(), id).await; // it may have been stopped before a reconnect
             }
-            self.update(|status| status.known = news.number);
-            sent = news;
+            self.update(|status| status.known = wanted.number);
+            sent = wanted;
             if self.wanted.changed().await.is_err() {
                 return Ok(());
             }

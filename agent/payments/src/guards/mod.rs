@@ -69,9 +69,9 @@ pub(super) struct GuardedChannel {
     id: Id,
     params: Params,
     own: local::Watcher,
-    elsewhere: Vec<remote::Watcher>,
+    remote_guards: Vec<remote::Watcher>,
     wanted: watch::Sender<WantedStates>,
-    /// In the order of `elsewhere`.
+    /// In the order of `remote_guards`.
     statuses: watch::Sender<Vec<GuardStatus>>,
     comparison_deadline: Instant,
     /// The record was created in this run, so it cannot be an old copy from before the start.
@@ -134,7 +134,7 @@ struct WantedStates {
 impl Guards {
     /// Creates the guards of one payment channel, given the latest states of its sub-channels. Must be called within a
     /// runtime. Watching starts with [`GuardedChannel::begin`].
-    pub(super) fn of(
+    pub(super) fn for_channel(
         &self,
         record: &Record,
         subs: Vec<ShownSub>,
@@ -171,7 +171,7 @@ impl Guards {
         }
         GuardedChannel {
             id,
-            elsewhere: remote_guards.to_vec(),
+            remote_guards: remote_guards.to_vec(),
             wanted,
             statuses,
             comparison_deadline: Instant::now() + COMPARISON_TIMEOUT,
@@ -209,12 +209,12 @@ impl GuardedChannel {
             Ok(_) | Err(WatchError::AlreadyWatching) => {}
             Err(error) => return Err(failed(&error)),
         }
-        self.publish_here(ledger, subs).await
+        self.publish_locally(ledger, subs).await
     }
 
     /// Waits until a remote guard has these states, which must already be on disk. Messages that depend on them must
     /// not be sent earlier.
-    pub(super) async fn publish_elsewhere(&self, ledger: Option<&Signed>, subs: &[ShownSub]) {
+    pub(super) async fn publish_remotely(&self, ledger: Option<&Signed>, subs: &[ShownSub]) {
         if ledger.is_none() && subs.is_empty() {
             return;
         }
@@ -231,7 +231,7 @@ impl GuardedChannel {
     }
 
     /// Publishes these states to the local watcher.
-    pub(super) async fn publish_here(
+    pub(super) async fn publish_locally(
         &self,
         ledger: Option<&Signed>,
         subs: &[ShownSub],
@@ -268,7 +268,7 @@ impl GuardedChannel {
 
     /// Returns whether payments take effect only after a remote guard has confirmed them.
     pub(super) fn needs_confirmation(&self) -> bool {
-        !self.elsewhere.is_empty() && self.without == WithoutGuard::Wait
+        !self.remote_guards.is_empty() && self.without == WithoutGuard::Wait
     }
 
     /// Returns true if a remote guard has confirmed the newest states, or if no confirmation is required.
@@ -329,7 +329,7 @@ impl GuardedChannel {
             return None;
         }
         let all = self.statuses.borrow();
-        let reasons = self.elsewhere.iter().zip(all.iter()).map(|(guard, status)| {
+        let reasons = self.remote_guards.iter().zip(all.iter()).map(|(guard, status)| {
             let name = guard.name();
             if !status.counts(&all) {
                 return Some(format!(
@@ -359,7 +359,7 @@ impl GuardedChannel {
 
     /// Updates the states that remote guards should have, and waits until one guard has confirmed them.
     async fn update_remote(&self, change: impl FnOnce(&mut WantedStates)) {
-        if self.elsewhere.is_empty() {
+        if self.remote_guards.is_empty() {
             return;
         }
         let number = self.change_wanted(change);

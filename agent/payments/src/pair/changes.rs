@@ -72,7 +72,7 @@ pub fn hash_of(change: &Change) -> Option<Hash> {
 }
 
 /// Returns whether this request must be the only one in its state. Such a state is never voided.
-pub(super) fn is_alone(request: &Request) -> bool {
+pub(super) fn is_exclusive(request: &Request) -> bool {
     let change = request.change.as_ref().filter(|_| !request.is_refused());
     matches!(change, Some(Change::Finish(_) | Change::SettleSub(_)))
 }
@@ -109,7 +109,7 @@ pub fn next_state(complete: &LedgerState, requests: &[Request]) -> Option<Ledger
         if request.is_refused() {
             continue;
         }
-        if is_alone(request) && requests.len() > 1 {
+        if is_exclusive(request) && requests.len() > 1 {
             return None;
         }
         apply(&mut next, request).ok()?;
@@ -156,7 +156,7 @@ fn give(balances: &mut Balances, part: Part, asset: u32, amount: u64) {
 }
 
 fn add_lock(state: &mut LedgerState, from: Part, lock: &AddLock) -> Result<(), Verdict> {
-    if state.locks.iter().any(|standing| standing.hash == lock.hash) {
+    if state.locks.iter().any(|existing| existing.hash == lock.hash) {
         return Err(Verdict::Used);
     }
     if state.locks.len() >= LOCKS_MAX {

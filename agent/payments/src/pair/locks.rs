@@ -40,18 +40,18 @@ impl Pair {
                 let is_incoming = lock.from() != self.ledger.part();
                 let (_, seen) = found
                     .entry(hash)
-                    .or_insert_with(|| (self.standing(lock, is_incoming), 0));
+                    .or_insert_with(|| (self.lock_status(lock, is_incoming), 0));
                 *seen += 1;
             }
         }
-        let locks = found.into_iter().map(|(hash, (mut standing, seen))| {
-            standing.is_everywhere = seen >= count;
-            (hash, standing)
+        let locks = found.into_iter().map(|(hash, (mut status, seen))| {
+            status.is_everywhere = seen >= count;
+            (hash, status)
         });
         locks.collect()
     }
 
-    fn standing(&self, lock: &Lock, is_incoming: bool) -> LockStatus {
+    fn lock_status(&self, lock: &Lock, is_incoming: bool) -> LockStatus {
         let record = self.record();
         let params = record.params.as_ref();
         let asset = params.and_then(|params| params.assets.get(lock.asset as usize));

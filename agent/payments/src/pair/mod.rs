@@ -197,7 +197,7 @@ impl Pair {
         }
         let ids: Vec<Id> = self.subs.keys().cloned().collect();
         for id in ids {
-            let outside = self.outside_of(&id);
+            let outside = self.sub_context(&id);
             if let Some(series) = self.usable(&id) {
                 steps.subs.insert(id, series.go_on(&outside));
             }
@@ -220,7 +220,7 @@ impl Pair {
                 steps.ledger = self.ledger.received(kind, &outside);
             }
             Some(id) => {
-                let outside = self.outside_of(id);
+                let outside = self.sub_context(id);
                 if let Some(series) = self.usable(id) {
                     steps.subs.insert(id.clone(), series.received(kind, &outside));
                 }
@@ -287,7 +287,7 @@ impl Pair {
     }
 
     /// The context for a sub-channel.
-    fn outside_of(&self, id: &Id) -> PairContext {
+    fn sub_context(&self, id: &Id) -> PairContext {
         let sub = self.subs.get(id).and_then(|series| series.record.sub.as_ref());
         PairContext {
             is_settling: sub.is_some_and(|sub| self.ledger.wants_to_settle(&sub.nonce)),

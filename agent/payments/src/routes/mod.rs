@@ -9,16 +9,16 @@
 //! |---|---|
 //! | `registry` | the locks of all payment channels, by hash |
 //! | `next` | a pure function that chooses the next action for a lock |
-//! | `keeping` | the loop that executes the actions |
+//! | `driver` | the loop that executes the actions |
 //! | `forgetting` | how long preimages and invoices are kept |
 //! | `invoice` | payment requests |
 //!
 //! The loop derives each action from the records and the state of the ordering channel, so it continues after a restart
 //! (`docs/spec/services.md` §2.6, §7.3).
 
+mod driver;
 mod forgetting;
 mod invoice;
-mod keeping;
 pub mod next;
 pub mod registry;
 
@@ -126,9 +126,9 @@ impl Payments {
         let (first, behind) = route.split_first().ok_or(PaymentError::RouteTooLong)?;
         self.current().await?; // a stale beat would make the lock expire too early and be refused
         let members = u32::try_from(behind.len()).unwrap_or(u32::MAX);
-        let on_the_way = self.0.terms.hop_delta.saturating_mul(members);
+        let total_delta = self.0.terms.hop_delta.saturating_mul(members);
         let expiry = self.0.replica.read(|state| {
-            let time = beats(&setup::current(state), on_the_way.saturating_add(RECEIVER_TIME));
+            let time = beats(&setup::current(state), total_delta.saturating_add(RECEIVER_TIME));
             time.saturating_add(clock::beat(state) + delay(state) + 2)
         })?;
         let lock = AddLock {
@@ -144,12 +144,14 @@ impl Payments {
     /// Adds a lock to a payment channel with the next hop. Returns once the lock is in a complete state.
     async fn lock_to(&self, next: &str, asset: &str, lock: AddLock) -> Result<(), PaymentError> {
         let partner = self.partner(next)?;
-        let no_way = || PaymentError::NoWay {
+        let no_route = || PaymentError::NoWay {
             partner: next.to_owned(),
             amount: lock.amount,
             asset: asset.to_owned(),
         };
-        let (id, asset) = self.way_to(partner, asset, lock.amount).ok_or_else(no_way)?;
+        let (id, asset) = self
+            .channel_to(partner, asset, lock.amount)
+            .ok_or_else(no_route)?;
         let mut states = self.handle(&id)?.family.subscribe();
         let add = Change::AddLock(Box::new(AddLock { asset, ..lock }));
         loop {
@@ -173,29 +175,29 @@ impl Payments {
 
     /// Returns the open payment channel with `partner` that has the highest balance of the asset, and the asset's index
     /// in it.
-    fn way_to(&self, partner: Account, asset: &str, amount: u64) -> Option<(Id, u32)> {
-        let mut ways: Vec<(u64, Id, u32)> = {
+    fn channel_to(&self, partner: Account, asset: &str, amount: u64) -> Option<(Id, u32)> {
+        let mut candidates: Vec<(u64, Id, u32)> = {
             let handles = self.0.handles.lock();
             let with_partner = handles.iter().filter(|(_, handle)| handle.partner == partner);
-            let ways = with_partner.filter_map(|(id, handle)| {
+            let candidates = with_partner.filter_map(|(id, handle)| {
                 let (balance, channel_lock) = handle.family.borrow().balance(asset)?;
                 (balance >= amount).then(|| (balance, id.clone(), channel_lock))
             });
-            ways.collect()
+            candidates.collect()
         };
-        ways.sort_unstable();
+        candidates.sort_unstable();
         let is_open = |id: &Id| {
             let channel = self.0.replica.read(|state| payment_channel(state, id));
             matches!(channel, Ok(Some(channel)) if channel.dispute.is_none())
         };
-        let mut best_first = ways.into_iter().rev();
+        let mut best_first = candidates.into_iter().rev();
         let best = best_first.find(|(_, id, _)| is_open(id));
         best.map(|(_, id, asset)| (id, asset))
     }
 
     /// Stores a preimage locally and at the guards of incoming locks. Outgoing locks with its hash can be settled once
     /// this returns.
-    pub(super) async fn keep_preimage(&self, preimage: Preimage) -> Result<(), PaymentError> {
+    pub(super) async fn store_preimage(&self, preimage: Preimage) -> Result<(), PaymentError> {
         for (id, channel_lock) in self.0.locks.case(&hash(&preimage)).places {
             if channel_lock.lock.is_incoming {
                 let published = self.handle(&id)?.guarded.preimage(preimage).await;

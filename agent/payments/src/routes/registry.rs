@@ -26,7 +26,7 @@ pub type Outcome = Result<Preimage, PaymentError>;
 #[derive(Default)]
 pub struct Locks {
     registry: Mutex<Registry>,
-    news: Notify,
+    notify: Notify,
 }
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ pub struct Registry {
 #[derive(Default)]
 struct Entry {
     /// Locks by payment channel.
-    places: BTreeMap<Id, ChannelLock>,
+    channel_locks: BTreeMap<Id, ChannelLock>,
     /// Callers that wait for this member's own payment.
     payers: Vec<oneshot::Sender<Outcome>>,
     /// Asset and amount of this member's own payment.
@@ -79,8 +79,13 @@ pub struct HashLocks {
 impl HashLocks {
     /// Returns the latest expiry of any outgoing lock.
     pub fn outgoing(&self) -> Option<u64> {
-        let places = self.places.iter().filter(|(_, place)| !place.lock.is_incoming);
-        places.map(|(_, place)| place.lock.expiry).max()
+        let channel_locks = self
+            .places
+            .iter()
+            .filter(|(_, channel_lock)| !channel_lock.lock.is_incoming);
+        channel_locks
+            .map(|(_, channel_lock)| channel_lock.lock.expiry)
+            .max()
     }
 }
 
@@ -93,12 +98,12 @@ impl Locks {
     /// Replaces the locks of a payment channel, after they were stored.
     pub fn set(&self, id: &Id, is_open: bool, locks: BTreeMap<Hash, LockStatus>) {
         self.registry.lock().set(id, is_open, locks);
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
     /// Waits until a hash needs to be checked.
     pub async fn changed(&self) {
-        self.news.notified().await;
+        self.notify.notified().await;
     }
 
     /// Hashes that have changed since the last call, or all of them.
@@ -118,7 +123,7 @@ impl Locks {
     /// Marks a hash as changed.
     pub(crate) fn recheck(&self, hash: &Hash) {
         self.registry.lock().changed.insert(*hash);
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
     pub fn case(&self, hash: &Hash) -> HashLocks {
@@ -126,9 +131,11 @@ impl Locks {
         let Some(entry) = registry.hashes.get(hash) else {
             return HashLocks::default();
         };
-        let places = entry.places.iter();
+        let channel_locks = entry.channel_locks.iter();
         HashLocks {
-            places: places.map(|(id, place)| (id.clone(), place.clone())).collect(),
+            places: channel_locks
+                .map(|(id, channel_lock)| (id.clone(), channel_lock.clone()))
+                .collect(),
             why: entry.why.clone(),
             is_paid: !entry.payers.is_empty() && !entry.is_requested,
         }
@@ -144,7 +151,7 @@ impl Locks {
     ) -> bool {
         let mut registry = self.registry.lock();
         let entry = registry.hashes.entry(*hash).or_default();
-        let is_new = entry.payers.is_empty() && entry.places.is_empty();
+        let is_new = entry.payers.is_empty() && entry.channel_locks.is_empty();
         entry.payers.push(payer);
         if is_new {
             entry.is_requested = true;
@@ -184,19 +191,23 @@ impl Locks {
     /// Marks an action for a lock as started. Returns false if one is already running.
     pub fn begin(&self, hash: &Hash, id: &Id) -> bool {
         let mut registry = self.registry.lock();
-        let place = registry.place(hash, id);
-        place.is_some_and(|place| {
-            place.was_passed_by = place.is_busy;
-            !std::mem::replace(&mut place.is_busy, true)
+        let channel_lock = registry.channel_lock(hash, id);
+        channel_lock.is_some_and(|channel_lock| {
+            channel_lock.was_passed_by = channel_lock.is_busy;
+            !std::mem::replace(&mut channel_lock.is_busy, true)
         })
     }
 
     /// Marks the action as finished. If the lock changed meanwhile, it is checked again.
     pub fn end(&self, hash: &Hash, id: &Id) {
-        let was_passed_by = self.registry.lock().place(hash, id).is_some_and(|place| {
-            place.is_busy = false;
-            std::mem::take(&mut place.was_passed_by)
-        });
+        let was_passed_by = self
+            .registry
+            .lock()
+            .channel_lock(hash, id)
+            .is_some_and(|channel_lock| {
+                channel_lock.is_busy = false;
+                std::mem::take(&mut channel_lock.was_passed_by)
+            });
         if was_passed_by {
             self.recheck(hash);
         }
@@ -205,9 +216,9 @@ impl Locks {
     /// Returns the delay after a failure. The backoff is exponential, because the partner may be offline for days.
     pub fn pause(&self, hash: &Hash, id: &Id) -> Duration {
         let mut registry = self.registry.lock();
-        let failures = registry.place(hash, id).map_or(0, |place| {
-            place.failures += 1;
-            place.failures
+        let failures = registry.channel_lock(hash, id).map_or(0, |channel_lock| {
+            channel_lock.failures += 1;
+            channel_lock.failures
         });
         BACKOFF.pause_after(failures)
     }
@@ -221,7 +232,8 @@ impl Registry {
             return about;
         };
         about.own.clone_from(&entry.own);
-        for (_, ChannelLock { lock, is_open, .. }) in entry.places.iter().filter(|(id, _)| *id != here) {
+        for (_, ChannelLock { lock, is_open, .. }) in entry.channel_locks.iter().filter(|(id, _)| *id != here)
+        {
             if !lock.is_incoming {
                 about.outgoing = about.outgoing.max(Some(lock.expiry));
                 continue;
@@ -247,7 +259,7 @@ impl Registry {
             if !locks.contains_key(&hash) {
                 self.changed.insert(hash);
                 if let Some(entry) = self.hashes.get_mut(&hash) {
-                    entry.places.remove(id);
+                    entry.channel_locks.remove(id);
                 }
                 self.remove_if_unused(&hash);
             }
@@ -256,32 +268,32 @@ impl Registry {
             self.channels.insert(id.clone(), locks.keys().copied().collect());
         }
         for (hash, lock) in locks {
-            let places = &mut self.hashes.entry(hash).or_default().places;
-            let is_new = places
+            let channel_locks = &mut self.hashes.entry(hash).or_default().channel_locks;
+            let is_new = channel_locks
                 .get(id)
-                .is_none_or(|place| place.lock != lock || place.is_open != is_open);
+                .is_none_or(|channel_lock| channel_lock.lock != lock || channel_lock.is_open != is_open);
             if is_new {
                 self.changed.insert(hash);
-                let place = places.entry(id.clone()).or_insert_with(|| ChannelLock {
+                let channel_lock = channel_locks.entry(id.clone()).or_insert_with(|| ChannelLock {
                     lock: lock.clone(),
                     is_open,
                     is_busy: false,
                     was_passed_by: false,
                     failures: 0,
                 });
-                (place.lock, place.is_open) = (lock, is_open);
+                (channel_lock.lock, channel_lock.is_open) = (lock, is_open);
             }
         }
     }
 
-    fn place(&mut self, hash: &Hash, id: &Id) -> Option<&mut ChannelLock> {
-        self.hashes.get_mut(hash)?.places.get_mut(id)
+    fn channel_lock(&mut self, hash: &Hash, id: &Id) -> Option<&mut ChannelLock> {
+        self.hashes.get_mut(hash)?.channel_locks.get_mut(id)
     }
 
     /// Removes a hash without locks and payers.
     fn remove_if_unused(&mut self, hash: &Hash) {
         if let Found::Occupied(entry) = self.hashes.entry(*hash)
-            && entry.get().places.is_empty()
+            && entry.get().channel_locks.is_empty()
             && entry.get().payers.is_empty()
         {
             entry.remove();

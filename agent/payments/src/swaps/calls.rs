@@ -130,8 +130,8 @@ impl Swaps {
             stage => return Err(SwapError::NotOpen(stage)),
         }
         let assets = self.assets(channel);
-        let give = (exchange.give.place_among(&assets)?, exchange.give.amount);
-        let get = (exchange.get.place_among(&assets)?, exchange.get.amount);
+        let give = (exchange.give.index_in(&assets)?, exchange.give.amount);
+        let get = (exchange.get.index_in(&assets)?, exchange.get.amount);
         let (leader, follower) = match channel.part {
             Part::Leader => (give, get),
             Part::Follower => (get, give),
@@ -161,11 +161,11 @@ impl Swaps {
         &self,
         work: impl Future<Output = Result<T, SwapError>> + Send + 'static,
     ) -> Result<T, SwapError> {
-        let (answer, answered) = oneshot::channel();
+        let (response, responded) = oneshot::channel();
         self.0.task_group.spawn(async move {
-            let _ = answer.send(work.await);
+            let _ = response.send(work.await);
         });
-        answered.await.map_err(|_| SwapError::Stopping)?
+        responded.await.map_err(|_| SwapError::Stopping)?
     }
 }
 

@@ -106,13 +106,13 @@ impl Channel {
         }
         state.version += 1;
         state.leader_gains_on = 1 - offer.leader_pays_on;
-        let places = [offer.leader_pays_on, state.leader_gains_on];
+        let ledger_indexes = [offer.leader_pays_on, state.leader_gains_on];
         let balances = state.balances.as_mut()?;
         for payer in [Part::Leader, Part::Follower] {
-            let (place, amount) = (places[payer as usize] as usize, pays[payer as usize]);
-            let left = balances.of(payer)[place].checked_sub(amount)?;
-            balances.of_mut(payer)[place] = left;
-            balances.of_mut(other(payer))[place] += amount;
+            let (ledger_index, amount) = (ledger_indexes[payer as usize] as usize, pays[payer as usize]);
+            let left = balances.of(payer)[ledger_index].checked_sub(amount)?;
+            balances.of_mut(payer)[ledger_index] = left;
+            balances.of_mut(other(payer))[ledger_index] += amount;
         }
         Some(state)
     }

@@ -15,7 +15,7 @@ use state::wire::swap_channel::{Dispute, Register, Waive};
 pub(super) type Duties = Vec<(usize, Kind)>;
 
 /// A watcher refutes old states and keeps both ledgers in sync. It has no key, so it never initiates a close.
-pub(super) fn of_watcher(agreement: &Agreement, watched: &Watched, views: &Views) -> Duties {
+pub(super) fn for_watcher(agreement: &Agreement, watched: &Watched, views: &Views) -> Duties {
     let register = |ledger_index: usize| {
         let closer = views[1 - ledger_index]
             .as_ref()
@@ -29,8 +29,8 @@ pub(super) fn of_watcher(agreement: &Agreement, watched: &Watched, views: &Views
 }
 
 /// A member opens and watches its own swap channel. Its arbitrators handle closing.
-pub(super) fn of_member(channel: &Channel, views: &Views) -> Duties {
-    let mut duties = of_watcher(&channel.agreement, &channel.watched(), views);
+pub(super) fn for_member(channel: &Channel, views: &Views) -> Duties {
+    let mut duties = for_watcher(&channel.agreement, &channel.watched(), views);
     if let Some(params) = channel.signed_params().filter(|_| !channel.has_stopped()) {
         let is_unopened = |ledger_index: &usize| {
             views[*ledger_index]

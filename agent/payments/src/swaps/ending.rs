@@ -12,15 +12,15 @@ use state::wire::swap_channel::swap_channel_message::Kind;
 struct Half {
     swaps: Swaps,
     entry: watch::Receiver<Entry>,
-    place: usize,
+    ledger_index: usize,
     wakeups: Wakeups,
 }
 
 impl Swaps {
-    /// Runs until the ledger at `place` has paid out and its arbitrator has recorded the payout.
-    pub(super) async fn arbitrate(self, entry: watch::Receiver<Entry>, place: usize) {
+    /// Runs until the ledger at `ledger_index` has paid out and its arbitrator has recorded the payout.
+    pub(super) async fn arbitrate(self, entry: watch::Receiver<Entry>, ledger_index: usize) {
         let agreement = entry.borrow().channel.agreement.clone();
-        let Some(ledger) = self.ledgers_of(&agreement)[place] else {
+        let Some(ledger) = self.ledgers_of(&agreement)[ledger_index] else {
             return;
         };
         let mut started = ledger.payments.0.swaps.arbitrator.subscribe();
@@ -35,10 +35,10 @@ impl Swaps {
             wakeups: self.wakeups(),
             swaps: self.clone(),
             entry,
-            place,
+            ledger_index,
         };
         arbitrator.supervise_swap(Box::new(half)).await;
-        self.change_or_log(agreement.id(), |entry| entry.is_resolved[place] = true)
+        self.change_or_log(agreement.id(), |entry| entry.is_resolved[ledger_index] = true)
             .await;
     }
 }
@@ -55,12 +55,12 @@ impl SwapHalf for Half {
         let channel = self.channel();
         let is_closing = channel.record.is_closing;
         SwapStatus {
-            place: self.place,
+            ledger_index: self.ledger_index,
             part: channel.part,
             partner_name: self.swaps.partner_name(&channel),
             version: channel.state().version,
             must_close: is_closing
-                && duties::must_close(&channel, &self.swaps.views(&channel.agreement), self.place),
+                && duties::must_close(&channel, &self.swaps.views(&channel.agreement), self.ledger_index),
             is_unchecked: channel.record.is_restored && !is_closing,
             agreement: channel.agreement,
         }
@@ -84,14 +84,14 @@ impl SwapHalf for Half {
             &channel,
             &self.swaps.0.key,
             &views,
-            self.place,
+            self.ledger_index,
         ))
     }
 
     fn waiver(&self) -> Option<Kind> {
         let channel = Some(self.channel()).filter(|channel| channel.record.is_closing)?;
         let views = self.swaps.views(&channel.agreement);
-        duties::waiver(&channel, &self.swaps.0.key, &views, self.place)
+        duties::waiver(&channel, &self.swaps.0.key, &views, self.ledger_index)
     }
 
     async fn changed(&mut self) {

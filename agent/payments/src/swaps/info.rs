@@ -115,13 +115,13 @@ impl Entry {
 
 impl Amount {
     /// Returns the index of this amount's asset in `assets`, a list of channel and asset names.
-    pub(super) fn place_among(&self, assets: &[(String, String)]) -> Result<usize, SwapError> {
-        let is_meant = |ledger_index: &usize| {
+    pub(super) fn index_in(&self, assets: &[(String, String)]) -> Result<usize, SwapError> {
+        let is_match = |ledger_index: &usize| {
             let (channel, asset) = &assets[*ledger_index];
             *asset == self.asset && (self.channel.is_empty() || *channel == self.channel)
         };
-        let mut meant = (0..assets.len()).filter(is_meant);
-        match (meant.next(), meant.next()) {
+        let mut matching = (0..assets.len()).filter(is_match);
+        match (matching.next(), matching.next()) {
             (Some(ledger_index), None) => Ok(ledger_index),
             (Some(_), Some(_)) => Err(SwapError::AmbiguousAsset {
                 asset: self.asset.clone(),
@@ -177,7 +177,7 @@ impl Swaps {
             holdings: [0, 1].map(|ledger_index| self.holding(channel, ledger_index)),
             own_offer: own_offer.map(|offer| self.exchange(channel, &offer)),
             partners_offer: entry.partners_offer().map(|offer| self.exchange(channel, &offer)),
-            trouble: self.trouble(entry),
+            trouble: self.problem(entry),
         }
     }
 
@@ -247,14 +247,14 @@ impl Swaps {
         }
     }
 
-    fn trouble(&self, entry: &Entry) -> Option<String> {
+    fn problem(&self, entry: &Entry) -> Option<String> {
         let channel = &entry.channel;
-        let doubt = self
+        let gate_error = self
             .check_gates(&channel.agreement)
             .err()
             .map(|error| error.to_string());
-        if doubt.is_some() || channel.record.is_closing {
-            return entry.failure.clone().or(doubt);
+        if gate_error.is_some() || channel.record.is_closing {
+            return entry.failure.clone().or(gate_error);
         }
         if !self.is_guarded(entry) {
             return Some(match &entry.guard_refusal {
@@ -265,7 +265,7 @@ impl Swaps {
         if self.link_to(&channel.agreement, channel.partner()).is_none() {
             return Some("the partner is not connected".to_owned());
         }
-        let is_unanswered = channel.record.pending.is_some() || channel.signed_params().is_none();
-        is_unanswered.then(|| "the partner has not responded to the state that this member signed".to_owned())
+        let is_pending = channel.record.pending.is_some() || channel.signed_params().is_none();
+        is_pending.then(|| "the partner has not responded to the state that this member signed".to_owned())
     }
 }

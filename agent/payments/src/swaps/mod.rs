@@ -73,7 +73,7 @@ pub(crate) use {confirm::Undefended, guard::Refusal};
 /// Longest time between two checks of all swap channels, and between two repetitions of a message.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between checks, so that a burst of blocks triggers only a few checks.
-const PAUSE: Duration = Duration::from_millis(10);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Capacity of the queue of messages from partners and guards. Excess messages are dropped, because they will be
 /// resent.
 const INBOX_MAX: usize = 4096;
@@ -257,6 +257,6 @@ impl Wakeups {
             .map(|position| position.changed().boxed());
         let any = select_all(blocks.chain([self.changed.changed().boxed()]));
         let _ = timeout(POLL_INTERVAL, any).await; // every outcome triggers a check
-        sleep(PAUSE).await;
+        sleep(CHECK_INTERVAL_MIN).await;
     }
 }

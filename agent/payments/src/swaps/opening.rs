@@ -115,7 +115,7 @@ impl Swaps {
         let (mut ledgers, mut first) = (Vec::new(), Balances::default());
         for (part, deposits) in [(Part::Leader, &opening.own), (Part::Follower, &opening.theirs)] {
             for deposit in deposits {
-                let ledger = &terms[deposit.place_among(&assets)?];
+                let ledger = &terms[deposit.index_in(&assets)?];
                 let ledger_index = ledgers.iter().position(|known| known == ledger);
                 let ledger_index = ledger_index.unwrap_or_else(|| {
                     ledgers.push(ledger.clone());

@@ -76,8 +76,8 @@ fn encode(id: &Id, kind: Kind) -> Bytes {
 }
 
 impl SwapLedger {
-    fn say(&self, to: Account, messages: Vec<Bytes>) {
-        let carry = |sub| PairMessage {
+    fn send_to(&self, to: Account, messages: Vec<Bytes>) {
+        let wrap = |sub| PairMessage {
             id: Bytes::from_static(CARRIER),
             sub,
             kind: None,
@@ -85,7 +85,7 @@ impl SwapLedger {
         self.payments
             .0
             .links
-            .say(to, messages.into_iter().map(carry).collect());
+            .say(to, messages.into_iter().map(wrap).collect());
     }
 
     /// Returns the guards that have been reached. The partner is excluded, because it must not get the permit or
@@ -113,9 +113,9 @@ impl Swaps {
         while let Some((tag, from, bytes)) = inbox.recv().await {
             let SwapMessage { id, kind } = SwapMessage::decode(bytes).unwrap_or_default();
             if let (Some(ledger), Some(kind)) = (self.ledger(&tag), kind)
-                && let Some(answer) = self.take(ledger, from, &id, kind).await
+                && let Some(response) = self.take(ledger, from, &id, kind).await
             {
-                ledger.say(from, vec![encode(&id, answer)]);
+                ledger.send_to(from, vec![encode(&id, response)]);
             }
         }
     }
@@ -167,7 +167,7 @@ impl Swaps {
     fn advance(&self, entry: &mut Entry) {
         // A state signed while no guard is reachable could stay known only to this agent for a long time.
         let is_current = self.check_gates(&entry.channel.agreement).is_ok();
-        let can_sign = is_current && self.is_guarded(entry) && self.has_heard_guards(entry);
+        let can_sign = is_current && self.is_guarded(entry) && self.have_guards_reported(entry);
         let channel = &mut entry.channel;
         let views = self.views(&channel.agreement);
         if channel.record.pending.is_none() && now_ms() > channel.record.offer_until_ms {
@@ -204,7 +204,7 @@ impl Swaps {
     }
 
     /// Whether all guards have had the chance to show that the records are an old copy.
-    fn has_heard_guards(&self, entry: &Entry) -> bool {
+    fn have_guards_reported(&self, entry: &Entry) -> bool {
         let ledgers = self.ledgers_of(&entry.channel.agreement).into_iter().flatten();
         let guards = ledgers
             .map(|ledger| ledger.payments.0.guards.elsewhere.len())
@@ -228,7 +228,7 @@ impl Swaps {
         }
         for ((tag, to), messages) in batches {
             if let Some(ledger) = self.ledger(tag) {
-                ledger.say(to, messages);
+                ledger.send_to(to, messages);
             }
         }
         all

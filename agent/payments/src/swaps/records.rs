@@ -77,8 +77,8 @@ impl Swaps {
         let guarded = stored.guarded?;
         let agreement = Agreement::read(&guarded.watched.as_ref()?.params)?;
         let account = (!guarded.account.is_empty()).then(|| Account::from_bytes(&guarded.account));
-        let place = (agreement.id().clone(), account.transpose().ok()?);
-        self.0.guarded.lock().insert(place, (agreement, guarded));
+        let key = (agreement.id().clone(), account.transpose().ok()?);
+        self.0.guarded.lock().insert(key, (agreement, guarded));
         Some(())
     }
 
@@ -86,10 +86,10 @@ impl Swaps {
         let id = channel.agreement.id().clone();
         let (sender, entry) = watch::channel(Entry::new(channel));
         self.0.own.lock().insert(id, sender);
-        for place in 0..2 {
+        for ledger_index in 0..2 {
             self.0
                 .task_group
-                .spawn(self.clone().arbitrate(entry.clone(), place));
+                .spawn(self.clone().arbitrate(entry.clone(), ledger_index));
         }
         self.0.changed.send_replace(());
     }

@@ -22,7 +22,7 @@ use state::wire::swap_channel::SwapChannelMessage;
 use state::wire::swap_channel::swap_channel_message::Kind;
 
 /// Delay before resending a message that a ledger rejected. A message with different content is sent immediately.
-const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(30);
+const REFUSAL_DELAY: Duration = Duration::from_secs(30);
 
 impl Swaps {
     pub(super) async fn watch(self) {
@@ -56,13 +56,13 @@ impl Swaps {
     fn duties(&self) -> Vec<(Agreement, Duties)> {
         let own = self.entries().into_iter().map(|entry| {
             let views = self.views(&entry.channel.agreement);
-            let duties = duties::of_member(&entry.channel, &views);
+            let duties = duties::for_member(&entry.channel, &views);
             (entry.channel.agreement, duties)
         });
         let guarded: Vec<_> = self.0.guarded.lock().values().cloned().collect();
         let guarded = guarded.into_iter().map(|(agreement, guarded)| {
             let watched = guarded.watched.unwrap_or_default();
-            let duties = duties::of_watcher(&agreement, &watched, &self.views(&agreement));
+            let duties = duties::for_watcher(&agreement, &watched, &self.views(&agreement));
             (agreement, duties)
         });
         own.chain(guarded).collect()
@@ -117,6 +117,6 @@ impl Swaps {
             })
             .await;
         }
-        sleep(PAUSE_AFTER_REFUSAL).await;
+        sleep(REFUSAL_DELAY).await;
     }
 }

@@ -4,7 +4,7 @@ use std::future::pending;
 
 use tokio::time::Instant;
 
-use super::{ChannelTask, RETRY_PAUSE};
+use super::{ChannelTask, RETRY_DELAY};
 use crate::watch::duties::has_ended;
 use state::fold::StateTx;
 use state::modules::settlement::payment_channel;
@@ -89,7 +89,7 @@ impl ChannelTask {
     pub(super) fn read<T>(&mut self, read: impl FnOnce(&StateTx<'_>, &Self) -> T) -> Option<T> {
         let result = self.payments.0.replica.read(|state| read(state, self));
         if result.is_err() {
-            self.rests_until = Some(Instant::now() + RETRY_PAUSE);
+            self.backoff_until = Some(Instant::now() + RETRY_DELAY);
         }
         result.ok()
     }

@@ -58,7 +58,7 @@ impl ChannelTask {
         let shown = incoming_requests
             .flatten()
             .filter_map(|request| self.shown(request));
-        let keeping = join_all(shown.map(|preimage| self.payments.keep_preimage(preimage)));
+        let keeping = join_all(shown.map(|preimage| self.payments.store_preimage(preimage)));
         // The guards of the incoming payment channels may be offline for a long time.
         let Some(kept) = self.handle.closing.run_until_cancelled(keeping).await else {
             return false;
@@ -80,10 +80,10 @@ impl ChannelTask {
         let hash = hash_of(request.change.as_ref()?)?;
         let is_known = self.payments.0.preimages.get(&hash).is_some();
         let mut locks = self.pair.complete().locks.iter();
-        let stands = locks.any(|lock| lock.hash == hash[..]) && request.part != self.pair.record().part;
+        let is_present = locks.any(|lock| lock.hash == hash[..]) && request.part != self.pair.record().part;
         Preimage::try_from(&settle.preimage[..])
             .ok()
-            .filter(|_| stands && !is_known)
+            .filter(|_| is_present && !is_known)
     }
 
     /// Handles the commands. If they involve locks, no other payment channel can agree to changes for the same hashes

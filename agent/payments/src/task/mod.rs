@@ -20,7 +20,7 @@ use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::callers::{Answers, Caller, Callers};
+use super::callers::{CallResults, Caller, Callers};
 use super::pair::{LockStatus, Pair, PairContext, RequestError, Steps};
 use super::received::early_key;
 use super::{ChannelHandle, PaymentError, Payments, ReceivedPayment, record_key, sub_key};
@@ -38,7 +38,7 @@ use state::wire::settlement::Part;
 /// Maximum number of commands per batch.
 const MAX_BATCH_SIZE: usize = 512;
 /// Delay between a refusal and the next proposal.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of payments buffered before the replica has the block that opens the payment channel.
 const EARLY_MAX: usize = 10_000;
 /// Maximum number of partner messages deferred while signing is blocked. The partner resends dropped messages on a new
@@ -68,7 +68,7 @@ pub(super) struct ChangeRequest {
     pub(super) sub: Option<Id>,
     pub(super) changes: Vec<Change>,
     /// Receives one result per change, in order, once all are decided.
-    pub(super) answer: oneshot::Sender<Answers>,
+    pub(super) reply: oneshot::Sender<CallResults>,
 }
 
 /// A message from the partner, for a sub-channel if `sub` is set.
@@ -83,7 +83,7 @@ struct ChannelTask {
     handle: Arc<ChannelHandle>,
     pair: Box<Pair>,
     /// No proposals are made before this time, because an immediate retry after a refusal would be refused again.
-    rests_until: Option<Instant>,
+    backoff_until: Option<Instant>,
     /// The final state was submitted.
     is_shown: bool,
     /// The arbitrator was asked to close the payment channel. It is asked only once, regardless of the number of
@@ -159,7 +159,7 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
         );
     }
     let mut task = ChannelTask {
-        rests_until: None,
+        backoff_until: None,
         is_shown: false,
         is_closing: false,
         has_locks: !pair.locks().is_empty(),
@@ -188,11 +188,11 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
 impl ChannelTask {
     /// Waits for commands or another trigger for a step. Returns false if no more commands can arrive.
     async fn wait(&self, inbox: &mut mpsc::Receiver<Command>, commands: &mut Vec<Command>) -> bool {
-        if self.blocked == Blocked::No && self.rests_until.is_none() {
+        if self.blocked == Blocked::No && self.backoff_until.is_none() {
             return inbox.recv_many(commands, MAX_BATCH_SIZE).await > 0;
         }
         let timer = async {
-            match self.rests_until {
+            match self.backoff_until {
                 Some(until) => sleep_until(until).await,
                 None => std::future::pending().await,
             }
@@ -214,7 +214,7 @@ impl ChannelTask {
         }
         let mut effects = self.act(commands, &hashes);
         // Never send unstored results. The partner retries, and a restart resumes from disk.
-        if let Err(error) = self.keep(&mut effects).await {
+        if let Err(error) = self.persist(&mut effects).await {
             tracing::error!("payment channel {}: {error}", hex::encode(&self.id));
             return ControlFlow::Break(());
         }
@@ -224,8 +224,8 @@ impl ChannelTask {
     /// Handles the commands in order. Their effects are not stored or sent yet.
     fn take(&mut self, commands: &mut Vec<Command>, context: &PairContext) -> Effects {
         let mut effects = Effects::default();
-        if self.rests_until.is_some_and(|until| Instant::now() >= until) {
-            self.rests_until = None;
+        if self.backoff_until.is_some_and(|until| Instant::now() >= until) {
+            self.backoff_until = None;
         }
         let admitted = self.admit();
         for command in commands.drain(..) {
@@ -264,7 +264,7 @@ impl ChannelTask {
     fn receive(&mut self, message: PeerMessage, context: &PairContext, _admitted: &Admitted) -> Steps {
         let PeerMessage { sub, kind } = message;
         if matches!(&kind, Kind::Refuse(refuse) if refuse.refused.is_empty()) {
-            self.rests_until = Some(Instant::now() + RETRY_PAUSE);
+            self.backoff_until = Some(Instant::now() + RETRY_DELAY);
         }
         self.pair.received(sub.as_ref(), kind, context)
     }
@@ -273,7 +273,7 @@ impl ChannelTask {
         if std::mem::take(&mut self.has_dropped) {
             self.payments.0.links.hang_up_on(self.handle.partner);
         }
-        if self.handle.is_open.load(Ordering::Relaxed) && self.rests_until.is_none() {
+        if self.handle.is_open.load(Ordering::Relaxed) && self.backoff_until.is_none() {
             self.pair.go_on(context)
         } else {
             Steps::default()
@@ -324,8 +324,8 @@ impl ChannelTask {
     }
 
     fn request(&mut self, request: ChangeRequest) {
-        let ChangeRequest { sub, changes, answer } = request;
-        let mut caller = Caller::new(changes.len(), answer);
+        let ChangeRequest { sub, changes, reply } = request;
+        let mut caller = Caller::new(changes.len(), reply);
         for change in changes {
             caller.add(self.pair.request(sub.as_ref(), change));
         }
@@ -336,8 +336,8 @@ impl ChannelTask {
     }
 
     /// Stores the new states on disk and with a guard.
-    async fn keep(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
-        self.keep_states(effects).await?;
+    async fn persist(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
+        self.persist_states(effects).await?;
         if self.handle.guarded.is_old_copy() {
             // The guard's state may replace the new state, so the new state must not be sent or reported.
             let steps = &mut effects.steps;
@@ -355,7 +355,7 @@ impl ChannelTask {
         Ok(())
     }
 
-    async fn keep_states(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
+    async fn persist_states(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
         let mut writes = self.writes(effects);
         let receiving = self.note_received(effects, &mut writes);
         if writes.is_empty() {
@@ -372,7 +372,7 @@ impl ChannelTask {
         // A full disk may delay the write beyond the dispute window, so the states are published to the local watcher
         // without waiting for the write.
         let (guarded, written) = (&self.handle.guarded, self.payments.0.store.write(writes));
-        let (written, published) = tokio::join!(written, guarded.publish_here(ledger, &subs));
+        let (written, published) = tokio::join!(written, guarded.publish_locally(ledger, &subs));
         written?;
         if let Err(error) = published {
             let id = hex::encode(&self.id);
@@ -381,7 +381,7 @@ impl ChannelTask {
             );
         }
         // Publish to remote guards only after the write, so that a remote guard is never ahead of intact records.
-        guarded.publish_elsewhere(ledger, &subs).await;
+        guarded.publish_remotely(ledger, &subs).await;
         drop(receiving);
         self.handle.share(&self.pair);
         self.note_locks(&effects.steps.ledger.decided);
@@ -471,8 +471,8 @@ impl ChannelTask {
         };
         let part = self.pair.record().part;
         for request in decided.into_iter().filter(|request| request.part == part) {
-            let answer = PaymentError::of(request.verdict()).map_or(Ok(()), Err);
-            callers.decide(request.number, answer);
+            let response = PaymentError::from_verdict(request.verdict()).map_or(Ok(()), Err);
+            callers.decide(request.number, response);
         }
     }
 

@@ -56,12 +56,12 @@ impl ChannelTask {
         }
         // In an open payment channel, the next state waits for the guard's confirmation, so the buffer cannot grow
         // without bound.
-        let room = if is_open {
+        let capacity = if is_open {
             usize::MAX
         } else {
             EARLY_MAX.saturating_sub(self.early.len())
         };
-        self.early.extend(new.into_iter().take(room));
+        self.early.extend(new.into_iter().take(capacity));
         writes.insert(early_key(&self.id), Some(encode(&self.id, &self.early)));
         None
     }

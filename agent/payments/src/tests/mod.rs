@@ -28,9 +28,9 @@ use ::state::wire::settlement::{Part, Sub};
 
 const TAG: ChannelTag = ChannelTag([1; 32]);
 
-fn member(life: &TaskGroup, number: u8) -> (Links, mpsc::Receiver<PeerEvent>) {
+fn member(tasks: &TaskGroup, number: u8) -> (Links, mpsc::Receiver<PeerEvent>) {
     let (_config, current_config) = watch::channel(Chain::bare(Rules::default()).config);
-    Links::new(life.clone(), key(number), TAG, None, current_config)
+    Links::new(tasks.clone(), key(number), TAG, None, current_config)
 }
 
 async fn listener() -> (TcpListener, String) {
@@ -42,8 +42,8 @@ async fn listener() -> (TcpListener, String) {
 #[tokio::test]
 async fn repeatedly_restarting_partner_is_redialled_promptly() {
     let (listener, address) = listener().await;
-    let life = TaskGroup::default();
-    let (links, _events) = member(&life, 1);
+    let tasks = TaskGroup::default();
+    let (links, _events) = member(&tasks, 1);
     let _partner = links.keep(&address).unwrap();
     let meetings = async {
         for _ in 0..8 {
@@ -52,22 +52,22 @@ async fn repeatedly_restarting_partner_is_redialled_promptly() {
         }
     };
     // If the backoff were not reset between connections, the delays would add up to 16 s or more.
-    let met = timeout(Duration::from_secs(10), meetings).await;
-    met.expect("the agent should reconnect promptly");
-    life.end().await;
+    let peers = timeout(Duration::from_secs(10), meetings).await;
+    peers.expect("the agent should reconnect promptly");
+    tasks.end().await;
 }
 
 #[tokio::test]
 async fn members_dialling_each_other_keep_one_connection() {
-    let nobody: ServeGuarded =
+    let ignore_guarded: ServeGuarded =
         Arc::new(|_: Guarded, _: String| -> BoxFuture<'static, ()> { Box::pin(async {}) });
-    let life = TaskGroup::default();
-    let (alice, mut peer_events) = member(&life, 1);
-    let (bob, _bob_events) = member(&life, 2);
+    let tasks = TaskGroup::default();
+    let (alice, mut peer_events) = member(&tasks, 1);
+    let (bob, _bob_events) = member(&tasks, 2);
     let (alices, to_alice) = listener().await;
     let (bobs, to_bob) = listener().await;
-    alice.listen(alices, &nobody).unwrap();
-    bob.listen(bobs, &nobody).unwrap();
+    alice.listen(alices, &ignore_guarded).unwrap();
+    bob.listen(bobs, &ignore_guarded).unwrap();
     let _partners = (alice.keep(&to_bob).unwrap(), bob.keep(&to_alice).unwrap());
     let mut connections = 0;
     while let Ok(Some(_)) = timeout(Duration::from_secs(1), peer_events.recv()).await {
@@ -79,25 +79,25 @@ async fn members_dialling_each_other_keep_one_connection() {
     }
     assert!(alice.is_connected(key(2).account()));
     assert!(bob.is_connected(key(1).account()));
-    life.end().await;
+    tasks.end().await;
 }
 
 /// Bob keeps the agent that responds, and accepts the second one once the first is gone.
 #[tokio::test]
 async fn second_agent_is_refused_while_first_responds() {
-    let nobody: ServeGuarded =
+    let ignore_guarded: ServeGuarded =
         Arc::new(|_: Guarded, _: String| -> BoxFuture<'static, ()> { Box::pin(async {}) });
     let (listener, address) = listener().await;
-    let life = TaskGroup::default();
-    let (bob, mut peer_events) = member(&life, 2);
-    bob.listen(listener, &nobody).unwrap();
+    let tasks = TaskGroup::default();
+    let (bob, mut peer_events) = member(&tasks, 2);
+    bob.listen(listener, &ignore_guarded).unwrap();
     let lives = [TaskGroup::default(), TaskGroup::default()];
-    let [(first, mut of_first), (second, mut of_second)] = lives.each_ref().map(|life| member(life, 1));
+    let [(first, mut of_first), (second, mut of_second)] = lives.each_ref().map(|tasks| member(tasks, 1));
     let _first = first.keep(&address).unwrap();
     assert!(matches!(peer_events.recv().await, Some(PeerEvent::Connected(_))));
     assert!(matches!(of_first.recv().await, Some(PeerEvent::Connected(_))));
     let _second = second.keep(&address).unwrap();
-    life.spawn(async move { while of_second.recv().await.is_some() {} });
+    tasks.spawn(async move { while of_second.recv().await.is_some() {} });
     let account = key(2).account();
     let refused = async {
         while second.instances().refused_by(account).is_none() {
@@ -120,8 +120,8 @@ async fn second_agent_is_refused_while_first_responds() {
     timeout(Duration::from_secs(40), connected)
         .await
         .expect("the second agent should replace the first");
-    for life in [&lives[1], &life] {
-        life.end().await;
+    for tasks in [&lives[1], &tasks] {
+        tasks.end().await;
     }
 }
 
@@ -174,7 +174,7 @@ async fn guard_gets_latest_state_after_crash() {
     let (pair, guards) = guarded();
     for version in [1, 2] {
         let newest = pair.sign(LEDGER_STATE, &pair.state(version, 5, 15));
-        let guarded = guards.of(&record(&pair), Vec::new(), Ct::new(), &NoMember);
+        let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
         guarded.begin(Some(&newest), &[]).await.unwrap();
         let kept = guards.own.kept(&pair.id()).await.unwrap();
         assert_eq!(kept.ledger, Some(newest));
@@ -184,7 +184,7 @@ async fn guard_gets_latest_state_after_crash() {
 #[tokio::test]
 async fn guard_keeps_preimages_and_sub_states_while_needed() {
     let (pair, guards) = guarded();
-    let guarded = guards.of(&record(&pair), Vec::new(), Ct::new(), &NoMember);
+    let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
     guarded.begin(None, &[]).await.unwrap();
     let sub = Sub {
         nonce: vec![1].into(),
@@ -195,13 +195,13 @@ async fn guard_keeps_preimages_and_sub_states_while_needed() {
     state.subs.push(sub.clone());
     let newest = pair.sign(LEDGER_STATE, &state);
     let subs = [pair.sub_state(&sub, 3, 8, 2)];
-    guarded.publish_here(Some(&newest), &subs).await.unwrap();
+    guarded.publish_locally(Some(&newest), &subs).await.unwrap();
     guarded.preimage([7; 32]).await.unwrap();
     let kept = guards.own.kept(&pair.id()).await.unwrap();
     assert_eq!(kept.subs, subs);
     assert_eq!(kept.preimages, [vec![7u8; 32]]);
     let newer = [pair.sub_state(&sub, 4, 1, 9)];
-    guarded.publish_here(None, &newer).await.unwrap();
+    guarded.publish_locally(None, &newer).await.unwrap();
     let kept = guards.own.kept(&pair.id()).await.unwrap();
     assert_eq!(
         (kept.ledger.as_ref(), &kept.subs[..]),
@@ -209,7 +209,7 @@ async fn guard_keeps_preimages_and_sub_states_while_needed() {
     );
 
     let settled = pair.sign(LEDGER_STATE, &pair.state(2, 2, 18));
-    guarded.publish_here(Some(&settled), &[]).await.unwrap();
+    guarded.publish_locally(Some(&settled), &[]).await.unwrap();
     guarded.settled(&[sub_id(&pair.id(), &sub)]).await;
     let kept = guards.own.kept(&pair.id()).await.unwrap();
     assert_eq!(kept.ledger, Some(settled));
@@ -221,12 +221,12 @@ async fn guard_keeps_preimages_and_sub_states_while_needed() {
 async fn failed_guard_start_is_retried_with_next_state() {
     let events = mocks::EventSubscriber::default();
     let (pair, guards) = guarded_with(events.clone());
-    let guarded = guards.of(&record(&pair), Vec::new(), Ct::new(), &NoMember);
+    let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
     events.break_off();
     guarded.begin(None, &[]).await.unwrap_err();
     events.mend();
     let newest = pair.sign(LEDGER_STATE, &pair.state(1, 5, 15));
-    guarded.publish_here(Some(&newest), &[]).await.unwrap();
+    guarded.publish_locally(Some(&newest), &[]).await.unwrap();
     let kept = guards.own.kept(&pair.id()).await.unwrap();
     assert_eq!(kept.ledger, Some(newest));
 }
@@ -258,7 +258,7 @@ async fn remote_guard_gets_sub_channel_states_after_restart() {
         ..record(&pair)
     };
     let subs = vec![pair.sub_state(&sub, 3, 8, 2)];
-    let _guarded = guards.of(&record, subs.clone(), Ct::new(), &NoMember);
+    let _guarded = guards.for_channel(&record, subs.clone(), Ct::new(), &NoMember);
     let informed = async {
         while elsewhere
             .kept(&pair.id())

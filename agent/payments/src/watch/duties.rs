@@ -69,7 +69,7 @@ pub fn duties(watched: &Watched, state: &StateTx<'_>, now: u64, delay: u64) -> D
             clock_until: open.iter().map(|lock| lock.expiry).max(),
         };
     };
-    due.extend(answer(watched, own.as_ref(), dispute, state, now, &id));
+    due.extend(dispute_response(watched, own.as_ref(), dispute, state, now, &id));
     Duties {
         due,
         look_at: Some(now + 1),
@@ -93,7 +93,7 @@ fn not_open(params: &Params, state: &StateTx<'_>, now: u64, id: &[u8]) -> Duties
 }
 
 /// Returns the message to submit in a dispute, if any.
-fn answer(
+fn dispute_response(
     watched: &Watched,
     own: Option<&LedgerState>,
     dispute: &Dispute,

@@ -145,7 +145,7 @@ impl super::EventSubscriber for EventSubscriber {
 /// A mock that records the states that it is asked to register.
 #[derive(Clone, Default)]
 pub struct Registerer {
-    asked: watch::Sender<usize>,
+    calls: watch::Sender<usize>,
     registered: watch::Sender<Vec<Vec<SignedState>>>,
     failures: watch::Sender<usize>,
     is_silent: watch::Sender<bool>,
@@ -164,7 +164,7 @@ impl Registerer {
 
     /// Waits until `calls` calls have been made, regardless of their results.
     pub async fn wait_until_asked(&self, calls: usize) {
-        let mut asked = self.asked.subscribe();
+        let mut asked = self.calls.subscribe();
         let _ = asked.wait_for(|asked| *asked >= calls).await; // `self` keeps the sender alive
     }
 
@@ -186,10 +186,10 @@ impl Registerer {
 #[async_trait]
 impl super::Registerer for Registerer {
     async fn register(&self, ct: Ct, family: Vec<SignedState>) -> Result<(), SubmitError> {
-        self.asked.send_modify(|asked| *asked += 1);
+        self.calls.send_modify(|asked| *asked += 1);
         let mut silent = self.is_silent.subscribe();
-        let speaks = silent.wait_for(|is_silent| !is_silent);
-        if ct.run_until_cancelled(speaks).await.is_none() {
+        let unsilenced = silent.wait_for(|is_silent| !is_silent);
+        if ct.run_until_cancelled(unsilenced).await.is_none() {
             return Err(SubmitError::Cancelled);
         }
         let fails = self.failures.send_if_modified(|failures| {

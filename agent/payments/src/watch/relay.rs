@@ -60,12 +60,12 @@ impl Relay {
 
     async fn next(&mut self) -> Option<Result<AdjudicatorEvent, WatchError>> {
         let over = self.over.clone();
-        let next = over.run_until_cancelled(self.next_news()).await;
+        let next = over.run_until_cancelled(self.next_new_event()).await;
         // A client that stops watching at the payout must get this error too.
         next.or_else(|| self.late.map(|late| Err(late.into())))
     }
 
-    async fn next_news(&mut self) -> Result<AdjudicatorEvent, WatchError> {
+    async fn next_new_event(&mut self) -> Result<AdjudicatorEvent, WatchError> {
         if self.is_ahead {
             // Polling for the next event acknowledges the previous one.
             let write = Writes::from([(self.record.clone(), Some(self.cursor.encode_to_vec()))]);
@@ -82,7 +82,7 @@ impl Relay {
                 return Err(WatchError::Subscription(reason));
             };
             self.late = late;
-            if let Some(event) = event.filter(|event| is_news(&mut self.cursor, event)) {
+            if let Some(event) = event.filter(|event| is_new_event(&mut self.cursor, event)) {
                 self.is_ahead = true;
                 return Ok(event);
             }
@@ -91,7 +91,7 @@ impl Relay {
 }
 
 /// Advances the cursor. Returns false if the client already knows the registered state or a newer one.
-fn is_news(cursor: &mut Cursor, event: &AdjudicatorEvent) -> bool {
+fn is_new_event(cursor: &mut Cursor, event: &AdjudicatorEvent) -> bool {
     cursor.next = event.number + 1;
     if !matches!(event.kind, AdjudicatorEventKind::Registered { .. }) {
         return true;
@@ -138,7 +138,7 @@ mod tests {
                 until: 0,
                 kind,
             };
-            assert_eq!(is_news(&mut cursor, &event), expected, "{event:?}");
+            assert_eq!(is_new_event(&mut cursor, &event), expected, "{event:?}");
             assert_eq!(cursor.next, number + 1);
         }
     }

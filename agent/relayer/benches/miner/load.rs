@@ -54,20 +54,20 @@ pub(crate) enum Pace {
     Even(f64),
     /// Sends this many requests per second, in bursts across all connections. The last request of a burst queues behind
     /// the other requests.
-    Together(f64),
+    Bursts(f64),
 }
 
 impl Pace {
     /// Returns the send schedule of a connection, or `None` to send without delay.
     fn ticks(self, begin: Instant, connection: usize) -> Option<Interval> {
-        let (rate, place) = match self {
+        let (rate, index) = match self {
             Self::Full => return None,
             Self::Even(rate) => (rate, connection),
-            Self::Together(rate) => (rate, 0),
+            Self::Bursts(rate) => (rate, 0),
         };
-        let first = begin + Duration::from_secs_f64(f64_of(place) / rate);
-        let pause = Duration::from_secs_f64(f64_of(CONNECTIONS) / rate);
-        Some(interval_at(first, pause))
+        let first = begin + Duration::from_secs_f64(to_f64(index) / rate);
+        let interval = Duration::from_secs_f64(to_f64(CONNECTIONS) / rate);
+        Some(interval_at(first, interval))
     }
 }
 
@@ -112,12 +112,12 @@ pub(crate) async fn send(to: SocketAddr, signed: Vec<HeaderValue>, pace: Pace) -
     for sending in sending {
         times.extend(sending.await.expect("the sender task completes"));
     }
-    let per_second = f64_of(count) / begin.elapsed().as_secs_f64();
+    let per_second = to_f64(count) / begin.elapsed().as_secs_f64();
     times.sort_unstable_by_key(|taken| taken.all);
     let slowest = &times[times.len() * 99 / 100..];
     let mean = |part: fn(&Taken) -> Duration| {
         let sum: Duration = slowest.iter().map(part).sum();
-        sum.div_f64(f64_of(slowest.len()))
+        sum.div_f64(to_f64(slowest.len()))
     };
     Measured {
         per_second,
@@ -176,6 +176,6 @@ async fn send_some(
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^52")]
-fn f64_of(count: usize) -> f64 {
+fn to_f64(count: usize) -> f64 {
     count as f64
 }

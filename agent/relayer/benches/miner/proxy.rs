@@ -25,7 +25,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::channel::{OneSession, SERVICE, supplier};
 use crate::load::{ARRIVED, CONNECTIONS, Pace, clock, send, sign};
 use crate::row;
-use crate::threads::{processor_time, runtime};
+use crate::threads::{cpu_time, runtime};
 
 /// Request counts of the three runs: peak throughput, evenly paced latency and burst latency.
 const REQUESTS: [u64; 3] = [200_000, 30_000, 30_000];
@@ -91,7 +91,7 @@ pub(crate) async fn run() {
 /// Measures the peak throughput, and the latency at a fraction of it.
 async fn measure(what: &str, address: SocketAddr, signed: &Signed) -> Figures {
     let [many, few, more] = signed.clone();
-    let (count, before) = (many.len(), processor_time());
+    let (count, before) = (many.len(), cpu_time());
     let full = send(address, many, Pace::Full).await;
     row(
         &format!("{what}: requests a second"),
@@ -113,7 +113,7 @@ async fn measure(what: &str, address: SocketAddr, signed: &Signed) -> Figures {
         &format!("{there:.1?} to the back end, {back:.1?} back"),
         "",
     );
-    let together = send(address, more, Pace::Together(rate)).await;
+    let together = send(address, more, Pace::Bursts(rate)).await;
     row(
         &format!("{what}: the same where {CONNECTIONS} come at a time"),
         &format!("{:.1?}", together.p99),
@@ -129,7 +129,7 @@ async fn measure(what: &str, address: SocketAddr, signed: &Signed) -> Figures {
 fn used_since(before: &BTreeMap<String, Duration>, count: usize) -> String {
     let count = u32::try_from(count).expect("the count fits in u32");
     let of_part = |part: &str| {
-        let now = processor_time().get(part).copied().unwrap_or_default();
+        let now = cpu_time().get(part).copied().unwrap_or_default();
         let used = now.saturating_sub(before.get(part).copied().unwrap_or_default());
         format!("{part} {:.0?}", used / count)
     };

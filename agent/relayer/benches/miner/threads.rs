@@ -16,7 +16,7 @@ pub(crate) fn runtime(name: &str) -> Runtime {
 }
 
 /// Returns the CPU time of all live threads, summed by thread name.
-pub(crate) fn processor_time() -> BTreeMap<String, Duration> {
+pub(crate) fn cpu_time() -> BTreeMap<String, Duration> {
     let mut times: BTreeMap<String, Duration> = BTreeMap::new();
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
     for thread in threads.flatten() {

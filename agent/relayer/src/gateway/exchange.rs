@@ -137,7 +137,7 @@ impl ResponseCheck {
     /// Returns a streaming body that is aborted at the end if the signature is invalid.
     pub(super) fn streamed(self, payload: PayloadHash, (start, rest): (Bytes, Incoming)) -> Body {
         let idle_time = self.shared.caller.idle_time();
-        let [begun, broken] = [(); 2].map(|()| Arc::clone(&self.lane.supplier));
+        let [started, broken] = [(); 2].map(|()| Arc::clone(&self.lane.supplier));
         let at_end = move |hash: Hash, trailers: HeaderMap| -> Result<HeaderMap, Fault> {
             if self.is_signed(&trailers, &hash) {
                 self.lane.supplier.ends();
@@ -152,7 +152,7 @@ impl ResponseCheck {
         let mut is_first = true;
         let body = body.boxed().map_frame(move |frame| {
             if std::mem::take(&mut is_first) {
-                begun.begins();
+                started.begins();
             }
             frame
         });
@@ -173,7 +173,7 @@ pub(super) struct Exchange<'a> {
 }
 
 impl Shared {
-    pub(super) async fn ask(
+    pub(super) async fn send_request(
         self: &Arc<Self>,
         session: &Session,
         lane: &Arc<SessionSupplier>,
@@ -242,7 +242,7 @@ impl Shared {
         headers.insert(&RELAY, signed.header());
         let is_sent = Ct::new();
         is_sent.cancel(); // the body is in memory, so sending it takes negligible time
-        let pending = lane.supplier.ask();
+        let pending = lane.supplier.begin_request();
         let response = self.caller.call(request, &is_sent).await;
         let response = response.map_err(|error| {
             if matches!(error, CallError::Unreachable(_)) {
@@ -289,18 +289,18 @@ impl Shared {
         let (mut head, body) = response.into_parts();
         let idle_time = self.caller.idle_time();
         let until = Instant::now() + HOLD_TIME;
-        let begun = begin_until(body, SMALL_BYTES, idle_time, Some(until)).await;
-        let begun = begun.map_err(|error| {
+        let started = begin_until(body, SMALL_BYTES, idle_time, Some(until)).await;
+        let started = started.map_err(|error| {
             expected.lane.supplier.failed();
             expected.lane.supplier.refused();
             Failure::Unknown(format!("the response was interrupted: {error}"))
         })?;
         let in_head = HeaderMap::from_iter(head.headers.remove(&RELAY).map(|value| (RELAY.clone(), value)));
         drop_connection_headers(&mut head.headers);
-        let (bytes, trailers) = match begun {
+        let (bytes, trailers) = match started {
             PartialBody::Whole(bytes, trailers) => (bytes, trailers),
             PartialBody::Part(start, rest) => {
-                pending.answered();
+                pending.record_success();
                 // With a `Content-Length`, the client could not detect an abort at the end.
                 head.headers.remove(CONTENT_LENGTH);
                 let body = expected.streamed(payload, (start, rest));
@@ -317,7 +317,7 @@ impl Shared {
         let is_failure = head.status.is_server_error();
         let response = Response::from_parts(head, whole(bytes));
         if is_signed {
-            pending.answered();
+            pending.record_success();
             expected.lane.supplier.serves();
             return Ok(response);
         }

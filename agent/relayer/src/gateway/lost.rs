@@ -22,7 +22,7 @@ impl Shared {
     /// Marks a supplier as unreachable and starts to probe it in the background.
     pub(super) fn lose(self: &Arc<Self>, supplier: &Arc<Supplier>, why: &dyn std::fmt::Display) {
         let was_lost = supplier.was_lost();
-        let Some(pause) = supplier.lose() else {
+        let Some(delay) = supplier.lose() else {
             return;
         };
         if !was_lost {
@@ -31,16 +31,16 @@ impl Shared {
                 supplier.account
             );
         }
-        let probing = Arc::clone(self).probe_until_reachable(Arc::clone(supplier), pause);
+        let probing = Arc::clone(self).probe_until_reachable(Arc::clone(supplier), delay);
         self.tasks.spawn(probing);
     }
 
     /// Probes the supplier until it responds or all its sessions have ended.
-    async fn probe_until_reachable(self: Arc<Self>, supplier: Arc<Supplier>, pause: Duration) {
+    async fn probe_until_reachable(self: Arc<Self>, supplier: Arc<Supplier>, delay: Duration) {
         let probing = async {
-            sleep(pause).await;
+            sleep(delay).await;
             while self.is_needed(&supplier) && !self.can_reach(&supplier).await {
-                sleep(pause).await;
+                sleep(delay).await;
             }
         };
         if self.over.run_until_cancelled(probing).await.is_some() {
@@ -50,7 +50,7 @@ impl Shared {
     }
 
     fn is_needed(&self, supplier: &Supplier) -> bool {
-        let lanes = self.lasting_lanes();
+        let lanes = self.live_suppliers();
         lanes.iter().any(|lane| lane.supplier.account == supplier.account)
     }
 
@@ -65,23 +65,23 @@ impl Shared {
         *request.uri_mut() = uri;
         let is_sent = Ct::new();
         is_sent.cancel();
-        let answered = timeout(PROBE_TIMEOUT, self.caller.call(request, &is_sent)).await;
-        matches!(answered, Ok(Ok(_)))
+        let responded = timeout(PROBE_TIMEOUT, self.caller.call(request, &is_sent)).await;
+        matches!(responded, Ok(Ok(_)))
     }
 
     /// Whether an open session has an unreachable supplier.
     pub(super) fn is_anyone_lost(&self) -> bool {
-        self.lasting_lanes().iter().any(|lane| lane.supplier.is_lost())
+        self.live_suppliers().iter().any(|lane| lane.supplier.is_lost())
     }
 
     /// Probes the suppliers and returns those that respond. The others are paused.
     pub(super) async fn reachable(&self, suppliers: Vec<Arc<Supplier>>) -> Vec<Arc<Supplier>> {
         let probes = suppliers.into_iter().map(|supplier| async move {
-            let is_there = self.can_reach(&supplier).await;
-            if !is_there {
+            let exists = self.can_reach(&supplier).await;
+            if !exists {
                 supplier.failed();
             }
-            is_there.then_some(supplier)
+            exists.then_some(supplier)
         });
         let probes: Vec<_> = probes.collect();
         join_all(probes).await.into_iter().flatten().collect()

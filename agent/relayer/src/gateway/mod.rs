@@ -19,7 +19,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `exchange` | one request to one supplier |
-//! | `keeper` | opening sessions in advance and challenging claims |
+//! | `maintenance` | opening sessions in advance and challenging claims |
 //! | `session`, `supplier` | supplier selection |
 //! | `lost` | unreachable suppliers |
 //! | `numbers` | unique request numbers |
@@ -28,8 +28,8 @@
 //! | `origin` | protection against cross-site requests |
 
 mod exchange;
-mod keeper;
 mod lost;
+mod maintenance;
 mod numbers;
 mod options;
 mod origin;
@@ -64,7 +64,7 @@ use crate::channel::{Channel, ChannelError};
 use crate::error::{OptionError, RelayError};
 use crate::web::body::{PartialBody, begin};
 use crate::web::calls::Caller;
-use crate::web::listener::{Answer, Listener, ListenerSettings};
+use crate::web::listener::{Handler, Listener, ListenerSettings};
 use crate::web::{Body, FORWARDED_HOST, FORWARDED_PROTO, FlushCallback, text};
 use exchange::Failure;
 pub use options::{GatewayAssets, GatewaySettings};
@@ -73,7 +73,7 @@ use supplier::{PROBE_INTERVAL, Supplier};
 
 /// Initial delay of the exponential backoff for temporarily refused requests. Retries are delayed because suppliers can
 /// claim payment for every signed request.
-const PAUSE: Duration = Duration::from_millis(100);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub struct GatewayParts {
@@ -204,7 +204,7 @@ impl Relays {
         shared
             .tasks
             .spawn(supervisor::Task::scoped("gateway sessions").run(async move {
-                keeping.over.run_until_cancelled(keeping.keep()).await;
+                keeping.over.run_until_cancelled(keeping.maintain()).await;
             }));
         Ok(Self(shared))
     }
@@ -214,19 +214,19 @@ impl Relays {
         let (head, body) = request.into_parts();
         let until = Instant::now() + self.0.settings.opening_time;
         let (mut tried, mut last, mut may_try_again) = (ContactedSuppliers::new(), None, false);
-        let mut pause = PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         loop {
             let may_wait = matches!(last, None | Some(Failure::Over(_) | Failure::Lost(_)));
             let Some((session, lane)) = self.0.choose(&tried, may_wait, until).await? else {
                 if !std::mem::take(&mut may_try_again) || Instant::now() >= until {
                     break;
                 }
-                sleep(pause.min(until - Instant::now())).await;
-                pause *= 2;
+                sleep(backoff.min(until - Instant::now())).await;
+                backoff *= 2;
                 tried.clear();
                 continue;
             };
-            let failure = match self.0.ask(&session, &lane, (&head, &body), until).await {
+            let failure = match self.0.send_request(&session, &lane, (&head, &body), until).await {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
@@ -277,7 +277,7 @@ impl Relays {
             let (mut signed, mut is_doubted) = (0, false);
             for lane in &session.lanes {
                 signed += lane.numbers.signed();
-                is_doubted |= self.0.doubted(session, lane)?.is_some();
+                is_doubted |= self.0.count_to_challenge(session, lane)?.is_some();
             }
             Ok(ApplicationSession {
                 header: session.header.clone(),
@@ -341,12 +341,12 @@ impl Shared {
             self.waiting.fetch_add(1, Ordering::Relaxed);
             let _waiting = WaitGuard(&self.waiting);
             self.wanted.notify_one();
-            let is_there = tokio::select! {
+            let exists = tokio::select! {
                 _ = changes.changed() => true,
                 _ = open_failure.changed() => false,
                 () = sleep_until(until) => false,
             };
-            if !is_there {
+            if !exists {
                 return Err(self.no_session());
             }
         }
@@ -381,8 +381,8 @@ impl Frontend {
     }
 }
 
-impl Answer for Frontend {
-    async fn answer(&self, request: Request<Incoming>, _out: &FlushCallback) -> Response<Body> {
+impl Handler for Frontend {
+    async fn handle(&self, request: Request<Incoming>, _out: &FlushCallback) -> Response<Body> {
         let settings = &self.relays.0.settings;
         if let Some(why) = origin::refusal(request.headers(), &settings.hosts) {
             return text(StatusCode::FORBIDDEN, &why);

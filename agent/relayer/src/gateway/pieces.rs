@@ -86,7 +86,7 @@ impl Pieces {
             if !self.has_more.load(Ordering::Relaxed) {
                 return Ok(None);
             }
-            if let Err(fault) = self.ask_next().await {
+            if let Err(fault) = self.request_next().await {
                 let supplier = self.lane.supplier.account;
                 tracing::warn!("a response from supplier {supplier} was interrupted: {fault}");
                 return Err(fault);
@@ -94,7 +94,7 @@ impl Pieces {
         }
     }
 
-    async fn ask_next(&mut self) -> Result<(), Fault> {
+    async fn request_next(&mut self) -> Result<(), Fault> {
         if !self.piece.is_full(self.bytes, self.begin.elapsed()) {
             self.lane.leave();
             return Err("a response piece was shorter than the size in the supplier's offer".into());
@@ -130,7 +130,7 @@ impl Pieces {
             pending,
             ..
         } = exchange;
-        pending.answered();
+        pending.record_success();
         self.number = number;
         self.has_more = expected.has_more();
         let start = (Bytes::new(), response.into_body());

@@ -109,8 +109,8 @@ impl SessionSupplier {
             .declined
             .lock()
             .is_some_and(|since| since.elapsed() < REFUSAL_BACKOFF);
-        let is_there = self.supplier.base().is_some() && !self.supplier.is_lost() && !self.supplier.is_left();
-        is_there && !is_paused && !self.is_commitment_overdue() && !self.is_out.load(Ordering::Relaxed)
+        let exists = self.supplier.base().is_some() && !self.supplier.is_lost() && !self.supplier.is_left();
+        exists && !is_paused && !self.is_commitment_overdue() && !self.is_out.load(Ordering::Relaxed)
     }
 }
 

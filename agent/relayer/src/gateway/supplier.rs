@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep};
 use crate::web::calls::Base;
 
 /// Initial response time of a new supplier, in seconds.
-const ANSWER_TIME: f64 = 0.01;
+const INITIAL_RESPONSE_TIME: f64 = 0.01;
 /// Lower bound on the response time, so that nearby suppliers share the load.
-const ANSWER_TIME_MIN: f64 = 0.001;
+const RESPONSE_TIME_MIN: f64 = 0.001;
 /// Weight of the latest response in the moving average.
 const NEWEST: f64 = 0.2;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
@@ -45,7 +45,7 @@ pub(super) struct Supplier {
 
 struct Health {
     /// Average response time in seconds.
-    answer_time: f64,
+    response_time: f64,
     /// Failures since the last valid response.
     failures: u32,
     paused_until: Option<Instant>,
@@ -77,7 +77,7 @@ impl Supplier {
             in_flight: AtomicU32::new(0),
             is_distrusted: AtomicBool::new(false),
             health: Mutex::new(Health {
-                answer_time: ANSWER_TIME,
+                response_time: INITIAL_RESPONSE_TIME,
                 failures: 0,
                 paused_until: None,
                 reach: Reachability::Good,
@@ -99,7 +99,7 @@ impl Supplier {
     }
 
     /// Counts a pending request.
-    pub(super) fn ask(&self) -> PendingRequest<'_> {
+    pub(super) fn begin_request(&self) -> PendingRequest<'_> {
         self.in_flight.fetch_add(1, Ordering::Relaxed);
         PendingRequest {
             supplier: self,
@@ -113,7 +113,7 @@ impl Supplier {
         let health = self.health.lock();
         let is_paused = health.paused_until.is_some_and(|until| Instant::now() < until);
         let waiting = f64::from(self.in_flight.load(Ordering::Relaxed) + 1);
-        (!is_paused).then(|| 1.0 / (waiting * health.answer_time.max(ANSWER_TIME_MIN)))
+        (!is_paused).then(|| 1.0 / (waiting * health.response_time.max(RESPONSE_TIME_MIN)))
     }
 
     /// Excludes the supplier from further sessions because of an unsigned response.
@@ -139,10 +139,10 @@ impl Supplier {
             let served = self.served.notified();
             match self.sign() {
                 Ok(()) => return true,
-                Err(pause) if pause > WAIT_MAX || Instant::now() >= until => return false,
-                Err(pause) => tokio::select! {
+                Err(delay) if delay > WAIT_MAX || Instant::now() >= until => return false,
+                Err(delay) => tokio::select! {
                     () = served => {}
-                    () = sleep(pause) => {}
+                    () = sleep(delay) => {}
                 },
             }
         }
@@ -229,10 +229,10 @@ impl Supplier {
 
 impl PendingRequest<'_> {
     /// Resets the failure count after a valid response.
-    pub(super) fn answered(&self) {
+    pub(super) fn record_success(&self) {
         let time = self.begin.elapsed().as_secs_f64();
         let mut health = self.supplier.health.lock();
-        health.answer_time += NEWEST * (time - health.answer_time);
+        health.response_time += NEWEST * (time - health.response_time);
         (health.failures, health.paused_until) = (0, None);
     }
 }
@@ -272,7 +272,7 @@ mod tests {
             tokio::time::advance(Duration::from_millis(1)).await;
             assert!(supplier.weight().is_some(), "{seconds}");
         }
-        supplier.ask().answered();
+        supplier.begin_request().record_success();
         supplier.failed();
         tokio::time::advance(Duration::from_secs(1)).await;
         assert!(supplier.weight().is_some());
@@ -299,13 +299,13 @@ mod tests {
     async fn fast_idle_suppliers_get_higher_weights() {
         let [fast, slow] = [1, 2].map(|number| Supplier::new(Account([number; 32])));
         for _ in 0..50 {
-            let asking = slow.ask();
+            let asking = slow.begin_request();
             tokio::time::advance(Duration::from_millis(50)).await;
-            asking.answered();
-            fast.ask().answered();
+            asking.record_success();
+            fast.begin_request().record_success();
         }
         assert!(fast.weight() > slow.weight());
-        let in_flight: Vec<_> = (0..100).map(|_| fast.ask()).collect();
+        let in_flight: Vec<_> = (0..100).map(|_| fast.begin_request()).collect();
         assert!(fast.weight() < slow.weight());
         drop(in_flight);
         assert!(fast.weight() > slow.weight());

@@ -355,7 +355,7 @@ impl MeteredSession {
 
 impl Reservation {
     /// Keeps the number after the request was served.
-    pub(crate) fn keep(mut self) {
+    pub(crate) fn commit(mut self) {
         self.is_kept = true;
     }
 }

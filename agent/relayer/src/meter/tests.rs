@@ -18,7 +18,7 @@ fn number_is_served_once_and_released_on_failure() {
     let again = meter.count(&session, 7).err();
     assert_eq!(again, Some(RelayError::Repeated { number: 7 }));
     drop(first);
-    meter.count(&session, 7).unwrap().keep();
+    meter.count(&session, 7).unwrap().commit();
     assert!(meter.count(&session, 7).is_err());
 }
 
@@ -29,8 +29,8 @@ fn pending_relays_count_against_the_share() {
     let second = meter.count(&session, 1).unwrap();
     assert!(matches!(meter.count(&session, 2), Err(RelayError::OverShare(_))));
     drop(first);
-    second.keep();
-    meter.count(&session, 2).unwrap().keep();
+    second.commit();
+    meter.count(&session, 2).unwrap().commit();
     assert!(matches!(meter.count(&session, 3), Err(RelayError::OverShare(_))));
     assert_eq!(meter.open(&session.id), 2);
     meter.written(&session.id, 2);
@@ -41,11 +41,11 @@ fn pending_relays_count_against_the_share() {
 fn stake_must_cover_the_bonds_of_all_sessions() {
     let (channel, meter, first) = meter(100);
     channel.set_stake(supplier().account(), 2 * first.header.bond - 1, 0);
-    meter.count(&first, 0).unwrap().keep();
+    meter.count(&first, 0).unwrap().commit();
     let second = meter.session(&channel.open(100).id).unwrap();
     assert!(matches!(meter.count(&second, 0), Err(RelayError::OverShare(_))));
     meter.release_bond(&first.id);
-    meter.count(&second, 0).unwrap().keep();
+    meter.count(&second, 0).unwrap().commit();
 }
 
 #[test]
@@ -55,11 +55,11 @@ fn small_sessions_leave_stake_for_other_bonds() {
     channel.set_stake(supplier().account(), 200 * PRICE, 0);
     for _ in 0..10 {
         let cheap = meter.session(&channel.open(1000 * PRICE).id).unwrap();
-        meter.count(&cheap, 0).unwrap().keep();
+        meter.count(&cheap, 0).unwrap().commit();
     }
     let good = meter.session(&channel.open(1000 * PRICE).id).unwrap();
     for number in 0..20 {
-        meter.count(&good, number).unwrap().keep();
+        meter.count(&good, number).unwrap().commit();
     }
     assert_eq!(meter.bonds("eur"), 200 * PRICE);
     let further = meter.session(&channel.open(1000 * PRICE).id).unwrap();
@@ -88,13 +88,13 @@ fn stored_relays_count_after_a_restart() {
 fn expired_unclaimed_session_releases_its_bond() {
     let (channel, meter, first) = meter(100);
     channel.set_stake(supplier().account(), first.header.bond, 0);
-    meter.count(&first, 0).unwrap().keep(); // the relay is never written to disk
+    meter.count(&first, 0).unwrap().commit(); // the relay is never written to disk
     channel.set_beat(first.header.claim_end);
     let second = meter.session(&channel.open(100).id).unwrap();
     assert!(matches!(meter.count(&second, 0), Err(RelayError::OverShare(_))));
     channel.set_beat(first.header.claim_end + 1);
     let third = meter.session(&channel.open(100).id).unwrap();
-    meter.count(&third, 0).unwrap().keep();
+    meter.count(&third, 0).unwrap().commit();
 }
 
 #[test]
@@ -138,8 +138,8 @@ fn only_pending_and_stored_relays_hold_a_bond() {
     let (_channel, meter, session) = sampled(1000 * PRICE);
     let [skipped, failed, stored] = [0, 1, 2].map(|number| meter.count(&session, number).unwrap());
     assert_eq!(meter.bonds("eur"), 3 * 4 * PRICE + PRICE);
-    stored.keep();
-    skipped.keep();
+    stored.commit();
+    skipped.commit();
     meter.skip(&session, 0);
     drop(failed);
     assert_eq!(
@@ -152,7 +152,7 @@ fn only_pending_and_stored_relays_hold_a_bond() {
 fn lucky_sample_ends_the_session_at_its_share() {
     let (_channel, meter, session) = sampled(8 * PRICE);
     for number in 0..2 {
-        meter.count(&session, number).unwrap().keep();
+        meter.count(&session, number).unwrap().commit();
         meter.written(&session.id, 1);
     }
     assert!(matches!(meter.count(&session, 2), Err(RelayError::OverShare(_))));

@@ -63,7 +63,7 @@ pub struct AdmittedRequest {
     reserved: Option<(Reservation, OwnedPermit<Arc<Relay>>)>,
     /// Whether the application has received part of the response and the back end has not failed. If this flag is set,
     /// the request is counted even if it is dropped.
-    has_begun: Arc<AtomicBool>,
+    has_started: Arc<AtomicBool>,
     /// `None` if the response is paid as a whole.
     pub(super) piece: Option<Piece>,
 }
@@ -87,8 +87,8 @@ impl AdmittedRequest {
     }
 
     /// Returns the flag to set once the application has received part of the response.
-    pub(super) fn has_begun(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.has_begun)
+    pub(super) fn has_started(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.has_started)
     }
 
     /// Takes the remainder of the response to request `before`, provided that this request's signed payload asks for
@@ -105,13 +105,13 @@ impl AdmittedRequest {
     }
 
     /// Stores the remainder of the response until it is requested.
-    pub(super) fn keep(&self, rest: PausedResponse) -> Result<(), Fault> {
-        self.admission.paused.keep(&self.request.request, rest)
+    pub(super) fn store_remainder(&self, rest: PausedResponse) -> Result<(), Fault> {
+        self.admission.paused.insert(&self.request.request, rest)
     }
 
     fn claim(&mut self, response: &RelayResponse) {
         if let Some((reservation, permit)) = self.reserved.take() {
-            reservation.keep();
+            reservation.commit();
             self.admission.counts.served.inc();
             permit.send(Arc::new(relay::relay(&self.request, response)));
         }
@@ -120,7 +120,7 @@ impl AdmittedRequest {
 
 impl Drop for AdmittedRequest {
     fn drop(&mut self) {
-        if self.has_begun.load(Ordering::Relaxed) {
+        if self.has_started.load(Ordering::Relaxed) {
             self.claim(&RelayResponse::default());
         }
         if self.reserved.is_some() {
@@ -239,7 +239,7 @@ impl Admission {
             session,
             request,
             reserved: Some((reservation, permit)),
-            has_begun: Arc::default(),
+            has_started: Arc::default(),
         })
     }
 

@@ -19,7 +19,7 @@ use crate::web::url::{UrlError, split_login};
 use crate::web::{FORWARDED_HOST, drop_connection_headers};
 
 /// Initial delay of the exponential backoff between connection attempts.
-const PAUSE: Duration = Duration::from_millis(50);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 
 pub(super) struct BackEnd {
     base: Base,
@@ -76,7 +76,7 @@ impl BackEnd {
 
     /// Forwards a request. Redirects in the response are rewritten to point to the service, since its clients cannot
     /// reach the back end directly.
-    pub(super) async fn ask(
+    pub(super) async fn forward(
         &self,
         head: request::Parts,
         body: Body,
@@ -129,14 +129,14 @@ impl BackEnd {
                 return self.caller.call(request.map(|()| body.boxed()), is_sent).await;
             }
         };
-        let mut pause = PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         for _ in 1..self.attempts {
             let asked = request.clone().map(|()| whole(bytes.clone()));
             match self.caller.call(asked, is_sent).await {
-                Err(CallError::Unreachable(_)) => sleep(pause).await,
-                answered => return answered,
+                Err(CallError::Unreachable(_)) => sleep(backoff).await,
+                responded => return responded,
             }
-            pause *= 2;
+            backoff *= 2;
         }
         self.caller.call(request.map(|()| whole(bytes)), is_sent).await
     }

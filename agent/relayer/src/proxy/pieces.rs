@@ -18,7 +18,7 @@ use crate::web::Body;
 use crate::web::body::Fault;
 
 /// Maximum number of paused responses. Each holds a connection to a back end.
-const RESTS_MAX: usize = 1024;
+const PAUSED_RESPONSES_MAX: usize = 1024;
 
 /// The data after a piece: the buffered bytes and the unread body.
 pub(super) type RemainingBody = (Bytes, Body);
@@ -36,12 +36,12 @@ pub(super) struct PausedResponses(Arc<Mutex<HashMap<(Bytes, u64), PausedResponse
 
 impl PausedResponses {
     /// Stores the response until its idle timeout expires.
-    pub(super) fn keep(&self, request: &Request, rest: PausedResponse) -> Result<(), Fault> {
+    pub(super) fn insert(&self, request: &Request, rest: PausedResponse) -> Result<(), Fault> {
         let key = (request.session.clone(), request.number);
         let idle_time = rest.idle_time;
         {
             let mut paused = self.0.lock();
-            if paused.len() >= RESTS_MAX {
+            if paused.len() >= PAUSED_RESPONSES_MAX {
                 return Err("too many partially delivered responses are pending".into());
             }
             paused.insert(key.clone(), rest);
@@ -63,11 +63,11 @@ impl PausedResponses {
 pub(super) struct PieceBody {
     piece: Piece,
     /// `None` after the end of the piece.
-    answer: Option<RemainingBody>,
+    remaining: Option<RemainingBody>,
     /// Bytes sent in this piece so far.
     sent: u64,
     /// When the first byte arrived.
-    begun: Option<Instant>,
+    first_byte_at: Option<Instant>,
     later: Arc<Mutex<Option<RemainingBody>>>,
 }
 
@@ -75,14 +75,14 @@ impl PieceBody {
     /// The data after the piece is stored in `later`, which stays empty if the response ends with this piece.
     pub(super) fn new(
         piece: Piece,
-        answer: RemainingBody,
+        response: RemainingBody,
         later: &Arc<Mutex<Option<RemainingBody>>>,
     ) -> Self {
         Self {
             piece,
-            answer: Some(answer),
+            remaining: Some(response),
             sent: 0,
-            begun: None,
+            first_byte_at: None,
             later: Arc::clone(later),
         }
     }
@@ -97,7 +97,7 @@ impl HttpBody for PieceBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Fault>>> {
         let this = self.get_mut();
-        let Some((start, rest)) = &mut this.answer else {
+        let Some((start, rest)) = &mut this.remaining else {
             return Poll::Ready(None);
         };
         if start.is_empty() {
@@ -110,14 +110,14 @@ impl HttpBody for PieceBody {
                 },
             }
         }
-        let age = this.begun.get_or_insert_with(Instant::now).elapsed();
-        let room = this.piece.room(this.sent, age, start.len());
-        this.sent += room as u64;
-        let next = start.split_to(room);
+        let age = this.first_byte_at.get_or_insert_with(Instant::now).elapsed();
+        let fitting = this.piece.fitting_bytes(this.sent, age, start.len());
+        this.sent += fitting as u64;
+        let next = start.split_to(fitting);
         if !start.is_empty() {
-            *this.later.lock() = this.answer.take();
+            *this.later.lock() = this.remaining.take();
         }
-        if next.is_empty() && this.answer.is_none() {
+        if next.is_empty() && this.remaining.is_none() {
             return Poll::Ready(None);
         }
         Poll::Ready(Some(Ok(Frame::data(next))))

@@ -23,15 +23,15 @@ pub(super) struct RequestContext {
     out: FlushCallback,
 }
 
-/// Sets `has_begun` once the first chunk is written, and clears the flag if the back end then fails. An application
+/// Sets `has_started` once the first chunk is written, and clears the flag if the back end then fails. An application
 /// that disconnects after the first chunk must pay, because it could otherwise get nearly all of each response for
 /// free.
-fn charged_from_first_piece(body: Body, has_begun: Arc<AtomicBool>, out: FlushCallback) -> Body {
-    let (failed, after_failure, mut is_first) = (Arc::clone(&has_begun), out.clone(), true);
+fn charged_from_first_piece(body: Body, has_started: Arc<AtomicBool>, out: FlushCallback) -> Body {
+    let (failed, after_failure, mut is_first) = (Arc::clone(&has_started), out.clone(), true);
     let body = body.map_frame(move |piece| {
         if piece.is_data() && std::mem::take(&mut is_first) {
-            let has_begun = Arc::clone(&has_begun);
-            out.then(move || has_begun.store(true, Ordering::Relaxed));
+            let has_started = Arc::clone(&has_started);
+            out.then(move || has_started.store(true, Ordering::Relaxed));
         }
         piece
     });
@@ -59,7 +59,7 @@ impl RequestContext {
 
     /// Streams the response, or one piece of it, and signs it at the end.
     pub(super) fn respond(self, response: Response<RemainingBody>, idle_time: Duration) -> Response<Body> {
-        let (mut head, answer) = response.into_parts();
+        let (mut head, reply) = response.into_parts();
         let hash = PayloadHash::of_response(head.status);
         drop_connection_headers(&mut head.headers);
         head.headers.remove(&RELAY);
@@ -70,10 +70,10 @@ impl RequestContext {
         );
         let later = Arc::default();
         let body = match self.admitted.piece {
-            Some(piece) => PieceBody::new(piece, answer, &later).boxed_unsync(),
-            None => answer.1,
+            Some(piece) => PieceBody::new(piece, reply, &later).boxed_unsync(),
+            None => reply.1,
         };
-        let (has_begun, out) = (self.admitted.has_begun(), self.out.clone());
+        let (has_started, out) = (self.admitted.has_started(), self.out.clone());
         let status = head.status;
         let at_end = move |hash: Hash, _: HeaderMap| -> Result<HeaderMap, Fault> {
             let Some(later) = later.lock().take() else {
@@ -84,7 +84,7 @@ impl RequestContext {
                 later,
                 idle_time,
             };
-            self.admitted.keep(rest)?;
+            self.admitted.store_remainder(rest)?;
             let signature = self.end(&relay::hash_before_more(&hash));
             let more = HeaderValue::from_static("more");
             Ok(HeaderMap::from_iter([
@@ -93,7 +93,7 @@ impl RequestContext {
             ]))
         };
         let body = HashedBody::new(hash, (Bytes::new(), body), idle_time, Box::new(at_end));
-        Response::from_parts(head, charged_from_first_piece(body.boxed(), has_begun, out))
+        Response::from_parts(head, charged_from_first_piece(body.boxed(), has_started, out))
     }
 
     /// Signs a response that has no body, putting the signature in the headers.

@@ -22,7 +22,7 @@ use crate::error::RelayError;
 use crate::relay::{DOWN, Hash, PIECE, PayloadHash, REFUSED, RELAY, RelayRequest};
 use crate::web::body::{Fault, HashedBody, PartialBody, SMALL_BYTES, begin, passed_on};
 use crate::web::calls::CallError;
-use crate::web::listener::{Answer, Listener, ListenerSettings};
+use crate::web::listener::{Handler, Listener, ListenerSettings};
 use crate::web::{Body, FlushCallback, drop_connection_headers, has_body, text};
 
 /// How long a back end may take to read the rest of a request after responding.
@@ -93,10 +93,10 @@ struct RelayHandler {
     back_ends: Arc<BackEnds>,
 }
 
-impl Answer for RelayHandler {
-    async fn answer(&self, request: Request<Incoming>, out: &FlushCallback) -> Response<Body> {
-        let answered = self.relay(request, out).await;
-        answered.unwrap_or_else(|refusal| self.refuse(&refusal))
+impl Handler for RelayHandler {
+    async fn handle(&self, request: Request<Incoming>, out: &FlushCallback) -> Response<Body> {
+        let responded = self.relay(request, out).await;
+        responded.unwrap_or_else(|refusal| self.refuse(&refusal))
     }
 }
 
@@ -123,13 +123,13 @@ impl RelayHandler {
         let (method, is_sent) = (head.method.clone(), Ct::new());
         let hash = PayloadHash::of_request(&head.method, &head.uri);
         let body = check_body(back_end, hash, body, &admitted.request, &is_sent).await?;
-        let response = match back_end.ask(head, body, &is_sent).await {
+        let response = match back_end.forward(head, body, &is_sent).await {
             Ok(response) => response,
             Err(CallError::Body(reason)) => {
                 tracing::debug!("cannot forward a request: {reason}");
                 return Err(OTHER_PAYLOAD);
             }
-            Err(error) => return Ok(unanswered(&error)),
+            Err(error) => return Ok(error_response(&error)),
         };
         // Back-end failures and requests that the back end did not read are not paid.
         if response.status().is_server_error() || !is_read(response.status(), &is_sent).await {
@@ -172,7 +172,7 @@ impl RelayHandler {
     }
 }
 
-fn unanswered(error: &CallError) -> Response<Body> {
+fn error_response(error: &CallError) -> Response<Body> {
     tracing::warn!("the request to a service's back end failed: {error}");
     let status = match error {
         CallError::Silent { .. } => StatusCode::GATEWAY_TIMEOUT,
@@ -205,8 +205,8 @@ async fn check_body(
 ) -> Result<Asked, RelayError> {
     let idle_time = back_end.idle_time();
     let expected = signed.request.payload_hash.clone();
-    let begun = begin(body, SMALL_BYTES, idle_time).await;
-    match begun.map_err(|_| OTHER_PAYLOAD)? {
+    let started = begin(body, SMALL_BYTES, idle_time).await;
+    match started.map_err(|_| OTHER_PAYLOAD)? {
         PartialBody::Whole(bytes, _) => {
             hash.add(&bytes);
             if expected != hash.end()[..] {

@@ -264,10 +264,10 @@ mod tests {
         }
         assert!(log.append(&[&[0; CONTENT_BYTES_MAX + 1]]).is_err());
         log.sync().unwrap();
-        let mut places = Vec::new();
-        log.read(|file_offset, _| places.push(file_offset)).unwrap();
-        assert_eq!(places.len(), 1000);
-        for (number, file_offset) in (0..).zip(places) {
+        let mut positions = Vec::new();
+        log.read(|file_offset, _| positions.push(file_offset)).unwrap();
+        assert_eq!(positions.len(), 1000);
+        for (number, file_offset) in (0..).zip(positions) {
             assert_eq!(log.read_at(file_offset).unwrap(), content(number));
             assert!(log.read_at(file_offset + 1).is_err());
         }

@@ -276,7 +276,7 @@ impl StartStop for LoggedSessions {
 
 impl RelayerSessionsManager for LoggedSessions {
     fn insert_relays(&self, mined: MinedRelaysObservable) {
-        let writing = Arc::clone(&self.0).keep(mined);
+        let writing = Arc::clone(&self.0).write_loop(mined);
         self.0
             .writers
             .spawn(supervisor::Task::scoped("relay log writer").run(writing));

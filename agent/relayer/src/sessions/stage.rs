@@ -131,13 +131,13 @@ mod tests {
         }
     }
 
-    fn claimed(answered: &[bool]) -> Claimed {
-        let challenge = |is_answered: &bool| Challenged {
-            is_answered: *is_answered,
+    fn claimed(responded: &[bool]) -> Claimed {
+        let challenge = |has_response: &bool| Challenged {
+            is_answered: *has_response,
             ..Challenged::default()
         };
         Claimed {
-            challenges: answered.iter().map(challenge).collect(),
+            challenges: responded.iter().map(challenge).collect(),
             ..Claimed::default()
         }
     }
@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn challenges_are_answered_until_their_window_ends() {
         let step =
-            |beat, answered: &[bool]| next(&header(), Stage::Claimed, &seen(beat, Some(claimed(answered))));
+            |beat, responded: &[bool]| next(&header(), Stage::Claimed, &seen(beat, Some(claimed(responded))));
         let open = |step: Option<Step>| match step {
             Some(Step::Prove(open)) => open.len(),
             _ => 0,

@@ -88,7 +88,7 @@ impl Run {
     async fn serve(&self, session: &SessionHeader, numbers: std::ops::Range<u64>) {
         let metered = self.meter.session(&session.id).unwrap();
         for number in numbers {
-            self.meter.count(&metered, number).unwrap().keep();
+            self.meter.count(&metered, number).unwrap().commit();
             self.relays.send(mined(session, number)).unwrap();
         }
         let id = metered.id;
@@ -193,8 +193,9 @@ async fn restart_in_any_stage_preserves_the_outcome() {
     let numbers = [0, 1, 2, 3, 17, 18, 19, 19];
     agent.channel.challenge(&session, account, numbers);
     let run = agent.start().await; // after the window, with a challenge
-    let is_answered = async || agent.channel.claimed_by(&session, account).unwrap().challenges[0].is_answered;
-    wait_until("leaves are shown", is_answered).await;
+    let has_response =
+        async || agent.channel.claimed_by(&session, account).unwrap().challenges[0].is_answered;
+    wait_until("leaves are shown", has_response).await;
     run.stop().await;
     agent.channel.settle(&session, account, Outcome::Paid);
     let run = agent.start().await;
@@ -274,7 +275,7 @@ async fn claim_waits_for_pending_requests() {
     let late = run.meter.count(&metered, 1).unwrap();
     agent.channel.set_beat(session.grace_end + 1);
     tokio::task::yield_now().await;
-    late.keep();
+    late.commit();
     run.relays.send(mined(&session, 1)).unwrap();
     assert_eq!(claimed(&agent, &session).await, expected(&session, 0..2));
 }
@@ -462,6 +463,7 @@ async fn sampled_session_is_claimed_and_proven_across_restarts() {
         .channel
         .challenge(&session, account, [0, 1, 2, 3, 0, 1, 2, leaves - 1]);
     let _run = agent.start().await;
-    let is_answered = async || agent.channel.claimed_by(&session, account).unwrap().challenges[0].is_answered;
-    wait_until("leaves are proven", is_answered).await;
+    let has_response =
+        async || agent.channel.claimed_by(&session, account).unwrap().challenges[0].is_answered;
+    wait_until("leaves are proven", has_response).await;
 }

@@ -24,7 +24,7 @@ use crate::meter::SessionId;
 /// Maximum number of relays per sync.
 const GROUP_MAX: usize = 10_000;
 /// Delay after a failed write.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Trees that accept relays.
 pub(super) type Active = BTreeMap<SessionId, ActiveTree>;
@@ -38,7 +38,7 @@ pub(super) struct ActiveTree {
 
 impl Shared {
     /// Writes relays until the stream ends, or the manager stops and all received relays are written.
-    pub(super) async fn keep(self: Arc<Self>, mined: MinedRelaysObservable) {
+    pub(super) async fn write_loop(self: Arc<Self>, mined: MinedRelaysObservable) {
         let mut mined = mined.0.fuse();
         loop {
             let next = tokio::select! {
@@ -168,7 +168,7 @@ impl Shared {
                     }
                 }
             }
-            if !added.is_empty() && self.over.run_until_cancelled(sleep(PAUSE)).await.is_none() {
+            if !added.is_empty() && self.over.run_until_cancelled(sleep(RETRY_DELAY)).await.is_none() {
                 return;
             }
         }

@@ -262,8 +262,8 @@ impl State {
         if self.stakes.get(&part.1).is_none_or(|staked| staked.free() < bond) {
             return Code::Poor;
         }
-        if let Some(stands) = self.claims.get(&part) {
-            return if stands.root == claim.root {
+        if let Some(existing) = self.claims.get(&part) {
+            return if existing.root == claim.root {
                 Code::Same
             } else {
                 Code::Denied

@@ -62,7 +62,7 @@ pub(crate) fn sign(
 }
 
 /// Sends an HTTP request, with the signed request in its header if one is given.
-pub(crate) async fn ask(
+pub(crate) async fn send_request(
     (method, url): (&Method, &str),
     body: impl Into<Bytes>,
     signed: Option<&RelayRequest>,
@@ -99,12 +99,12 @@ pub(crate) fn refusing() -> (TcpSocket, SocketAddr) {
 
 /// Polls `is_so` until it returns `true`, with a timeout of a few seconds.
 pub(crate) async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let looking = async {
+    let polling = async {
         while !is_so().await {
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
     };
     let limit = std::time::Duration::from_secs(30);
-    let found = tokio::time::timeout(limit, looking).await;
+    let found = tokio::time::timeout(limit, polling).await;
     assert!(found.is_ok(), "{what}: not within {limit:?}");
 }

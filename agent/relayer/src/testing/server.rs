@@ -48,7 +48,7 @@ const PIECE: usize = 10_000;
 pub(crate) struct TestServer {
     pub(crate) address: SocketAddr,
     /// The paths of fully received requests.
-    asked: Arc<Mutex<Vec<String>>>,
+    requested_paths: Arc<Mutex<Vec<String>>>,
     /// Permits for sending further words.
     pub(crate) words: Arc<Semaphore>,
 }
@@ -61,7 +61,7 @@ impl TestServer {
     pub(crate) fn start_on(listener: TcpListener) -> Self {
         let server = Self {
             address: listener.local_addr().unwrap(),
-            asked: Arc::default(),
+            requested_paths: Arc::default(),
             words: Arc::new(Semaphore::new(0)),
         };
         tokio::spawn(server.clone().accept(listener));
@@ -74,7 +74,7 @@ impl TestServer {
 
     /// Returns the number of fully received requests.
     pub(crate) fn count(&self) -> usize {
-        self.asked.lock().len()
+        self.requested_paths.lock().len()
     }
 
     async fn accept(self, listener: TcpListener) {
@@ -82,13 +82,13 @@ impl TestServer {
             let server = self.clone();
             let service = service_fn(move |request: Request<Incoming>| {
                 let server = server.clone();
-                async move { Ok::<_, Infallible>(server.answer(request).await) }
+                async move { Ok::<_, Infallible>(server.respond(request).await) }
             });
             tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+    async fn respond(&self, request: Request<Incoming>) -> Response<Body> {
         let path = request.uri().path().to_owned();
         if path == "/stuck" {
             return std::future::pending().await; // keeps the request alive without reading it
@@ -109,7 +109,7 @@ impl TestServer {
         let Ok(body) = request.into_body().collect().await else {
             return Response::new(whole(Bytes::new()));
         };
-        self.asked.lock().push(path.clone());
+        self.requested_paths.lock().push(path.clone());
         let status = match path.as_str() {
             "/fail" => StatusCode::INTERNAL_SERVER_ERROR,
             "/none" => StatusCode::NO_CONTENT,
@@ -140,19 +140,19 @@ impl TestServer {
 }
 
 /// Starts a supplier that responds to every request with the same refusal or back-end failure. Returns its URL.
-pub(crate) async fn serving_nothing(answer: &'static str) -> String {
+pub(crate) async fn serving_nothing(reply: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let refuse = service_fn(move |_: Request<Incoming>| async move {
                 let mut response = Response::new(whole(Bytes::new()));
-                if let Ok(status) = answer.parse() {
+                if let Ok(status) = reply.parse() {
                     *response.status_mut() = status;
                 } else {
                     response
                         .headers_mut()
-                        .insert(&REFUSED, HeaderValue::from_static(answer));
+                        .insert(&REFUSED, HeaderValue::from_static(reply));
                 }
                 Ok::<_, Infallible>(response)
             });

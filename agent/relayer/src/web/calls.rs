@@ -111,26 +111,26 @@ impl Caller {
         };
         tokio::select! {
             biased;
-            answered = self.client.request(request) => {
-                let mut response = answered.map_err(|error| fault(&error))?;
+            responded = self.client.request(request) => {
+                let mut response = responded.map_err(|error| fault(&error))?;
                 // Forwarding the response as HTTP/1.0 would prevent this agent from adding trailers.
                 *response.version_mut() = Version::HTTP_11;
                 Ok(response)
             }
-            error = self.out_of_time(is_sent, &taken) => Err(error),
+            error = self.timed_out(is_sent, &taken) => Err(error),
         }
     }
 
     /// Completes when the server has exceeded a timeout.
-    async fn out_of_time(&self, is_sent: &Ct, taken: &AtomicU64) -> CallError {
+    async fn timed_out(&self, is_sent: &Ct, taken: &AtomicU64) -> CallError {
         let Timeouts { answer, idle, .. } = self.timeouts;
         // The client's own pauses are limited to `idle`, so a longer stall is caused by the server.
-        let (pause, mut before) = (2 * idle, 0);
-        while is_sent.run_until_cancelled(sleep(pause)).await.is_some() {
+        let (delay, mut before) = (2 * idle, 0);
+        while is_sent.run_until_cancelled(sleep(delay)).await.is_some() {
             let now = taken.load(Ordering::Relaxed);
             if now == before {
                 return CallError::Silent {
-                    time: pause,
+                    time: delay,
                     setting: "Relay.IdleTime",
                 };
             }

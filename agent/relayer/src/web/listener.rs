@@ -47,9 +47,9 @@ impl ListenerSettings {
 }
 
 /// Request handler of a listener.
-pub(crate) trait Answer: Clone + Send + Sync + 'static {
+pub(crate) trait Handler: Clone + Send + Sync + 'static {
     /// Handles a request. `out` is the flush callback of the request's connection.
-    fn answer(
+    fn handle(
         &self,
         request: Request<RequestBody>,
         out: &FlushCallback,
@@ -95,13 +95,13 @@ impl Listener {
 
     /// Serves until `stop` is cancelled. Pending requests then get a few seconds to finish. All connections are closed
     /// when this returns.
-    pub(crate) async fn serve(self, answers: impl Answer, stop: Ct) {
+    pub(crate) async fn serve(self, responses: impl Handler, stop: Ct) {
         let mut http1 = http1::Builder::new();
         http1.timer(TokioTimer::new()).header_read_timeout(HEADER_TIME);
         let connection_stop = stop.clone();
         let serve = move |connection| {
-            let (http1, answers, stop) = (http1.clone(), answers.clone(), connection_stop.clone());
-            async move { serve_connection(&http1, connection, answers, &stop).await }
+            let (http1, responses, stop) = (http1.clone(), responses.clone(), connection_stop.clone());
+            async move { serve_connection(&http1, connection, responses, &stop).await }
         };
         http_server::http1::serve_each(self.incoming, serve, stop).await;
     }
@@ -113,22 +113,27 @@ fn read_again(acceptor: &Acceptor) {
     }
 }
 
-async fn serve_connection(http1: &http1::Builder, connection: Connection, answers: impl Answer, stop: &Ct) {
+async fn serve_connection(
+    http1: &http1::Builder,
+    connection: Connection,
+    responses: impl Handler,
+    stop: &Ct,
+) {
     let (is_surplus, out) = (connection.is_surplus(), FlushCallback::default());
     let stream = FlushObserver::new(connection, out.clone());
     let service = service_fn(move |request: Request<RequestBody>| {
-        let (answers, out) = (answers.clone(), out.clone());
+        let (responses, out) = (responses.clone(), out.clone());
         async move {
             if is_surplus {
-                return Ok::<_, Infallible>(no_room());
+                return Ok::<_, Infallible>(overloaded_response());
             }
-            Ok(answers.answer(request, &out).await)
+            Ok(responses.handle(request, &out).await)
         }
     });
     http_server::http1::serve_connection(http1, stream, service, stop).await;
 }
 
-fn no_room() -> Response<Body> {
+fn overloaded_response() -> Response<Body> {
     let mut response = text(
         StatusCode::SERVICE_UNAVAILABLE,
         "this listener has reached its connection limit",

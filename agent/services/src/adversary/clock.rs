@@ -78,14 +78,14 @@ struct Episode {
     /// Tickers that have ticked for the next beat.
     ticked: BTreeSet<&'static str>,
     /// When the latest beat began.
-    began: u64,
+    started_at: u64,
     /// Ticks in flight, with their arrival time and sender. The sender is `None` for an impostor.
     sent: Vec<(u64, Option<&'static str>, Bytes)>,
     windows: Vec<Window>,
     /// The clock was asked to keep running until this beat.
     awake: u64,
     /// No message is lost and no ticker restarts.
-    is_calm: bool,
+    is_fault_free: bool,
     is_traced: bool,
 }
 
@@ -93,10 +93,10 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
     let mut random = StdRng::seed_from_u64(seed);
     let mut names = ORGS;
     names.shuffle(&mut random);
-    let ticker = |(place, name): (usize, &'static str)| Ticker {
+    let ticker = |(index, name): (usize, &'static str)| Ticker {
         name,
-        is_honest: place < 2,
-        rate: [995, 1005, 1000, 1000][place],
+        is_honest: index < 2,
+        rate: [995, 1005, 1000, 1000][index],
         beat: 0,
         seen: 0,
         ticked: None,
@@ -105,13 +105,13 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
     fault.plant(&mut chain);
     let mut episode = Episode {
         tickers: names.into_iter().enumerate().map(ticker).collect(),
-        is_calm: random.random_bool(0.4),
+        is_fault_free: random.random_bool(0.4),
         chain,
         random,
         now: 0,
         active_tickers: Vec::new(),
         ticked: BTreeSet::new(),
-        began: 0,
+        started_at: 0,
         sent: Vec::new(),
         windows: Vec::new(),
         awake: 0,
@@ -150,7 +150,7 @@ impl Episode {
     fn change_tickers(&mut self) -> Result<(), String> {
         let sets: [&[usize]; 5] = [&[0], &[1], &[0, 1], &[0, 1, 2], &[0, 1, 3]];
         let set = sets.choose(&mut self.random).expect("a set");
-        let next: Vec<_> = set.iter().map(|place| self.tickers[*place].name).collect();
+        let next: Vec<_> = set.iter().map(|index| self.tickers[*index].name).collect();
         let message = alarms::setup_message(&self.chain, &next);
         assert_eq!(self.block(vec![(None, message)])?, [Code::Ok]);
         self.active_tickers = next;
@@ -183,8 +183,8 @@ impl Episode {
                     self.awake = until_beat;
                 }
             }
-            5 if !self.is_calm => self.change_tickers()?,
-            6 if !self.is_calm => {
+            5 if !self.is_fault_free => self.change_tickers()?,
+            6 if !self.is_fault_free => {
                 let at = self.random.random_range(0..self.tickers.len());
                 (self.tickers[at].seen, self.tickers[at].ticked) = (self.now, None);
             }
@@ -199,7 +199,7 @@ impl Episode {
         let is_needed = self.is_needed();
         for ticker in &mut self.tickers {
             let is_asked = is_needed && self.active_tickers.contains(&ticker.name);
-            let is_lost = !self.is_calm && self.random.random_bool(0.1);
+            let is_lost = !self.is_fault_free && self.random.random_bool(0.1);
             if ticker.ticks(self.now, beat, is_asked) && !is_lost {
                 let at = self.now + self.random.random_range(0..=DELAY);
                 let message = tick(ticker.name, beat + 1);
@@ -248,10 +248,10 @@ impl Episode {
         )?;
         if is_new {
             holds(
-                self.now >= self.began + 1000,
+                self.now >= self.started_at + 1000,
                 "a beat lasts at least the interval",
             )?;
-            self.began = self.now;
+            self.started_at = self.now;
             self.ticked.clear();
         }
         self.check_windows(beat)?;
@@ -267,11 +267,11 @@ impl Episode {
             )?;
             if is_due && !window.is_over {
                 window.is_over = true;
-                let lasted = self.now - window.since;
-                holds(lasted >= window.millis, "a window lasts at least its time")?;
+                let elapsed = self.now - window.since;
+                holds(elapsed >= window.millis, "a window lasts at least its time")?;
                 // Allow for one interval of a slow clock, plus the delay until the block.
-                let is_short = lasted <= window.beats * (1020 + DELAY + 2 * STEP);
-                holds(is_short || !self.is_calm, "a window ends when it is time")?;
+                let is_short = elapsed <= window.beats * (1020 + DELAY + 2 * STEP);
+                holds(is_short || !self.is_fault_free, "a window ends when it is time")?;
             }
         }
         Ok(())

@@ -25,7 +25,7 @@ const DELAY: u64 = 2;
 /// Time within which an online voter's current vote reaches the channel.
 const MARGIN: u64 = DELAY + 2;
 /// Number of blocks after the last fault.
-const CALM: u64 = 150;
+const QUIET_BLOCKS: u64 = 150;
 /// Numbers of deposits that were never made.
 const FALSE: std::ops::Range<u8> = 200..203;
 
@@ -66,9 +66,9 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
     let mut chain = channel(Rules::default(), &ORGS.map(|name| (name, 1)));
     fault.plant(&mut chain);
     let dishonest = random.random_range(0..2 * ORGS.len());
-    let voter = |(place, name): (usize, &'static str)| Voter {
+    let voter = |(index, name): (usize, &'static str)| Voter {
         name,
-        is_honest: place != dishonest,
+        is_honest: index != dishonest,
         is_awake: true,
         listener: Listener::default(),
     };
@@ -95,24 +95,24 @@ fn holds(holds: bool, property: &str) -> Result<(), String> {
 impl Episode {
     fn go(&mut self) -> Result<(), String> {
         let last = self.random.random_range(10..40);
-        while self.now < last + CALM {
-            let is_calm = self.now >= last;
-            if is_calm {
+        while self.now < last + QUIET_BLOCKS {
+            let is_fault_free = self.now >= last;
+            if is_fault_free {
                 self.voters.iter_mut().for_each(|voter| voter.is_awake = true);
                 self.change_config(Vec::new());
             } else {
                 self.disturb();
             }
-            self.outside.mine(&mut self.random, is_calm);
+            self.outside.mine(&mut self.random, is_fault_free);
             for at in 0..self.voters.len() {
-                self.speak(at);
+                self.send_votes(at);
             }
             self.order();
             if !self.count()? {
                 return Ok(()); // too many voters were misled
             }
             self.check_votes()?;
-            if is_calm && self.is_settled() {
+            if is_fault_free && self.is_settled() {
                 return self.check_money();
             }
             self.now += 1;
@@ -143,7 +143,7 @@ impl Episode {
     }
 
     /// Sends a voter's current votes. They are ordered after a short delay.
-    fn speak(&mut self, at: usize) {
+    fn send_votes(&mut self, at: usize) {
         let (fault, now) = (self.fault, self.now);
         let Voter {
             name,
@@ -157,7 +157,7 @@ impl Episode {
             return;
         }
         if !*is_honest {
-            return self.lie(name);
+            return self.send_byzantine_votes(name);
         }
         listener.listen(&self.outside, (fault, now), &mut self.random);
         let events = listener.events.clone();
@@ -169,12 +169,12 @@ impl Episode {
             match decide(fault, &event, &known) {
                 Step::Rest => {}
                 Step::Forget => drop(self.voters[at].listener.events.remove(&id)),
-                Step::Say(said) => {
+                Step::Say(cast) => {
                     let event = Waiting {
-                        said: Some(said),
+                        said: Some(cast),
                         ..event
                     };
-                    self.send((name, id.clone(), said), &event);
+                    self.send((name, id.clone(), cast), &event);
                     self.voters[at].listener.events.insert(id, event);
                 }
             }
@@ -212,7 +212,7 @@ impl Episode {
     }
 
     /// Votes for both real and fake deposits, and withdraws votes for either.
-    fn lie(&mut self, name: &'static str) {
+    fn send_byzantine_votes(&mut self, name: &'static str) {
         let Some(term) = self.term(name) else {
             return;
         };

@@ -31,7 +31,7 @@ struct Episode {
     /// Preimages that the guard has.
     known: Vec<Bytes>,
     /// The beat of the guard's next check.
-    looks: u64,
+    guard_check_at: u64,
 }
 
 fn preimage(secret: u8) -> Bytes {
@@ -62,7 +62,7 @@ pub(super) fn play(seed: u64, fault: Fault, is_traced: bool) -> World {
         known: known.map(preimage).collect(),
         families,
         fault,
-        looks: 0,
+        guard_check_at: 0,
         world,
     };
     episode.go();
@@ -78,11 +78,11 @@ impl Episode {
                 self.use_family(at, begins);
             }
             self.reveal();
-            if self.world.beat() >= self.looks || self.is_reveal_due() {
-                self.look();
+            if self.world.beat() >= self.guard_check_at || self.is_reveal_due() {
+                self.run_guard();
                 let longest = W - self.world.delay;
                 let shortest = if self.world.is_slow { longest } else { 1 };
-                self.looks = self.world.beat() + self.world.random.random_range(shortest..=longest);
+                self.guard_check_at = self.world.beat() + self.world.random.random_range(shortest..=longest);
             }
             if self.world.random.random_bool(0.3) {
                 for at in 0..self.families.len() {
@@ -153,14 +153,14 @@ impl Episode {
     }
 
     /// Runs the guard's duties.
-    fn look(&mut self) {
+    fn run_guard(&mut self) {
         let (now, delay) = (self.world.beat(), self.world.delay);
         for family in &mut self.families {
             let Some(part) = family.part else {
                 continue;
             };
-            let stands = self.world.payment_channel(&family.id);
-            let dispute = stands.and_then(|channel| channel.dispute);
+            let on_chain = self.world.payment_channel(&family.id);
+            let dispute = on_chain.and_then(|channel| channel.dispute);
             let shown = dispute.and_then(|dispute| dispute.ledger);
             family.see(shown.as_ref(), now + 1 + delay);
             let mut watched = family.watched();
@@ -183,7 +183,7 @@ impl Episode {
             }
             let chain = &self.world.chain;
             for mut kind in chain.read(|state| duties(&watched, state, now, delay).due) {
-                if let (Fault::GuardAnswersInPart, Kind::Register(register)) = (self.fault, &mut kind) {
+                if let (Fault::GuardRespondsPartially, Kind::Register(register)) = (self.fault, &mut kind) {
                     let locked: Vec<_> = shown.iter().flat_map(|ledger| &ledger.subs).collect();
                     let is_locked =
                         |own: &ShownSub| own.sub.as_ref().is_some_and(|sub| locked.contains(&sub));
@@ -254,7 +254,7 @@ impl Episode {
             let to = if in_time { other(from) } else { from };
             paid.of_mut(to)[0] += lock.amount;
             let is_known = self.known.iter().any(|preimage| hash(preimage) == lock.hash);
-            are_won &= in_time || !is_known || !family.is_sure_of(lock);
+            are_won &= in_time || !is_known || !family.is_guaranteed(lock);
         }
         self.world
             .check(is_new, "nothing older is paid than what the guard has");

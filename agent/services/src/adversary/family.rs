@@ -133,14 +133,14 @@ impl Family {
         is_changed
     }
 
-    fn place(&self, sub: &Sub) -> usize {
+    fn sub_index(&self, sub: &Sub) -> usize {
         let mut subs = self.subs.iter();
         subs.position(|own| own.sub == *sub).expect("a sub-channel")
     }
 
     /// Pays in one of the locked sub-channels.
     fn agree_in_sub(&mut self, random: &mut StdRng, ledger: &LedgerState) {
-        let at = self.place(ledger.subs.choose(random).expect("a sub-channel"));
+        let at = self.sub_index(ledger.subs.choose(random).expect("a sub-channel"));
         let [leader, follower] = &self.keys;
         let sub = &mut self.subs[at];
         let mut next = sub.states[sub.states.len() - 1].0.clone();
@@ -181,7 +181,7 @@ impl Family {
     /// Settles a sub-channel with its latest state. It is never locked again.
     fn settle_sub(&self, random: &mut StdRng, next: &mut LedgerState) {
         let sub = next.subs.remove(random.random_range(0..next.subs.len()));
-        let sub = &self.subs[self.place(&sub)];
+        let sub = &self.subs[self.sub_index(&sub)];
         let (state, _) = sub.states.last().expect("version 0");
         let settled = state.balances.as_ref().expect("balances");
         let balances = next.balances.as_mut().expect("balances");
@@ -203,7 +203,7 @@ impl Family {
         // Only the adversary's own keys sign such numbers.
         if self.part.is_none() && random.random_bool(0.5) {
             let mut odd = state.clone();
-            spoil(random, &mut odd);
+            corrupt(random, &mut odd);
             let [leader, follower] = &self.keys;
             ledger = Some(sign([leader, follower], &self.tag, LEDGER_STATE, &odd));
         }
@@ -243,7 +243,7 @@ impl Family {
     }
 
     /// Returns whether the honest member is guaranteed this lock if the guard has its preimage.
-    pub(super) fn is_sure_of(&self, lock: &Lock) -> bool {
+    pub(super) fn is_guaranteed(&self, lock: &Lock) -> bool {
         let to = Part::try_from(lock.from).map(other).ok();
         to.is_some() && to == self.part && self.seen.contains(&(lock.hash.clone(), lock.expiry))
     }
@@ -279,7 +279,7 @@ impl Family {
     /// Returns whether all states are at least as new as those of the honest member's guard.
     pub(super) fn is_newest(&self, newest: &LedgerState, subs: &Subs) -> bool {
         let is_new = |sub: &Sub| {
-            let own = &self.subs[self.place(sub)];
+            let own = &self.subs[self.sub_index(sub)];
             let shown = subs.get(&sub_id(&self.id, sub)).map_or(0, |state| state.version);
             shown >= own.states[own.known].0.version
         };
@@ -334,7 +334,7 @@ fn unlock(random: &mut StdRng, next: &mut LedgerState) {
 }
 
 /// Corrupts the state so that no honest member would sign it.
-fn spoil(random: &mut StdRng, state: &mut LedgerState) {
+fn corrupt(random: &mut StdRng, state: &mut LedgerState) {
     let number = *[0, 1, 7, u64::MAX].choose(random).expect("a number");
     let balances = state.balances.as_mut().expect("balances");
     match random.random_range(0..7) {

@@ -54,7 +54,7 @@ fn header() -> SessionHeader {
 }
 
 /// Returns a leaf for the same request under another key, and so at another position.
-fn elsewhere(random: &mut StdRng, leaf: &LeafProof) -> LeafProof {
+fn with_other_key(random: &mut StdRng, leaf: &LeafProof) -> LeafProof {
     LeafProof {
         key: Bytes::copy_from_slice(&random.random::<[u8; 32]>()),
         ..leaf.clone()
@@ -67,7 +67,7 @@ fn forge(random: &mut StdRng, signed: &[LeafProof]) -> Tree {
     let mut leaves = signed.to_vec();
     for leaf in signed {
         if random.random_bool(0.3) {
-            leaves.push(elsewhere(random, leaf));
+            leaves.push(with_other_key(random, leaf));
         }
     }
     let [_, made_up] = &*SIGNED;
@@ -92,7 +92,7 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
     };
     let count = Root::from_bytes(&tree.root).map_or(0, |root| root.count());
     // The numbers that each request answers, keyed by its signature.
-    let mut answers: BTreeMap<_, BTreeSet<u64>> = BTreeMap::new();
+    let mut responses: BTreeMap<_, BTreeSet<u64>> = BTreeMap::new();
     for leaf in tree.leaves.values() {
         let is_good = |number: &u64| {
             let supplier = supplier().account();
@@ -102,14 +102,14 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
             .iter()
             .any(|signed| signature_in(signed) == signature_in(leaf));
         let numbers = (0..count.min(NUMBERS_MAX)).filter(|number| is_signed && is_good(number));
-        answers.entry(signature_in(leaf)).or_default().extend(numbers);
+        responses.entry(signature_in(leaf)).or_default().extend(numbers);
     }
     if is_traced {
-        println!("{} signed, {count} claimed, answers: {answers:?}", signed.len());
+        println!("{} signed, {count} claimed, answers: {responses:?}", signed.len());
     }
-    let is_full = count == signed.len() as u64 && answers.values().all(|numbers| numbers.len() == 1);
+    let is_full = count == signed.len() as u64 && responses.values().all(|numbers| numbers.len() == 1);
     holds(is_full || !is_honest, "all leaves of an honest tree can be shown")?;
-    let is_single = answers.values().all(|numbers| numbers.len() <= 1);
+    let is_single = responses.values().all(|numbers| numbers.len() <= 1);
     holds(is_single, "a request answers one number")
 }
 

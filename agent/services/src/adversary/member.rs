@@ -66,7 +66,7 @@ impl Member {
     }
 
     /// Applies a step to the guard's record first, then to the accounts. Returns whether the guard has a newer state.
-    pub(super) fn keep(&mut self, step: &Step, fault: Fault) -> bool {
+    pub(super) fn apply_step(&mut self, step: &Step, fault: Fault) -> bool {
         let version = self.pair.complete().version;
         let is_newer = version > self.newest.0;
         if is_newer {
@@ -134,7 +134,7 @@ impl Member {
             is_over: self.pair.record().is_over,
             ..self.backup.clone()
         };
-        self.pair = FaultyPair::new(record, self.key.clone(), Fault::RestoredGoesOn);
+        self.pair = FaultyPair::new(record, self.key.clone(), Fault::RestoredMemberContinues);
     }
 }
 

@@ -39,7 +39,7 @@
 //! | profits when voters have left the channel | `LeaversAreSilent`, `leavers-cannot-hand-over` |
 //! | wants a setup without votes while redemptions are unpaid | `UnpaidIsForgotten` |
 //! | withholds new blocks from a member, and pays it in a closed payment channel | `AcceptsOutdated` |
-//! | waits for a guard that checks too late | `GuardLooksLate`, `GuardIsBehind` |
+//! | waits for a guard that checks too late | `GuardChecksLate`, `GuardIsBehind` |
 //!
 //! Other crates test the attacks that need sockets and disks: `payments` covers offers from thousands of accounts and
 //! guards with full disks, and `listeners` covers Byzantine Ethereum nodes and redemptions queued behind many small
@@ -206,8 +206,8 @@ noticed! {
     a_void_of_a_final_state: Fault::VoidsLast, payments, 5_000;
     a_signature_on_what_was_not_agreed: Fault::SignsUnchecked, payments, 1_000;
     money_counted_before_the_guard_has_it: Fault::GuardIsBehind, payments, 1_000;
-    a_guard_that_looks_too_late: Fault::GuardLooksLate, payments, 5_000;
-    a_restored_member_that_goes_on: Fault::RestoredGoesOn, payments, 1_000;
+    a_guard_that_looks_too_late: Fault::GuardChecksLate, payments, 5_000;
+    a_restored_member_that_goes_on: Fault::RestoredMemberContinues, payments, 1_000;
     a_payment_accepted_without_new_blocks: Fault::AcceptsOutdated, payments, 3_000;
 
     an_old_state_that_refuses_all: Fault::OldRefusesAll, families, 1_000;
@@ -217,7 +217,7 @@ noticed! {
     balances_paid_twice: Fault::PaidTwice, families, 1_000;
     a_reveal_at_the_expiry: Fault::LateReveal, families, 1_000;
     a_guard_without_preimages: Fault::GuardLacksPreimages, families, 1_000;
-    a_guard_that_answers_in_part: Fault::GuardAnswersInPart, families, 5_000;
+    a_guard_that_answers_in_part: Fault::GuardRespondsPartially, families, 5_000;
 
     money_that_a_stolen_certificate_makes: Fault::AnyCertificate, payments, 1_000;
     a_beat_that_a_stolen_certificate_makes: Fault::AnyCertificate, clock, 1_000;
@@ -254,7 +254,7 @@ noticed! {
     a_leaf_for_any_number: Fault::AnyNumber, leaves, 1_000;
 
     a_threshold_that_is_rounded_down: Fault::RoundedDown, polls, 1_000;
-    a_decision_without_any_voter: Fault::NobodyDecides, polls, 1_000;
+    a_decision_without_any_voter: Fault::PassesWithoutVoters, polls, 1_000;
     a_vote_of_an_old_term: Fault::OldTermCounts, polls, 1_000;
     an_old_word_that_counts_again: Fault::OldTurnCounts, polls, 1_000;
     power_of_who_has_left: Fault::AwayInTotal, polls, 1_000;
@@ -262,7 +262,7 @@ noticed! {
     a_first_term_of_who_was_removed: Fault::TermIsForgotten, polls, 1_000;
     a_vote_that_cannot_be_taken_back: Fault::TakeBackIgnored, polls, 1_000;
     votes_that_are_not_counted_again: Fault::NotCountedAgain, polls, 1_000;
-    a_clock_that_rests_too_early: Fault::PauseIsNotDue, polls, 1_000;
+    a_clock_that_rests_too_early: Fault::ClockStopsBeforeRetry, polls, 1_000;
     what_is_done_again: Fault::DoneIsForgotten, polls, 1_000;
 
     a_vote_on_its_way_that_is_not_taken_back: Fault::InFlightIgnored, deposits, 1_000;

@@ -41,11 +41,11 @@ pub(super) struct Outside {
 }
 
 impl Outside {
-    /// Mines a block, occasionally after a reorganisation. With `is_calm`, there are no new deposits or
+    /// Mines a block, occasionally after a reorganisation. With `is_fault_free`, there are no new deposits or
     /// reorganisations.
-    pub(super) fn mine(&mut self, random: &mut StdRng, is_calm: bool) {
+    pub(super) fn mine(&mut self, random: &mut StdRng, is_fault_free: bool) {
         let deepest = self.blocks.len().min(4);
-        if !is_calm && deepest > 0 && random.random_bool(0.15) {
+        if !is_fault_free && deepest > 0 && random.random_bool(0.15) {
             let depth = random.random_range(1..=deepest);
             let cut = self.blocks.split_off(self.blocks.len() - depth);
             let cut = cut.into_iter().flat_map(|block| block.deposits);
@@ -53,7 +53,7 @@ impl Outside {
             self.loose.extend(cut.filter(|_| random.random_bool(0.7)));
         }
         let mut deposits = std::mem::take(&mut self.loose);
-        if !is_calm && random.random_bool(0.4) {
+        if !is_fault_free && random.random_bool(0.4) {
             deposits.push(self.deposits);
             self.deposits += 1;
         }

@@ -29,7 +29,7 @@ pub(super) struct Partner {
     /// The leader's proposals.
     proposals: Vec<Propose>,
     /// The adversary's requests, if the honest member leads.
-    asked: Vec<Request>,
+    requests: Vec<Request>,
 }
 
 impl Partner {
@@ -40,12 +40,12 @@ impl Partner {
             params,
             held: Vec::new(),
             proposals: Vec::new(),
-            asked: Vec::new(),
+            requests: Vec::new(),
         }
     }
 
     /// Handles a message from the honest member.
-    pub(super) fn hear(&mut self, kind: &Kind) {
+    pub(super) fn receive(&mut self, kind: &Kind) {
         match kind {
             Kind::Propose(propose) => {
                 let signed = Signed {
@@ -89,7 +89,7 @@ impl Partner {
     }
 
     /// Returns the adversary's next message, if any.
-    pub(super) fn speak(&mut self, random: &mut StdRng, member: &Pair) -> Option<Kind> {
+    pub(super) fn next_message(&mut self, random: &mut StdRng, member: &Pair) -> Option<Kind> {
         match member.record().part() {
             Part::Leader => Some(self.follow(random, member)),
             Part::Follower => self.lead(random, member).map(Kind::Propose),
@@ -100,7 +100,7 @@ impl Partner {
     fn follow(&mut self, random: &mut StdRng, member: &Pair) -> Kind {
         let recent = recent(&self.proposals);
         let (Some(newest), Some(any)) = (recent.last(), recent.choose(random)) else {
-            return self.ask(random, member);
+            return self.request_message(random, member);
         };
         let is_final = canonical::<LedgerState>(&newest.state).is_some_and(|state| state.r#final);
         // After a void, try the refused state again.
@@ -111,7 +111,7 @@ impl Partner {
             0..45 => self.signature(signed),
             45..55 => self.signature(any),
             55..70 => refuse(any),
-            _ => self.ask(random, member),
+            _ => self.request_message(random, member),
         }
     }
 
@@ -123,11 +123,12 @@ impl Partner {
     }
 
     /// Sends one new request, plus all requests that are not in a state yet.
-    fn ask(&mut self, random: &mut StdRng, member: &Pair) -> Kind {
-        let last = self.asked.last().map_or(0, |last| last.number);
-        self.asked.push(request(Part::Follower, last + 1, wish(random)));
+    fn request_message(&mut self, random: &mut StdRng, member: &Pair) -> Kind {
+        let last = self.requests.last().map_or(0, |last| last.number);
+        self.requests
+            .push(request(Part::Follower, last + 1, random_change(random)));
         let done = member.complete().follower_done;
-        let open = self.asked.iter().filter(|request| request.number > done);
+        let open = self.requests.iter().filter(|request| request.number > done);
         Kind::Ask(Ask {
             requests: open.cloned().collect(),
         })
@@ -211,7 +212,7 @@ fn refuse(propose: &Propose) -> Kind {
 }
 
 /// Returns a random change: usually a payment, sometimes a cooperative close.
-pub(super) fn wish(random: &mut StdRng) -> Change {
+pub(super) fn random_change(random: &mut StdRng) -> Change {
     if random.random_bool(0.1) {
         return Change::Finish(Finish {});
     }
@@ -237,7 +238,11 @@ fn changes(random: &mut StdRng, member: &Pair) -> Vec<Request> {
     let asked = &member.record().open;
     let mut changes = Vec::new();
     if asked.is_empty() || random.random_bool(0.5) {
-        changes.push(request(Part::Leader, complete.leader_done + 1, wish(random)));
+        changes.push(request(
+            Part::Leader,
+            complete.leader_done + 1,
+            random_change(random),
+        ));
     }
     let ends = changes
         .iter()

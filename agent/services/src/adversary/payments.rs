@@ -12,7 +12,7 @@ use rand::RngExt as _;
 
 use super::Fault;
 use super::member::Member;
-use super::partner::{Partner, wish};
+use super::partner::{Partner, random_change};
 use super::world::{MONEY, W, World, message, sign};
 use payments::pair::{PairContext, Step};
 use payments::watch::duties::duties;
@@ -40,10 +40,10 @@ struct Episode {
     fault: Fault,
     lines: Vec<Line>,
     /// The beats of the next checks of the channel.
-    guard_looks: u64,
-    member_looks: u64,
+    guard_check_at: u64,
+    member_check_at: u64,
     /// The beat of the member's last check.
-    looked: u64,
+    last_check: u64,
     /// Beats during which the member receives no new blocks.
     cut_off: Range<u64>,
     /// Total spent in transfers.
@@ -71,9 +71,9 @@ pub(super) fn play(seed: u64, fault: Fault, is_traced: bool) -> World {
         LAST_BEAT
     };
     let mut episode = Episode {
-        guard_looks: world.random.random_range(0..=W - world.delay),
-        member_looks: world.random.random_range(0..=W - world.delay),
-        looked: 0,
+        guard_check_at: world.random.random_range(0..=W - world.delay),
+        member_check_at: world.random.random_range(0..=W - world.delay),
+        last_check: 0,
         cut_off: cut_off..cut_off + 3 * W,
         world,
         fault,
@@ -154,7 +154,7 @@ impl Episode {
         match roll {
             0..70 if !self.was_opened(at) => self.open(at),
             0..25 => self.want(at),
-            25..72 => self.speak(at),
+            25..72 => self.adversary_step(at),
             72..75 => self.transfer(),
             75 if self.is_open(at) => self.close(at),
             76..80 => self.lines[at].member.back_up(),
@@ -164,23 +164,23 @@ impl Episode {
     }
 
     /// Returns the payment channel's record on the ordering channel.
-    fn stands(&self, at: usize) -> Option<PaymentChannel> {
+    fn on_chain(&self, at: usize) -> Option<PaymentChannel> {
         self.world.payment_channel(&self.lines[at].member.id())
     }
 
     fn is_open(&self, at: usize) -> bool {
-        self.stands(at).is_some_and(|channel| channel.dispute.is_none())
+        self.on_chain(at).is_some_and(|channel| channel.dispute.is_none())
     }
 
     fn dispute(&self, at: usize) -> Option<Dispute> {
-        self.stands(at)?.dispute
+        self.on_chain(at)?.dispute
     }
 
     /// The honest member requests a payment or a cooperative close.
     fn want(&mut self, at: usize) {
-        let wish = wish(&mut self.world.random);
+        let change = random_change(&mut self.world.random);
         let pair = &mut self.lines[at].member.pair;
-        if pair.request(None, wish).is_ok() {
+        if pair.request(None, change).is_ok() {
             let step = pair.go_on(&PairContext::default()).ledger;
             self.take(at, &step);
         }
@@ -188,12 +188,12 @@ impl Episode {
 
     /// The adversary sends a message. A slow adversary stays silent during a dispute, since each new state would wake
     /// the guard.
-    fn speak(&mut self, at: usize) {
+    fn adversary_step(&mut self, at: usize) {
         if (self.world.is_slow && self.dispute(at).is_some()) || !self.is_current() {
             return;
         }
         let Line { member, partner } = &mut self.lines[at];
-        if let Some(kind) = partner.speak(&mut self.world.random, &member.pair) {
+        if let Some(kind) = partner.next_message(&mut self.world.random, &member.pair) {
             let step = member.pair.received(None, kind, &PairContext::default()).ledger;
             self.take(at, &step);
         }
@@ -201,7 +201,7 @@ impl Episode {
 
     /// Returns whether the member can rely on its replica. If not, a payment channel may already have been paid out.
     fn is_current(&self) -> bool {
-        let age = self.world.beat() - self.looked;
+        let age = self.world.beat() - self.last_check;
         age <= W - self.world.delay || self.fault == Fault::AcceptsOutdated
     }
 
@@ -209,9 +209,9 @@ impl Episode {
     /// state, because the member may not have seen a dispute yet.
     fn take(&mut self, at: usize, step: &Step) {
         let Line { member, partner } = &mut self.lines[at];
-        let is_newer = member.keep(step, self.fault);
+        let is_newer = member.apply_step(step, self.fault);
         for kind in &step.send {
-            partner.hear(kind);
+            partner.receive(kind);
         }
         if is_newer && self.fault != Fault::GuardWaits {
             self.guard(at);
@@ -233,7 +233,7 @@ impl Episode {
     }
 
     /// The member checks the status of its payment channel.
-    fn look(&mut self, at: usize) {
+    fn check_channel(&mut self, at: usize) {
         if !self.was_opened(at) {
             return;
         }
@@ -283,13 +283,13 @@ impl Episode {
     fn restore(&mut self) {
         self.world.trace(|| "the member loses its disk".to_owned());
         for Line { member, .. } in &mut self.lines {
-            if self.fault == Fault::RestoredGoesOn {
+            if self.fault == Fault::RestoredMemberContinues {
                 member.go_on_from_backup();
             } else {
                 member.pair.stop();
             }
         }
-        self.is_closing = self.fault != Fault::RestoredGoesOn;
+        self.is_closing = self.fault != Fault::RestoredMemberContinues;
     }
 
     fn attack(&mut self, at: usize) {
@@ -340,25 +340,25 @@ impl Episode {
     /// The guard and the member each check the channel when due. A member that is closing checks at every beat.
     fn run_checks(&mut self) {
         let (now, distance) = (self.world.beat(), W - self.world.delay);
-        let guard_looks = now >= self.guard_looks;
-        let member_looks = (now >= self.member_looks && !self.cut_off.contains(&now)) || self.is_closing;
+        let is_guard_due = now >= self.guard_check_at;
+        let is_member_due = (now >= self.member_check_at && !self.cut_off.contains(&now)) || self.is_closing;
         for at in 0..self.lines.len() {
-            if guard_looks || self.lines[at].member.decided.is_some() {
+            if is_guard_due || self.lines[at].member.decided.is_some() {
                 self.guard(at);
             }
-            if member_looks {
-                self.look(at);
+            if is_member_due {
+                self.check_channel(at);
             }
         }
         let random = &mut self.world.random;
-        if member_looks {
-            self.looked = now;
-            self.member_looks = now + random.random_range(1..=distance);
+        if is_member_due {
+            self.last_check = now;
+            self.member_check_at = now + random.random_range(1..=distance);
         }
-        if guard_looks {
+        if is_guard_due {
             let shortest = if self.world.is_slow { distance } else { 1 };
-            let late = u64::from(self.fault == Fault::GuardLooksLate);
-            self.guard_looks = now + random.random_range(shortest..=distance) + late;
+            let late = u64::from(self.fault == Fault::GuardChecksLate);
+            self.guard_check_at = now + random.random_range(shortest..=distance) + late;
             // The best moment to register an old state.
             if random.random_bool(0.3) {
                 let at = self.any_line();
@@ -374,7 +374,7 @@ impl Episode {
         for at in 0..self.lines.len() {
             let decided = self.lines[at].member.decided;
             let is_late = decided.is_some_and(|decided| now > decided + longest);
-            let is_gone = !is_late || self.stands(at).is_none();
+            let is_gone = !is_late || self.on_chain(at).is_none();
             self.world.check(is_gone, "closing alone ends in time");
         }
     }
@@ -385,7 +385,7 @@ impl Episode {
         let until = self.lines.iter().map(|line| line.member.params.open_until);
         let until = until.max().unwrap_or(0);
         while !self.world.is_broken() && (self.world.beat() <= until || self.is_any_left()) {
-            for act in [Self::attack, Self::speak] {
+            for act in [Self::attack, Self::adversary_step] {
                 if self.world.random.random_bool(0.4) {
                     let at = self.any_line();
                     act(self, at);
@@ -399,7 +399,7 @@ impl Episode {
     }
 
     fn is_any_left(&self) -> bool {
-        (0..self.lines.len()).any(|at| self.stands(at).is_some())
+        (0..self.lines.len()).any(|at| self.on_chain(at).is_some())
     }
 
     /// Compares the member's final balance with its guaranteed minimum.
@@ -408,9 +408,9 @@ impl Episode {
         let gained: i128 = opened
             .map(|at| self.lines[at].member.least() - self.lines[at].member.first())
             .sum();
-        let sure = i128::from(MONEY) - i128::from(self.spent) + gained;
+        let guaranteed = i128::from(MONEY) - i128::from(self.spent) + gained;
         let has = i128::from(self.world.chain.balance(key(1).account()));
-        let lost = sure - has;
+        let lost = guaranteed - has;
         self.world
             .check(lost <= 0, &format!("the honest member has lost {lost}"));
     }

@@ -93,8 +93,8 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
     for _ in 0..EXPIRY + PAUSE + 2 {
         episode.block()?;
     }
-    let rests = !episode.chain.read(clock::is_needed);
-    holds(rests, "the clock rests when nobody can wait for anything")
+    let is_idle = !episode.chain.read(clock::is_needed);
+    holds(is_idle, "the clock rests when nobody can wait for anything")
 }
 
 /// Creates a channel on which the administrators of these organisations vote.
@@ -118,7 +118,7 @@ impl Poll {
     }
 
     /// Returns whether a vote from a voter with this term counts.
-    fn hear(&mut self, word: &Word, term: u64, beat: u64) -> bool {
+    fn receive(&mut self, word: &Word, term: u64, beat: u64) -> bool {
         let kept = self.words.get(word.by).copied().unwrap_or_default();
         if self.is_done || word.cast.turn <= kept.turn {
             return false;
@@ -150,10 +150,10 @@ impl Episode {
         if !self.is_quiet && self.random.random_bool(0.1) {
             self.change_config();
         }
-        self.look();
+        self.update_terms();
         let words = if self.is_quiet { Vec::new() } else { self.words() };
         let beat = self.chain.beat();
-        let expected: Vec<_> = words.iter().map(|word| self.hear(word, beat)).collect();
+        let expected: Vec<_> = words.iter().map(|word| self.receive_word(word, beat)).collect();
         let mut messages: Vec<_> = words.iter().map(|word| word.envelope.clone()).collect();
         if self.chain.read(clock::is_needed) {
             messages.push(tick(ORGS[0], beat + 1));
@@ -188,7 +188,7 @@ impl Episode {
     }
 
     /// Starts a new term for each voter that has rejoined.
-    fn look(&mut self) {
+    fn update_terms(&mut self) {
         for (name, voter) in &mut self.voters {
             let is_away = self.gone.contains(&name.as_str());
             voter.term += u64::from(voter.is_away && !is_away);
@@ -200,9 +200,9 @@ impl Episode {
         self.voters.get(name).cloned().unwrap_or_default()
     }
 
-    fn hear(&mut self, word: &Word, beat: u64) -> bool {
+    fn receive_word(&mut self, word: &Word, beat: u64) -> bool {
         let voter = self.voter(word.by);
-        word.impostor.is_none() && voter.has_vote() && self.polls[word.poll].hear(word, voter.term, beat)
+        word.impostor.is_none() && voter.has_vote() && self.polls[word.poll].receive(word, voter.term, beat)
     }
 
     /// Adds a poll. Only one change of voters is open at a time.

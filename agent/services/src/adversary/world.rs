@@ -178,9 +178,9 @@ impl World {
         if self.random.random_bool(0.5) {
             self.order_as_it_is(&seen);
         } else if let Some(message) = Message::read(seen) {
-            let data = spoil(&mut self.random, &message.data);
-            let spoiled = signer("north").message(&message.module, data);
-            self.order_as_it_is(&spoiled.bytes);
+            let data = corrupt(&mut self.random, &message.data);
+            let corrupted = signer("north").message(&message.module, data);
+            self.order_as_it_is(&corrupted.bytes);
         }
     }
 
@@ -288,7 +288,7 @@ fn describe_other(message: &Bytes) -> String {
     }
 }
 
-fn spoil(random: &mut StdRng, data: &[u8]) -> Bytes {
+fn corrupt(random: &mut StdRng, data: &[u8]) -> Bytes {
     let mut data = data.to_vec();
     for _ in 0..random.random_range(1..=3) {
         if data.is_empty() {

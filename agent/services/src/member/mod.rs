@@ -224,7 +224,7 @@ impl Member {
             orders: tokio::sync::Mutex::default(),
             event_dates: statement::EventDates::default(),
         }));
-        tasks.spawn(member.clone().keep_voiding());
+        tasks.spawn(member.clone().void_loop());
         Ok(member)
     }
 
@@ -336,7 +336,7 @@ async fn start_payments(
 ) -> Result<(Payments, ChainArbitrator), MemberError> {
     let (config, current_config) = watch::channel(Arc::clone(&replica.position().borrow().config));
     tasks.spawn(follow_config(replica.clone(), config));
-    let (links, heard) = Links::new(
+    let (links, peer_events) = Links::new(
         tasks.clone(),
         settings.key.clone(),
         *replica.channel(),
@@ -392,7 +392,7 @@ async fn start_payments(
         partners: partners.collect::<Result<_, MemberError>>()?,
         links,
         guards,
-        heard,
+        heard: peer_events,
         terms: settings.terms.clone(),
     };
     let payments = Payments::start_with(parts, options.unknown_channels)?;

@@ -35,7 +35,7 @@ impl Member {
             return Ok(code);
         }
         let submitted = self.0.submitter.submit(key.as_bytes(), asset::NAME, &message);
-        match self.answer(&key, submitted).await? {
+        match self.wait_for_result(&key, submitted).await? {
             code @ (Code::Ok | Code::OldNumber) => Ok(code),
             code if self.rejections_are_final(asset::NAME) => Ok(code),
             // Only a successful issue consumes a number.
@@ -99,7 +99,7 @@ impl Member {
         }
         let key = format!("{ORDER}{number}");
         let submitted = self.0.submitter.submit(key.as_bytes(), module, &message);
-        match self.answer(&key, submitted).await? {
+        match self.wait_for_result(&key, submitted).await? {
             code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
             code => Ok(code),
         }

@@ -45,14 +45,14 @@ pub struct OpenOrder {
 
 impl OpenOrder {
     /// Returns `None` if the message is not an order.
-    fn of(open: &OpenMessage, trouble: Option<&str>) -> Option<Self> {
+    fn from_message(open: &OpenMessage, last_error: Option<&str>) -> Option<Self> {
         let id = std::str::from_utf8(&open.key).ok()?;
         if ![ORDER, ISSUE].iter().any(|begin| id.starts_with(begin)) {
             return None;
         }
-        let waits_for = match (&open.refusal, trouble) {
+        let waits_for = match (&open.refusal, last_error) {
             (Some(refusal), _) => format!("the orderers rejected the order: {refusal}"),
-            (None, Some(trouble)) => format!("the agent cannot follow the channel: {trouble}"),
+            (None, Some(last_error)) => format!("the agent cannot follow the channel: {last_error}"),
             (None, None) if open.may_be_ordered => "the order was sent, but is not in a block yet".to_owned(),
             (None, None) => "no orderer has accepted the order yet".to_owned(),
         };
@@ -126,11 +126,11 @@ fn body<B: prost::Message + Default>(order: &Order) -> B {
 impl Member {
     /// Returns the orders that are not in a block yet, oldest first, including those whose callers are gone.
     pub fn open_orders(&self) -> Vec<OpenOrder> {
-        let trouble = self.0.replica.position().borrow().trouble.clone();
+        let last_error = self.0.replica.position().borrow().trouble.clone();
         let open = self.0.submitter.open_messages();
         let orders = open
             .iter()
-            .filter_map(|open| OpenOrder::of(open, trouble.as_deref()));
+            .filter_map(|open| OpenOrder::from_message(open, last_error.as_deref()));
         orders.collect()
     }
 
@@ -146,8 +146,8 @@ impl Member {
 
     /// Returns whether this account has appeared on the channel or as a partner. An unseen account may have no owner.
     pub fn has_seen(&self, account: Account) -> Result<bool, MemberError> {
-        let is_met = account == self.account() || self.0.payments.has_met(account);
-        Ok(is_met || self.0.replica.read(|state| asset::is_known(state, account))?)
+        let is_known = account == self.account() || self.0.payments.has_met(account);
+        Ok(is_known || self.0.replica.read(|state| asset::is_known(state, account))?)
     }
 
     /// Serializes orders, because each needs the next sequence number.
@@ -167,7 +167,7 @@ impl Member {
     }
 
     /// Waits for an order's result code. On timeout, cancels the order if no orderer has received it.
-    pub(super) async fn answer(
+    pub(super) async fn wait_for_result(
         &self,
         key: &str,
         submitted: impl Future<Output = Result<Code, StoreError>>,

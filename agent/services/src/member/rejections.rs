@@ -104,11 +104,11 @@ impl Member {
         let submitter = &self.0.submitter;
         let code = match self.void_order(number)? {
             Some(Void::Transfer(message)) => {
-                self.answer(&key, submitter.submit(key.as_bytes(), asset::NAME, &message))
+                self.wait_for_result(&key, submitter.submit(key.as_bytes(), asset::NAME, &message))
                     .await?
             }
             Some(Void::Offer(message)) => {
-                self.answer(&key, submitter.submit(key.as_bytes(), relay::NAME, &message))
+                self.wait_for_result(&key, submitter.submit(key.as_bytes(), relay::NAME, &message))
                     .await?
             }
             None => return Ok(false),
@@ -157,7 +157,7 @@ impl Member {
     }
 
     /// Voids rejected orders whose callers are gone, or that could not be voided earlier. Runs until the replica stops.
-    pub(super) async fn keep_voiding(self) {
+    pub(super) async fn void_loop(self) {
         let mut position = self.0.replica.position();
         loop {
             if let Err(error) = self.void_leftover().await {

@@ -80,8 +80,8 @@ impl EventDates {
         mut found: impl FnMut(i64, Event),
     ) -> Result<(), E> {
         let mut at = Mark::default();
-        for place in 0.. {
-            let known = self.0.lock().get(place).copied();
+        for index in 0.. {
+            let known = self.0.lock().get(index).copied();
             if let Some(part) = known
                 && (part.latest < dates.start || dates.end <= part.earliest)
             {
@@ -111,7 +111,7 @@ impl EventDates {
                 break;
             }
             let mut parts = self.0.lock();
-            if parts.len() == place {
+            if parts.len() == index {
                 parts.push(DateSpan {
                     earliest,
                     latest,

@@ -29,9 +29,9 @@ impl InclusionProof {
             num_side_nodes: u32::try_from(siblings.len()).unwrap_or(u32::MAX),
             side_nodes: Vec::new(),
         };
-        for (place, sibling) in siblings.iter().enumerate() {
+        for (index, sibling) in siblings.iter().enumerate() {
             if *sibling == Root::EMPTY {
-                proof.bit_mask[place / 8] |= 0x80 >> (place % 8);
+                proof.bit_mask[index / 8] |= 0x80 >> (index % 8);
             } else {
                 proof.side_nodes.push(sibling.0.to_vec());
             }
@@ -46,10 +46,10 @@ impl InclusionProof {
         if count > BITS || self.bit_mask.len() != count.div_ceil(8) {
             return None;
         }
-        let is_empty = |place: usize| self.bit_mask[place / 8] << (place % 8) & 0x80 != 0;
+        let is_empty = |index: usize| self.bit_mask[index / 8] << (index % 8) & 0x80 != 0;
         let mut given = self.side_nodes.iter();
-        let siblings = (0..count).map(|place| {
-            if is_empty(place) {
+        let siblings = (0..count).map(|index| {
+            if is_empty(index) {
                 return Some(Root::EMPTY);
             }
             Root::from_bytes(given.next()?)

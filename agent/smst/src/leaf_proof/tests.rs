@@ -32,27 +32,27 @@ impl LeafProof {
     }
 
     /// Returns the siblings along the leaf's path, from the root down.
-    fn beside(&self) -> Vec<Root> {
-        let mut beside = self.proof.siblings().unwrap();
-        beside.reverse();
-        beside
+    fn siblings(&self) -> Vec<Root> {
+        let mut siblings = self.proof.siblings().unwrap();
+        siblings.reverse();
+        siblings
     }
 
-    fn with_beside(&self, beside: &[Root]) -> Self {
-        let siblings: Vec<_> = beside.iter().rev().copied().collect();
+    fn with_siblings(&self, sibling_roots: &[Root]) -> Self {
+        let siblings: Vec<_> = sibling_roots.iter().rev().copied().collect();
         Self {
             proof: InclusionProof::new(&siblings),
             ..self.clone()
         }
     }
 
-    /// Returns the subtree roots along the leaf's path for the siblings in `beside`, from the root down to the leaf.
-    fn on_the_way(&self, beside: &[Root]) -> Vec<Root> {
+    /// Returns the subtree roots along the leaf's path for the siblings in `siblings`, from the root down to the leaf.
+    fn path_roots(&self, siblings: &[Root]) -> Vec<Root> {
         let digest = leaf_digest(&self.path(), &self.value, self.weight);
         let leaf = Root::new(&digest, self.weight, 1);
         let mut roots = vec![leaf];
-        for (depth, beside) in beside.iter().enumerate().rev() {
-            let above = Root::above(&self.path(), depth, roots.last().unwrap(), beside);
+        for (depth, siblings) in siblings.iter().enumerate().rev() {
+            let above = Root::above(&self.path(), depth, roots.last().unwrap(), siblings);
             roots.push(above.unwrap());
         }
         roots.reverse();
@@ -81,45 +81,45 @@ fn no_leaf_verifies_inside_fabricated_subtree() {
     let made_up = Root([[9; 32].as_slice(), &totals(30, 3)].concat().try_into().unwrap());
     let (_, proofs) = tree(25, 0);
     for victim in &proofs {
-        let honest = victim.beside();
+        let honest = victim.siblings();
         for depth in 0..honest.len() {
-            let mut beside = honest.clone();
-            beside[depth] = made_up;
-            let on_the_way = victim.on_the_way(&beside);
+            let mut siblings = honest.clone();
+            siblings[depth] = made_up;
+            let path_roots = victim.path_roots(&siblings);
             let on_the_left = (0..depth).filter(|depth| bit(&victim.path(), *depth));
-            let mut first: u64 = on_the_left.map(|depth| beside[depth].count()).sum();
+            let mut first: u64 = on_the_left.map(|depth| siblings[depth].count()).sum();
             if !bit(&victim.path(), depth) {
-                first += on_the_way[depth + 1].count();
+                first += path_roots[depth + 1].count();
             }
             let mut shown = vec![];
             for proof in &proofs {
-                let adapted = adapt(proof, victim, depth, &beside, &on_the_way);
-                let count = on_the_way[0].count();
-                shown.extend((0..count).filter(|number| adapted.is_good(&on_the_way[0], *number)));
+                let adapted = adapt(proof, victim, depth, &siblings, &path_roots);
+                let count = path_roots[0].count();
+                shown.extend((0..count).filter(|number| adapted.is_good(&path_roots[0], *number)));
             }
-            let real = (0..on_the_way[0].count()).filter(|number| !(first..first + 3).contains(number));
+            let real = (0..path_roots[0].count()).filter(|number| !(first..first + 3).contains(number));
             assert_eq!(shown, real.collect::<Vec<_>>());
         }
     }
 }
 
-/// Adapts a proof to the tree in which the victim's siblings are `beside`, fabricated at `depth`. A leaf in the
+/// Adapts a proof to the tree in which the victim's siblings are `siblings`, fabricated at `depth`. A leaf in the
 /// replaced subtree keeps its proof.
 fn adapt(
     proof: &LeafProof,
     victim: &LeafProof,
     depth: usize,
-    beside: &[Root],
-    on_the_way: &[Root],
+    siblings: &[Root],
+    path_roots: &[Root],
 ) -> LeafProof {
-    let mut own = proof.beside();
+    let mut own = proof.siblings();
     let (path, other) = (proof.path(), victim.path());
     match (0..BITS).find(|depth| bit(&path, *depth) != bit(&other, *depth)) {
-        Some(fork) if fork < depth => own[fork] = on_the_way[fork + 1],
+        Some(fork) if fork < depth => own[fork] = path_roots[fork + 1],
         Some(fork) if fork == depth => {}
-        _ => own[depth] = beside[depth],
+        _ => own[depth] = siblings[depth],
     }
-    proof.with_beside(&own)
+    proof.with_siblings(&own)
 }
 
 /// The forged tree claims the same leaf count or weight as the honest one, because its sums wrap around.
@@ -128,18 +128,18 @@ fn overflowing_sums_are_rejected() {
     let (root, proofs) = tree(25, 0);
     let mut tried = 0;
     for (number, proof) in (0..).zip(&proofs) {
-        let honest = proof.beside();
+        let honest = proof.siblings();
         for depth in 1..honest.len() {
             // Leave more headroom than the honest tree's totals, so that the sum does not wrap immediately.
             let (half, most) = (1 << 63, u64::MAX - 100_000);
             for (sum, count) in [(0, half), (half, 0), (0, most), (most, 0)] {
-                let mut beside = honest.clone();
+                let mut siblings = honest.clone();
                 // Together they add 2^64, which wraps to zero.
-                add(&mut beside[depth], sum, count);
-                add(&mut beside[depth - 1], sum.wrapping_neg(), count.wrapping_neg());
-                let top = wrapping_top(proof, &beside);
+                add(&mut siblings[depth], sum, count);
+                add(&mut siblings[depth - 1], sum.wrapping_neg(), count.wrapping_neg());
+                let top = wrapping_top(proof, &siblings);
                 assert_eq!((top.sum(), top.count()), (root.sum(), root.count()));
-                let forged = proof.with_beside(&beside);
+                let forged = proof.with_siblings(&siblings);
                 assert!(
                     (0..root.count()).all(|number| !forged.is_good(&top, number)),
                     "{number}"
@@ -156,13 +156,13 @@ fn add(root: &mut Root, sum: u64, count: u64) {
     root.0[32..].copy_from_slice(&totals);
 }
 
-fn wrapping_top(proof: &LeafProof, beside: &[Root]) -> Root {
-    let mut top = proof.on_the_way(&[])[0];
-    for (depth, beside) in beside.iter().enumerate().rev() {
+fn wrapping_top(proof: &LeafProof, siblings: &[Root]) -> Root {
+    let mut top = proof.path_roots(&[])[0];
+    for (depth, siblings) in siblings.iter().enumerate().rev() {
         let (left, right) = if bit(&proof.path(), depth) {
-            (beside, &top)
+            (siblings, &top)
         } else {
-            (&top, beside)
+            (&top, siblings)
         };
         let totals = totals(
             left.sum().wrapping_add(right.sum()),

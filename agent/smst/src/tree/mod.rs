@@ -78,8 +78,8 @@ impl SumTree {
         while leaves.len() > 1 {
             let depth = siblings.len();
             let (left, right) = halves(leaves, depth);
-            let (on, beside) = sides(&path, depth, left, right);
-            siblings.push(self.subtree(beside, depth + 1)?);
+            let (on, sibling) = sides(&path, depth, left, right);
+            siblings.push(self.subtree(sibling, depth + 1)?);
             leaves = on;
         }
         siblings.reverse();
@@ -92,8 +92,8 @@ impl SumTree {
         let (mut leaves, mut depth) = (&self.leaves[..], 0);
         while leaves.len() > 1 {
             let (left, right) = halves(leaves, depth);
-            let (on, beside) = sides(path, depth, left, right);
-            leaves = if on.is_empty() { beside } else { on };
+            let (on, sibling) = sides(path, depth, left, right);
+            leaves = if on.is_empty() { sibling } else { on };
             depth += 1;
         }
         self.number_of(&leaves.first()?.path)
@@ -101,8 +101,8 @@ impl SumTree {
 
     /// The number of the leaf with this path.
     pub fn number_of(&self, path: &Path) -> Option<u64> {
-        let place = self.leaves.binary_search_by(|leaf| leaf.path.cmp(path)).ok()?;
-        u64::try_from(place).ok()
+        let index = self.leaves.binary_search_by(|leaf| leaf.path.cmp(path)).ok()?;
+        u64::try_from(index).ok()
     }
 
     fn path_of(&self, number: u64) -> Option<Path> {
@@ -133,7 +133,7 @@ fn root_of(leaves: &[Leaf], depth: usize, large: &mut BTreeMap<(usize, Path), Ro
     let (left, right) = halves(leaves, depth);
     let left = root_of(left, depth + 1, large)?;
     let right = root_of(right, depth + 1, large)?;
-    let root = Root::of_children(&left, &right)?;
+    let root = Root::from_children(&left, &right)?;
     if leaves.len() >= LARGE {
         large.insert((depth, first.path), root);
     }

@@ -208,7 +208,7 @@ impl fmt::Debug for Disk {
 }
 
 #[test]
-fn only_what_was_synced_survives_for_sure() {
+fn only_synced_data_is_guaranteed_to_survive() {
     let disk = Disk::default();
     disk.set_len(2048).unwrap();
     disk.write(0, &[1; 1024]).unwrap();

@@ -28,7 +28,7 @@ use crate::wire::setup::{SetupMessage, SignedSetup, setup_message};
 const MESSAGES: usize = 3;
 const CUTS_MAX: u64 = 30;
 const TIMEOUT: Duration = Duration::from_secs(20);
-const PAUSE: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The part of an agent that sends messages.
 struct Agent {
@@ -58,7 +58,7 @@ impl Agent {
         for number in 0..MESSAGES {
             let is_sent = async {
                 while ordered(orderer).len() <= number {
-                    sleep(PAUSE).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             };
             let (key, message) = (number.to_be_bytes(), message(number));
@@ -75,7 +75,7 @@ impl Agent {
 
     async fn wait_until_all_are_in_a_block(&self) {
         while !self.submitter.open().is_empty() {
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -133,7 +133,7 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
             "a message was sent before it was persisted"
         );
     }
-    let (orderer, address) = orderer.start_beside(Faults::default()).await;
+    let (orderer, address) = orderer.start_replica(Faults::default()).await;
     let agent = Agent::start(address, &own);
     agent.wait_until_all_are_in_a_block().await;
     let sent = ordered(&orderer);
@@ -151,7 +151,7 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
 }
 
 #[tokio::test]
-async fn a_message_is_on_disk_before_it_is_sent_and_comes_into_a_block_after_any_cut() {
+async fn message_is_durable_before_sending_and_survives_power_loss() {
     for sees_blocks in [false, true] {
         let play_in_time = |cut| timeout(TIMEOUT, play(sees_blocks, cut));
         let steps = play_in_time(None).await.expect("the scenario should complete");
@@ -164,7 +164,7 @@ async fn a_message_is_on_disk_before_it_is_sent_and_comes_into_a_block_after_any
 
 /// Otherwise the agent would not recognise the messages in blocks, and would resend them forever.
 #[tokio::test]
-async fn messages_that_are_left_are_signed_anew_after_a_new_certificate() {
+async fn pending_messages_are_signed_again_after_certificate_change() {
     let faults = Faults {
         height_max: Some(1),
         ..Faults::default()
@@ -176,7 +176,7 @@ async fn messages_that_are_left_are_signed_anew_after_a_new_certificate() {
     agent.submit_all(&orderer).await;
     agent.task_group.end().await;
     assert_eq!(kept(&own).len(), MESSAGES);
-    let (_orderer, address) = orderer.start_beside(Faults::default()).await;
+    let (_orderer, address) = orderer.start_replica(Faults::default()).await;
     let agent = Agent::start_as(client_of("bank", &[address]), &own);
     let done = timeout(TIMEOUT, agent.wait_until_all_are_in_a_block()).await;
     done.expect("all messages should be included in a block");
@@ -185,7 +185,7 @@ async fn messages_that_are_left_are_signed_anew_after_a_new_certificate() {
 
 /// The agent has not read any block yet, so the channel's rules version is unknown to it.
 #[tokio::test]
-async fn a_message_that_was_signed_for_older_rules_is_signed_anew() {
+async fn message_signed_for_older_rules_is_signed_again() {
     let blocks = Chain::new(Rules::default()).sealed();
     let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
     let agent = Agent::start(address, &open(&Disk::default()));

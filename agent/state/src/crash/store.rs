@@ -89,7 +89,7 @@ fn check(store: &Store, acked: Acked, cut: u64) {
 }
 
 #[tokio::test]
-async fn what_was_kept_survives_a_power_cut_and_the_rest_is_there_whole_or_not_at_all() {
+async fn writes_are_durable_and_atomic_across_power_loss() {
     let disk = Disk::default();
     let store = open(&disk);
     let begin = disk.steps();
@@ -109,14 +109,14 @@ async fn what_was_kept_survives_a_power_cut_and_the_rest_is_there_whole_or_not_a
 }
 
 #[tokio::test]
-async fn what_a_failing_disk_did_not_take_is_written_when_it_is_mended() {
-    for trouble in [Trouble::Full, Trouble::FailsAtSync] {
+async fn failed_writes_are_retried_after_disk_recovers() {
+    for fault in [Trouble::Full, Trouble::FailsAtSync] {
         let disk = Disk::default();
         let same = disk.clone();
         let again = move || Builder::new().create_with_backend(same.clone());
         let store = Store::reopening(again, Path::new("disk")).unwrap();
         store.write(batch(0, 1)).await.unwrap();
-        disk.fail(Some(trouble));
+        disk.fail(Some(fault));
         let mending = async {
             while store.trouble().is_none() {
                 sleep(POLL_INTERVAL).await;
@@ -128,7 +128,7 @@ async fn what_a_failing_disk_did_not_take_is_written_when_it_is_mended() {
             .await
             .expect("the store should recover automatically");
         written.unwrap();
-        assert_eq!(store.trouble(), None, "{trouble:?}");
+        assert_eq!(store.trouble(), None, "{fault:?}");
         for store in [&store, &open(&disk.survivor(0))] {
             check(store, [2, 0, 0], 0);
         }

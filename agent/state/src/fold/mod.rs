@@ -233,7 +233,7 @@ impl Run<'_> {
         let result = act(&mut state);
         let done = state.done();
         self.check_store()?;
-        self.keep(None, done);
+        self.record_effects(None, done);
         Ok(result)
     }
 
@@ -244,7 +244,7 @@ impl Run<'_> {
         let done = state.done();
         self.check_store()?;
         match acted {
-            Ok(()) => self.keep(None, done),
+            Ok(()) => self.record_effects(None, done),
             Err(_) => self.emit_failure(None, module),
         }
         Ok(())
@@ -258,12 +258,12 @@ impl Run<'_> {
         block: &BlockCtx<'_>,
     ) -> Result<Code, FoldError> {
         let mut state = StateTx::new(self.source, &self.folded.writes, &self.fault, module.name());
-        let judged = catch_unwind(AssertUnwindSafe(|| module.apply(&mut state, message, block)));
+        let result = catch_unwind(AssertUnwindSafe(|| module.apply(&mut state, message, block)));
         let done = state.done();
         self.check_store()?;
-        let code = judged.unwrap_or(Code::Panic);
+        let code = result.unwrap_or(Code::Panic);
         match code {
-            Code::Ok => self.keep(Some(tx_index), done),
+            Code::Ok => self.record_effects(Some(tx_index), done),
             Code::Panic => self.emit_failure(Some(tx_index), module.name()),
             _ => {}
         }
@@ -287,7 +287,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn keep(&mut self, tx_index: Option<usize>, done: MessageEffects) {
+    fn record_effects(&mut self, tx_index: Option<usize>, done: MessageEffects) {
         self.folded.writes.extend(done.writes);
         let events = done.events.into_iter().map(|event| (tx_index, event));
         self.folded.events.extend(events);

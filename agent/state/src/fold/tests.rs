@@ -46,7 +46,7 @@ fn channel(tickers: &[&str]) -> Chain {
     chain
 }
 
-fn say(text: &'static str) -> Bytes {
+fn text_message(text: &'static str) -> Bytes {
     signer("north").message(FRAGILE, text.into()).bytes
 }
 
@@ -57,7 +57,7 @@ fn noted(chain: &Chain, text: &str) -> Option<u64> {
 #[test]
 fn module_panic_affects_only_its_message_or_deadline() {
     let mut chain = channel(&[]);
-    let messages = ["first", "bad message", "bad deadline", "last"].map(say);
+    let messages = ["first", "bad message", "bad deadline", "last"].map(text_message);
     let codes = chain.send(messages.into());
     assert_eq!(codes, [Code::Ok, Code::Panic, Code::Ok, Code::Ok]);
     assert_eq!(noted(&chain, "last"), Some(3));
@@ -72,7 +72,7 @@ fn module_panic_affects_only_its_message_or_deadline() {
 #[test]
 fn only_ticks_advance_the_beat_and_trigger_deadlines() {
     let mut chain = channel(&[]);
-    chain.send(vec![say("bell")]);
+    chain.send(vec![text_message("bell")]);
     for _ in 0..1000 {
         chain.send(Vec::new());
     }
@@ -86,8 +86,8 @@ fn only_ticks_advance_the_beat_and_trigger_deadlines() {
 #[test]
 fn clock_tolerates_one_faulty_ticker_of_three() {
     let mut chain = channel(&["bank", "north", "south"]);
-    let hasty = vec![tick("south", 1), tick("south", 1), tick("south", 2)];
-    assert_eq!(chain.send(hasty), [Code::Ok, Code::Same, Code::Early]);
+    let too_early = vec![tick("south", 1), tick("south", 1), tick("south", 2)];
+    assert_eq!(chain.send(too_early), [Code::Ok, Code::Same, Code::Early]);
     for _ in 0..10 {
         assert_eq!(chain.send(vec![tick("south", 1)]), [Code::Same]);
     }
@@ -119,8 +119,8 @@ fn garbage_and_oversized_messages_change_nothing() {
             assert_eq!(chain.send(vec![message.bytes]), [Code::Bad], "{module}");
         }
     }
-    let for_nobody = signer("north").message("nobody", garbage[1].clone());
-    let others = vec![for_nobody.bytes, garbage[1].clone(), Bytes::new()];
+    let for_unknown_module = signer("north").message("nobody", garbage[1].clone());
+    let others = vec![for_unknown_module.bytes, garbage[1].clone(), Bytes::new()];
     assert_eq!(chain.send(others), [Code::Unknown]);
     assert!(chain.state == before);
 }

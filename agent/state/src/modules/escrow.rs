@@ -92,7 +92,7 @@ fn release_keys(state: &StateTx<'_>) -> usize {
 }
 
 /// Whether the list of voters is still small enough for the setup's contracts.
-pub(super) fn has_room(state: &StateTx<'_>, setup: &Setup) -> bool {
+pub(super) fn voter_list_fits(state: &StateTx<'_>, setup: &Setup) -> bool {
     let is_outside = |asset: &Asset| matches!(asset.source, Some(Source::Outside(_)));
     !setup.assets.iter().any(is_outside) || release_keys(state) <= RELEASE_KEYS_MAX
 }

@@ -61,7 +61,7 @@ pub struct Rules(Vec<Arc<dyn Module>>, Types);
 /// The built-in modules.
 impl Default for Rules {
     fn default() -> Self {
-        Self::of(vec![
+        Self::from_modules(vec![
             Arc::new(Setups),
             Arc::new(Clock),
             Arc::new(Assets),
@@ -76,10 +76,10 @@ impl Default for Rules {
 impl Rules {
     /// Creates rules without any modules, not even the built-in ones.
     pub fn none() -> Self {
-        Self::of(Vec::new())
+        Self::from_modules(Vec::new())
     }
 
-    fn of(modules: Vec<Arc<dyn Module>>) -> Self {
+    fn from_modules(modules: Vec<Arc<dyn Module>>) -> Self {
         Self(modules, Types::default())
     }
 
@@ -103,13 +103,13 @@ impl Rules {
         name: &str,
         config: ResolutionConfig,
     ) -> Result<(), RegisterError> {
-        let Some(brings) = self.find(module, version).map(|module| module.name()) else {
+        let Some(provided) = self.find(module, version).map(|module| module.name()) else {
             return Err(RegisterError::NoModule {
                 module: module.to_owned(),
                 version,
             });
         };
-        self.1.register(brings, version, name, config)
+        self.1.register(provided, version, name, config)
     }
 
     pub fn types(&self) -> &Types {

@@ -156,12 +156,12 @@ pub fn held_until(state: &StateTx<'_>) -> Option<u64> {
 fn is_held(state: &StateTx<'_>, next: &Setup) -> bool {
     match held_until(state) {
         Some(until) => clock::beat(state) < until,
-        None => voter_delay::of_setup(state, &current(state), next).is_some(),
+        None => voter_delay::for_setup(state, &current(state), next).is_some(),
     }
 }
 
 fn begin_hold(state: &mut StateTx<'_>, next: &Setup) {
-    if let Some(beats) = voter_delay::of_setup(state, &current(state), next) {
+    if let Some(beats) = voter_delay::for_setup(state, &current(state), next) {
         let until = clock::beat(state) + beats;
         state.write(HELD, &until);
         voter_delay::keep_clock_running(state, until);

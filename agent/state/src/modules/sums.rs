@@ -131,7 +131,7 @@ mod tests {
     use crate::testing::{Chain, EURO};
 
     /// Overwrites a record, bypassing the rules.
-    fn damage(chain: &mut Chain, module: &str, record: &[u8], value: &impl prost::Message) {
+    fn corrupt(chain: &mut Chain, module: &str, record: &[u8], value: &impl prost::Message) {
         chain
             .state
             .insert(record_key(module, record), value.encode_to_vec());
@@ -143,16 +143,16 @@ mod tests {
         let account = |number: u64| key(&[b"acct/", &[7; 24], &number.to_be_bytes(), b"/", EURO.as_bytes()]);
         let count = 2 * state::PAGE as u64 + 1;
         for number in 0..count {
-            damage(&mut chain, asset::NAME, &account(number), &1u64);
+            corrupt(&mut chain, asset::NAME, &account(number), &1u64);
         }
         let total = key(&[b"asset/", EURO.as_bytes()]);
         let record = crate::wire::asset::Total {
             amount: count,
             ..Default::default()
         };
-        damage(&mut chain, asset::NAME, &total, &record);
+        corrupt(&mut chain, asset::NAME, &total, &record);
         assert_eq!(check(&chain.state).unwrap(), []);
-        damage(&mut chain, asset::NAME, &account(count - 1), &3u64);
+        corrupt(&mut chain, asset::NAME, &account(count - 1), &3u64);
         let wrong = check(&chain.state).unwrap();
         assert_eq!(wrong.len(), 1, "{wrong:?}");
         let error_text = format!("accounts and modules hold {} {EURO}, expected {count}", count + 2);
@@ -164,7 +164,7 @@ mod tests {
         let mut chain = Chain::new(Rules::default());
         for (module, what) in [(settlement::NAME, "payment channels"), (relay::NAME, "stakes")] {
             let held = key(&[b"held/", module.as_bytes(), b"/", EURO.as_bytes()]);
-            damage(&mut chain, asset::NAME, &held, &5u64);
+            corrupt(&mut chain, asset::NAME, &held, &5u64);
             let wrong = check(&chain.state).unwrap();
             assert!(
                 wrong
@@ -179,10 +179,10 @@ mod tests {
     fn reservation_above_the_stake_is_detected() {
         let mut chain = Chain::new(Rules::default());
         let held = key(&[b"held/", relay::NAME.as_bytes(), b"/", EURO.as_bytes()]);
-        damage(&mut chain, asset::NAME, &held, &5u64);
+        corrupt(&mut chain, asset::NAME, &held, &5u64);
         let record = key(&[b"stake/", &[7; 32], b"/", EURO.as_bytes()]);
         for (reserved, count) in [(5, 0), (6, 1)] {
-            damage(&mut chain, relay::NAME, &record, &Staked { total: 5, reserved });
+            corrupt(&mut chain, relay::NAME, &record, &Staked { total: 5, reserved });
             assert_eq!(check(&chain.state).unwrap().len(), count, "{reserved}");
         }
     }

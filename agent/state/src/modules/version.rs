@@ -267,14 +267,18 @@ mod tests {
         let mut setup = setup::defaults();
         list_chess(&mut setup);
         let channel = *Chain::bare(Rules::default()).fold.channel();
-        for (rules, lacks) in [
+        for (rules, is_missing) in [
             (with_chess(1), false),
             (with_chess(2), true),
             (Rules::default(), true),
         ] {
             let missing = Fold::new(channel, rules).missing(&setup);
             let error_text = missing.map(|missing| missing.to_string()).unwrap_or_default();
-            assert_eq!(error_text.contains("`settlement/chess`"), lacks, "{error_text}");
+            assert_eq!(
+                error_text.contains("`settlement/chess`"),
+                is_missing,
+                "{error_text}"
+            );
         }
     }
 }

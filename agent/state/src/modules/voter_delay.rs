@@ -58,11 +58,11 @@ pub(super) fn in_beats(state: &StateTx<'_>, current: &Setup) -> Option<u64> {
 /// Returns the delay that `next` would get if it were submitted now, if any.
 pub fn of_submission(state: &StateTx<'_>, next: &Setup) -> Option<Duration> {
     let current = setup::current(state);
-    of_setup(state, &current, next).map(|_| of(&current))
+    for_setup(state, &current, next).map(|_| of(&current))
 }
 
 /// Returns how many beats `next` waits before it replaces `current`.
-pub(super) fn of_setup(state: &StateTx<'_>, current: &Setup, next: &Setup) -> Option<u64> {
+pub(super) fn for_setup(state: &StateTx<'_>, current: &Setup, next: &Setup) -> Option<u64> {
     let beats = in_beats(state, current)?;
     let hinders_redemptions = |asset: &Asset| {
         asset::smallest_redemption(next, &asset.name) > asset::smallest_redemption(current, &asset.name)

@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use super::keeper::{ABOUT, about_key, event_key};
+use super::applier::{ABOUT, about_key, event_key};
 use crate::fold::state::{STATE_AREAS, each_record, is_state};
 use crate::fold::{Source, SourceError, Writes};
 use crate::modules::settlement;

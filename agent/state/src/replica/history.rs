@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::Replica;
-use super::keeper::{OUTCOMES, event_key, subject};
+use super::applier::{OUTCOMES, event_key, subject};
 use crate::fold::Writes;
 use crate::modules::asset;
 use crate::store::StoreError;
@@ -111,12 +111,12 @@ impl Replica {
             let mut writes = Writes::new();
             // The rules remove indexed events, so no booking may depend on their dates.
             for (number, event) in page.iter().filter(|(_, event)| subject(event).is_none()) {
-                let goes = (!stays(event)).then_some(*number);
+                let dropped = (!stays(event)).then_some(*number);
                 let deleted = if event.sent_at != 0 {
-                    std::mem::replace(&mut dated, goes)
+                    std::mem::replace(&mut dated, dropped)
                 } else {
                     dated = dated.filter(|_| !stays(event));
-                    goes
+                    dropped
                 };
                 writes.extend(deleted.map(|number| (event_key(number), None)));
             }

@@ -6,12 +6,12 @@
 //!
 //! The replica can be deleted and rebuilt from the first block. After a crash, a few blocks are applied again.
 
+mod applier;
 mod compare;
 mod dry_run;
 pub mod gate;
 mod hash;
 pub mod history;
-mod keeper;
 pub mod snapshot;
 mod source;
 #[cfg(test)]
@@ -38,16 +38,16 @@ use crate::receipt::{Receipt, RecentChanges};
 use crate::store::{Store, StoreError, View};
 use crate::wire::clock::Digest;
 use crate::wire::replica::{Event, Outcome, Tip};
+use applier::{EVENTS, OUTCOMES, about_key, event_key, swap_closing_key};
 use gate::Gate;
-use keeper::{EVENTS, OUTCOMES, about_key, event_key, swap_closing_key};
 use source::{Source, Switched};
 
 #[allow(deprecated, reason = "former names are kept for compatibility")]
-pub use keeper::{BlockApplier, Keeper};
+pub use applier::{BlockApplier, Keeper};
 
 /// Maximum number of blocks applied per write while there is a backlog.
-const TOGETHER_MAX: usize = 64;
-const PAUSE: Duration = Duration::from_secs(1);
+const BLOCKS_PER_WRITE_MAX: usize = 64;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The fold counts as behind after a continuous backlog of this duration.
 const BUSY_THRESHOLD: Duration = Duration::from_secs(2);
 
@@ -71,7 +71,7 @@ pub enum ReplicaError {
 
 impl ReplicaError {
     /// Whether the same block will fail again.
-    fn is_lasting(&self) -> bool {
+    fn is_permanent(&self) -> bool {
         matches!(
             self,
             Self::Fold(FoldError::NoRules { .. }) | Self::OtherChain { .. } | Self::Unreadable { .. }
@@ -141,18 +141,18 @@ impl Replica {
         task_group: &TaskGroup,
     ) -> Result<Self, ReplicaError> {
         let own = client.signer().creator().clone();
-        let keeper = BlockApplier::open(store.clone(), genesis, rules, own)?;
-        let begin = keeper.position();
-        if let Some(lacks) = &begin.lacks {
-            warn(&client, lacks);
+        let applier = BlockApplier::open(store.clone(), genesis, rules, own)?;
+        let begin = applier.position();
+        if let Some(missing) = &begin.lacks {
+            warn(&client, missing);
         }
         let (position, seen) = watch::channel(begin);
         let gate = Gate::new(client.clone(), store.clone(), seen.clone());
-        let changes = keeper.changes.clone();
+        let changes = applier.changes.clone();
         let follower = Follower {
             client,
             source: Source::new(gate.clone()),
-            keeper,
+            applier,
             position,
             busy: None,
             is_stuck: false,
@@ -269,7 +269,7 @@ impl Replica {
 struct Follower {
     client: Client,
     source: Source,
-    keeper: BlockApplier,
+    applier: BlockApplier,
     position: watch::Sender<Position>,
     /// Start of the current continuous backlog.
     busy: Option<Instant>,
@@ -280,13 +280,13 @@ struct Follower {
 impl Follower {
     async fn run(mut self) {
         loop {
-            let Ok(trouble) = self.read().await else {
+            let Ok(last_error) = self.read().await else {
                 continue; // retry with a faster orderer
             };
-            warn(&self.client, &trouble);
+            warn(&self.client, &last_error);
             // Some blocks may have been applied before the error.
-            self.publish_position(Some(trouble));
-            sleep(PAUSE).await;
+            self.publish_position(Some(last_error));
+            sleep(RETRY_DELAY).await;
             if self.is_stuck {
                 self.source.failed();
             }
@@ -295,7 +295,7 @@ impl Follower {
 
     /// Opens a stream and applies its blocks. Returns the reason why the stream ended.
     async fn read(&mut self) -> Result<String, Switched> {
-        let next = self.keeper.position().height;
+        let next = self.applier.position().height;
         match self.source.wait(self.client.blocks(next)).await? {
             Ok(mut blocks) => {
                 self.position
@@ -320,14 +320,14 @@ impl Follower {
                 Err(error) => return Ok(error.to_string()),
             };
             self.source.delivered();
-            while together.len() < TOGETHER_MAX
+            while together.len() < BLOCKS_PER_WRITE_MAX
                 && let Some(Ok(Some(block))) = blocks.next().now_or_never()
             {
                 together.push(block);
             }
             self.busy.get_or_insert_with(Instant::now);
             let taken = {
-                let mut taking = std::pin::pin!(self.keeper.take(together));
+                let mut taking = std::pin::pin!(self.applier.take(together));
                 if let Ok(taken) = timeout(BUSY_THRESHOLD, &mut taking).await {
                     taken
                 } else {
@@ -337,7 +337,7 @@ impl Follower {
                     taking.await
                 }
             };
-            self.is_stuck = taken.as_ref().is_err_and(ReplicaError::is_lasting);
+            self.is_stuck = taken.as_ref().is_err_and(ReplicaError::is_permanent);
             if let Err(error) = taken {
                 return Ok(error.to_string());
             }
@@ -354,19 +354,19 @@ impl Follower {
     }
 
     /// Publishes the current position.
-    fn publish_position(&self, trouble: Option<String>) {
+    fn publish_position(&self, last_error: Option<String>) {
         let is_busy = self.busy.is_some_and(|since| since.elapsed() > BUSY_THRESHOLD);
         let is_behind = is_busy || self.is_stuck;
         let now = Position {
             is_behind,
             is_stuck: self.is_stuck,
-            trouble,
-            ..self.keeper.position()
+            trouble: last_error,
+            ..self.applier.position()
         };
-        let lacks = now.lacks.clone();
+        let missing = now.lacks.clone();
         let before = self.position.send_replace(now);
-        if let Some(lacks) = lacks.filter(|lacks| before.lacks.as_ref() != Some(lacks)) {
-            warn(&self.client, &lacks);
+        if let Some(missing) = missing.filter(|missing| before.lacks.as_ref() != Some(missing)) {
+            warn(&self.client, &missing);
         }
         if is_behind && !before.is_behind {
             let what = "this agent is far behind the orderers; until it catches up, it only refutes old payment channel states";
@@ -382,7 +382,7 @@ fn warn(client: &Client, what: &str) {
 /// Reads the progress of the fold. A new file has the default tip.
 fn read_tip(store: &Store, view: &View) -> Result<Tip, StoreError> {
     let value = view
-        .get(keeper::TIP)
+        .get(applier::TIP)
         .map_err(|error| store.error(error.to_string()))?;
-    value.map_or_else(|| Ok(Tip::default()), |value| store.decode(keeper::TIP, &value))
+    value.map_or_else(|| Ok(Tip::default()), |value| store.decode(applier::TIP, &value))
 }

@@ -44,7 +44,7 @@ fn chain() -> Chain {
 }
 
 /// Creates an applier with small parts, so that one call writes several.
-fn keeper(store: &Store, rules: Rules) -> BlockApplier {
+fn new_applier(store: &Store, rules: Rules) -> BlockApplier {
     let own = signer("bank").creator().clone();
     let mut applier = BlockApplier::open(store.clone(), &MATERIAL.genesis, rules, own).unwrap();
     applier.part_bytes = 4 << 10;
@@ -53,10 +53,10 @@ fn keeper(store: &Store, rules: Rules) -> BlockApplier {
 
 /// Applies the missing blocks, `together` at a time.
 async fn fold_on(store: &Store, blocks: &[SealedBlock], together: usize) -> Result<(), ReplicaError> {
-    let mut keeper = keeper(store, Rules::default());
-    let folded = usize::try_from(keeper.position().height).unwrap();
+    let mut applier = new_applier(store, Rules::default());
+    let folded = usize::try_from(applier.position().height).unwrap();
     for blocks in blocks[folded..].chunks(together) {
-        keeper.take(blocks.to_vec()).await?;
+        applier.take(blocks.to_vec()).await?;
     }
     Ok(())
 }
@@ -89,11 +89,11 @@ async fn corrupt_record_stops_the_agent() {
     let blocks = chain().sealed();
     let store = open(&Disk::default());
     fold_on(&store, &blocks, 5).await.unwrap();
-    let damage = |key: Vec<u8>| store.write(Writes::from([(key, Some(vec![0xff]))]));
-    damage(event_key(0)).await.unwrap();
+    let corruption = |key: Vec<u8>| store.write(Writes::from([(key, Some(vec![0xff]))]));
+    corruption(event_key(0)).await.unwrap();
     let replica = idle_replica(
         &store,
-        watch::channel(keeper(&store, Rules::default()).position()).1,
+        watch::channel(new_applier(&store, Rules::default()).position()).1,
     );
     let error_text = replica.events(0, 9).unwrap_err().to_string();
     assert!(
@@ -101,7 +101,7 @@ async fn corrupt_record_stops_the_agent() {
         "{error_text}"
     );
     assert!(!replica.events(1, 9).unwrap().is_empty());
-    damage(keeper::TIP.to_vec()).await.unwrap();
+    corruption(applier::TIP.to_vec()).await.unwrap();
     let own = signer("bank").creator().clone();
     let opened = BlockApplier::open(store, &MATERIAL.genesis, Rules::default(), own);
     assert!(matches!(opened, Err(ReplicaError::Store(_))));
@@ -117,7 +117,7 @@ async fn outdated_message_is_resigned_before_the_position_updates() {
     assert_eq!(chain.send(vec![signed.bytes.clone()]), [Code::BadSignature]);
     let blocks = chain.sealed();
     let store = open(&Disk::default());
-    let (position, seen) = watch::channel(keeper(&store, Rules::default()).position());
+    let (position, seen) = watch::channel(new_applier(&store, Rules::default()).position());
     fold_on(&store, &blocks, blocks.len()).await.unwrap();
     let replica = idle_replica(&store, seen);
 
@@ -155,7 +155,7 @@ async fn records_are_independent_of_batching_and_restarts() {
     for together in [1, 2, 7, blocks.len()] {
         let store = open(&Disk::default());
         for blocks in blocks.chunks(together) {
-            keeper(&store, Rules::default())
+            new_applier(&store, Rules::default())
                 .take(blocks.to_vec())
                 .await
                 .unwrap();
@@ -202,17 +202,17 @@ async fn reader_fails_over_when_an_orderer_disconnects_or_withholds() {
     };
     for faults in [breaks_off, withholds] {
         let (first, address) = FakeOrderer::start_with_blocks(faults, CHANNEL, blocks.clone()).await;
-        let (_second, other) = first.start_beside(Faults::default()).await;
+        let (_second, other) = first.start_replica(Faults::default()).await;
         let (store, task_group) = (open(&Disk::default()), TaskGroup::default());
         let (client, rules) = (client(&[address, other]), Rules::default());
         let replica = Replica::start(client, &MATERIAL.genesis, rules, store.clone(), &task_group).unwrap();
         let mut position = replica.position();
-        let is_there = position.wait_for(|position| position.height == blocks.len() as u64);
-        let is_there = timeout(TIMEOUT, is_there)
+        let exists = position.wait_for(|position| position.height == blocks.len() as u64);
+        let exists = timeout(TIMEOUT, exists)
             .await
             .expect("the replica continues with another orderer")
             .is_ok();
-        assert!(is_there, "the replica has ended");
+        assert!(exists, "the replica has ended");
         assert_eq!(tip(&store), tip(&expected));
         task_group.end().await;
     }
@@ -249,7 +249,7 @@ async fn gate_opens_although_one_orderer_drops_messages_and_hides_blocks() {
     };
     let (_byzantine, first) = FakeOrderer::start_with_blocks(hides, CHANNEL, blocks.clone()).await;
     let (honest, second) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
-    let (_, third) = honest.start_beside(Faults::default()).await;
+    let (_, third) = honest.start_replica(Faults::default()).await;
     let (client, task_group) = (client(&[first, second, third]), TaskGroup::default());
     let [state, own] = [(); 2].map(|()| open(&Disk::default()));
     let replica = Replica::start(
@@ -274,19 +274,19 @@ async fn gate_opens_although_one_orderer_drops_messages_and_hides_blocks() {
 async fn conflicting_block_is_reported_and_changes_nothing() {
     let blocks = chain().sealed();
     let store = open(&Disk::default());
-    let mut keeper = keeper(&store, Rules::default());
-    keeper.take(blocks[..5].to_vec()).await.unwrap();
+    let mut applier = new_applier(&store, Rules::default());
+    applier.take(blocks[..5].to_vec()).await.unwrap();
     let before = records(&store);
     let second = next_block(&blocks[3], Vec::new());
     assert_ne!(second.hash(), blocks[4].hash());
     let behind_it = next_block(&second, Vec::new());
-    let refused = keeper.take(vec![behind_it]).await.unwrap_err();
+    let refused = applier.take(vec![behind_it]).await.unwrap_err();
     assert!(
         matches!(refused, ReplicaError::OtherChain { number: 5 }),
         "{refused}"
     );
     assert!(records(&store) == before);
-    keeper.take(blocks[5..].to_vec()).await.unwrap();
+    applier.take(blocks[5..].to_vec()).await.unwrap();
 }
 
 #[tokio::test]
@@ -294,7 +294,7 @@ async fn missing_module_is_reported_and_stops_the_agent() {
     let blocks = chain().sealed();
     let store = open(&Disk::default());
     let rules = Rules::none().with(Setups).with(Clock).with(Assets);
-    let stopped = keeper(&store, rules).take(blocks.clone()).await.unwrap_err();
+    let stopped = new_applier(&store, rules).take(blocks.clone()).await.unwrap_err();
     let error_text = stopped.to_string();
     assert!(
         error_text.contains("from block 2 on") && error_text.contains("`settlement`"),
@@ -318,12 +318,12 @@ async fn missing_rules_are_reported_when_the_setup_is_read() {
     let setup = chain.signed_setup(&next);
     assert_eq!(chain.send(vec![setup]), [Code::Ok]);
     let store = open(&Disk::default());
-    let mut agent = keeper(&store, Rules::default());
+    let mut agent = new_applier(&store, Rules::default());
     agent.take(chain.sealed()).await.unwrap();
-    let lacks = |agent: &BlockApplier| agent.position().lacks.unwrap_or_default();
-    assert!(lacks(&agent).contains("version 3 of the rules for `votes`"));
-    assert!(lacks(&agent).contains(&format!("from block {} on", next.from_block)));
-    assert_eq!(lacks(&keeper(&store, Rules::default())), lacks(&agent));
+    let missing = |agent: &BlockApplier| agent.position().lacks.unwrap_or_default();
+    assert!(missing(&agent).contains("version 3 of the rules for `votes`"));
+    assert!(missing(&agent).contains(&format!("from block {} on", next.from_block)));
+    assert_eq!(missing(&new_applier(&store, Rules::default())), missing(&agent));
 }
 
 /// A faulty `asset` module that writes one extra record, starting at this block.
@@ -354,15 +354,15 @@ impl Agents {
     async fn new(setup: impl FnOnce(&mut Setup), rules: Vec<Rules>) -> Self {
         let agent = |rules| {
             let store = open(&Disk::default());
-            let keeper = keeper(&store, rules);
-            (store, keeper)
+            let applier = new_applier(&store, rules);
+            (store, applier)
         };
         let mut agents = Self {
             newest: MATERIAL.genesis.clone(),
             all: rules.into_iter().map(agent).collect(),
         };
-        for (_, keeper) in &mut agents.all {
-            keeper.take(vec![MATERIAL.genesis.clone()]).await.unwrap();
+        for (_, applier) in &mut agents.all {
+            applier.take(vec![MATERIAL.genesis.clone()]).await.unwrap();
         }
         let chain = Chain::bare(Rules::default());
         let mut first = chain.setup();
@@ -374,8 +374,8 @@ impl Agents {
 
     async fn fold(&mut self, envelopes: Vec<Bytes>) {
         self.newest = next_block(&self.newest, envelopes);
-        for (_, keeper) in &mut self.all {
-            keeper.take(vec![self.newest.clone()]).await.unwrap();
+        for (_, applier) in &mut self.all {
+            applier.take(vec![self.newest.clone()]).await.unwrap();
         }
     }
 
@@ -436,11 +436,11 @@ async fn one_dishonest_ticker_of_three_causes_no_false_divergence() {
     let mut agents = Agents::new(three, vec![Rules::default()]).await;
     agents.issue(0).await;
     agents.tick(&["bank", "north"], None).await;
-    let lie = Digest {
+    let wrong_digest = Digest {
         module: asset::NAME.to_owned(),
         digest: Bytes::from_static(b"another"),
     };
-    agents.tick(&["south"], Some(vec![lie; 5])).await;
+    agents.tick(&["south"], Some(vec![wrong_digest; 5])).await;
     agents.tick(&["bank"], None).await;
     assert_eq!(tip(&agents.all[0].0).beat, 2);
     assert_eq!(agents.difference(0), None);

@@ -19,7 +19,7 @@ const NO_MESSAGE: u8 = 0;
 
 /// Refuses a file written by a newer program.
 pub(super) fn check(store: &Store) -> Result<(), StoreError> {
-    let format = of(store)?;
+    let format = stored_version(store)?;
     if format > NEWEST {
         return Err(store.error(format!(
             "the file has format {format}, but this version supports formats up to {NEWEST}; the file was \
@@ -29,7 +29,7 @@ pub(super) fn check(store: &Store) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn of(store: &Store) -> Result<u64, StoreError> {
+fn stored_version(store: &Store) -> Result<u64, StoreError> {
     let Some(value) = store.get(KEY)? else {
         return Ok(1);
     };
@@ -48,7 +48,7 @@ pub async fn raise(store: &Store) -> Result<(), StoreError> {
 
 /// Locks out only the programs that lack these rules.
 pub async fn raise_for(store: &Store, rules: RulesVersion) -> Result<(), StoreError> {
-    if of(store)? >= rules as u64 {
+    if stored_version(store)? >= rules as u64 {
         return Ok(());
     }
     set(store, rules as u64).await
@@ -92,9 +92,9 @@ mod tests {
     #[tokio::test]
     async fn first_release_does_not_start_on_a_newer_format() {
         let store = store();
-        assert_eq!(of(&store).unwrap(), 1);
+        assert_eq!(stored_version(&store).unwrap(), 1);
         raise(&store).await.unwrap();
-        assert_eq!(of(&store).unwrap(), NEWEST);
+        assert_eq!(stored_version(&store).unwrap(), NEWEST);
         check(&store).unwrap();
         // The first release decodes every record with this key prefix and stops on a failure. This value is not a valid
         // message.

@@ -70,7 +70,7 @@ struct Shared {
     /// `None` after a disk error, until the file can be reopened.
     database: RwLock<Option<Database>>,
     /// The error that is blocking writes.
-    trouble: Mutex<Option<String>>,
+    write_error: Mutex<Option<String>>,
 }
 
 /// Opens the file of a store.
@@ -134,7 +134,7 @@ impl Store {
         let shared = Arc::new(Shared {
             path: path.to_owned(),
             database: RwLock::new(Some(database)),
-            trouble: Mutex::default(),
+            write_error: Mutex::default(),
         });
         let (jobs, queue) = mpsc::channel(WAITING_MAX);
         let writer = Writer {
@@ -158,10 +158,10 @@ impl Store {
 
     /// Like [`write`](Self::write), for records that are shared with a reader.
     pub(crate) async fn write_shared(&self, writes: Arc<Writes>) -> Result<(), StoreError> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         let gone = || self.error("the writer thread has stopped".to_owned());
         self.jobs.send(Job { writes, done }).await.map_err(|_| gone())?;
-        let written = answer.await.map_err(|_| gone())?;
+        let written = response.await.map_err(|_| gone())?;
         written.map_err(|reason| self.error(reason))
     }
 
@@ -209,7 +209,7 @@ impl Store {
 
     /// Returns the error that is blocking writes, if any.
     pub fn trouble(&self) -> Option<String> {
-        self.shared.trouble.lock().clone()
+        self.shared.write_error.lock().clone()
     }
 
     /// Decodes a record's value. Continuing without an unreadable record could lose funds, so callers must stop on this

@@ -77,13 +77,13 @@ impl Writer {
         let mut backoff = BACKOFF;
         while let Err(error) = self.try_to_write(jobs) {
             let reason = error.to_string();
-            let open = self.open.as_deref().filter(|_| is_of_disk(&error));
+            let open = self.open.as_deref().filter(|_| is_disk_error(&error));
             let Some(open) = open.filter(|_| !self.queue.is_closed()) else {
                 return Err(reason);
             };
             self.wait_for_disk(&reason, open, backoff.next_pause());
         }
-        if self.shared.trouble.lock().take().is_some() {
+        if self.shared.write_error.lock().take().is_some() {
             tracing::info!("{} is writable again", self.shared.path.display());
         }
         Ok(())
@@ -102,10 +102,10 @@ impl Writer {
         &self,
         reason: &str,
         open: &dyn Fn() -> Result<Database, DatabaseError>,
-        pause: Duration,
+        delay: Duration,
     ) {
         let shared = &self.shared;
-        if shared.trouble.lock().replace(reason.to_owned()).is_none() {
+        if shared.write_error.lock().replace(reason.to_owned()).is_none() {
             let path = shared.path.display();
             tracing::error!("cannot write to {path}, retrying pending writes: {reason}");
         }
@@ -113,14 +113,14 @@ impl Writer {
         drop(failed); // otherwise the file would still be in use
         match open() {
             Ok(database) => *shared.database.write() = Some(database),
-            Err(error) => *shared.trouble.lock() = Some(error.to_string()),
+            Err(error) => *shared.write_error.lock() = Some(error.to_string()),
         }
-        thread::sleep(pause);
+        thread::sleep(delay);
     }
 }
 
 /// Whether a retry may succeed.
-fn is_of_disk(error: &Error) -> bool {
+fn is_disk_error(error: &Error) -> bool {
     matches!(error, Error::Io(_) | Error::Backend(_) | Error::PreviousIo)
 }
 

@@ -32,7 +32,7 @@ use crate::replica::gate::Gate;
 use crate::store::{Store, StoreError};
 use crate::wire::replica::Submission;
 
-const BEGINNING: &[u8] = b"out/";
+const KEY_PREFIX: &[u8] = b"out/";
 /// Timeout for deleting a withdrawn message from disk.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -176,8 +176,8 @@ impl Submitter {
         let Some(open) = open else {
             return false;
         };
-        let (answer, is_taken) = oneshot::channel();
-        let taking = async { open.take_back.send(answer).await.is_ok() && is_taken.await.unwrap_or(false) };
+        let (response, is_taken) = oneshot::channel();
+        let taking = async { open.take_back.send(response).await.is_ok() && is_taken.await.unwrap_or(false) };
         timeout(WITHDRAW_TIMEOUT, taking).await.unwrap_or(false)
     }
 
@@ -255,7 +255,7 @@ impl Submitter {
 
     fn record(&self, key: &[u8]) -> Vec<u8> {
         let channel = self.0.client.signer().channel().as_str().as_bytes();
-        crate::fold::key(&[BEGINNING, channel, b"/", key])
+        crate::fold::key(&[KEY_PREFIX, channel, b"/", key])
     }
 
     async fn write(&self, key: &[u8], submission: &Submission) -> Result<(), StoreError> {
@@ -348,11 +348,11 @@ async fn or_take_back(
     loop {
         tokio::select! {
             code = &mut sending => return (code.map_or_else(End::NotWritten, End::InBlock), None),
-            Some(answer) = wanted_back.recv() => {
+            Some(response) = wanted_back.recv() => {
                 if !progress.may_be_ordered() {
-                    return (End::TakenBack, Some(answer));
+                    return (End::TakenBack, Some(response));
                 }
-                let _ = answer.send(false);
+                let _ = response.send(false);
             }
         }
     }

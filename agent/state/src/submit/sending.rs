@@ -18,9 +18,9 @@ use crate::wire::replica::Submission;
 /// may have changed.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Resend delay while the replica is behind and would not see the message in a block.
-const RESEND_PAUSE_WHILE_BEHIND: Duration = Duration::from_mins(1);
+const RESEND_DELAY_WHILE_BEHIND: Duration = Duration::from_mins(1);
 /// Polling interval while the HSM is failing.
-const HSM_PAUSE: Duration = Duration::from_millis(250);
+const HSM_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum number of differently signed copies that are tracked. Once the limit is reached, the last copy is resent for
 /// as long as it is valid.
 pub(super) const EARLIER_MAX: usize = 64;
@@ -45,7 +45,7 @@ impl Submitter {
                 .filter(|_| !is_outdated && self.is_own(&submission.envelope))
             else {
                 if self.signing_fault().is_some() {
-                    sleep(HSM_PAUSE).await;
+                    sleep(HSM_POLL_INTERVAL).await;
                 } else {
                     submission = self.sign_again(key, submission, progress).await;
                 }
@@ -192,7 +192,7 @@ impl Submitter {
         };
         let is_behind = self.0.replica.position().borrow().is_behind;
         let least = if is_behind {
-            RESEND_PAUSE_WHILE_BEHIND
+            RESEND_DELAY_WHILE_BEHIND
         } else {
             Duration::ZERO
         };

@@ -59,9 +59,9 @@ async fn acknowledged_events_are_decided_after_any_power_cut() {
     let steps = timeout(TIMEOUT, play(None))
         .await
         .expect("the scenario should finish");
-    let stories = stream::iter(cuts(steps, CUTS_MAX)).map(|cut| async move {
+    let runs = stream::iter(cuts(steps, CUTS_MAX)).map(|cut| async move {
         let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "cut {cut}: the scenario timed out");
     });
-    stories.buffer_unordered(CONCURRENCY).collect::<Vec<()>>().await;
+    runs.buffer_unordered(CONCURRENCY).collect::<Vec<()>>().await;
 }

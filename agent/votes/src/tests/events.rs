@@ -42,12 +42,12 @@ async fn event_is_stored_once_until_decided() {
 async fn invalid_event_is_rejected() {
     let channel = Channel::new(Faults::default(), &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
-    let tell = async |kind: &str, body: &[u8]| agent.listeners.vote(kind, body).await;
-    let unknown = tell("nothing", b"").await;
+    let report = async |kind: &str, body: &[u8]| agent.listeners.vote(kind, body).await;
+    let unknown = report("nothing", b"").await;
     assert!(matches!(unknown, Err(EventError::UnknownType(_))), "{unknown:?}");
-    let large = tell(KV_SET, &vec![0; BODY_BYTES_MAX + 1]).await;
+    let large = report(KV_SET, &vec![0; BODY_BYTES_MAX + 1]).await;
     assert!(matches!(large, Err(EventError::TooLarge(..))), "{large:?}");
-    let bad = tell(KV_SET, &[0xff]).await;
+    let bad = report(KV_SET, &[0xff]).await;
     assert!(matches!(bad, Err(EventError::BadBody(_))), "{bad:?}");
     assert_eq!(agent.listeners.waiting(), 0);
     agent.task_group.end().await;

@@ -131,9 +131,9 @@ async fn no_listener_runs_until_agent_catches_up() {
     assert!(!*is_ready.borrow());
     for now in [true, false, true] {
         caught_up.send_replace(now);
-        let is_told = is_ready.wait_for(|ready| *ready == now);
+        let is_notified = is_ready.wait_for(|ready| *ready == now);
         drop(
-            timeout(TIMEOUT, is_told)
+            timeout(TIMEOUT, is_notified)
                 .await
                 .expect("the readiness change should be reported"),
         );
@@ -146,11 +146,11 @@ async fn finished_failed_or_panicked_listener_leaves_others_running() {
     let channel = Channel::new(Faults::default(), &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let names = ["goes-on", "ends", "fails", "panics"];
-    let [mut goes_on, mut ends, mut fails, mut panics] = names.map(listen);
+    let [mut continues, mut ends, mut fails, mut panics] = names.map(listen);
     for name in names {
         agent.listeners.run(name, Settings::new()).unwrap();
     }
-    let other = goes_on.called().await;
+    let other = continues.called().await;
     ends.called().await.end.send(Ok(())).unwrap();
     let failure = ListenError::Failed("the node is gone".to_owned());
     fails.called().await.end.send(Err(failure)).unwrap();
@@ -164,8 +164,8 @@ async fn finished_failed_or_panicked_listener_leaves_others_running() {
         "a finished listener should not be restarted"
     );
     drop((failed, panicked));
-    let is_told = || matches!(agent.state("fails"), ListenerState::Failed { times: 2, .. });
-    until(is_told).await;
+    let is_reported = || matches!(agent.state("fails"), ListenerState::Failed { times: 2, .. });
+    until(is_reported).await;
     agent.task_group.end().await;
     assert!(other.ct.is_cancelled(), "the agent has stopped");
 }

@@ -81,7 +81,7 @@ impl Channel {
 
     /// Switches to another orderer of the same chain.
     async fn other_orderer(&mut self, faults: Faults) {
-        (self.orderer, self.address) = self.orderer.start_beside(faults).await;
+        (self.orderer, self.address) = self.orderer.start_replica(faults).await;
     }
 
     /// Starts an agent and waits until it has read the voters.

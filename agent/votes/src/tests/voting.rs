@@ -15,9 +15,9 @@ use state::testing::{EURO, ORGS, key};
 use state::wire::asset::{AssetMessage, Issue, asset_message};
 use state::wire::resolution::KvSet;
 
-async fn tell(agent: &Agent, event: &KvSet) {
-    let told = agent.listeners.vote(KV_SET, &event.encode_to_vec()).await;
-    told.unwrap();
+async fn report(agent: &Agent, event: &KvSet) {
+    let result = agent.listeners.vote(KV_SET, &event.encode_to_vec()).await;
+    result.unwrap();
 }
 
 #[tokio::test]
@@ -29,7 +29,7 @@ async fn waiting_events_wake_an_idle_channel_after_a_restart() {
     let mut channel = Channel::new(silent, &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let price = kv_set("price", "7", 1);
-    tell(&agent, &price).await;
+    report(&agent, &price).await;
     assert!(!agent.is_done(KV_SET, &price));
     channel.other_orderer(Faults::default()).await;
     let agent = channel.restart(agent).await;
@@ -43,7 +43,7 @@ async fn new_voter_votes_without_block_since_setup() {
     let agent = channel.agent("bank", Disk::default()).await;
     agent.submitter.gate().opened().await;
     let price = kv_set("price", "7", 1);
-    tell(&agent, &price).await;
+    report(&agent, &price).await;
     let setup = Channel::setup(&channel.chain, 2, &[("bank", 1)]);
     channel.orderer.append(vec![channel.chain.signed_setup(&setup)]);
     until(|| agent.is_done(KV_SET, &price)).await;
@@ -60,7 +60,7 @@ async fn vote_lost_by_orderer_is_resent() {
     let agent = channel.agent("bank", Disk::default()).await;
     agent.submitter.gate().opened().await;
     let price = kv_set("price", "7", 1);
-    tell(&agent, &price).await;
+    report(&agent, &price).await;
     until(|| agent.is_done(KV_SET, &price)).await;
     until(|| agent.listeners.waiting() == 0).await;
     agent.task_group.end().await;
@@ -72,7 +72,7 @@ async fn reinstated_voter_votes_again_on_pending_events() {
     let channel = Channel::new(Faults::default(), &both).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let price = kv_set("price", "7", 1);
-    tell(&agent, &price).await;
+    report(&agent, &price).await;
     until(|| agent.cast(KV_SET, &price).term == 1).await;
     channel.set_voters(2, &both[1..]);
     channel.set_voters(3, &both);
@@ -87,7 +87,7 @@ async fn retracted_event_can_be_reported_again() {
     let agent = channel.agent("bank", Disk::default()).await;
     let price = kv_set("price", "7", 1);
     for _ in 0..2 {
-        tell(&agent, &price).await;
+        report(&agent, &price).await;
         until(|| agent.cast(KV_SET, &price).attempt == 1).await;
         let body = price.encode_to_vec();
         agent.listeners.take_back(KV_SET, &body).await.unwrap();
@@ -112,7 +112,7 @@ async fn votes_and_other_messages_do_not_interfere() {
         let kind = Some(asset_message::Kind::Issue(issue));
         let message = AssetMessage { kind };
         let issue = agent.submitter.submit(b"issue", asset::NAME, &message);
-        let (code, ()) = tokio::join!(issue, tell(&agent, &price));
+        let (code, ()) = tokio::join!(issue, report(&agent, &price));
         assert_eq!(code.unwrap(), Code::Ok);
         until(|| agent.is_done(KV_SET, &price)).await;
     }
@@ -128,11 +128,11 @@ async fn wait_out_an_outage(count: u64) {
     let mut channel = Channel::new(silent, &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let event = |number: u64| kv_set(&number.to_string(), "7", 1);
-    let tellers = stream::iter(0..count).map(|number| {
+    let reporters = stream::iter(0..count).map(|number| {
         let (agent, event) = (&agent, event(number));
-        async move { tell(agent, &event).await }
+        async move { report(agent, &event).await }
     });
-    tellers.buffer_unordered(200).collect::<Vec<()>>().await;
+    reporters.buffer_unordered(200).collect::<Vec<()>>().await;
     assert_eq!(agent.listeners.waiting() as u64, count);
     channel.other_orderer(Faults::default()).await;
     let agent = channel.restart(agent).await;
@@ -161,13 +161,13 @@ async fn four_voters_decide_twenty_thousand_events() {
     let agents = ORGS.map(|name| channel.agent(name, Disk::default()));
     let agents = join_all(agents).await;
     let begin = Instant::now();
-    let told = agents.iter().map(|agent| async move {
-        let tellers = stream::iter(0..EVENTS).map(|number| async move {
-            tell(agent, &kv_set(&number.to_string(), "7", 1)).await;
+    let reports = agents.iter().map(|agent| async move {
+        let reporters = stream::iter(0..EVENTS).map(|number| async move {
+            report(agent, &kv_set(&number.to_string(), "7", 1)).await;
         });
-        tellers.buffer_unordered(200).collect::<Vec<()>>().await;
+        reporters.buffer_unordered(200).collect::<Vec<()>>().await;
     });
-    join_all(told).await;
+    join_all(reports).await;
     until(|| agents.iter().all(|agent| agent.listeners.waiting() == 0)).await;
     let millis = begin.elapsed().as_millis().max(1);
     let rate = u128::from(EVENTS) * 1000 / millis;

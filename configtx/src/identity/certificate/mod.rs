@@ -80,7 +80,7 @@ impl Certificate {
 
     /// Returns the content of a certificate file as PEM, converting DER if necessary. Returns `None` for other files,
     /// such as notes stored next to a certificate.
-    pub fn text_of(file: &[u8]) -> Option<String> {
+    pub fn pem_text(file: &[u8]) -> Option<String> {
         match pem::first_block(file) {
             Some(_) => Some(String::from_utf8_lossy(file).into_owned()),
             None => Self::from_der(file).ok().map(|certificate| certificate.to_pem()),
@@ -102,7 +102,7 @@ impl Certificate {
         }
         // Every name must be well formed, although the issuer's attributes are not used.
         texts(&parsed.issuer, &OID_X509_COMMON_NAME)?;
-        let locate = |part: &[u8]| range_of(&der, part).ok_or(CertificateError::Malformed);
+        let locate = |part: &[u8]| subslice_range(&der, part).ok_or(CertificateError::Malformed);
         Ok(Self {
             subject: locate(parsed.subject.as_raw())?,
             issuer: locate(parsed.issuer.as_raw())?,
@@ -176,7 +176,7 @@ impl Certificate {
     }
 
     /// Returns true if basicConstraints marks the certificate as a CA.
-    pub fn is_authority(&self) -> bool {
+    pub fn is_ca(&self) -> bool {
         self.extensions
             .basic_constraints
             .as_ref()
@@ -279,7 +279,7 @@ impl fmt::Debug for Certificate {
 }
 
 /// Returns the range of the subslice `part` within `whole`.
-fn range_of(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
+fn subslice_range(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
     let start = part.as_ptr().addr().checked_sub(whole.as_ptr().addr())?;
     let end = start.checked_add(part.len()).filter(|end| *end <= whole.len())?;
     Some(start..end)

@@ -4,7 +4,7 @@ use super::*;
 use crate::identity::testing::{Issuer, Spec, ed25519, p256};
 
 fn root() -> Issuer {
-    Issuer::root(&Spec::authority("root"), p256())
+    Issuer::root(&Spec::ca("root"), p256())
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn relevant_fields_are_parsed() {
     assert_eq!(certificate.serial(), [9]);
     assert_eq!(certificate.serial_decimal(), "9");
     assert_eq!(certificate.public_key(), key.signer().public_key());
-    assert!(!certificate.is_authority() && certificate.subject_key_id().is_some());
+    assert!(!certificate.is_ca() && certificate.subject_key_id().is_some());
     let year = Duration::from_hours(365 * 24);
     assert!(certificate.expires_at() > certificate.valid_from() + 9 * year);
     assert!(certificate.subject().contains("User1") && certificate.issuer().contains("root"));
@@ -31,7 +31,7 @@ fn relevant_fields_are_parsed() {
 
 #[test]
 fn ed25519_is_detected_in_key_and_signature() {
-    let ed25519_root = Issuer::root(&Spec::authority("root"), ed25519());
+    let ed25519_root = Issuer::root(&Spec::ca("root"), ed25519());
     for (issuer, key, expected) in [
         (root(), p256(), false),
         (root(), ed25519(), true),
@@ -143,24 +143,21 @@ fn issuing_needs_ca_and_cert_sign() {
         let leaf = Certificate::from_der(&issuer.issue(&Spec::leaf("leaf"), &p256())).unwrap();
         leaf.is_signed_by(&Certificate::from_der(&issuer.der).unwrap())
     };
-    let authority = Spec::authority("root");
-    assert!(signed_by(&authority));
+    let ca = Spec::ca("root");
+    assert!(signed_by(&ca));
     assert!(signed_by(&Spec {
         key_usage: None,
-        ..authority.clone()
+        ..ca.clone()
     }));
     assert!(!signed_by(&Spec {
         key_usage: Some(0x80),
-        ..authority.clone()
+        ..ca.clone()
     }));
     assert!(!signed_by(&Spec {
         ca: Some(false),
-        ..authority.clone()
+        ..ca.clone()
     }));
-    assert!(!signed_by(&Spec {
-        ca: None,
-        ..authority
-    }));
+    assert!(!signed_by(&Spec { ca: None, ..ca }));
 }
 
 #[test]
@@ -196,7 +193,7 @@ proptest! {
             permitted_dns: vec!["example.com"],
             path_length: Some(1),
             extended_usage: vec![crate::identity::testing::EKU_ANY],
-            ..Spec::authority("authority")
+            ..Spec::ca("authority")
         };
         let issuer = Issuer::root(&spec, ed25519());
         let mut der = issuer.der.clone();

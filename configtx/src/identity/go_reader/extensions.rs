@@ -14,7 +14,7 @@ const ADDRESS: u8 = 0x87;
 
 /// How Go treats a critical extension.
 enum Critical {
-    Fine,
+    Allowed,
     Refused,
     /// Understood since Go 1.24.
     New,
@@ -50,22 +50,32 @@ const KNOWN: [KnownExtension; 13] = [
         Critical::Refused,
         key_id,
     ),
-    known(&[0x55, 0x1d, 15], "keyUsage", Critical::Fine, key_usage),
-    known(&[0x55, 0x1d, 17], "subjectAltName", Critical::Fine, names),
-    known(&[0x55, 0x1d, 19], "basicConstraints", Critical::Fine, constraints),
+    known(&[0x55, 0x1d, 15], "keyUsage", Critical::Allowed, key_usage),
+    known(&[0x55, 0x1d, 17], "subjectAltName", Critical::Allowed, names),
+    known(
+        &[0x55, 0x1d, 19],
+        "basicConstraints",
+        Critical::Allowed,
+        constraints,
+    ),
     known(
         &[0x55, 0x1d, 30],
         "nameConstraints",
-        Critical::Fine,
+        Critical::Allowed,
         name_constraints,
     ),
     known(
         &[0x55, 0x1d, 31],
         "cRLDistributionPoints",
-        Critical::Fine,
+        Critical::Allowed,
         list_points,
     ),
-    known(&[0x55, 0x1d, 32], "certificatePolicies", Critical::Fine, policies),
+    known(
+        &[0x55, 0x1d, 32],
+        "certificatePolicies",
+        Critical::Allowed,
+        policies,
+    ),
     known(&[0x55, 0x1d, 33], "policyMappings", Critical::New, mappings),
     known(
         &[0x55, 0x1d, 35],
@@ -79,7 +89,12 @@ const KNOWN: [KnownExtension; 13] = [
         Critical::New,
         policy_constraints,
     ),
-    known(&[0x55, 0x1d, 37], "extKeyUsage", Critical::Fine, extended_usage),
+    known(
+        &[0x55, 0x1d, 37],
+        "extKeyUsage",
+        Critical::Allowed,
+        extended_usage,
+    ),
     known(&[0x55, 0x1d, 54], "inhibitAnyPolicy", Critical::New, inhibit),
     known(
         &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x01, 0x01],

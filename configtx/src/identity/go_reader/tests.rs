@@ -13,13 +13,13 @@ fn with(last: u8, critical: bool, value: Vec<u8>) -> Spec {
     Spec {
         has_key_id: last != 14,
         more: vec![(last, critical, value)],
-        ..Spec::authority("odd")
+        ..Spec::ca("odd")
     }
 }
 
 #[test]
 fn usual_certificates_have_no_fault() {
-    let root = Issuer::root(&Spec::authority("root"), p256());
+    let root = Issuer::root(&Spec::ca("root"), p256());
     let spec = Spec {
         dns_names: vec!["a.example.com"],
         permitted_dns: vec!["example.com"],
@@ -29,7 +29,7 @@ fn usual_certificates_have_no_fault() {
     for serial in [&[0x7f][..], &[0, 0x80], &[0], &[1, 0, 0xff]] {
         let spec = Spec {
             raw_serial: Some(serial),
-            ..Spec::authority("root")
+            ..Spec::ca("root")
         };
         assert_eq!(check_ca(&spec), Ok(()), "{serial:?}");
     }
@@ -45,7 +45,7 @@ fn serial_numbers_are_positive_and_in_shortest_form() {
     ] {
         let spec = Spec {
             raw_serial: Some(serial),
-            ..Spec::authority("root")
+            ..Spec::ca("root")
         };
         assert_eq!(check_ca(&spec), Err(fault), "{serial:?}");
     }
@@ -100,7 +100,7 @@ fn forms_that_go_cannot_parse_are_rejected() {
 
 #[test]
 fn revocation_list_serial_numbers_are_checked() {
-    let root = Issuer::root(&Spec::authority("root"), p256());
+    let root = Issuer::root(&Spec::ca("root"), p256());
     let list = root.revocation_list(&[1, 0x81], &root.key, Some(&root));
     let signed = Reader::new(&list).sequence().unwrap().element().unwrap();
     assert_eq!(check_revocation_list(signed), Ok(()));

@@ -12,11 +12,11 @@ pub(super) fn reads(text: &str) -> bool {
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
     let is_plain = rest.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
-    is_scheme && is_plain && is_escaped_well(rest) && rest.strip_prefix("//").is_none_or(has_host)
+    is_scheme && is_plain && has_valid_escapes(rest) && rest.strip_prefix("//").is_none_or(has_host)
 }
 
 /// Returns true if each `%` is followed by two hex digits.
-fn is_escaped_well(text: &str) -> bool {
+fn has_valid_escapes(text: &str) -> bool {
     text.split('%').skip(1).all(|suffix| {
         let digits = suffix.as_bytes().get(..2);
         digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))

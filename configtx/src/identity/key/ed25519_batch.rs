@@ -57,18 +57,18 @@ pub(super) fn verify(claims: &[Claim<'_>]) -> bool {
 /// Returns the right side minus the left side, or `None` if a signature is not a valid point and scalar.
 fn sum(claims: &[Claim<'_>]) -> Option<EdwardsPoint> {
     let factors = random_factors(claims.len())?;
-    let mut of_base = Scalar::ZERO;
-    let mut of_keys: HashMap<&VerifyingKey, Scalar> = HashMap::new();
+    let mut base_factor = Scalar::ZERO;
+    let mut key_factors: HashMap<&VerifyingKey, Scalar> = HashMap::new();
     for (claim, factor) in claims.iter().zip(&factors) {
-        of_base -= factor * claim.s()?;
-        *of_keys.entry(claim.key).or_default() += factor * claim.hash();
+        base_factor -= factor * claim.s()?;
+        *key_factors.entry(claim.key).or_default() += factor * claim.hash();
     }
     let points = claims
         .iter()
         .map(|claim| CompressedEdwardsY(*claim.signature.r_bytes()).decompress())
-        .chain(of_keys.keys().map(|key| Some(key.to_edwards())))
+        .chain(key_factors.keys().map(|key| Some(key.to_edwards())))
         .chain([Some(ED25519_BASEPOINT_POINT)]);
-    let scalars = factors.iter().chain(of_keys.values()).chain([&of_base]);
+    let scalars = factors.iter().chain(key_factors.values()).chain([&base_factor]);
     EdwardsPoint::optional_multiscalar_mul(scalars, points)
 }
 

@@ -26,7 +26,7 @@ const _: () = assert!(
     "each digit needs one sign bit"
 );
 
-static BASE: LazyLock<Table> = LazyLock::new(|| Table::of(Point::BASE, BASE_DIGIT_BITS));
+static BASE: LazyLock<Table> = LazyLock::new(|| Table::for_point(Point::BASE, BASE_DIGIT_BITS));
 
 /// A point other than the identity.
 #[derive(Clone, Copy)]
@@ -46,13 +46,13 @@ impl Table {
     /// Builds the table for a key given as an uncompressed point. Returns `None` if it is not on the curve.
     pub(super) fn new(key: &[u8]) -> Option<Self> {
         let point = Point::decode(key).filter(|point| point.isneutral() == 0)?;
-        Some(Self::of(point, KEY_DIGIT_BITS))
+        Some(Self::for_point(point, KEY_DIGIT_BITS))
     }
 
-    fn of(point: Point, digit_bits: usize) -> Self {
-        let next_place = |unit: &Point| Some((0..digit_bits).fold(*unit, |point, _| point.double()));
+    fn for_point(point: Point, digit_bits: usize) -> Self {
+        let next_unit = |unit: &Point| Some((0..digit_bits).fold(*unit, |point, _| point.double()));
         let row = |unit: Point| iter::successors(Some(unit), move |multiple| Some(multiple + unit));
-        let multiples: Vec<_> = iter::successors(Some(point), next_place)
+        let multiples: Vec<_> = iter::successors(Some(point), next_unit)
             .take(SCALAR_BITS.div_ceil(digit_bits))
             .flat_map(|unit| row(unit).take(1 << (digit_bits - 1)))
             .map(Point::to_projective)
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn out_of_range_scalars_and_invalid_points_are_rejected() {
-        let table = Table::of(Point::BASE, KEY_DIGIT_BITS);
+        let table = Table::for_point(Point::BASE, KEY_DIGIT_BITS);
         let (digest, good) = with_factors(Scalar::from_u32(5), Scalar::from_u32(7));
         assert!(confirms(&table, &digest, &good));
         for number in [&[0; 32][..], &[0xff; 32], Curve::P256.order()] {
@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn equal_x_sum_falls_back_without_affecting_others() {
-        let table = Table::of(Point::BASE, KEY_DIGIT_BITS);
+        let table = Table::for_point(Point::BASE, KEY_DIGIT_BITS);
         let five = Scalar::from_u32(5);
         let signed = [
             with_factors(five, five),
@@ -305,7 +305,7 @@ mod tests {
         fn the_entries_of_a_table_add_up_to_the_product(
             bytes in proptest::array::uniform32(prop_oneof![Just(0), Just(0xff), Just(0x80), any::<u8>()]),
         ) {
-            static KEY: LazyLock<Table> = LazyLock::new(|| Table::of(Point::BASE, KEY_DIGIT_BITS));
+            static KEY: LazyLock<Table> = LazyLock::new(|| Table::for_point(Point::BASE, KEY_DIGIT_BITS));
             let scalar = Scalar::decode_reduce(&bytes);
             prop_assume!(scalar.iszero() == 0);
             for table in [&*BASE, &*KEY] {

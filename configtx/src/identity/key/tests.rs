@@ -9,7 +9,7 @@ use crate::identity::testing::{ecdsa, ecdsa_pkcs8, ed25519, with_high_s};
 
 const CURVES: [Curve; 4] = [Curve::P224, Curve::P256, Curve::P384, Curve::P521];
 
-fn pem_of(label: &str, der: &[u8]) -> String {
+fn to_pem(label: &str, der: &[u8]) -> String {
     pem::encode(label, der)
 }
 
@@ -181,7 +181,7 @@ const ED25519_ORDER: [u8; 32] = [
 ];
 
 /// `R = neutral, s = 0`, which satisfies `R = [s]B - [k]A` for every message when `A` is neutral.
-fn signature_of_nobody() -> Vec<u8> {
+fn universal_signature() -> Vec<u8> {
     [NEUTRAL, [0; 32]].concat()
 }
 
@@ -189,7 +189,7 @@ fn signature_of_nobody() -> Vec<u8> {
 fn small_order_and_non_canonical_keys_match_fabric() {
     for key in [NEUTRAL, NEUTRAL_NOT_CANONICAL] {
         let key = PublicKey::ed25519(&key).unwrap();
-        assert!(key.verify(HashFamily::Sha2, b"any message", &signature_of_nobody()));
+        assert!(key.verify(HashFamily::Sha2, b"any message", &universal_signature()));
     }
 }
 
@@ -213,7 +213,7 @@ fn invalid_point_key_verifies_nothing() {
     let mut no_point = [0; 32];
     no_point[0] = 2;
     let key = PublicKey::ed25519(&no_point).unwrap();
-    assert!(!key.verify(HashFamily::Sha2, b"", &signature_of_nobody()));
+    assert!(!key.verify(HashFamily::Sha2, b"", &universal_signature()));
     assert!(PublicKey::ed25519(&[0; 31]).is_none());
 }
 
@@ -223,15 +223,15 @@ fn points_must_be_uncompressed_and_on_the_curve() {
     let point = key.signer().public_key().as_bytes().to_vec();
     let mut compressed = point[..33].to_vec();
     compressed[0] = 2 + (point[64] & 1);
-    let mut elsewhere = point;
-    elsewhere[64] ^= 1;
+    let mut off_curve = point;
+    off_curve[64] ^= 1;
     assert!(PublicKey::ecdsa(Curve::P256, &compressed).is_none());
-    assert!(PublicKey::ecdsa(Curve::P256, &elsewhere).is_none());
+    assert!(PublicKey::ecdsa(Curve::P256, &off_curve).is_none());
     assert!(PublicKey::ecdsa(Curve::P256, &[]).is_none());
 }
 
 #[test]
-fn a_batch_gives_the_verdicts_of_single_verification() {
+fn batch_results_match_single_verification() {
     let keys: Vec<_> = (0..6)
         .map(|n| if n % 3 == 2 { ecdsa(Curve::P256) } else { ed25519() })
         .collect();
@@ -241,8 +241,8 @@ fn a_batch_gives_the_verdicts_of_single_verification() {
         .zip(&messages)
         .map(|(key, message)| key.signer().sign(message))
         .collect();
-    for spoiled in [None, Some(0), Some(4), Some(5)] {
-        if let Some(position) = spoiled {
+    for corrupted in [None, Some(0), Some(4), Some(5)] {
+        if let Some(position) = corrupted {
             signatures[position][10] ^= 1;
         }
         let checks: Vec<_> = (0..6)
@@ -255,8 +255,8 @@ fn a_batch_gives_the_verdicts_of_single_verification() {
             .collect();
         let verdicts = BatchVerifier::default().verify(&checks);
         assert_eq!(verdicts, verify_each(&checks));
-        assert!(spoiled.is_none_or(|position| !verdicts[position]));
-        assert!(spoiled.is_some() || verdicts.iter().all(|good| *good));
+        assert!(corrupted.is_none_or(|position| !verdicts[position]));
+        assert!(corrupted.is_some() || verdicts.iter().all(|good| *good));
     }
     assert!(BatchVerifier::default().verify(&[]).is_empty());
 }
@@ -303,9 +303,9 @@ fn frequent_p256_signer_matches_single_verification() {
 fn keys_read_from_pkcs8_and_sec1_sign_alike() {
     for curve in CURVES {
         let pkcs8 = ecdsa_pkcs8(curve);
-        let from_pkcs8 = Signer::from_pem(&pem_of("PRIVATE KEY", &pkcs8)).unwrap();
-        let sec1 = sec1_of(&pkcs8);
-        let from_sec1 = Signer::from_pem(&pem_of("EC PRIVATE KEY", &sec1)).unwrap();
+        let from_pkcs8 = Signer::from_pem(&to_pem("PRIVATE KEY", &pkcs8)).unwrap();
+        let sec1 = to_sec1(&pkcs8);
+        let from_sec1 = Signer::from_pem(&to_pem("EC PRIVATE KEY", &sec1)).unwrap();
         assert_eq!(from_sec1.public_key(), from_pkcs8.public_key(), "{curve:?}");
     }
 }
@@ -313,22 +313,22 @@ fn keys_read_from_pkcs8_and_sec1_sign_alike() {
 #[test]
 fn ec_parameters_may_precede_the_key() {
     let pkcs8 = ecdsa_pkcs8(Curve::P256);
-    let alone = pem_of("EC PRIVATE KEY", &sec1_of(&pkcs8));
-    let parameters = pem_of("EC PARAMETERS", &[6, 8, 42, 134, 72, 206, 61, 3, 1, 7]);
+    let key_only = to_pem("EC PRIVATE KEY", &to_sec1(&pkcs8));
+    let parameters = to_pem("EC PARAMETERS", &[6, 8, 42, 134, 72, 206, 61, 3, 1, 7]);
     for text in [
-        format!("{parameters}{alone}"),
-        format!("{parameters}{alone}").replace('\n', "\r\n"),
+        format!("{parameters}{key_only}"),
+        format!("{parameters}{key_only}").replace('\n', "\r\n"),
     ] {
-        let (both, alone) = (
+        let (both, key_only) = (
             Signer::from_pem(&text).unwrap(),
-            Signer::from_pem(&alone).unwrap(),
+            Signer::from_pem(&key_only).unwrap(),
         );
-        assert_eq!(both.public_key(), alone.public_key());
+        assert_eq!(both.public_key(), key_only.public_key());
     }
 }
 
 /// Takes the inner key out of PKCS#8 and names the curve in it.
-fn sec1_of(pkcs8: &[u8]) -> Vec<u8> {
+fn to_sec1(pkcs8: &[u8]) -> Vec<u8> {
     let mut fields = Reader::new(pkcs8).sequence().unwrap();
     fields.magnitude().unwrap();
     let mut algorithm = fields.sequence().unwrap();
@@ -345,12 +345,12 @@ fn sec1_of(pkcs8: &[u8]) -> Vec<u8> {
 fn unusable_private_keys_report_the_cause() {
     assert_eq!(Signer::from_pem("no key").unwrap_err(), KeyError::NotPem);
     assert_eq!(
-        Signer::from_pem(&pem_of("PRIVATE KEY", b"junk")).unwrap_err(),
+        Signer::from_pem(&to_pem("PRIVATE KEY", b"junk")).unwrap_err(),
         KeyError::Malformed
     );
     let old_form =
         "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nAQID\n-----END EC PRIVATE KEY-----\n";
-    for encrypted in [pem_of("ENCRYPTED PRIVATE KEY", b"secret"), old_form.to_owned()] {
+    for encrypted in [to_pem("ENCRYPTED PRIVATE KEY", b"secret"), old_form.to_owned()] {
         assert_eq!(Signer::from_pem(&encrypted).unwrap_err(), KeyError::Encrypted);
     }
     let oid = der::encode(der::OBJECT_IDENTIFIER, &[&[0x2b, 0x65, 0x6e]]);

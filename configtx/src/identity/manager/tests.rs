@@ -10,7 +10,7 @@ fn org(path: &str, config: &MspConfig) -> (String, MspConfig) {
 
 #[test]
 fn identical_msp_may_appear_in_several_groups() {
-    let root = Issuer::root(&Spec::authority("root"), p256());
+    let root = Issuer::root(&Spec::ca("root"), p256());
     let wire = config(&settings(&[&root], &[]));
     let orgs = [
         org("/Channel/Orderer/A", &wire),
@@ -25,8 +25,8 @@ fn identical_msp_may_appear_in_several_groups() {
 
 #[test]
 fn one_msp_id_with_two_settings_is_a_conflict() {
-    let one = config(&settings(&[&Issuer::root(&Spec::authority("one"), p256())], &[]));
-    let two = config(&settings(&[&Issuer::root(&Spec::authority("two"), p256())], &[]));
+    let one = config(&settings(&[&Issuer::root(&Spec::ca("one"), p256())], &[]));
+    let two = config(&settings(&[&Issuer::root(&Spec::ca("two"), p256())], &[]));
     let error = MspManager::new([org("/a", &one), org("/b", &two)], MspLevel::V3_0).unwrap_err();
     let expected = MspManagerError::Conflict {
         msp_id: "Org".to_owned(),
@@ -48,7 +48,7 @@ fn an_invalid_msp_is_reported_with_its_organisation() {
 
 #[test]
 fn an_identity_is_read_once_and_then_shared() {
-    let root = Issuer::root(&Spec::authority("root"), p256());
+    let root = Issuer::root(&Spec::ca("root"), p256());
     let orgs = [org("/a", &config(&settings(&[&root], &[])))];
     let manager = MspManager::new(orgs, MspLevel::V3_0).unwrap();
     let bytes = serialized(root.issue_pem(&Spec::leaf("user"), &p256()));
@@ -71,7 +71,7 @@ fn an_identity_is_read_once_and_then_shared() {
 
 #[test]
 fn cache_evicts_unused_identities_and_stays_bounded() {
-    let root = Issuer::root(&Spec::authority("root"), ed25519());
+    let root = Issuer::root(&Spec::ca("root"), ed25519());
     let orgs = [org("/a", &config(&settings(&[&root], &[])))];
     let manager = MspManager::new(orgs, MspLevel::V3_0).unwrap();
     let pem = root.issue_pem(&Spec::leaf("user"), &ed25519());
@@ -97,7 +97,7 @@ fn cache_evicts_unused_identities_and_stays_bounded() {
 
 #[test]
 fn full_generation_is_cached_in_any_order() {
-    let root = Issuer::root(&Spec::authority("root"), ed25519());
+    let root = Issuer::root(&Spec::ca("root"), ed25519());
     let orgs = [org("/a", &config(&settings(&[&root], &[])))];
     let manager = MspManager::new(orgs, MspLevel::V3_0).unwrap();
     let user = manager.identity(&serialized(root.issue_pem(&Spec::leaf("user"), &ed25519())));
@@ -120,7 +120,7 @@ fn full_generation_is_cached_in_any_order() {
 
 #[test]
 fn text_before_a_certificate_takes_no_memory() {
-    let root = Issuer::root(&Spec::authority("root"), ed25519());
+    let root = Issuer::root(&Spec::ca("root"), ed25519());
     let orgs = [org("/a", &config(&settings(&[&root], &[])))];
     let manager = MspManager::new(orgs, MspLevel::V3_0).unwrap();
     let pem = root.issue_pem(&Spec::leaf("user"), &ed25519());

@@ -55,7 +55,7 @@ struct Inner {
     level: MspLevel,
     hash_family: HashFamily,
     identity_hash: &'static digest::Algorithm,
-    authorities: Pool,
+    cas: Pool,
     /// CAs with subordinate CAs, which may not issue identities.
     not_issuing: Vec<Arc<Certificate>>,
     revocation_lists: Vec<RevocationList>,
@@ -94,8 +94,8 @@ impl Msp {
     }
 
     #[cfg(test)]
-    pub(crate) fn listed_admin(&self, place: usize) -> Bytes {
-        self.0.admins[place].clone()
+    pub(crate) fn listed_admin(&self, index: usize) -> Bytes {
+        self.0.admins[index].clone()
     }
 
     pub fn tls_roots(&self) -> &[Arc<Certificate>] {
@@ -114,17 +114,15 @@ impl Msp {
 
     /// The DER objects in the MSP that other nodes must be able to parse.
     pub(crate) fn parts(&self) -> impl Iterator<Item = DerObject<'_>> {
-        let Inner { authorities, .. } = &*self.0;
+        let Inner { cas, .. } = &*self.0;
         let lists = [
-            authorities.roots(),
-            authorities.intermediates(),
+            cas.roots(),
+            cas.intermediates(),
             self.tls_roots(),
             self.tls_intermediates(),
         ];
-        let authorities = lists.into_iter().flatten().map(|certificate| certificate.der());
-        let certificates = authorities
-            .chain(&self.0.admins)
-            .map(|der| DerObject::Certificate(der));
+        let cas = lists.into_iter().flatten().map(|certificate| certificate.der());
+        let certificates = cas.chain(&self.0.admins).map(|der| DerObject::Certificate(der));
         let revoked = self
             .0
             .revocation_lists
@@ -154,7 +152,7 @@ impl Msp {
             source,
         })?;
         let (certificate, known_chain) =
-            normalize(Arc::new(certificate), &self.0.authorities).map_err(|source| IdentityError::Chain {
+            normalize(Arc::new(certificate), &self.0.cas).map_err(|source| IdentityError::Chain {
                 msp_id: msp_id(),
                 source,
             })?;
@@ -181,14 +179,14 @@ pub(crate) fn decode(serialized: &[u8]) -> Result<SerializedIdentity, IdentityEr
 /// the chain that was found, with the normalized leaf.
 fn normalize(
     certificate: Arc<Certificate>,
-    authorities: &Pool,
+    cas: &Pool,
 ) -> Result<(Arc<Certificate>, Option<Chain>), ChainError> {
     if !certificate.signature_algorithm().is_ecdsa() {
         return Ok((certificate, None));
     }
-    let is_self_signed = certificate.is_authority() && certificate.is_signed_by(&certificate);
+    let is_self_signed = certificate.is_ca() && certificate.is_signed_by(&certificate);
     let own = is_self_signed.then(|| Pool::with_root(certificate.clone()));
-    let mut chain = own.as_ref().unwrap_or(authorities).unique_chain(&certificate)?;
+    let mut chain = own.as_ref().unwrap_or(cas).unique_chain(&certificate)?;
     let issuer = chain.get(1).unwrap_or(&certificate);
     let Some(lowered) = certificate.with_low_s(issuer.public_key()).map(Arc::new) else {
         return Ok((certificate, own.is_none().then_some(chain)));

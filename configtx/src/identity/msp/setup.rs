@@ -27,10 +27,10 @@ pub(super) fn set_up(config: &MspConfig, level: MspLevel) -> Result<Inner, MspEr
     }
     let mut msp = Inner::empty(settings.name.clone(), level);
     msp.set_hashes(settings.crypto_config.as_ref())?;
-    msp.set_authorities(&settings)?;
+    msp.set_cas(&settings)?;
     msp.set_revocation_lists(&settings.revocation_list)?;
-    msp.check_authorities()?;
-    msp.set_tls_authorities(&settings)?;
+    msp.check_cas()?;
+    msp.set_tls_cas(&settings)?;
     msp.set_unit_identifiers(&settings.organizational_unit_identifiers)?;
     msp.set_node_ous(settings.fabric_node_ous.as_ref())?;
     msp.set_admins(&settings.admins)?;
@@ -44,7 +44,7 @@ impl Inner {
             level,
             hash_family: HashFamily::Sha2,
             identity_hash: &digest::SHA256,
-            authorities: Pool::default(),
+            cas: Pool::default(),
             not_issuing: Vec::new(),
             revocation_lists: Vec::new(),
             admins: Vec::new(),
@@ -73,7 +73,7 @@ impl Inner {
 
     /// Processes roots and intermediates in two passes: first unchanged, to find their issuers, then normalized to low
     /// S for all other uses.
-    fn set_authorities(&mut self, settings: &FabricMspConfig) -> Result<(), MspError> {
+    fn set_cas(&mut self, settings: &FabricMspConfig) -> Result<(), MspError> {
         if settings.root_certs.is_empty() {
             return Err(MspError::NoRoot {
                 msp_id: self.name.clone(),
@@ -83,10 +83,10 @@ impl Inner {
         let intermediates = self.read_all("intermediate_certs", &settings.intermediate_certs)?;
         let given = Pool::new(&roots, &intermediates);
         for root in &roots {
-            self.authorities.add_root(self.low_s("root_certs", root, &given)?);
+            self.cas.add_root(self.low_s("root_certs", root, &given)?);
         }
         for intermediate in &intermediates {
-            self.authorities
+            self.cas
                 .add_intermediate(self.low_s("intermediate_certs", intermediate, &given)?);
         }
         Ok(())
@@ -130,39 +130,34 @@ impl Inner {
     }
 
     /// Validates every CA, and records those that have a subordinate CA.
-    fn check_authorities(&mut self) -> Result<(), MspError> {
-        for root in self.authorities.roots() {
-            self.check_authority("root_certs", root, &self.authorities)?;
+    fn check_cas(&mut self) -> Result<(), MspError> {
+        for root in self.cas.roots() {
+            self.check_ca("root_certs", root, &self.cas)?;
         }
         let mut inner = Vec::new();
-        for intermediate in self.authorities.intermediates() {
-            let chain = self.check_authority("intermediate_certs", intermediate, &self.authorities)?;
+        for intermediate in self.cas.intermediates() {
+            let chain = self.check_ca("intermediate_certs", intermediate, &self.cas)?;
             inner.extend(chain.into_iter().skip(1));
         }
         self.not_issuing = inner;
         Ok(())
     }
 
-    fn check_authority(
-        &self,
-        list: &'static str,
-        authority: &Arc<Certificate>,
-        pool: &Pool,
-    ) -> Result<Chain, MspError> {
+    fn check_ca(&self, list: &'static str, ca: &Arc<Certificate>, pool: &Pool) -> Result<Chain, MspError> {
         let fault = |fault| MspError::Authority {
             msp_id: self.name.clone(),
             list,
-            subject: authority.subject().to_owned(),
+            subject: ca.subject().to_owned(),
             fault,
         };
-        if !authority.is_authority() {
+        if !ca.is_ca() {
             return Err(fault(AuthorityFault::NotAuthority));
         }
-        if authority.subject_key_id().is_none() {
+        if ca.subject_key_id().is_none() {
             return Err(fault(AuthorityFault::NoKeyId));
         }
         let chain = pool
-            .unique_chain(authority)
+            .unique_chain(ca)
             .map_err(|source| self.chain_error(list, source))?;
         self.check_revocation(&chain)
             .map_err(|rule| fault(AuthorityFault::Revocation(rule)))?;
@@ -170,16 +165,16 @@ impl Inner {
     }
 
     /// TLS certificates are not rewritten, since they are never compared.
-    fn set_tls_authorities(&mut self, settings: &FabricMspConfig) -> Result<(), MspError> {
+    fn set_tls_cas(&mut self, settings: &FabricMspConfig) -> Result<(), MspError> {
         let (roots_list, intermediates_list) = ("tls_root_certs", "tls_intermediate_certs");
         self.tls_roots = self.read_all(roots_list, &settings.tls_root_certs)?;
         self.tls_intermediates = self.read_all(intermediates_list, &settings.tls_intermediate_certs)?;
         let pool = Pool::new(&self.tls_roots, &self.tls_intermediates);
         for root in &self.tls_roots {
-            self.check_authority(roots_list, root, &pool)?;
+            self.check_ca(roots_list, root, &pool)?;
         }
         for intermediate in &self.tls_intermediates {
-            self.check_authority(intermediates_list, intermediate, &pool)?;
+            self.check_ca(intermediates_list, intermediate, &pool)?;
         }
         Ok(())
     }
@@ -201,14 +196,14 @@ impl Inner {
             unit: identifier.organizational_unit_identifier.clone(),
         };
         let certificate = Certificate::from_pem(&identifier.certificate).map_err(|_| unknown())?;
-        let (certificate, _) = normalize(Arc::new(certificate), &self.authorities).map_err(|_| unknown())?;
-        if self.authorities.roots().contains(&certificate) {
+        let (certificate, _) = normalize(Arc::new(certificate), &self.cas).map_err(|_| unknown())?;
+        if self.cas.roots().contains(&certificate) {
             return Ok(self.chain_identifier(&[certificate]));
         }
-        if !self.authorities.intermediates().contains(&certificate) {
+        if !self.cas.intermediates().contains(&certificate) {
             return Err(unknown());
         }
-        let chain = self.authorities.unique_chain(&certificate);
+        let chain = self.cas.unique_chain(&certificate);
         let chain = chain.map_err(|source| self.chain_error(list, source))?;
         // A CA with subordinates issues no identities, so it never matches.
         if self.not_issuing.contains(&certificate) {
@@ -269,7 +264,7 @@ impl Inner {
     fn set_admins(&mut self, pems: &[Bytes]) -> Result<(), MspError> {
         let mut admins = Vec::new();
         for admin in self.read_all("admins", pems)? {
-            admins.push(self.low_s("admins", &admin, &self.authorities)?);
+            admins.push(self.low_s("admins", &admin, &self.cas)?);
         }
         let by_unit = self.node_ous.as_ref().is_some_and(|ous| ous.has(NodeRole::Admin));
         if admins.is_empty() && !by_unit && self.level >= MspLevel::V1_4_3 {

@@ -75,13 +75,13 @@ impl Inner {
         known: Option<&Chain>,
     ) -> Result<Chain, IdentityError> {
         let invalid = |rule| self.invalid(certificate, rule);
-        if certificate.is_authority() {
+        if certificate.is_ca() {
             return Err(invalid(BrokenRule::Authority));
         }
         let chain = match known {
             Some(chain) => chain.clone(),
             None => self
-                .authorities
+                .cas
                 .unique_chain(certificate)
                 .map_err(|source| IdentityError::Chain {
                     msp_id: self.name.clone(),
@@ -124,10 +124,10 @@ impl Inner {
     }
 
     /// Hashes the DER of these CAs, from the issuer to the root.
-    pub(super) fn chain_identifier(&self, authorities: &[Arc<Certificate>]) -> Vec<u8> {
+    pub(super) fn chain_identifier(&self, cas: &[Arc<Certificate>]) -> Vec<u8> {
         let mut hash = digest::Context::new(self.identity_hash);
-        for authority in authorities {
-            hash.update(authority.der());
+        for ca in cas {
+            hash.update(ca.der());
         }
         hash.finish().as_ref().to_vec()
     }

@@ -117,15 +117,15 @@ pub(crate) fn hold(chain: &Chain) -> bool {
 
 fn check_policies(chain: &Chain) -> bool {
     // The root's policy extensions are ignored.
-    let Some((_, [leaf, authorities @ ..])) = chain.split_last() else {
+    let Some((_, [leaf, cas @ ..])) = chain.split_last() else {
         return true;
     };
     let never = u32::try_from(chain.len()).unwrap_or(u32::MAX);
     let (mut explicit, mut mapping, mut any) = (never, never, never);
     let mut valid = Some(ValidPolicies([(ANY.into(), [ANY.into()].into())].into()));
-    for authority in authorities.iter().rev() {
-        let rules = &authority.extensions().policy_rules;
-        let is_self_issued = authority.raw_issuer() == authority.raw_subject();
+    for ca in cas.iter().rev() {
+        let rules = &ca.extensions().policy_rules;
+        let is_self_issued = ca.raw_issuer() == ca.raw_subject();
         valid = valid
             .filter(|_| !rules.policies.is_empty())
             .map(|above| rules.propagate(&above, any > 0 || is_self_issued));

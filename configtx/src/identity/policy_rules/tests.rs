@@ -37,16 +37,16 @@ fn no_any_after(count: u8) -> Extension {
 }
 
 /// Returns whether the policies are valid along a chain of a root, these CAs and this leaf.
-fn chain_holds(authorities: &[Vec<Extension>], leaf: Vec<Extension>) -> bool {
-    let root = Issuer::root(&Spec::authority("root"), p256());
+fn chain_holds(cas: &[Vec<Extension>], leaf: Vec<Extension>) -> bool {
+    let root = Issuer::root(&Spec::ca("root"), p256());
     let mut chain = vec![root.der.clone()];
     let mut issuer = root;
-    for (extensions, name) in authorities.iter().zip(["a", "b", "c"]) {
+    for (extensions, name) in cas.iter().zip(["a", "b", "c"]) {
         let spec = Spec {
             more: extensions.clone(),
-            ..Spec::authority(name)
+            ..Spec::ca(name)
         };
-        issuer = issuer.issue_authority(&spec, p256());
+        issuer = issuer.issue_ca(&spec, p256());
         chain.push(issuer.der.clone());
     }
     let spec = Spec {
@@ -60,10 +60,10 @@ fn chain_holds(authorities: &[Vec<Extension>], leaf: Vec<Extension>) -> bool {
 
 #[test]
 fn required_policy_must_reach_the_leaf() {
-    let authority = || vec![policies(&[ONE]), explicit_after(0)];
-    assert!(chain_holds(&[authority()], vec![policies(&[ONE])]));
-    assert!(!chain_holds(&[authority()], vec![policies(&[TWO])]));
-    assert!(!chain_holds(&[authority()], vec![]));
+    let ca = || vec![policies(&[ONE]), explicit_after(0)];
+    assert!(chain_holds(&[ca()], vec![policies(&[ONE])]));
+    assert!(!chain_holds(&[ca()], vec![policies(&[TWO])]));
+    assert!(!chain_holds(&[ca()], vec![]));
     assert!(chain_holds(&[vec![policies(&[ONE]), explicit_after(3)]], vec![]));
     assert!(chain_holds(
         &[vec![policies(&[ANY]), explicit_after(0)]],
@@ -92,7 +92,7 @@ fn mapped_policy_continues_under_new_name() {
 
 #[test]
 fn any_policy_matches_until_inhibited() {
-    let authority = |after| vec![policies(&[ONE]), no_any_after(after), explicit_after(0)];
-    assert!(chain_holds(&[authority(1)], vec![policies(&[ANY])]));
-    assert!(!chain_holds(&[authority(0)], vec![policies(&[ANY])]));
+    let ca = |after| vec![policies(&[ONE]), no_any_after(after), explicit_after(0)];
+    assert!(chain_holds(&[ca(1)], vec![policies(&[ANY])]));
+    assert!(!chain_holds(&[ca(0)], vec![policies(&[ANY])]));
 }

@@ -78,7 +78,7 @@ impl Principal {
     }
 
     /// Returns true if the principal allows members of this MSP.
-    pub(crate) fn is_of(&self, msp: &str) -> bool {
+    pub(crate) fn allows_msp(&self, msp: &str) -> bool {
         self.msp_ids().contains(&msp)
     }
 
@@ -95,12 +95,12 @@ impl Principal {
     }
 
     pub(crate) fn is_satisfied_by(&self, identity: &Identity) -> bool {
-        let is_of = |msp_id: &str| identity.msp_id() == msp_id;
+        let is_in_msp = |msp_id: &str| identity.msp_id() == msp_id;
         let has_combinations = identity.msp().level() >= MspLevel::V1_3;
         match &self.0 {
-            Kind::Role { msp_id, role } => is_of(msp_id) && has_role(identity, *role),
-            Kind::Unit(unit) => is_of(&unit.msp_identifier) && has_unit(identity, unit),
-            Kind::Exactly { msp_id, der } => is_of(msp_id) && identity.der() == der && is_valid(identity),
+            Kind::Role { msp_id, role } => is_in_msp(msp_id) && has_role(identity, *role),
+            Kind::Unit(unit) => is_in_msp(&unit.msp_identifier) && has_unit(identity, unit),
+            Kind::Exactly { msp_id, der } => is_in_msp(msp_id) && identity.der() == der && is_valid(identity),
             Kind::Anyone => has_combinations,
             Kind::All(members) => {
                 has_combinations && members.iter().all(|member| member.is_satisfied_by(identity))
@@ -111,17 +111,17 @@ impl Principal {
 
     /// Whether `identity` satisfies the principal, assuming that its proof is valid.
     pub(super) fn matches_claims(&self, identity: &IdemixIdentity) -> bool {
-        let is_of = |msp_id: &str| identity.msp_id() == msp_id;
+        let is_in_msp = |msp_id: &str| identity.msp_id() == msp_id;
         let is_v1_3 = identity.level() >= MspLevel::V1_3;
         match &self.0 {
-            Kind::Role { msp_id, role } if is_of(msp_id) => match role {
+            Kind::Role { msp_id, role } if is_in_msp(msp_id) => match role {
                 MspRoleType::Member => true,
                 MspRoleType::Admin => identity.is_admin(),
                 MspRoleType::Client => is_v1_3,
                 MspRoleType::Peer | MspRoleType::Orderer => false,
             },
             Kind::Unit(unit) => {
-                is_of(&unit.msp_identifier)
+                is_in_msp(&unit.msp_identifier)
                     && unit.organizational_unit_identifier == identity.organizational_unit()
             }
             Kind::Pseudonym { serialized, .. } => identity.serialized() == *serialized,

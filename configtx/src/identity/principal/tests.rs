@@ -22,7 +22,7 @@ struct World {
 
 impl World {
     fn new(level: MspLevel, change: impl FnOnce(&Issuer, FabricMspConfig) -> FabricMspConfig) -> Self {
-        let root = Issuer::root(&Spec::authority("root"), p256());
+        let root = Issuer::root(&Spec::ca("root"), p256());
         let wire: MspConfig = config(&change(&root, settings(&[&root], &[])));
         let manager = MspManager::new([("/Channel/Application/Org".to_owned(), wire)], level).unwrap();
         Self { root, manager }

@@ -83,10 +83,10 @@ impl RevocationList {
 /// another key.
 pub(crate) fn look_up(lists: &[RevocationList], certificate: &Certificate, issuer: &Certificate) -> Verdict {
     for list in lists {
-        let Some(authority) = &list.authority_key_id else {
+        let Some(ca) = &list.authority_key_id else {
             return Verdict::Unknown;
         };
-        if issuer.subject_key_id() == Some(authority) && list.revokes(certificate, issuer) {
+        if issuer.subject_key_id() == Some(ca) && list.revokes(certificate, issuer) {
             return Verdict::Revoked;
         }
     }

@@ -5,7 +5,7 @@ use crate::identity::testing::{Issuer, Spec, ed25519, p256};
 
 #[test]
 fn lists_parse_from_der_and_crl_pem() {
-    let root = Issuer::root(&Spec::authority("root"), p256());
+    let root = Issuer::root(&Spec::ca("root"), p256());
     let der = root.revocation_list(&[7], &root.key, Some(&root));
     assert!(RevocationList::read(&der).is_some());
     assert!(RevocationList::read(pem::encode("X509 CRL", &der).as_bytes()).is_some());
@@ -27,7 +27,7 @@ proptest! {
         flip in 1..=255_u8,
     ) {
         let _ = RevocationList::read(&bytes);
-        let root = Issuer::root(&Spec::authority("root"), ed25519());
+        let root = Issuer::root(&Spec::ca("root"), ed25519());
         let mut der = root.revocation_list(&[7, 9], &root.key, Some(&root));
         let position = position.index(der.len());
         der[position] ^= flip;

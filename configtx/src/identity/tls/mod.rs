@@ -1,6 +1,6 @@
 //! Validates the TLS certificates of consenters against the TLS CAs of organisations.
 
-mod shown;
+mod handshake;
 
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -11,29 +11,29 @@ fn now() -> SystemTime {
 
 struct World {
     root: Issuer,
-    authorities: TlsAuthorities,
+    cas: TlsAuthorities,
 }
 
 impl World {
     fn with(root: &Spec) -> Self {
         let root = Issuer::root(root, p256());
-        let identities = Issuer::root(&Spec::authority("identities"), p256());
+        let identities = Issuer::root(&Spec::ca("identities"), p256());
         let mut org = settings(&[&identities], &[]);
         org.tls_root_certs = vec![root.pem()];
         let msp = Msp::new(&config(&org), MspLevel::V3_0).unwrap();
         Self {
             root,
-            authorities: TlsAuthorities::new([&msp]),
+            cas: TlsAuthorities::new([&msp]),
         }
     }
 
     fn check(&self, spec: &Spec) -> Result<Arc<Certificate>, TlsCertificateError> {
-        self.authorities.check(&self.root.issue_pem(spec, &p256()), now())
+        self.cas.check(&self.root.issue_pem(spec, &p256()), now())
     }
 }
 
 fn usual() -> World {
-    World::with(&Spec::authority("tls"))
+    World::with(&Spec::ca("tls"))
 }
 
 #[test]
@@ -75,16 +75,11 @@ fn only_leaf_dates_produce_validity_errors() {
     assert!(error.is_validity() && matches!(error, TlsCertificateError::Expired { .. }));
     let error = world.check(&future).unwrap_err();
     assert!(error.is_validity() && matches!(error, TlsCertificateError::NotYetValid { .. }));
-    let expired_authority = World::with(&Spec {
+    let expired_ca = World::with(&Spec {
         end: "20260630000000Z",
-        ..Spec::authority("tls")
+        ..Spec::ca("tls")
     });
-    assert!(
-        !expired_authority
-            .check(&Spec::leaf("node"))
-            .unwrap_err()
-            .is_validity()
-    );
+    assert!(!expired_ca.check(&Spec::leaf("node")).unwrap_err().is_validity());
 }
 
 #[test]
@@ -97,9 +92,9 @@ fn validity_ends_at_start_of_last_second() {
         },
         &p256(),
     );
-    assert!(world.authorities.check(&pem, now()).is_ok());
+    assert!(world.cas.check(&pem, now()).is_ok());
     let error = world
-        .authorities
+        .cas
         .check(&pem, now() + Duration::from_millis(1))
         .unwrap_err();
     assert!(error.is_validity());
@@ -107,9 +102,9 @@ fn validity_ends_at_start_of_last_second() {
 
 #[test]
 fn other_ca_with_same_name_is_unknown() {
-    let stranger = Issuer::root(&Spec::authority("tls"), p256());
-    let pem = stranger.issue_pem(&Spec::leaf("node"), &p256());
-    let error = usual().authorities.check(&pem, now()).unwrap_err();
+    let outsider = Issuer::root(&Spec::ca("tls"), p256());
+    let pem = outsider.issue_pem(&Spec::leaf("node"), &p256());
+    let error = usual().cas.check(&pem, now()).unwrap_err();
     assert!(matches!(
         error,
         TlsCertificateError::Chain(ChainError::UnknownAuthority { .. })
@@ -119,7 +114,7 @@ fn other_ca_with_same_name_is_unknown() {
         "{error}"
     );
     assert!(matches!(
-        usual().authorities.check(b"no PEM", now()),
+        usual().cas.check(b"no PEM", now()),
         Err(TlsCertificateError::Certificate(CertificateError::NotPem))
     ));
 }

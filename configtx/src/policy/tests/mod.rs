@@ -1,4 +1,4 @@
-mod lack;
+mod unsatisfied;
 
 use proptest::prelude::*;
 use prost::Message as _;
@@ -30,7 +30,7 @@ struct Signed {
 
 impl World {
     fn new() -> Self {
-        let root = Issuer::root(&Spec::authority("root"), ed25519());
+        let root = Issuer::root(&Spec::ca("root"), ed25519());
         let orgs = [(
             "/Channel/Application/Org".to_owned(),
             config(&settings(&[&root], &[])),
@@ -377,8 +377,8 @@ fn two_encodings_of_one_certificate_are_one_signer() {
 fn model(rule: &WireRule, fits: &dyn Fn(i32, usize) -> bool, used: &mut Vec<bool>) -> bool {
     match rule.r#type.as_ref().unwrap() {
         Type::SignedBy(index) => {
-            let found = (0..used.len()).find(|place| !used[*place] && fits(*index, *place));
-            found.inspect(|place| used[*place] = true).is_some()
+            let found = (0..used.len()).find(|slot| !used[*slot] && fits(*index, *slot));
+            found.inspect(|slot| used[*slot] = true).is_some()
         }
         Type::NOutOf(gate) => {
             let mut holding = 0;
@@ -413,7 +413,7 @@ proptest! {
         let signers: Vec<_> = signers.iter().collect();
         let tree = world.tree(&group(&[("P", signature(rule.clone()))], vec![])).unwrap();
         // Principal 0 is member; principal k is the unit k - 1.
-        let fits = |index: i32, place: usize| index == 0 || usize::try_from(index).unwrap() == units[place] + 1;
+        let fits = |index: i32, position: usize| index == 0 || usize::try_from(index).unwrap() == units[position] + 1;
         let expected = model(&rule, &fits, &mut vec![false; units.len()]);
         prop_assert_eq!(tree.evaluate("P", &views(&signers)).is_ok(), expected);
     }

@@ -28,8 +28,8 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn policy()(version in 0..3_u64, kind in 0..3_i32, is_there: bool, mod_policy in mod_policy()) -> ConfigPolicy {
-        let policy = is_there.then(|| Policy { r#type: kind, value: Bytes::new() });
+    fn policy()(version in 0..3_u64, kind in 0..3_i32, exists: bool, mod_policy in mod_policy()) -> ConfigPolicy {
+        let policy = exists.then(|| Policy { r#type: kind, value: Bytes::new() });
         ConfigPolicy { version, policy, mod_policy }
     }
 }
@@ -117,22 +117,22 @@ fn check_effect(current: &Bundle, data: &Bytes) -> Result<(), TestCaseError> {
     prop_assert_eq!(new.sequence().0, current.sequence().0 + 1);
     let explanation = explain(&proposal.update, current).unwrap();
     prop_assert!(explanation.is_allowed());
-    let fate = |key: &Key| {
+    let change_for = |key: &Key| {
         let found = explanation.elements.iter().find(|element| element.key == *key);
-        found.map(|element| element.fate)
+        found.map(|element| element.change)
     };
     for (key, after) in new.tree().iter() {
         match current.tree().get(key) {
-            None => prop_assert_eq!(fate(key), Some(ElementChange::Added), "{}", key),
+            None => prop_assert_eq!(change_for(key), Some(ElementChange::Added), "{}", key),
             Some(before) if before == after => {}
             Some(before) => {
-                prop_assert_eq!(fate(key), Some(ElementChange::Changed), "{}", key);
+                prop_assert_eq!(change_for(key), Some(ElementChange::Changed), "{}", key);
                 prop_assert_eq!(after.version, before.version + 1, "{}", key);
             }
         }
     }
     for key in current.tree().keys().filter(|key| new.tree().get(key).is_none()) {
-        prop_assert_eq!(fate(key), Some(ElementChange::Removed), "{}", key);
+        prop_assert_eq!(change_for(key), Some(ElementChange::Removed), "{}", key);
     }
     let block = config_block("raft-three", new.config(), data.clone());
     let committed = validator::validate(current, &block);

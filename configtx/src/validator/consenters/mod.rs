@@ -259,16 +259,19 @@ fn shared_keys(config: &Bundle) -> Vec<Fault> {
 }
 
 fn tls_faults(config: &Bundle, now: SystemTime) -> Vec<Fault> {
-    let of_all = TlsAuthorities::new(orderer_msp_ids(config).filter_map(|id| config.msps().msp(id)));
+    let all_cas = TlsAuthorities::new(orderer_msp_ids(config).filter_map(|id| config.msps().msp(id)));
     let mut faults = Vec::new();
     for entry in entries(config) {
         // A BFT member's listener is verified by the CAs of its own organisation only.
         let own = config.msps().msp(&entry.msp_id);
         let own = own.map(|msp| TlsAuthorities::new([msp]));
-        let server = own.as_ref().unwrap_or(&of_all).check(&entry.server_tls_cert, now);
+        let server = own
+            .as_ref()
+            .unwrap_or(&all_cas)
+            .check(&entry.server_tls_cert, now);
         let mut problems: Vec<_> = server.err().map(Problem::ServerTls).into_iter().collect();
         if entry.client_tls_cert != entry.server_tls_cert {
-            let client = of_all.check(&entry.client_tls_cert, now);
+            let client = all_cas.check(&entry.client_tls_cert, now);
             problems.extend(client.err().map(Problem::ClientTls));
         }
         faults.extend(problems.into_iter().map(|problem| Fault {

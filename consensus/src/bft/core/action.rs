@@ -35,8 +35,8 @@ pub enum Action {
     /// Replace the list of peers. This is a member's first action, and is repeated whenever the peers change.
     SetPeers(Vec<Peer>),
     /// Validate a proposal with [`proposal::check`](crate::bft::proposal::check), then its entries, and report
-    /// [`Event::Judged`](super::Event::Judged). At most two validations are in flight.
-    Judge {
+    /// [`Event::Validated`](super::Event::Validated). At most two validations are in flight.
+    Validate {
         token: u64,
         proposal: Proposal,
         expected: ExpectedBlock,
@@ -152,7 +152,7 @@ pub enum Notice {
     /// Accepted requests were not ordered in time and are no longer retried.
     GivenUp { count: usize, reason: String },
     /// Pending requests of the previous run are being ordered.
-    TakenUp { waiting: usize },
+    Restored { waiting: usize },
     /// This member may have forgotten votes, and votes again once the others have decided sequence `until`, or in a later view.
     Silent { until: u64 },
     /// This member has resumed voting.

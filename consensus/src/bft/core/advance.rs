@@ -23,7 +23,7 @@ impl BftCore {
         }
         let state = self.snapshot();
         self.forwarder.flush(state, &mut self.pool, ctx);
-        let has_requests = self.pool.queue().has_any_of(state.own) || !self.pool.restored().is_empty();
+        let has_requests = self.pool.queue().has_pending_from(state.own) || !self.pool.restored().is_empty();
         // The others may need this member's votes for the proposal in flight.
         let is_busy =
             self.ledger.is_writing() || self.round.accepted().is_some() || self.verifier.is_pending();
@@ -42,7 +42,7 @@ impl BftCore {
 
     fn may_vote(&self) -> bool {
         let state = self.snapshot();
-        !self.ledger.is_writing() && !state.is_silent && !state.lacks_blocks
+        !self.ledger.is_writing() && !state.is_silent && !state.is_missing_blocks
     }
 
     fn advance_agreement(&mut self, ctx: &mut Step<'_>) -> bool {
@@ -77,7 +77,8 @@ impl BftCore {
         let state = self.snapshot();
         let is_idle = !self.verifier.is_busy() && self.round.accepted_at(state.position()).is_none();
         // A leader that is shutting down leaves other members' requests to its successor.
-        let has_work = *self.shutdown.state() == RunState::Running || self.pool.queue().has_any_of(state.own);
+        let has_work =
+            *self.shutdown.state() == RunState::Running || self.pool.queue().has_pending_from(state.own);
         if !(state.leads() && self.may_vote() && is_idle && has_work) {
             return false;
         }
@@ -229,7 +230,7 @@ impl BftCore {
             None => return false,
             Some((_, ViewDataVerdict::Counts(_))) => {}
             Some((from, ViewDataVerdict::Refused(error))) => self.members.refuse(from, &error, ctx),
-            Some((from, ViewDataVerdict::BringsDecision(decision))) => {
+            Some((from, ViewDataVerdict::NextDecision(decision))) => {
                 self.deliver_received(from, decision, ctx);
             }
         }
@@ -246,7 +247,7 @@ impl BftCore {
         match verdict {
             NewViewVerdict::Refused(error) => self.members.refuse(leader, &error, ctx),
             NewViewVerdict::Sync => self.sync.schedule(),
-            NewViewVerdict::BringsDecision(decision) => self.deliver_received(leader, decision, ctx),
+            NewViewVerdict::NextDecision(decision) => self.deliver_received(leader, decision, ctx),
             // A Byzantine member may have fabricated this proposal.
             NewViewVerdict::Unvouched(proposal) => match self.expected_in_flight(&proposal) {
                 Ok(expected) => self.verifier.start(proposal, expected, ctx),

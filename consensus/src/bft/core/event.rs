@@ -32,9 +32,9 @@ pub enum Event {
     Received { from: ConsenterId, payload: Bytes },
     /// The writes of all [`Action::Persist`](super::Action::Persist) up to `number` are durable.
     Persisted { number: u64 },
-    /// Result of [`Action::Judge`](super::Action::Judge): the requests in the proposal, or the reason why it is
+    /// Result of [`Action::Validate`](super::Action::Validate): the requests in the proposal, or the reason why it is
     /// invalid.
-    Judged {
+    Validated {
         token: u64,
         result: Result<Vec<RequestId>, String>,
     },

@@ -70,7 +70,7 @@ pub enum ViewDataVerdict {
     Counts(ViewData),
     /// The last decision in the view data is this node's next block and has a quorum of valid signatures. Deliver the
     /// block, then verify again.
-    BringsDecision(Decision),
+    NextDecision(Decision),
 }
 
 /// The result of a member's verification of a `NewView`.
@@ -81,7 +81,7 @@ pub enum NewViewVerdict {
     Sync,
     /// The message contains this node's next block with a quorum of valid signatures. Deliver the block, then verify
     /// the whole message again.
-    BringsDecision(Decision),
+    NextDecision(Decision),
     /// The in-flight rule gives no result, but only this proposal is prepared. The view starts once the proposal is
     /// validated and decided.
     Unvouched(Proposal),
@@ -90,7 +90,7 @@ pub enum NewViewVerdict {
 }
 
 /// Verifies a member's view data on the leader of `next_view`. `own` is the last decision of this node.
-pub fn judge_view_data(
+pub fn validate_view_data(
     signed: &SignedViewData,
     sender: ConsenterId,
     next_view: u64,
@@ -106,7 +106,7 @@ pub fn judge_view_data(
 }
 
 /// The message must be from the leader of `next_view`. `own` is the last decision of this node.
-pub fn judge_new_view(
+pub fn validate_new_view(
     message: &NewView,
     next_view: u64,
     own: &Decision,
@@ -205,7 +205,7 @@ impl<'a> Entry<'a> {
                 self.check_in_flight()?;
                 self.same_decision().map(ViewDataVerdict::Counts)
             }
-            Some(1) => self.next_decision().map(ViewDataVerdict::BringsDecision),
+            Some(1) => self.next_decision().map(ViewDataVerdict::NextDecision),
             _ => Err(EvidenceError::DecisionSequence { found, own }),
         }
     }
@@ -214,7 +214,7 @@ impl<'a> Entry<'a> {
         Ok(match self.sequence.checked_sub(self.own.sequence()) {
             None => EntryVerdict::Counts(self.previous_decision()?),
             Some(0) => EntryVerdict::Counts(self.same_decision()?),
-            Some(1) => EntryVerdict::Decides(NewViewVerdict::BringsDecision(self.next_decision()?)),
+            Some(1) => EntryVerdict::Decides(NewViewVerdict::NextDecision(self.next_decision()?)),
             Some(_) => EntryVerdict::Decides(NewViewVerdict::Sync),
         })
     }

@@ -23,7 +23,7 @@ pub(super) struct BlockRequests {
 impl BlockRequests {
     pub(super) fn from_block(block: &Block) -> Self {
         let entries = block.data.as_ref().map_or(&[][..], |data| &data.data);
-        Self::new(block, RequestId::of_all(entries))
+        Self::new(block, RequestId::from_entries(entries))
     }
 
     /// Like `from_block`, but skips hashing because the request ids are known.

@@ -10,7 +10,7 @@ use super::votes::Position;
 use crate::bft::ledger_only::mark_incomplete;
 use crate::bft::reach::LogReach;
 use crate::bft::records::Record;
-use crate::bft::signature::made_for;
+use crate::bft::signature::signed_view;
 use crate::wal::{EntryKind, Identity, LogEntry, LogWrite};
 
 /// Writes are numbered from 1. Number 0 denotes the contents at startup.
@@ -246,7 +246,7 @@ impl Replay {
     fn lock(&mut self, commit: Commit) {
         let accepted = self.accepted.as_mut();
         if let Some(accepted) = accepted.filter(|accepted| accepted.digest == commit.digest) {
-            let signed_for = commit.signature.as_ref().and_then(made_for);
+            let signed_for = commit.signature.as_ref().and_then(signed_view);
             let view = signed_for.unwrap_or(commit.view);
             // Version 0.1.0 logged no Prepare for the view that finishes a proposal.
             accepted.for_view = accepted.for_view.max(view);

@@ -26,7 +26,7 @@ pub(super) struct Membership {
 
 #[derive(Clone, Debug, Default)]
 struct Activity {
-    heard_at: Option<u64>,
+    last_seen_at: Option<u64>,
     refused_at: Option<u64>,
     /// Tick and position of recent assists.
     assists: BTreeSet<(u64, Position)>,
@@ -63,9 +63,9 @@ impl Membership {
     /// All member ids, and the members that were recently active.
     pub(super) fn summary(&self, now: u64) -> Members {
         let window = self.activity_ticks();
-        let heard_at = |id| self.peers.get(&id)?.heard_at;
+        let last_seen_at = |id| self.peers.get(&id)?.last_seen_at;
         let is_active =
-            |id: &ConsenterId| *id == self.own || heard_at(*id).is_some_and(|at| now - at <= window);
+            |id: &ConsenterId| *id == self.own || last_seen_at(*id).is_some_and(|at| now - at <= window);
         Members {
             ids: member_ids(&self.config).collect(),
             active: member_ids(&self.config).filter(is_active).collect(),
@@ -78,7 +78,7 @@ impl Membership {
     }
 
     pub(super) fn note_message(&mut self, from: ConsenterId, now: u64) {
-        self.peers.entry(from).or_default().heard_at = Some(now);
+        self.peers.entry(from).or_default().last_seen_at = Some(now);
     }
 
     /// Limits assists to one per position and tick, so that two members cannot respond to each other endlessly.

@@ -186,7 +186,10 @@ impl BftCore {
             self.log.initialize(state, ctx);
         }
         self.round.prune_decided(state.decided);
-        if self.members.config().syncs_on_start || state.lacks_blocks || state.is_silent || !saved.is_empty()
+        if self.members.config().syncs_on_start
+            || state.is_missing_blocks
+            || state.is_silent
+            || !saved.is_empty()
         {
             self.sync.schedule();
         }
@@ -212,7 +215,7 @@ impl BftCore {
             Event::Forwarded { from, request } => self.receive_request(from, request, ctx),
             Event::Received { from, payload } => self.receive(from, &payload, ctx),
             Event::Persisted { number } => self.log.note_durable(number),
-            Event::Judged { token, result } => match (self.verifier.finish(token), result) {
+            Event::Validated { token, result } => match (self.verifier.finish(token), result) {
                 (Some(proposal), Ok(requests)) => self.on_valid_proposal(proposal, requests, ctx),
                 (Some(proposal), Err(reason)) => self.on_invalid_proposal(&proposal, reason, ctx),
                 (None, _) => {}
@@ -304,7 +307,7 @@ impl BftCore {
             self.pool.remove_ordered(requests, ctx);
             self.set_tip(tip, ctx);
             self.views.note_decision();
-            self.enter_view_of_tip(ctx);
+            self.enter_tip_view(ctx);
         }
     }
 
@@ -330,7 +333,7 @@ impl BftCore {
         self.new_view.reverify();
         self.reconfigure(config, ctx);
         if self.shutdown.is_active() {
-            self.enter_view_of_tip(ctx);
+            self.enter_tip_view(ctx);
             self.sync.request_states_now(&self.members, ctx);
         }
     }
@@ -350,7 +353,7 @@ impl BftCore {
     }
 
     /// A block of a later view proves that the view has started.
-    fn enter_view_of_tip(&mut self, ctx: &mut Step<'_>) {
+    fn enter_tip_view(&mut self, ctx: &mut Step<'_>) {
         let view = self.ledger.last().view_id;
         if view > self.views.running() && view >= self.views.current() {
             ctx.notice(Notice::ViewLearned { view });
@@ -366,7 +369,7 @@ impl BftCore {
         let (Some(reach), Some(own)) = (reach, self.members.config().member(self.members.own())) else {
             return;
         };
-        let is_lost = reach.lacks_vote_for(block, own, |signer, message, signature| {
+        let is_lost = reach.is_missing_vote_for(block, own, |signer, message, signature| {
             ctx.keys.verify(signer, message, signature)
         });
         if is_lost && self.silence.replace(Silence::new(self.sync.finished())).is_none() {

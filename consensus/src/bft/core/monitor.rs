@@ -23,7 +23,7 @@ const UNDECIDED_TICKS: u64 = 20;
 /// Times are in ticks.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Monitor {
-    leader_heard_at: u64,
+    leader_seen_at: u64,
     /// The tick since which the leader has been one sequence ahead.
     behind_since: Option<u64>,
     last_block_at: u64,
@@ -33,13 +33,13 @@ pub(super) struct Monitor {
 
 impl Monitor {
     pub(super) fn restart(&mut self, now: u64) {
-        self.leader_heard_at = now;
+        self.leader_seen_at = now;
         self.behind_since = None;
         self.in_later_view.clear();
     }
 
     pub(super) fn note_leader_alive(&mut self, now: u64) {
-        self.leader_heard_at = now;
+        self.leader_seen_at = now;
     }
 
     pub(super) fn note_block(&mut self, now: u64) {
@@ -52,12 +52,12 @@ impl Monitor {
     }
 
     pub(super) fn is_leader_timed_out(&self, config: &BftConfig, now: u64) -> bool {
-        now - self.leader_heard_at >= ticks(config.heartbeat_timeout)
+        now - self.leader_seen_at >= ticks(config.heartbeat_timeout)
     }
 
     /// Whether two heartbeats in a row are missing.
     pub(super) fn is_leader_late(&self, config: &BftConfig, now: u64) -> bool {
-        now - self.leader_heard_at >= heartbeat_interval(config).saturating_mul(2)
+        now - self.leader_seen_at >= heartbeat_interval(config).saturating_mul(2)
     }
 
     pub(super) fn receive_heartbeat(

@@ -14,7 +14,9 @@ use protos::ConsenterId;
 use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
 
-use super::evidence::{EvidenceError, NewViewVerdict, ViewDataVerdict, judge_new_view, judge_view_data};
+use super::evidence::{
+    EvidenceError, NewViewVerdict, ViewDataVerdict, validate_new_view, validate_view_data,
+};
 use super::in_flight::{InFlight, in_flight, prepared};
 use super::ledger::Ledger;
 use super::membership::Membership;
@@ -183,7 +185,7 @@ impl NewViewExchange {
     ) -> Option<(ConsenterId, ViewDataVerdict)> {
         let mut received = self.view_data.iter_mut();
         let (from, signed) = received.find_map(|(from, one)| Some((*from, one.take_unverified(view)?)))?;
-        let verdict = judge_view_data(signed, from, view, last, config, keys);
+        let verdict = validate_view_data(signed, from, view, last, config, keys);
         if let ViewDataVerdict::Counts(data) = &verdict {
             self.valid.insert(from, data.clone());
             self.undecided_with = None;
@@ -201,7 +203,7 @@ impl NewViewExchange {
     ) -> Option<NewViewVerdict> {
         let received = self.new_views.get_mut(&config.leader(view))?;
         let message = received.take_unverified(view)?;
-        Some(judge_new_view(message, view, last, config, keys))
+        Some(validate_new_view(message, view, last, config, keys))
     }
 
     /// Sends the view data of a follower, or builds the `NewView` of the leader. Returns false if nothing is due.

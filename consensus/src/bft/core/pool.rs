@@ -241,7 +241,7 @@ impl Pool {
         if waiting == 0 || !log.is_durable(self.restore_write) {
             return None;
         }
-        ctx.notice(Notice::TakenUp { waiting });
+        ctx.notice(Notice::Restored { waiting });
         let (mut admitted, mut invalid) = (Vec::new(), Vec::new());
         for request in std::mem::take(&mut self.restored) {
             let id = request.id;

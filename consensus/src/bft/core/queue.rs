@@ -117,7 +117,7 @@ impl RequestQueue {
     }
 
     /// Whether any request from `origin` is pending.
-    pub(super) fn has_any_of(&self, origin: ConsenterId) -> bool {
+    pub(super) fn has_pending_from(&self, origin: ConsenterId) -> bool {
         self.share_of(origin).count > 0
     }
 
@@ -201,8 +201,8 @@ impl RequestQueue {
         let mut bytes = 0;
         for pending in self.iter() {
             bytes += pending.size();
-            let is_alone = pending.is_config() && !batch.is_empty();
-            if is_alone || batch.len() >= config.batch_count_max || bytes > config.batch_bytes_max {
+            let needs_own_batch = pending.is_config() && !batch.is_empty();
+            if needs_own_batch || batch.len() >= config.batch_count_max || bytes > config.batch_bytes_max {
                 break;
             }
             batch.push(&pending.request);

@@ -125,7 +125,7 @@ impl BftCore {
     fn send_state(&self, to: ConsenterId, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         // The running view belongs to a later sequence than the sequence that this member could report.
-        if state.lacks_blocks {
+        if state.is_missing_blocks {
             return;
         }
         let (view_num, sequence) = (state.running, state.reported_sequence);

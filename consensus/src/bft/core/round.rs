@@ -23,7 +23,7 @@ use crate::bft::options::BftConfig;
 use crate::bft::proposal::{Decision, view_metadata};
 use crate::bft::records::Record;
 use crate::bft::request::RequestId;
-use crate::bft::signature::{check_block_signature, made_for, sign_block};
+use crate::bft::signature::{check_block_signature, sign_block, signed_view};
 use crate::support::Keys;
 
 /// Delay of the Commit for a proposal that a new view finishes: Fabric's members accept it only after they have verified the
@@ -125,7 +125,7 @@ impl Round {
         } else {
             state.current
         };
-        let for_view = vote.signature.as_ref().and_then(made_for).unwrap_or(assumed);
+        let for_view = vote.signature.as_ref().and_then(signed_view).unwrap_or(assumed);
         vote.seq > state.decided && self.votes.add_commit(from, vote, for_view)
     }
 

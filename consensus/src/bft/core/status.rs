@@ -36,7 +36,7 @@ impl BftCore {
             reported_sequence: decided.saturating_add(u64::from(!self.views.has_decided())),
             leader: self.members.config().leader(self.views.running()),
             is_silent: self.silence.is_some(),
-            lacks_blocks: decided < self.log.decided_at_start(),
+            is_missing_blocks: decided < self.log.decided_at_start(),
         }
     }
 

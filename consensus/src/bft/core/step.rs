@@ -33,7 +33,7 @@ pub(super) struct Snapshot {
     pub(super) is_silent: bool,
     /// The ledger has lost blocks that the log refers to. The log no longer has the votes for them, so this member neither
     /// votes nor reports its state until it has fetched them.
-    pub(super) lacks_blocks: bool,
+    pub(super) is_missing_blocks: bool,
 }
 
 impl Snapshot {

@@ -121,7 +121,7 @@ impl Synchronizer {
         now: u64,
     ) -> Option<u64> {
         self.states.insert(from, (reported, now));
-        if state.lacks_blocks {
+        if state.is_missing_blocks {
             return None;
         }
         let (enough, next) = (config.faulty_max() + 1, state.sequence());
@@ -144,13 +144,13 @@ impl Synchronizer {
         members: &Membership,
         ctx: &mut Step<'_>,
     ) {
-        let lacks_leader = !state.is_in_view() || !state.is_leader() && is_leader_late;
+        let has_no_leader = !state.is_in_view() || !state.is_leader() && is_leader_late;
         let window = members.activity_ticks();
-        if lacks_leader || self.requested_at.is_none_or(|at| ctx.now >= at + window / 2) {
+        if has_no_leader || self.requested_at.is_none_or(|at| ctx.now >= at + window / 2) {
             self.request_states(members, ctx);
         }
         // No message informs a member that it was removed, or that its join block has outdated ids.
         let is_isolated = members.summary(ctx.now).active.len() < members.config().quorum();
-        self.is_scheduled |= is_isolated && ctx.now > window.min(RESPONSE_TICKS) || state.lacks_blocks;
+        self.is_scheduled |= is_isolated && ctx.now > window.min(RESPONSE_TICKS) || state.is_missing_blocks;
     }
 }

@@ -31,7 +31,7 @@ impl Verifier {
         self.running += 1;
         self.pending = Some(proposal.clone());
         let token = self.token;
-        ctx.push(Action::Judge {
+        ctx.push(Action::Validate {
             token,
             proposal,
             expected,

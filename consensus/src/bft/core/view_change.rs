@@ -130,10 +130,10 @@ impl ViewChanger {
     ) {
         let config = members.config();
         let has_cause = self.has_cause(state, complaints, config, ctx);
-        let is_alone = self.later_requests(config, ctx.now).count() == 0;
+        let is_only_requester = self.later_requests(config, ctx.now).count() == 0;
         if has_cause && !self.is_requesting {
             self.request_next_view(members, ctx);
-        } else if !has_cause && self.is_requesting && state.is_in_view() && is_alone {
+        } else if !has_cause && self.is_requesting && state.is_in_view() && is_only_requester {
             // No member can have left the view because of this request: a member that leaves returns only in a later
             // view.
             self.stop_waiting();

@@ -48,10 +48,10 @@ impl Checks {
         }
     }
 
-    pub(super) fn judge(&self, token: u64, proposal: Proposal, expected: ExpectedBlock, members: Members) {
-        let result = judge(Arc::clone(&self.support), proposal, expected, members);
+    pub(super) fn validate(&self, token: u64, proposal: Proposal, expected: ExpectedBlock, members: Members) {
+        let result = validate(Arc::clone(&self.support), proposal, expected, members);
         let result = result.map(|result| result.map_err(|error| error.to_string()));
-        let event = result.map(move |result| Event::Judged { token, result });
+        let event = result.map(move |result| Event::Validated { token, result });
         self.proposals.push(event.boxed());
     }
 
@@ -92,7 +92,7 @@ impl Checks {
     }
 }
 
-async fn judge(
+async fn validate(
     support: Arc<dyn ConsenterSupport>,
     proposal: Proposal,
     expected: ExpectedBlock,

@@ -28,7 +28,7 @@ impl Driver {
             self.io.stopwatch.pending(self.core.load().pending > 0);
             self.io.stopwatch.settled();
         } else {
-            self.io.stopwatch.cuts_nothing();
+            self.io.stopwatch.reset_cut_times();
         }
     }
 
@@ -40,11 +40,13 @@ impl Driver {
                 self.io.transport.set_peers(peers);
                 self.io.has_changed = true;
             }
-            Action::Judge {
+            Action::Validate {
                 token,
                 proposal,
                 expected,
-            } => self.checks.judge(token, proposal, expected, self.core.members()),
+            } => self
+                .checks
+                .validate(token, proposal, expected, self.core.members()),
             Action::WriteBlock {
                 number,
                 block,
@@ -64,7 +66,7 @@ impl Driver {
     fn persist(&mut self, number: u64, mut write: LogWrite) {
         claim_log(&mut self.new_log, &mut write);
         self.proposed_at.get_or_insert_with(Instant::now);
-        self.io.stopwatch.write_began(number, std::iter::empty(), false);
+        self.io.stopwatch.write_started(number, std::iter::empty(), false);
         self.io.write_log(number, write);
     }
 

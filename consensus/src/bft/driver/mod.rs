@@ -37,7 +37,7 @@ use super::chain::BftProtocol;
 use super::core::{Action, BftCore, Event, TICK};
 use super::notices::Notices;
 use super::request::{CreatorCache, Request, RequestId};
-use crate::batch_timer::asked_to_halt;
+use crate::batch_timer::halt_requested;
 use crate::chain::{Ended, Submission};
 use crate::cluster_driver::{ClusterDriver, DriverIo};
 use crate::lifecycle::DriverExit;
@@ -145,7 +145,7 @@ impl Driver {
     fn checked(&mut self, event: Result<Event, CheckError>) {
         match event {
             Ok(event) => {
-                if let Event::Judged { result, .. } = &event
+                if let Event::Validated { result, .. } = &event
                     && let Err(reason) = result
                 {
                     self.notices.invalid_entry(reason);
@@ -199,7 +199,7 @@ impl ClusterDriver for Driver {
         let has_received = std::mem::take(&mut self.has_received);
         tokio::select! {
             biased; // durable writes before new input, and ticks before messages
-            () = asked_to_halt(&mut self.io.halt), if !self.io.is_halting => {
+            () = halt_requested(&mut self.io.halt), if !self.io.is_halting => {
                 self.io.begin_halt();
                 self.step(Event::Halt);
             }
@@ -269,7 +269,7 @@ impl ClusterDriver for Driver {
     }
 
     fn log_saved(&self, count: usize, when: &str) {
-        self.notices.left(count, when);
+        self.notices.log_saved(count, when);
     }
 
     fn close_inbox(&self, _exit: &DriverExit) -> bool {

@@ -11,7 +11,7 @@ use crate::bft::fields::{has_fields_up_to, inner};
 const PARTS_MAX: usize = 1024;
 
 /// Truncates a digest to the length of a valid one.
-fn short(digest: &str) -> String {
+fn truncated(digest: &str) -> String {
     digest.chars().take(64).collect()
 }
 
@@ -24,7 +24,7 @@ pub(super) fn describe(payload: &Bytes) -> String {
         return "<unreadable>".to_owned();
     };
     let vote =
-        |kind, view, seq, digest| format!("{kind}:{{view:{view} seq:{seq} digest:{:?}}}", short(digest));
+        |kind, view, seq, digest| format!("{kind}:{{view:{view} seq:{seq} digest:{:?}}}", truncated(digest));
     match &content {
         Content::PrePrepare(message) => {
             let bytes = message.proposal.as_ref().map_or(0, |one| one.payload.len());

@@ -163,9 +163,9 @@ fn pieces(text: &str) -> Vec<String> {
 
 fn fits(text: &str, line: &str) -> bool {
     let mut rest = line;
-    for (place, piece) in pieces(text).iter().enumerate() {
+    for (index, piece) in pieces(text).iter().enumerate() {
         match rest.find(piece) {
-            Some(at) if place > 0 || at == 0 => rest = &rest[at + piece.len()..],
+            Some(at) if index > 0 || at == 0 => rest = &rest[at + piece.len()..],
             _ => return false,
         }
     }
@@ -194,18 +194,18 @@ fn specified_messages_are_logged_with_correct_logger_and_level() {
     let mut texts = 0;
     for row in section.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<_> = row.split(" | ").collect();
-        let place = format!("{} ", cells[1]);
+        let location = format!("{} ", cells[1]);
         // Messages specified for a whole logger hierarchy come from config validation.
-        if !place.contains(char::is_lowercase) {
+        if !location.contains(char::is_lowercase) {
             continue;
         }
         for text in cells[0].split('`').skip(1).step_by(2) {
             texts += 1;
-            let log_lines = lines.iter().filter_map(|line| line.strip_prefix(&place));
+            let log_lines = lines.iter().filter_map(|line| line.strip_prefix(&location));
             let mut log_lines = log_lines.filter(|line| line.ends_with(" channel=ch1"));
             assert!(
                 log_lines.any(|line| fits(text, line)),
-                "no {place}{text} in {lines:#?}"
+                "no {location}{text} in {lines:#?}"
             );
         }
     }

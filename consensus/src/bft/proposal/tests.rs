@@ -16,13 +16,13 @@ fn unsigned_metadata_does_not_change_decision() {
         let path = format!("chain/bft-four/o1-00{number}.block");
         Block::decode(crate::testing::vector(&path)).unwrap()
     };
-    let mut chain = ChainVerifier::of(None);
+    let mut chain = ChainVerifier::for_channel(None);
     chain.check(&SealedBlock::seal(&read(0)).unwrap()).unwrap();
     let (original, mut altered) = (read(1), read(1));
     altered.metadata.as_mut().unwrap().metadata[2] = Bytes::from_static(&[1]);
 
     let is_stored = chain.check(&SealedBlock::seal(&altered).unwrap()).is_ok();
-    let proposal = |block| Decision::of_block(block, ConfigSeq(0)).unwrap().proposal;
+    let proposal = |block| Decision::from_block(block, ConfigSeq(0)).unwrap().proposal;
     assert!(
         !is_stored || proposal(&altered) == proposal(&original),
         "the altered block verifies, and gives another last decision"
@@ -76,7 +76,7 @@ fn verified_block_converts_to_decision() {
         let path = format!("chain/bft-four/o1-00{number}.block");
         Block::decode(crate::testing::vector(&path)).unwrap()
     };
-    let mut chain = ChainVerifier::of(None);
+    let mut chain = ChainVerifier::for_channel(None);
     chain.check(&SealedBlock::seal(&read(0)).unwrap()).unwrap();
     let mut altered = read(1);
     let mut slot = block::metadata(&altered, SLOT_SIGNATURES).unwrap();
@@ -92,7 +92,7 @@ fn verified_block_converts_to_decision() {
     altered.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = slot.encode_to_vec().into();
 
     let is_stored = chain.check(&SealedBlock::seal(&altered).unwrap()).is_ok();
-    let unreadable = Decision::of_block(&altered, ConfigSeq(0)).err();
+    let unreadable = Decision::from_block(&altered, ConfigSeq(0)).err();
     assert!(
         !is_stored || unreadable.is_none(),
         "the altered block verifies, but no chain can start on it: {unreadable:?}"
@@ -161,7 +161,7 @@ fn non_canonical_encodings_are_rejected() {
 fn decision_round_trips_through_block() {
     let decision = decide(&genesis(), "a", &[3, 1, 2]);
     let block = into_block(&decision.proposal, &decision.signatures).unwrap();
-    assert_eq!(Decision::of_block(&block, ConfigSeq(0)).unwrap(), decision);
+    assert_eq!(Decision::from_block(&block, ConfigSeq(0)).unwrap(), decision);
     let damaged = Signature {
         msg: Bytes::from_static(b"?"),
         ..sign(&decision.proposal, 1)
@@ -185,6 +185,6 @@ fn block_signed_by_one_orderer_has_no_view_metadata() {
         ..block::metadata(&honest, SLOT_SIGNATURES).unwrap()
     };
     forged.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = slot.encode_to_vec().into();
-    let proposal = |block| Decision::of_block(block, ConfigSeq(1)).unwrap().proposal;
+    let proposal = |block| Decision::from_block(block, ConfigSeq(1)).unwrap().proposal;
     assert_eq!(proposal(&forged), proposal(&honest));
 }

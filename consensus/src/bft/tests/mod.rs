@@ -166,11 +166,11 @@ async fn member_with_truncated_log_is_silent_until_later_decisions() {
     world.stop(4).await;
     world.cut_log(4);
     world.start(4);
-    let trouble = || world.chain(4).status().cluster?.trouble;
-    let advice = until("the reason of its silence", trouble).await;
+    let problem = || world.chain(4).status().cluster?.trouble;
+    let advice = until("the reason of its silence", problem).await;
     assert!(advice.contains("earlier votes may have been lost"), "{advice}");
     for round in 0..500 {
-        if trouble().is_none() {
+        if problem().is_none() {
             return;
         }
         submit(&world, 1, vec![format!("j {round}")]).await;

@@ -53,8 +53,8 @@ async fn wiped_member_is_silent_across_restarts_until_vouched_for() {
     world.wipe(4);
     for _ in 0..2 {
         world.start(4);
-        let trouble = || world.chain(4).status().cluster?.trouble;
-        let advice = until("its silence", trouble).await;
+        let problem = || world.chain(4).status().cluster?.trouble;
+        let advice = until("its silence", problem).await;
         assert!(advice.contains("accept-copy"), "{advice}");
         world.stop(4).await;
     }

@@ -175,7 +175,7 @@ pub enum Notice {
         voters: Vec<ConsenterId>,
     },
     /// Pending envelopes of the previous run are being ordered.
-    TakenUp {
+    Restored {
         waiting: usize,
     },
     /// `Suspecting our own eviction from the channel for 10.0s`.
@@ -206,7 +206,7 @@ pub enum Notice {
         number: BlockNumber,
         kind: String,
     },
-    CheckpointMade {
+    CheckpointCreated {
         block: BlockNumber,
     },
 }

@@ -49,15 +49,15 @@ impl ActiveList {
     }
 
     /// Returns whether to send the list in this tick. The list is sent when it is stable and has either changed or was
-    /// last sent `pause` ticks ago. It is resent because a follower loses it on restart.
-    fn is_due(&mut self, list: Vec<ConsenterId>, now: u64, pause: u64) -> bool {
+    /// last sent `interval` ticks ago. It is resent because a follower loses it on restart.
+    fn is_due(&mut self, list: Vec<ConsenterId>, now: u64, interval: u64) -> bool {
         if list != self.now {
             self.now = list;
             self.stable = 0;
             return false;
         }
         self.stable += 1;
-        let is_due = self.now != self.sent || now - self.sent_at >= pause;
+        let is_due = self.now != self.sent || now - self.sent_at >= interval;
         if self.stable < STABLE_TICKS || !is_due {
             return false;
         }
@@ -99,7 +99,7 @@ impl ActiveList {
             }
             return self.metadata_once(outgoing.to);
         }
-        if outgoing.asks_for_vote && tracker.needs_new_members(view, seen) {
+        if outgoing.is_vote_request && tracker.needs_new_members(view, seen) {
             return Self::encode(view, seen, &tracker.recently_active(view));
         }
         Bytes::new()
@@ -123,8 +123,8 @@ impl ActiveList {
         if !view.node.leads() {
             return;
         }
-        let (list, pause) = (tracker.recently_active(view), view.clock.election);
-        if self.is_due(list.clone(), view.clock.now, pause) {
+        let (list, interval) = (tracker.recently_active(view), view.clock.election);
+        if self.is_due(list.clone(), view.clock.now, interval) {
             seen.mark_later_ids_new(view);
             self.refresh_metadata(view, seen);
             ctx.notice(Notice::ActiveNodes(list));
@@ -155,7 +155,7 @@ impl ActiveList {
         let active: Vec<_> = active.into_iter().map(ConsenterId).collect();
         let own = view.node.id();
         for id in active.iter().filter(|id| **id != own) {
-            seen.see(*id);
+            seen.mark_seen(*id);
         }
         if self.take(&active) {
             ctx.notice(Notice::ActiveNodesReceived(active));

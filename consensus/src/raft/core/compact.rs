@@ -1,7 +1,7 @@
 //! Checkpoints and log compaction.
 
 use super::apply::{ApplyState, OpenWrite};
-use super::event::ConfigInForce;
+use super::event::ActiveConfig;
 use crate::raft::node::Node;
 use crate::raft::node::window::Window;
 use crate::wal::{Checkpoint, LogWrite, MembersAt};
@@ -29,7 +29,7 @@ impl Checkpoints {
         written: OpenWrite,
         node: &mut Node,
         apply: &ApplyState,
-        config: &ConfigInForce,
+        config: &ActiveConfig,
     ) -> Option<LogWrite> {
         let OpenWrite {
             number,

@@ -48,7 +48,7 @@ impl ConfigFacts {
             is_raft,
             writes_consensus_type: update
                 .as_ref()
-                .is_some_and(|update| writes_it(update).unwrap_or(false)),
+                .is_some_and(|update| update_writes_consensus_type(update).unwrap_or(false)),
             consenters: read.map(|metadata| metadata.consenters),
             update: update
                 .map(|update| update.encode_to_vec().into())
@@ -68,7 +68,7 @@ fn value(groups: &BTreeMap<String, ConfigGroup>) -> Option<&ConfigValue> {
 
 /// Whether the update writes `ConsensusType`. A value counts as written only if its version differs from its version in
 /// the read set.
-fn writes_it(update: &Envelope) -> Option<bool> {
+fn update_writes_consensus_type(update: &Envelope) -> Option<bool> {
     let payload = Payload::decode(update.payload.clone()).ok()?;
     let update = ConfigUpdateEnvelope::decode(payload.data).ok()?.config_update;
     let update = ConfigUpdate::decode(update).ok()?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use protos::{ConfigSeq, Envelope};
 
 use super::apply::ApplyState;
-use super::event::ConfigInForce;
+use super::event::ActiveConfig;
 use super::member::Membership;
 use super::persist::LogWrites;
 use super::{Action, Notice};
@@ -30,12 +30,12 @@ pub(super) struct Clock {
 
 impl Clock {
     /// Converts to ticks, rounded up.
-    pub(super) fn ticks_of(&self, time: Duration) -> u64 {
+    pub(super) fn to_ticks(&self, time: Duration) -> u64 {
         let ticks = time.as_nanos().div_ceil(self.tick.as_nanos().max(1));
         u64::try_from(ticks).unwrap_or(u64::MAX)
     }
 
-    pub(super) fn time_of(&self, ticks: u64) -> Duration {
+    pub(super) fn to_duration(&self, ticks: u64) -> Duration {
         self.tick.saturating_mul(u32::try_from(ticks).unwrap_or(u32::MAX))
     }
 }
@@ -82,7 +82,7 @@ pub(super) struct View<'a> {
     pub(super) node: &'a Node,
     pub(super) log: &'a LogWrites,
     pub(super) apply: &'a ApplyState,
-    pub(super) config: &'a ConfigInForce,
+    pub(super) config: &'a ActiveConfig,
     pub(super) members: &'a Membership,
 }
 

@@ -37,7 +37,7 @@ pub enum Event {
         to: ConsenterId,
         /// The peer deduplicates forwarded envelopes by [`ForwardMark`](crate::transport::ForwardMark). Other
         /// implementations do not.
-        takes_marks: bool,
+        supports_marks: bool,
     },
     /// Forwarded envelopes that were not sent, because there is no stream or its queue is full.
     Unsent {
@@ -63,7 +63,7 @@ pub enum Event {
         /// The oldest block not reported yet.
         number: BlockNumber,
         /// The new config.
-        config: ConfigInForce,
+        config: ActiveConfig,
     },
     /// A block fetched by [`Action::CatchUp`](super::Action::CatchUp). Reported in order before `CaughtUp`, from
     /// [`RaftCore::unseen_from`](super::RaftCore::unseen_from) on.
@@ -79,7 +79,7 @@ pub enum Event {
     CaughtUp {
         tip: Tip,
         /// The new config.
-        config: ConfigInForce,
+        config: ActiveConfig,
     },
     /// Like `CaughtUp`, but the channel has changed to another consensus type.
     CaughtUpToOtherType,
@@ -124,7 +124,7 @@ pub struct Candidate {
 
 /// The parts of the current config that a chain uses.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ConfigInForce {
+pub struct ActiveConfig {
     pub sequence: ConfigSeq,
     pub batch: BatchConfig,
     /// In configured order.
@@ -180,7 +180,7 @@ pub struct Start {
     /// Unique for each core of this node.
     pub incarnation: u64,
     pub tip: Tip,
-    pub config: ConfigInForce,
+    pub config: ActiveConfig,
     pub log: LogState,
     /// Set if the log belongs to a channel that was removed from this node.
     pub origin: Option<Origin>,

@@ -27,7 +27,7 @@ use crate::raft::error::StateError;
 pub(super) struct Eviction {
     /// Ticks without a leader after which the member suspects eviction.
     suspicion_after: u64,
-    asked_at: Option<u64>,
+    fetched_at: Option<u64>,
     /// Tick of the last config fetch that was not triggered by eviction suspicion.
     refreshed_at: Option<u64>,
     /// The newest config does not list this member. From then on, the member ignores all messages and writes nothing.
@@ -42,7 +42,7 @@ impl Eviction {
     pub(super) fn new(suspicion_after: u64, election_ticks: u64) -> Self {
         Self {
             suspicion_after: suspicion_after.max(2 * election_ticks),
-            asked_at: None,
+            fetched_at: None,
             refreshed_at: None,
             is_evicted: false,
             ends_at: None,
@@ -54,12 +54,12 @@ impl Eviction {
         self.is_evicted
     }
 
-    /// Returns whether to fetch the newest config now. The fetch is repeated after `pause` ticks.
-    pub(super) fn asks(&mut self, now: u64, leaderless: u64, pause: u64) -> bool {
-        let has_asked = self.asked_at.is_some_and(|at| now - at < pause);
-        let is_due = !self.is_evicted && !has_asked && leaderless >= self.suspicion_after;
+    /// Returns whether to fetch the newest config now. The fetch is repeated after `interval` ticks.
+    pub(super) fn should_fetch(&mut self, now: u64, leaderless: u64, interval: u64) -> bool {
+        let fetched_recently = self.fetched_at.is_some_and(|at| now - at < interval);
+        let is_due = !self.is_evicted && !fetched_recently && leaderless >= self.suspicion_after;
         if is_due {
-            self.asked_at = Some(now);
+            self.fetched_at = Some(now);
         }
         is_due
     }
@@ -78,11 +78,11 @@ impl Eviction {
             return Some(Ended::OtherType);
         } else if !view.is_listed() && leaderless >= wait_ticks {
             return Some(Ended::NotMember);
-        } else if self.asks(now, leaderless, wait_ticks) {
-            let leaderless = view.clock.time_of(leaderless);
+        } else if self.should_fetch(now, leaderless, wait_ticks) {
+            let leaderless = view.clock.to_duration(leaderless);
             ctx.notice(Notice::SuspectingEviction { leaderless });
             ctx.push(Action::FetchNewestConfig);
-        } else if voting.lacks_log() {
+        } else if voting.is_missing_log() {
             self.refresh_config(view, tracker, view.clock.election, ctx);
         } else if leaderless >= 2 * wait_ticks {
             self.refresh_config(view, tracker, 2 * wait_ticks, ctx);
@@ -132,7 +132,7 @@ impl Eviction {
                 }
                 return true;
             }
-            Ok(_) if !is_suspecting && !voting.lacks_log() => {}
+            Ok(_) if !is_suspecting && !voting.is_missing_log() => {}
             // The responding orderer may lag behind this member.
             Ok(_) if number <= view.apply.tip().number => {}
             Ok(_) if view.apply.is_busy() => {} // retried later

@@ -81,7 +81,7 @@ impl RaftCore {
                 }
             }
             Err(Refusal::Lost { commit, last }) => {
-                self.lose(with_remedy(&LogLoss::BehindLeader { commit, last }), ctx);
+                self.record_loss(with_remedy(&LogLoss::BehindLeader { commit, last }), ctx);
             }
             // Ids are never reused, so a higher id is newer than this member's id.
             Err(Refusal::WrongAddressee { to, own }) if to > own => {
@@ -107,11 +107,12 @@ impl RaftCore {
     fn may_step(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) -> bool {
         match incoming.class {
             MessageClass::Append | MessageClass::Heartbeat | MessageClass::Snapshot => {
-                let is_room = incoming.class == MessageClass::Heartbeat || self.apply.backlog() < BACKLOG_MAX;
-                if is_room {
+                let has_capacity =
+                    incoming.class == MessageClass::Heartbeat || self.apply.backlog() < BACKLOG_MAX;
+                if has_capacity {
                     self.learn_votes_from(incoming, ctx);
                 }
-                is_room
+                has_capacity
             }
             // A member that may have forgotten a vote must not vote.
             MessageClass::VoteRequest => {
@@ -158,7 +159,7 @@ impl RaftCore {
                     self.active
                         .metadata_for(view!(self), &self.seen, &mut self.tracker, &outgoing)
                 }
-                RunState::Losing { .. } | RunState::Ended(_) | RunState::Failed => Bytes::new(),
+                RunState::RecordingLoss { .. } | RunState::Ended(_) | RunState::Failed => Bytes::new(),
             };
             ctx.push(Action::Send {
                 to: outgoing.to,

@@ -16,7 +16,7 @@ use protos::{ConfigSeq, ConsenterId, Envelope};
 use super::apply::{ApplyState, Link};
 use super::config_facts::ConfigFacts;
 use super::context::{Clock, StepContext, View, view};
-use super::event::ConfigInForce;
+use super::event::ActiveConfig;
 use super::member::Membership;
 use super::peer_tracker::PeerTracker;
 use super::pending::{Arrival, PendingQueue};
@@ -70,7 +70,7 @@ struct LeaderState {
     /// Index of the config block or membership change that is not applied yet.
     change_at: Option<u64>,
     /// The last number accepted from each run of each sender.
-    taken: BTreeMap<(ConsenterId, u64), u64>,
+    last_accepted: BTreeMap<(ConsenterId, u64), u64>,
     timer: Option<TimerToken>,
     /// The batch timer expired, and the batch is not proposed yet.
     is_overdue: bool,
@@ -88,7 +88,7 @@ impl LeaderState {
             link,
             proposed: VecDeque::new(),
             change_at: None,
-            taken: BTreeMap::new(),
+            last_accepted: BTreeMap::new(),
             timer: None,
             is_overdue: false,
             transfer_at: None,
@@ -97,14 +97,14 @@ impl LeaderState {
 
     /// Accepts each number once, in order. An empty envelope skips all numbers up to and including its own. A sender
     /// with an outdated id was removed and re-added; it retransmits after catching up.
-    fn takes(&mut self, from: ConsenterId, mark: ForwardMark, is_empty: bool) -> bool {
+    fn accept_mark(&mut self, from: ConsenterId, mark: ForwardMark, is_empty: bool) -> bool {
         let key = (from, mark.incarnation);
-        let runs = self.taken.range((from, 0)..=(from, u64::MAX)).count();
+        let runs = self.last_accepted.range((from, 0)..=(from, u64::MAX)).count();
         let is_outdated = mark.term != self.term || mark.sender.is_some_and(|id| id != from);
-        if is_outdated || (runs >= RUNS_MAX && !self.taken.contains_key(&key)) {
+        if is_outdated || (runs >= RUNS_MAX && !self.last_accepted.contains_key(&key)) {
             return false;
         }
-        let last = self.taken.entry(key).or_default();
+        let last = self.last_accepted.entry(key).or_default();
         if is_empty {
             *last = mark.number.max(*last);
             return false;
@@ -187,8 +187,8 @@ impl Leadership {
         let Some(leading) = &mut self.leading else {
             return;
         };
-        if leading.takes(from, mark, submission.envelope.entry().is_empty()) {
-            let place = if view.members.ids().contains(&from) {
+        if leading.accept_mark(from, mark, submission.envelope.entry().is_empty()) {
+            let position = if view.members.ids().contains(&from) {
                 leading.queue.len()
             } else {
                 first_config(&leading.queue)
@@ -199,7 +199,7 @@ impl Leadership {
                 config_seq: submission.config_seq,
                 own: None,
             };
-            leading.queue.insert(place, queued);
+            leading.queue.insert(position, queued);
         }
     }
 
@@ -238,7 +238,7 @@ pub(super) struct Proposer<'a> {
     pub(super) clock: &'a Clock,
     pub(super) log: &'a LogWrites,
     pub(super) apply: &'a ApplyState,
-    pub(super) config: &'a ConfigInForce,
+    pub(super) config: &'a ActiveConfig,
     pub(super) members: &'a Membership,
     /// Maximum number of proposed but uncommitted blocks.
     pub(super) inflight_max: usize,
@@ -319,7 +319,7 @@ impl Proposer<'_> {
                 }
                 return;
             };
-            if let Some(own) = queued.own.and_then(|place| self.pending.get(place)) {
+            if let Some(own) = queued.own.and_then(|slot| self.pending.get(slot)) {
                 queued.envelope = own.envelope.clone();
                 queued.config_seq = own.config_seq;
             }
@@ -336,7 +336,7 @@ impl Proposer<'_> {
     }
 
     fn drop_queued(&mut self, queued: &QueuedEnvelope, reason: String, ctx: &mut StepContext<'_>) {
-        if let Some(waiting) = queued.own.and_then(|place| self.pending.remove(place)) {
+        if let Some(waiting) = queued.own.and_then(|slot| self.pending.remove(slot)) {
             self.pending.drop_all(&[waiting.ticket], reason, ctx);
         } // otherwise the envelope's owner revalidates it too
     }
@@ -413,8 +413,8 @@ impl Proposer<'_> {
             return false;
         }
         let now = self.clock.now;
-        let pause = self.clock.election;
-        if leading.transfer_at.is_none_or(|at| now >= at + pause) && self.node.transferee().is_none() {
+        let interval = self.clock.election;
+        if leading.transfer_at.is_none_or(|at| now >= at + interval) && self.node.transferee().is_none() {
             leading.transfer_at = Some(now);
             self.leadership.transfers += 1;
             if let Some(to) = self.tracker.successor(view!(self)) {
@@ -461,13 +461,13 @@ mod tests {
             own: None,
         };
         let (normal, config) = (SubmissionKind::Normal, SubmissionKind::Config);
-        for (kinds, place) in [
+        for (kinds, position) in [
             (&[][..], 0),
             (&[normal, normal], 2),
             (&[normal, config, normal, config], 1),
         ] {
             let queue = kinds.iter().copied().map(queued).collect();
-            assert_eq!(first_config(&queue), place, "{kinds:?}");
+            assert_eq!(first_config(&queue), position, "{kinds:?}");
         }
     }
 }

@@ -5,7 +5,7 @@ use protos::wire::common::Block;
 
 use super::apply::{ApplyItem, OpenWrite, config_facts};
 use super::context::{StepContext, view};
-use super::event::{ConfigInForce, Tip};
+use super::event::{ActiveConfig, Tip};
 use super::member::Membership;
 use super::voting::VotingStatus;
 use super::{Notice, RaftCore};
@@ -89,7 +89,7 @@ impl RaftCore {
     pub(super) fn config_applied(
         &mut self,
         number: BlockNumber,
-        config: &ConfigInForce,
+        config: &ActiveConfig,
         ctx: &mut StepContext<'_>,
     ) {
         let open = self.apply.close_config(number, &mut self.members);
@@ -116,7 +116,7 @@ impl RaftCore {
             .count_block(open, &mut self.node, &self.apply, &self.config)
         {
             self.persist(write, ctx);
-            ctx.notice(Notice::CheckpointMade { block });
+            ctx.notice(Notice::CheckpointCreated { block });
         }
     }
 
@@ -130,7 +130,7 @@ impl RaftCore {
     }
 
     /// Applies a new config.
-    fn adopt(&mut self, config: &ConfigInForce, ctx: &mut StepContext<'_>) {
+    fn adopt(&mut self, config: &ActiveConfig, ctx: &mut StepContext<'_>) {
         let moved = config.sequence > self.config.sequence;
         self.config.sequence = config.sequence;
         self.config.batch = config.batch;
@@ -228,7 +228,7 @@ impl RaftCore {
     }
 
     /// Handles the end of fetching.
-    pub(super) fn caught_up(&mut self, tip: &Tip, config: &ConfigInForce, ctx: &mut StepContext<'_>) {
+    pub(super) fn caught_up(&mut self, tip: &Tip, config: &ActiveConfig, ctx: &mut StepContext<'_>) {
         if !self.apply.catch_up.finish() {
             return; // no fetch was requested
         }

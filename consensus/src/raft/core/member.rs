@@ -45,7 +45,7 @@ impl Membership {
     }
 
     /// Metadata of a block of normal envelopes from the entry at `index`.
-    pub(super) fn of_block(&mut self, index: u64) -> ConsenterMetadata {
+    pub(super) fn block_metadata(&mut self, index: u64) -> ConsenterMetadata {
         self.raft_index = index;
         self.metadata()
     }
@@ -75,13 +75,13 @@ impl Membership {
             _ => None,
         };
         let mut next = self.next_id;
-        let id_of = |(place, consenter): (usize, &Consenter)| {
+        let id_of = |(position, consenter): (usize, &Consenter)| {
             let old = self
                 .consenters
                 .iter()
                 .position(|old| old.client_tls_cert == consenter.client_tls_cert);
             let kept = old.and_then(|old| self.ids.get(old).copied());
-            let rotated = rotated.filter(|(index, _)| *index == place).map(|(_, id)| id);
+            let rotated = rotated.filter(|(index, _)| *index == position).map(|(_, id)| id);
             kept.or(rotated).unwrap_or_else(|| {
                 next += 1;
                 ConsenterId(next - 1)

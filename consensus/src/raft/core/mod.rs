@@ -61,7 +61,7 @@ mod tests;
 mod voting;
 
 pub use action::{Action, Notice};
-pub use event::{Candidate, ConfigInForce, Event, Origin, Start, Tip};
+pub use event::{ActiveConfig, Candidate, Event, Origin, Start, Tip};
 pub use open::OpenError;
 pub(super) use resume::find_loss;
 pub use status::Intake;
@@ -103,7 +103,7 @@ pub struct RaftCore {
     log: LogWrites,
     checkpoints: Checkpoints,
     apply: ApplyState,
-    config: ConfigInForce,
+    config: ActiveConfig,
     /// Members of `config`.
     members: Membership,
     tracker: PeerTracker,
@@ -127,13 +127,13 @@ impl RaftCore {
                 self.take(event, ctx);
                 self.settle(ctx);
             }
-            RunState::Losing { .. } => self.take_while_losing(&event, ctx),
+            RunState::RecordingLoss { .. } => self.handle_while_recording_loss(&event, ctx),
             RunState::Ended(_) | RunState::Failed => {}
         }
     }
 
     /// After a log loss, the core stops once the loss is persisted or a halt times out.
-    fn take_while_losing(&mut self, event: &Event, ctx: &mut StepContext<'_>) {
+    fn handle_while_recording_loss(&mut self, event: &Event, ctx: &mut StepContext<'_>) {
         match event {
             Event::Persisted { number } => {
                 self.log.note_durable(*number);
@@ -153,9 +153,9 @@ impl RaftCore {
             Event::Tick => self.tick(ctx),
             Event::Submitted { ticket, submission } => self.submitted(ticket, submission, ctx),
             Event::Received { from, message } => self.received(from, message, ctx),
-            Event::SubmitStreamOpened { to, takes_marks } => {
+            Event::SubmitStreamOpened { to, supports_marks } => {
                 self.forwarding
-                    .stream_opened(view!(self), &self.pending, to, takes_marks, ctx);
+                    .stream_opened(view!(self), &self.pending, to, supports_marks, ctx);
             }
             Event::Unsent { to, numbers } => self.forwarding.unsent(view!(self), to, &numbers),
             Event::Unreachable { to } => self.node.unreachable(to),
@@ -257,7 +257,7 @@ impl RaftCore {
         if !self.state.is_active() {
             return;
         }
-        if self.tracker.drops_old(self.clock.now) {
+        if self.tracker.old_certificates_expire(self.clock.now) {
             self.set_peers(ctx);
         }
         // Voters without a log read a candidate's config from its ledger (`candidates`).
@@ -282,7 +282,10 @@ impl RaftCore {
         if self.voting.is_first_leader() {
             return self.clock.now.is_multiple_of(2 * self.clock.heartbeat);
         }
-        self.node.leader().is_none() && self.tracker.should_ask_new_members(view!(self), &self.seen)
+        self.node.leader().is_none()
+            && self
+                .tracker
+                .should_campaign_with_new_members(view!(self), &self.seen)
     }
 
     /// A single member elects itself immediately.

@@ -74,7 +74,7 @@ pub(super) struct InitialState {
 
 pub(super) fn begin(start: &Start, settings: &Settings) -> Result<InitialState, OpenError> {
     match match_log(start) {
-        LogMatch::SameChain => begin_here(start, settings),
+        LogMatch::SameChain => fresh_state(start, settings),
         LogMatch::Unknown => fresh(
             start,
             settings,
@@ -93,7 +93,7 @@ fn status_without_log(start: &Start) -> VotingStatus {
     }
 }
 
-fn begin_here(start: &Start, settings: &Settings) -> Result<InitialState, OpenError> {
+fn fresh_state(start: &Start, settings: &Settings) -> Result<InitialState, OpenError> {
     let log = &start.log;
     match &log.identity {
         Some(identity) if identity.id == start.id => {
@@ -157,7 +157,7 @@ impl RaftCore {
         let seen = if initial.is_foreign {
             SeenMembers::default()
         } else {
-            SeenMembers::of(&start.log)
+            SeenMembers::from_log(&start.log)
         };
         let clock = Clock {
             now: 0,
@@ -165,12 +165,12 @@ impl RaftCore {
             election: settings.election_ticks as u64,
             heartbeat: settings.heartbeat_ticks as u64,
         };
-        let suspicion_after = clock.ticks_of(start.eviction_suspicion);
+        let suspicion_after = clock.to_ticks(start.eviction_suspicion);
         let mut core = Self {
             channel: start.channel,
             settings,
             state: RunState::Running,
-            halt: HaltProgress::new(clock.ticks_of(start.halt_time)),
+            halt: HaltProgress::new(clock.to_ticks(start.halt_time)),
             eviction: Eviction::new(suspicion_after, clock.election),
             seen,
             checkpoints: Checkpoints::default(),
@@ -196,7 +196,7 @@ impl RaftCore {
         };
         core.begin_actions(initial.lost, ctx);
         core.offer_state();
-        core.note_return(was_retired, ctx);
+        core.clear_retirement(was_retired, ctx);
         if is_lost {
             core.discard_saved(&left, ctx);
         } else if is_other_id {
@@ -214,7 +214,7 @@ impl RaftCore {
         let voters = self.node.voters().to_vec();
         self.node.window_mut().set_voters(&voters);
         if let Some(reason) = lost {
-            return self.lose(reason, ctx);
+            return self.record_loss(reason, ctx);
         }
         match self.voting.status() {
             VotingStatus::CheckingIfNew => ctx.push(Action::CheckIfNew),
@@ -299,16 +299,16 @@ impl RaftCore {
         self.voting
             .resume(VotingStatus::CheckingIfRemoved, identity.clone());
         if let Some(reason) = identity.lost.clone() {
-            return self.lose(reason, ctx);
+            return self.record_loss(reason, ctx);
         }
         match resume(&start, &identity, &self.settings) {
             Ok(initial) => self.resume_log(initial, &start, ctx),
-            Err(error) => self.lose(with_remedy(&error), ctx),
+            Err(error) => self.record_loss(with_remedy(&error), ctx),
         }
     }
 
     /// Removes the record that the channel was removed from this node.
-    fn note_return(&mut self, was_retired: bool, ctx: &mut StepContext<'_>) {
+    fn clear_retirement(&mut self, was_retired: bool, ctx: &mut StepContext<'_>) {
         if was_retired && !self.log.is_foreign() {
             let write = LogWrite {
                 returns: true,
@@ -320,13 +320,13 @@ impl RaftCore {
 
     fn resume_log(&mut self, initial: InitialState, start: &super::Start, ctx: &mut StepContext<'_>) {
         if let Some(reason) = initial.lost {
-            return self.lose(reason, ctx);
+            return self.record_loss(reason, ctx);
         }
         let voters = initial.node.voters().to_vec();
         self.node = initial.node;
         self.node.window_mut().set_voters(&voters);
         self.voting.resume(initial.status, self.voting.identity().clone());
-        self.seen = SeenMembers::of(&start.log);
+        self.seen = SeenMembers::from_log(&start.log);
         self.log.resume(initial.hard_state);
         self.apply.resume(initial.applied, initial.block, initial.item);
         let write = LogWrite {
@@ -345,7 +345,7 @@ impl RaftCore {
         if waiting == 0 {
             return;
         }
-        ctx.notice(Notice::TakenUp { waiting });
+        ctx.notice(Notice::Restored { waiting });
         let seen = left.seen;
         self.forwarding.restore(view!(self), &mut self.pending, left);
         let tip = self.apply.tip().number;

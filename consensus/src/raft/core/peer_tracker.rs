@@ -27,7 +27,7 @@ pub(super) struct PeerTracker {
     /// This member lost its quorum as leader, and no leader has been elected since.
     has_lost_quorum: bool,
     /// Tick of the last vote request without a leader, and whether the request identified new members.
-    asked_at: Option<u64>,
+    vote_requested_at: Option<u64>,
     needs_new_members: bool,
     /// Tick of the last ledger comparison.
     compared_at: Option<u64>,
@@ -63,7 +63,7 @@ impl PeerTracker {
         }
         self.leader = to;
         self.leader_since = view.clock.now;
-        self.asked_at = None;
+        self.vote_requested_at = None;
         self.needs_new_members = false;
         self.has_lost_quorum &= to.is_none();
         ctx.notice(Notice::LeaderChanged { from, to });
@@ -88,7 +88,7 @@ impl PeerTracker {
     }
 
     /// True in the tick in which old certificates expire.
-    pub(super) fn drops_old(&self, now: u64) -> bool {
+    pub(super) fn old_certificates_expire(&self, now: u64) -> bool {
         now == self.old_until
     }
 
@@ -123,7 +123,7 @@ impl PeerTracker {
     }
 
     /// Number of recently active members, including this one.
-    pub(super) fn answering(&self, view: View<'_>) -> usize {
+    pub(super) fn responsive_count(&self, view: View<'_>) -> usize {
         let active = self.recently_active(view);
         view.members.ids().iter().filter(|id| active.contains(id)).count()
     }
@@ -167,12 +167,12 @@ impl PeerTracker {
     /// Returns why there is no leader, and whether the quorum is known to be lost.
     pub(super) fn no_leader_reason(&self, view: View<'_>) -> (String, bool) {
         let members = view.members.ids().len();
-        let answering = self.answering(view);
+        let responding = self.responsive_count(view);
         let quorum = members / 2 + 1;
-        if answering < quorum {
+        if responding < quorum {
             let waited = self.leaderless_for(view.clock.now);
             let is_known = self.has_lost_quorum || waited >= 2 * view.clock.election;
-            let reason = format!("{answering} of {members} consenters are responding, {quorum} are needed");
+            let reason = format!("{responding} of {members} consenters are responding, {quorum} are needed");
             return (reason, is_known);
         }
         ("an election is in progress".to_owned(), false)
@@ -182,28 +182,29 @@ impl PeerTracker {
     /// the last request, because a member that was down may have an incomplete list of participants.
     pub(super) fn needs_new_members(&mut self, view: View<'_>, seen: &SeenMembers) -> bool {
         let now = view.clock.now;
-        if self.asked_at != Some(now) {
-            let before = self.asked_at.replace(now);
-            self.needs_new_members = before.is_some_and(|before| self.lacks_responses(view, seen, before));
+        if self.vote_requested_at != Some(now) {
+            let before = self.vote_requested_at.replace(now);
+            self.needs_new_members =
+                before.is_some_and(|before| self.is_missing_responses(view, seen, before));
         }
         self.needs_new_members
     }
 
     /// Returns whether less than a majority of raft's voters are past participants that have responded after tick
     /// `since`. Voters may outnumber the config's members during a removal.
-    fn lacks_responses(&self, view: View<'_>, seen: &SeenMembers, since: u64) -> bool {
+    fn is_missing_responses(&self, view: View<'_>, seen: &SeenMembers, since: u64) -> bool {
         let own = view.node.id();
-        let answers =
+        let responses =
             |id: &&ConsenterId| **id == own || (!seen.is_new(**id) && self.was_active_since(**id, since));
         let voters = view.node.voters();
-        voters.iter().filter(answers).count() <= voters.len() / 2
+        voters.iter().filter(responses).count() <= voters.len() / 2
     }
 
     /// Whether to campaign again with new members, because too few others have responded in time.
-    pub(super) fn should_ask_new_members(&self, view: View<'_>, seen: &SeenMembers) -> bool {
-        let asked = self.asked_at.filter(|_| !self.needs_new_members);
+    pub(super) fn should_campaign_with_new_members(&self, view: View<'_>, seen: &SeenMembers) -> bool {
+        let requested_at = self.vote_requested_at.filter(|_| !self.needs_new_members);
         let is_due =
-            |at| view.clock.now == at + 2 * view.clock.heartbeat && self.lacks_responses(view, seen, at);
-        asked.is_some_and(is_due) && view.node.voters().iter().any(|id| seen.is_new(*id))
+            |at| view.clock.now == at + 2 * view.clock.heartbeat && self.is_missing_responses(view, seen, at);
+        requested_at.is_some_and(is_due) && view.node.voters().iter().any(|id| seen.is_new(*id))
     }
 }

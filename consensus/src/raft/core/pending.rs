@@ -355,7 +355,7 @@ impl PendingQueue {
 
     /// Called each tick: drops expired envelopes.
     pub(super) fn expire(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
-        let bound = view.clock.ticks_of(PENDING_TIMEOUT).max(4 * view.clock.election);
+        let bound = view.clock.to_ticks(PENDING_TIMEOUT).max(4 * view.clock.election);
         let [forwarded, others] = self.take_late(view.clock.now, bound);
         let reason = format!(
             "the envelope was not seen in a block within {} seconds",

@@ -85,7 +85,7 @@ impl LogWrites {
         if std::mem::take(&mut self.is_hard_state_new) {
             write.hard_state = Some(self.hard_state);
         }
-        write.taken_part = seen.write(self.hard_state.term).map(Box::new);
+        write.participants = seen.write(self.hard_state.term).map(Box::new);
         self.issued += 1;
         (self.issued, write)
     }

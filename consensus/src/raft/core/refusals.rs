@@ -16,7 +16,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) struct Refusals {
     count: u64,
     /// Rejections since the last tick.
-    lately: u32,
+    since_last_tick: u32,
     /// Tick of the last warning.
     warned_at: Option<u64>,
 }
@@ -27,14 +27,14 @@ impl Refusals {
     }
 
     pub(super) fn begin_tick(&mut self) {
-        self.lately = 0;
+        self.since_last_tick = 0;
     }
 
     /// Counts a rejection. Returns whether to log it.
     fn add(&mut self) -> bool {
         self.count += 1;
-        self.lately += 1;
-        self.lately <= NOTICES_MAX
+        self.since_last_tick += 1;
+        self.since_last_tick <= NOTICES_MAX
     }
 
     /// Whether a warning is due: at most one in `interval` ticks.
@@ -55,7 +55,7 @@ impl Refusals {
         ctx: &mut StepContext<'_>,
     ) {
         if self.add() {
-            let interval = view.clock.ticks_of(WARNING_INTERVAL);
+            let interval = view.clock.to_ticks(WARNING_INTERVAL);
             let is_repeated = !self.take_warning(view.clock.now, interval);
             let reason = reason.to_owned();
             ctx.notice(Notice::Refused {

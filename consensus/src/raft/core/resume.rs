@@ -40,7 +40,7 @@ pub(super) fn resume(
     settings: &Settings,
 ) -> Result<InitialState, OpenError> {
     let (log, tip) = (&start.log, &start.tip);
-    let status = VotingStatus::of(identity);
+    let status = VotingStatus::from_identity(identity);
     let mut initial = InitialState {
         node: empty(settings, HardState::default())?,
         status,
@@ -73,7 +73,7 @@ pub(super) fn resume(
     }
     initial.hard_state = state;
     let window = Window::new(base, entries, state, voters);
-    initial.applied = window.place(applied).unwrap_or(base);
+    initial.applied = window.position(applied).unwrap_or(base);
     initial.block = newest_block(log, applied);
     initial.item = missing_blocks(initial.block.clone(), initial.applied, voters, tip);
     initial.node = Node::new(settings, window, applied).map_err(StateError::from)?;
@@ -169,12 +169,12 @@ fn number_at(entries: &[LogEntry], otherwise: u64) -> u64 {
         EntryKind::Normal => block_number(&entry.data),
         EntryKind::ConfChange => None,
     };
-    let of_first = entries.first().and_then(block);
+    let first_block = entries.first().and_then(block);
     let next = entries
         .iter()
         .find_map(block)
         .map(|number| number.saturating_sub(1));
-    of_first.or(next).unwrap_or(otherwise)
+    first_block.or(next).unwrap_or(otherwise)
 }
 
 /// Returns the reason if part of the log is lost.

@@ -16,7 +16,7 @@ use protos::wire::etcdraft;
 use super::context::View;
 use super::voting::{VotingState, VotingStatus};
 use crate::raft::wire::{Incoming, MessageClass};
-use crate::wal::{LogState, TakenPart};
+use crate::wal::{LogState, Participants};
 
 /// Maximum number of stored ids. Above this, tracking restarts.
 const IDS_MAX: usize = 256;
@@ -24,37 +24,37 @@ const IDS_MAX: usize = 256;
 /// Members known to have participated.
 #[derive(Debug, Default)]
 pub(super) struct SeenMembers {
-    taken_part: TakenPart,
+    participants: Participants,
     is_written: bool,
 }
 
 impl SeenMembers {
-    pub(super) fn of(log: &LogState) -> Self {
+    pub(super) fn from_log(log: &LogState) -> Self {
         Self {
-            taken_part: log.known(),
+            participants: log.known(),
             is_written: true,
         }
     }
 
     /// Whether `id` has certainly never participated.
     pub(super) fn is_new(&self, id: ConsenterId) -> bool {
-        id.0 >= self.taken_part.known_from && !self.taken_part.ids.contains(&id)
+        id.0 >= self.participants.known_from && !self.participants.ids.contains(&id)
     }
 
-    pub(super) fn see(&mut self, id: ConsenterId) {
-        if !self.taken_part.ids.insert(id) {
+    pub(super) fn mark_seen(&mut self, id: ConsenterId) {
+        if !self.participants.ids.insert(id) {
             return;
         }
         self.is_written = false;
-        if self.taken_part.ids.len() > IDS_MAX {
-            self.taken_part = TakenPart::default();
+        if self.participants.ids.len() > IDS_MAX {
+            self.participants = Participants::default();
         }
     }
 
     /// States that the list is complete from `id` on.
     pub(super) fn set_known_from(&mut self, id: u64) {
-        if id < self.taken_part.known_from {
-            self.taken_part.known_from = id;
+        if id < self.participants.known_from {
+            self.participants.known_from = id;
             self.is_written = false;
         }
     }
@@ -65,25 +65,25 @@ impl SeenMembers {
         self.set_known_from(reported.known_from);
         for id in reported.ids.iter().take(IDS_MAX).copied().map(ConsenterId) {
             if id != own || !was_new {
-                self.see(id);
+                self.mark_seen(id);
             }
         }
     }
 
     /// The record to write with a hard state of this term, if it has changed.
-    pub(super) fn write(&mut self, term: u64) -> Option<TakenPart> {
-        if std::mem::replace(&mut self.is_written, true) && self.taken_part.term == term {
+    pub(super) fn write(&mut self, term: u64) -> Option<Participants> {
+        if std::mem::replace(&mut self.is_written, true) && self.participants.term == term {
             return None;
         }
-        self.taken_part.term = term;
-        Some(self.taken_part.clone())
+        self.participants.term = term;
+        Some(self.participants.clone())
     }
 
     /// The message that `own` sends, which includes itself.
     pub(super) fn to_message(&self, own: ConsenterId) -> etcdraft::TakenPart {
-        let others = self.taken_part.ids.iter().filter(|id| **id != own);
+        let others = self.participants.ids.iter().filter(|id| **id != own);
         etcdraft::TakenPart {
-            known_from: self.taken_part.known_from,
+            known_from: self.participants.known_from,
             ids: std::iter::once(&own).chain(others).map(|id| id.0).collect(),
         }
     }
@@ -104,13 +104,13 @@ impl SeenMembers {
         reported: Option<&etcdraft::TakenPart>,
     ) {
         let own = view.node.id();
-        let leads = incoming.is_of_leader() && incoming.term >= view.node.term();
+        let leads = incoming.is_from_leader() && incoming.term >= view.node.term();
         let asks = incoming.class == MessageClass::VoteRequest && voting.status() != VotingStatus::Voter;
         if let Some(reported) = reported.filter(|_| leads || asks) {
             self.learn(reported, own);
         }
         if !incoming.is_not_binding() {
-            self.see(from);
+            self.mark_seen(from);
         }
     }
 

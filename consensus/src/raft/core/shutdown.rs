@@ -1,7 +1,7 @@
 //! Stops the core on graceful shutdown, eviction, log loss or failure.
 
 use super::context::{StepContext, view};
-use super::event::ConfigInForce;
+use super::event::ActiveConfig;
 use super::{Action, Notice, RaftCore};
 use crate::chain::{Ended, Submission};
 use crate::support::WriteError;
@@ -13,7 +13,7 @@ pub(super) enum RunState {
     /// Orders pending envelopes and transfers leadership.
     Halting,
     /// The loss of the log is being recorded.
-    Losing {
+    RecordingLoss {
         number: u64,
         reason: String,
     },
@@ -85,14 +85,14 @@ impl RaftCore {
 
     /// A member whose certificate was replaced must restart with the new one. A removed member stays until raft has
     /// removed it, since its vote may be needed for that.
-    pub(super) fn leave_if_replaced(&mut self, config: &ConfigInForce, ctx: &mut StepContext<'_>) {
+    pub(super) fn leave_if_replaced(&mut self, config: &ActiveConfig, ctx: &mut StepContext<'_>) {
         if view!(self).is_listed() && !config.lists_this_node {
             self.leave(ctx);
         }
     }
 
     /// Records the loss of the log, since earlier votes may be forgotten. The core stops once the record is durable.
-    pub(super) fn lose(&mut self, reason: String, ctx: &mut StepContext<'_>) {
+    pub(super) fn record_loss(&mut self, reason: String, ctx: &mut StepContext<'_>) {
         let mut identity = self.voting.identity().clone();
         identity.lost = Some(reason.clone());
         let write = LogWrite {
@@ -100,12 +100,12 @@ impl RaftCore {
             ..LogWrite::default()
         };
         let number = self.persist(write, ctx);
-        self.state = RunState::Losing { number, reason };
+        self.state = RunState::RecordingLoss { number, reason };
     }
 
     /// Stops the core once the loss is persisted.
     pub(super) fn report_loss(&mut self, ctx: &mut StepContext<'_>) {
-        if let RunState::Losing { number, reason } = &self.state
+        if let RunState::RecordingLoss { number, reason } = &self.state
             && self.log.is_durable(*number)
         {
             let reason = reason.clone();

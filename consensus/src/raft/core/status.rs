@@ -14,7 +14,7 @@ const PENDING_BYTES_MAX: usize = 16 << 20;
 /// queued. More would only add latency.
 ///
 /// The limit is in bytes rather than time, because slow disks need larger batches.
-const PENDING_ALONE_BYTES_MAX: usize = 8 << 20;
+const SINGLE_MEMBER_PENDING_BYTES_MAX: usize = 8 << 20;
 
 /// Whether the chain accepts submissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,8 +42,8 @@ impl RaftCore {
                 .node
                 .leader()
                 .is_none()
-                .then(|| self.tracker.answering(view!(self))),
-            trouble: self.trouble(),
+                .then(|| self.tracker.responsive_count(view!(self))),
+            trouble: self.problem(),
         }
     }
 
@@ -87,18 +87,18 @@ impl RaftCore {
 
     /// True while a submission may be offered.
     pub fn accepts(&self) -> bool {
-        self.state == RunState::Running && self.has_room()
+        self.state == RunState::Running && self.has_capacity()
     }
 
     /// Whether envelopes forwarded by other implementations are accepted. Also true during shutdown, since their
     /// clients have already received a response.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.pending.bytes() < self.pending_bytes_max()
     }
 
     fn pending_bytes_max(&self) -> usize {
         let most = if self.node.is_single_voter() {
-            PENDING_ALONE_BYTES_MAX
+            SINGLE_MEMBER_PENDING_BYTES_MAX
         } else {
             PENDING_BYTES_MAX
         };
@@ -108,7 +108,7 @@ impl RaftCore {
     pub fn intake(&self) -> Intake {
         if self.node.leader().is_none() {
             let (reason, known_lost) = self.tracker.no_leader_reason(view!(self));
-            let reason = self.trouble().unwrap_or(reason);
+            let reason = self.problem().unwrap_or(reason);
             return Intake::NoLeader { reason, known_lost };
         }
         if let Some(reason) = self.outsider_reason() {
@@ -135,8 +135,8 @@ impl RaftCore {
     }
 
     /// Why this member cannot vote, or the channel is not ordering.
-    fn trouble(&self) -> Option<String> {
-        if let RunState::Losing { reason, .. } = &self.state {
+    fn problem(&self) -> Option<String> {
+        if let RunState::RecordingLoss { reason, .. } = &self.state {
             return Some(reason.clone());
         }
         if self.apply.is_pulling() {

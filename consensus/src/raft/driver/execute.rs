@@ -29,7 +29,7 @@ impl Driver {
         if self.core.leads() {
             self.io.stopwatch.settled();
         } else {
-            self.io.stopwatch.cuts_nothing();
+            self.io.stopwatch.reset_cut_times();
         }
     }
 
@@ -38,7 +38,9 @@ impl Driver {
             Action::Persist { number, write } => {
                 self.written_at.get_or_insert_with(Instant::now);
                 let entries = write.entries.iter().map(|entry| &entry.data);
-                self.io.stopwatch.write_began(number, entries, self.core.leads());
+                self.io
+                    .stopwatch
+                    .write_started(number, entries, self.core.leads());
                 self.io.write_log(number, write);
             }
             Action::Send { to, kind, message } => self.send(to, kind, message),
@@ -52,7 +54,7 @@ impl Driver {
                 metadata,
             } => {
                 self.io.stopwatch.committed(number, false);
-                self.notices.writing(number, &metadata, self.began.elapsed());
+                self.notices.writing(number, &metadata, self.started_at.elapsed());
                 let written = self.io.support.write_block(block, wrap(metadata));
                 let event = written.map(move |result| report(result, Event::Written { number }));
                 self.io.writing.push_back(event.boxed());
@@ -63,7 +65,7 @@ impl Driver {
                 metadata,
             } => {
                 self.io.stopwatch.committed(number, true);
-                self.notices.writing(number, &metadata, self.began.elapsed());
+                self.notices.writing(number, &metadata, self.started_at.elapsed());
                 let written = self.io.support.write_config_block(block, wrap(metadata));
                 let support = Arc::clone(&self.io.support);
                 let event = written.map(move |result| match result {
@@ -127,7 +129,7 @@ impl Driver {
         self.io.has_changed = true;
         match notice {
             Notice::LeaderChanged { .. } => self.io.stopwatch.meter().leader_changed(),
-            Notice::CheckpointMade { block } => self.io.stopwatch.meter().checkpoint(*block),
+            Notice::CheckpointCreated { block } => self.io.stopwatch.meter().checkpoint(*block),
             _ => {}
         }
         self.notices.notice(notice);

@@ -32,7 +32,7 @@ use super::chain::{RaftProtocol, Timing};
 use super::core::{Action, Event, Intake, Notice, RaftCore};
 use super::inbox::InboxMessage;
 use super::notices::Notices;
-use crate::batch_timer::asked_to_halt;
+use crate::batch_timer::halt_requested;
 use crate::chain::{Ended, Submission};
 use crate::cluster_driver::{ClusterDriver, DriverIo};
 use crate::lifecycle::DriverExit;
@@ -52,7 +52,7 @@ pub(super) struct Driver {
     io: DriverIo<Event>,
     core: RaftCore,
     notices: Notices,
-    began: Instant,
+    started_at: Instant,
     timing: Timing,
     shared: Arc<SharedState<RaftProtocol>>,
     /// Start time of the oldest in-flight log write.
@@ -91,7 +91,7 @@ impl Driver {
             notices: Notices::new(io.support.channel_id().clone(), core.status().id),
             io,
             core,
-            began: Instant::now(),
+            started_at: Instant::now(),
             timing,
             shared,
             written_at: None,
@@ -127,7 +127,7 @@ impl Driver {
         self.shared
             .protocol
             .inbox
-            .take(&mut received, self.core.has_room());
+            .take(&mut received, self.core.has_capacity());
         received.reverse();
         while self.io.exit.is_none()
             && let Some((from, message)) = received.pop()
@@ -139,13 +139,13 @@ impl Driver {
 
     fn log_progress(&mut self, progress: Progress) {
         if let Some(number) = self.io.log_progress(progress) {
-            self.warn_of_slow_disk();
+            self.warn_if_disk_is_slow();
             self.step(Event::Persisted { number });
         }
     }
 
     /// A log write that takes half an election timeout may cause elections (`docs/spec/behaviour.md` §5.3).
-    fn warn_of_slow_disk(&mut self) {
+    fn warn_if_disk_is_slow(&mut self) {
         let taken = self.written_at.take().map(|at| at.elapsed());
         if let Some(taken) = taken.filter(|taken| *taken > self.timing.election_timeout / 2) {
             self.notices.slow_disk(taken);
@@ -160,8 +160,8 @@ impl Driver {
         let before = std::mem::replace(&mut self.streams_seen, now.clone());
         for (to, count) in now {
             if before.get(&to).is_none_or(|before| *before < count) {
-                let takes_marks = self.io.transport.takes_marks(to);
-                self.step(Event::SubmitStreamOpened { to, takes_marks });
+                let supports_marks = self.io.transport.takes_marks(to);
+                self.step(Event::SubmitStreamOpened { to, supports_marks });
             }
         }
     }
@@ -220,7 +220,7 @@ impl ClusterDriver for Driver {
         let wants_more = self.core.accepts() && self.io.backlog.is_empty();
         tokio::select! {
             biased; // durable writes before new input, and ticks before messages
-            () = asked_to_halt(&mut self.io.halt), if !self.io.is_halting => {
+            () = halt_requested(&mut self.io.halt), if !self.io.is_halting => {
                 self.io.begin_halt();
                 self.step(Event::Halt);
             }
@@ -228,9 +228,9 @@ impl ClusterDriver for Driver {
             Some(event) = self.io.writing.next(), if !self.io.writing.is_empty() => self.step(event),
             _ = ticks.tick() => self.tick(),
             token = self.io.timer.fired() => self.step(Event::BatchTimerFired { token }),
-            () = self.shared.protocol.inbox.ready(self.core.has_room()) => self.receive(),
+            () = self.shared.protocol.inbox.ready(self.core.has_capacity()) => self.receive(),
             Ok(()) = self.submit_streams.changed() => self.streams_changed(),
-            answer = self.queries.answer() => self.query_done(answer),
+            response = self.queries.next_result() => self.query_done(response),
             () = self.io.backlog.fill(), if wants_more => {
                 if self.io.backlog.is_empty() {
                     self.step(Event::AllSubmitted);
@@ -298,7 +298,7 @@ impl ClusterDriver for Driver {
     }
 
     fn log_saved(&self, count: usize, when: &str) {
-        self.notices.left(count, when);
+        self.notices.log_saved(count, when);
     }
 
     fn close_inbox(&self, exit: &DriverExit) -> bool {

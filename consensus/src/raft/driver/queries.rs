@@ -1,4 +1,4 @@
-//! Requests to other orderers. At most one of each kind runs; [`PeerQueries::answer`] returns their results.
+//! Requests to other orderers. At most one of each kind runs; [`PeerQueries::next_result`] returns their results.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl PeerQueries {
     pub(super) fn query_channel(&mut self, question: ChannelQuery, notices: Notices) {
         let (source, waits_for) = (Arc::clone(&self.source), Arc::clone(&self.waits_for));
         let asks = async move {
-            let mut pause = QUERY_BACKOFF_MIN;
+            let mut backoff = QUERY_BACKOFF_MIN;
             loop {
                 let heights = source.heights(question.others.clone()).await;
                 let first_blocks = if question.needs_first_blocks(&heights) {
@@ -75,12 +75,12 @@ impl PeerQueries {
                     return QueryResult::Channel(status);
                 }
                 let text = question.waits_for(&heights);
-                if pause == QUERY_BACKOFF_MAX {
+                if backoff == QUERY_BACKOFF_MAX {
                     notices.channel_unknown(&text);
                 }
                 *lock(&waits_for) = Some(text);
-                sleep(pause).await;
-                pause = (2 * pause).min(QUERY_BACKOFF_MAX);
+                sleep(backoff).await;
+                backoff = (2 * backoff).min(QUERY_BACKOFF_MAX);
             }
         };
         self.channel = Some(asks.boxed());
@@ -137,13 +137,13 @@ impl PeerQueries {
     }
 
     /// The next result. Pending while no query is running.
-    pub(super) async fn answer(&mut self) -> QueryResult {
+    pub(super) async fn next_result(&mut self) -> QueryResult {
         tokio::select! {
-            answer = poll_query(&mut self.channel) => answer,
-            answer = poll_query(&mut self.blocks) => answer,
-            answer = poll_query(&mut self.config) => answer,
-            answer = poll_query(&mut self.candidate) => answer,
-            answer = poll_query(&mut self.fork) => answer,
+            response = poll_query(&mut self.channel) => response,
+            response = poll_query(&mut self.blocks) => response,
+            response = poll_query(&mut self.config) => response,
+            response = poll_query(&mut self.candidate) => response,
+            response = poll_query(&mut self.fork) => response,
         }
     }
 }
@@ -151,9 +151,9 @@ impl PeerQueries {
 async fn poll_query(question: &mut Option<BoxFuture<'static, QueryResult>>) -> QueryResult {
     match question {
         Some(running) => {
-            let answer = running.await;
+            let response = running.await;
             *question = None;
-            answer
+            response
         }
         None => std::future::pending().await,
     }

@@ -9,11 +9,11 @@ use crate::raft::responses::{candidate_height, caught_up, newest_config};
 use crate::support::WriteError;
 
 impl Driver {
-    pub(super) fn query_done(&mut self, answer: QueryResult) {
-        if matches!(answer, QueryResult::CaughtUp(_)) {
+    pub(super) fn query_done(&mut self, response: QueryResult) {
+        if matches!(response, QueryResult::CaughtUp(_)) {
             self.pulling_through = None;
         }
-        match answer {
+        match response {
             QueryResult::Channel(status) => self.step(status.into()),
             QueryResult::CaughtUp(Ok(())) => match self.core.unseen_from() {
                 Some(first) => self.queries.read_pulled(Arc::clone(&self.io.support), first),

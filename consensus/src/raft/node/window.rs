@@ -92,7 +92,7 @@ impl Window {
     }
 
     /// None if `index` is neither in the window nor its base.
-    pub(in crate::raft) fn place(&self, index: u64) -> Option<LogPosition> {
+    pub(in crate::raft) fn position(&self, index: u64) -> Option<LogPosition> {
         if index == self.base.index {
             return Some(self.base);
         }
@@ -253,8 +253,8 @@ impl Storage for Window {
         if index < self.base.index {
             return Err(StorageError::Compacted.into());
         }
-        let place = self.place(index).ok_or(StorageError::Unavailable)?;
-        Ok(place.term)
+        let position = self.position(index).ok_or(StorageError::Unavailable)?;
+        Ok(position.term)
     }
 
     fn first_index(&self) -> raft::Result<u64> {

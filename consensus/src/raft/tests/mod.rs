@@ -122,10 +122,10 @@ async fn requested_leadership_transfer_loses_no_envelopes() {
     assert!(outcomes.iter().all(Result::is_ok));
     assert_exactly_once(&world.blocks(leader), 100);
     // Without other members, the node stays leader.
-    let alone = World::started(1);
-    let one = alone.leader().await;
-    alone.chain(one).transfer_leadership();
-    let outcomes = submit(&alone, one, names("c", 10)).await;
+    let single = World::started(1);
+    let one = single.leader().await;
+    single.chain(one).transfer_leadership();
+    let outcomes = submit(&single, one, names("c", 10)).await;
     assert!(outcomes.iter().all(Result::is_ok));
 }
 

@@ -223,11 +223,11 @@ impl Support {
     }
 
     fn members(&self) -> Vec<Member> {
-        let member = |place: usize| Member {
-            host: format!("o{place}"),
+        let member = |index: usize| Member {
+            host: format!("o{index}"),
             port: 7050,
-            client_tls_cert: format!("client {place}").into(),
-            server_tls_cert: format!("server {place}").into(),
+            client_tls_cert: format!("client {index}").into(),
+            server_tls_cert: format!("server {index}").into(),
         };
         (0..self.nodes.len()).map(member).collect()
     }
@@ -415,10 +415,15 @@ struct Source {
 impl BlockSource for Source {
     fn heights(&self, consenters: Vec<Peer>) -> BoxFuture<'static, Heights> {
         let height = |node: &Arc<Node>| Height(node.ledger.lock().unwrap().len() as u64);
-        let told = |node: &Arc<Node>| node.chain.lock().unwrap().is_some().then(|| height(node));
+        let reported_height = |node: &Arc<Node>| node.chain.lock().unwrap().is_some().then(|| height(node));
         let heights = Heights {
             endpoints: Vec::new(),
-            consenters: self.others.iter().map(told).take(consenters.len()).collect(),
+            consenters: self
+                .others
+                .iter()
+                .map(reported_height)
+                .take(consenters.len())
+                .collect(),
         };
         ready(heights).boxed()
     }

@@ -176,10 +176,10 @@ fn migration_to_bft_requires_organisation_endpoints() {
     }
     let without = Bundle::new(old.channel_id().clone(), config).unwrap();
     let new = with_type(&without, |consensus| consensus.r#type = "BFT".to_owned());
-    let told = check_change(Some(&without), &new, &[]).unwrap_err();
+    let error = check_change(Some(&without), &new, &[]).unwrap_err();
     let expected = "illegal orderer config detected during consensus metadata validation: endpoints of org OrdererOrg \
                     are missing";
-    assert!(told.starts_with(expected), "{told}");
+    assert!(error.starts_with(expected), "{error}");
 }
 
 #[test]

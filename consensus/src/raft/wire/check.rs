@@ -215,8 +215,8 @@ fn contradicts(message: &raftpb::Message, node: &Node) -> bool {
         .and_then(|state| state.metadata.as_ref());
     let state = state.map(|state| (state.index, state.term));
     let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
-    let mut places = entries.chain([(message.index, message.log_term)]).chain(state);
-    let differs = |(index, term)| node.window().place(index).is_some_and(|own| own.term != term);
+    let mut positions = entries.chain([(message.index, message.log_term)]).chain(state);
+    let differs = |(index, term)| node.window().position(index).is_some_and(|own| own.term != term);
     let has_other_data = |entry: &raftpb::Entry| {
         let own = node.window().data(entry.index);
         own.is_some_and(|own| own[..] != *entry.data.as_deref().unwrap_or_default())
@@ -226,13 +226,14 @@ fn contradicts(message: &raftpb::Message, node: &Node) -> bool {
         .iter()
         .filter(|entry| entry.index <= node.commit());
     message.term >= node.term()
-        && (places.any(|place| place.0 <= node.commit() && differs(place)) || committed.any(has_other_data))
+        && (positions.any(|position| position.0 <= node.commit() && differs(position))
+            || committed.any(has_other_data))
 }
 
 /// Only the leader of the term may send these messages.
 fn check_leader(from: ConsenterId, incoming: &Incoming, node: &Node) -> CheckResult {
-    let speaks_as_leader = incoming.is_of_leader() || incoming.class == MessageClass::TimeoutNow;
-    if !speaks_as_leader || incoming.term != node.term() {
+    let claims_leadership = incoming.is_from_leader() || incoming.class == MessageClass::TimeoutNow;
+    if !claims_leadership || incoming.term != node.term() {
         return Ok(());
     }
     match node.leader() {
@@ -258,8 +259,11 @@ fn check_append(message: &raftpb::Message, node: &Node) -> CheckResult {
     }
     let mut before = log_term;
     // Block numbers are compared with the leader's entries only; ours may be overwritten.
-    let place = node.window().place(index).filter(|place| place.term == log_term);
-    let mut number = place.map(|place| place.number);
+    let position = node
+        .window()
+        .position(index)
+        .filter(|position| position.term == log_term);
+    let mut number = position.map(|position| position.number);
     for (expected, entry) in (index + 1..).zip(&message.entries) {
         if entry.index != expected {
             let found = entry.index;
@@ -386,7 +390,10 @@ fn check_response(message: &mut raftpb::Message, node: &Node) -> CheckResult {
     }
     // Other implementations do not send the term of the confirmed entry.
     let (index, term) = (message.index, message.log_term);
-    let own = node.window().place(index).map_or(term, |place| place.term);
+    let own = node
+        .window()
+        .position(index)
+        .map_or(term, |position| position.term);
     if !message.reject && term != 0 && term != own {
         return Err(Refusal::OtherEntry { index, term, own });
     }

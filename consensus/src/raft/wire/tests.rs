@@ -96,8 +96,8 @@ fn leader() -> Node {
     node.campaign();
     for kind in [Type::PreVoteResp, Type::VoteResp] {
         settle(&mut node);
-        let answer = message(kind, |vote| vote.term = 3);
-        step(&mut node, PEER, &answer).unwrap();
+        let response = message(kind, |vote| vote.term = 3);
+        step(&mut node, PEER, &response).unwrap();
     }
     settle(&mut node);
     assert!(node.leads());
@@ -245,7 +245,7 @@ fn valid_append_is_accepted() {
 #[test]
 fn sent_messages_round_trip() {
     let mut node = leader();
-    let confirmation = message(Type::AppResp, |answer| (answer.term, answer.index) = (3, 7));
+    let confirmation = message(Type::AppResp, |response| (response.term, response.index) = (3, 7));
     step(&mut node, PEER, &confirmation).unwrap();
     node.propose(block_bytes(4)).unwrap();
     let output = node.take_ready();
@@ -451,19 +451,21 @@ fn heartbeat_commit_beyond_log_indicates_log_loss() {
 
 #[test]
 fn leader_refuses_ack_for_unsent_entry() {
-    let answer = message(Type::AppResp, |answer| (answer.term, answer.index) = (3, 99));
-    let error = step(&mut leader(), PEER, &answer).unwrap_err();
+    let response = message(Type::AppResp, |response| {
+        (response.term, response.index) = (3, 99);
+    });
+    let error = step(&mut leader(), PEER, &response).unwrap_err();
     assert_eq!(error, Refusal::Unsent { index: 99, last: 7 });
 }
 
 #[test]
 fn leader_refuses_ack_with_mismatched_entry_term() {
-    let answer = |index, term| {
-        message(Type::AppResp, |answer| {
-            (answer.term, answer.index, answer.log_term) = (3, index, term);
+    let response = |index, term| {
+        message(Type::AppResp, |response| {
+            (response.term, response.index, response.log_term) = (3, index, term);
         })
     };
-    let error = step(&mut leader(), PEER, &answer(6, 1)).unwrap_err();
+    let error = step(&mut leader(), PEER, &response(6, 1)).unwrap_err();
     assert_eq!(
         error,
         Refusal::OtherEntry {
@@ -472,7 +474,7 @@ fn leader_refuses_ack_with_mismatched_entry_term() {
             own: 2
         }
     );
-    for good in [answer(6, 2), answer(6, 0)] {
+    for good in [response(6, 2), response(6, 0)] {
         step(&mut leader(), PEER, &good).unwrap();
     }
 }
@@ -484,12 +486,12 @@ fn append_ack_carries_entry_term() {
     let append = append(vec![entry(7, 2, 4)]);
     node.step(read(PEER, &append.encode_to_vec().into(), &node).unwrap());
     let output = node.take_ready();
-    let [answer] = &output.persisted_messages[..] else {
+    let [response] = &output.persisted_messages[..] else {
         panic!("{output:?}");
     };
-    let answer = raftpb::Message::decode(answer.payload.clone()).unwrap();
+    let response = raftpb::Message::decode(response.payload.clone()).unwrap();
     assert_eq!(
-        (answer.r#type(), answer.index, answer.log_term),
+        (response.r#type(), response.index, response.log_term),
         (Type::AppResp, 7, 2)
     );
 }
@@ -538,9 +540,9 @@ fn conflict_with_committed_entry_is_flagged() {
 #[test]
 fn reject_hint_beyond_leader_log_retries_earlier_entry() {
     let mut node = leader();
-    let refusal = message(Type::AppResp, |answer| {
-        (answer.term, answer.index) = (3, 6);
-        (answer.reject, answer.reject_hint) = (true, 99);
+    let refusal = message(Type::AppResp, |response| {
+        (response.term, response.index) = (3, 6);
+        (response.reject, response.reject_hint) = (true, 99);
     });
     node.step(read(PEER, &refusal.encode_to_vec().into(), &node).unwrap());
     let sent = node.take_ready().messages;
@@ -665,8 +667,8 @@ prop_compose! {
         is_transfer in any::<bool>(),
     ) -> raftpb::Message {
         if is_in_line {
-            for (place, entry) in (index.wrapping_add(1)..u64::MAX).zip(&mut entries) {
-                entry.index = place;
+            for (position, entry) in (index.wrapping_add(1)..u64::MAX).zip(&mut entries) {
+                entry.index = position;
                 entry.term = term;
             }
         }

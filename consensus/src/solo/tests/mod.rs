@@ -369,19 +369,19 @@ async fn concurrent_streams_keep_order_and_receive_block_numbers() {
     for stream in 0..STREAMS {
         let world = Arc::clone(&world);
         streams.push(tokio::spawn(async move {
-            let mut told = Vec::new();
+            let mut results = Vec::new();
             for call in 0..CALLS {
                 let name = |index| format!("{stream} {:05}", call * CALL_LEN + index);
                 let names: Vec<_> = (0..CALL_LEN).map(name).collect();
                 let calls = names.iter().map(|name| normal(name, 20, 1)).collect();
-                told.push((names, world.submit(calls).await));
+                results.push((names, world.submit(calls).await));
             }
-            told
+            results
         }));
     }
-    let told: Vec<_> = futures::future::join_all(streams).await;
+    let results: Vec<_> = futures::future::join_all(streams).await;
     let blocks = world.halt().await;
-    for (stream, told) in told.into_iter().enumerate() {
+    for (stream, results) in results.into_iter().enumerate() {
         let prefix = format!("{stream} ");
         let ordered: Vec<_> = blocks
             .iter()
@@ -390,7 +390,7 @@ async fn concurrent_streams_keep_order_and_receive_block_numbers() {
             .collect();
         assert!(ordered.is_sorted(), "stream {stream}: {ordered:?}");
         assert_eq!(ordered.len(), CALLS * CALL_LEN);
-        for (names, tickets) in told.unwrap() {
+        for (names, tickets) in results.unwrap() {
             for (name, outcome) in names.iter().zip(outcomes(tickets).await) {
                 let BlockNumber(number) = outcome.unwrap();
                 let block = &blocks[usize::try_from(number).unwrap() - 1];

@@ -30,7 +30,7 @@ pub(super) struct FakeSupport {
 
 struct State {
     /// The accepted blocks, excluding the genesis block.
-    taken: Vec<Block>,
+    accepted: Vec<Block>,
     tip: block::Hash,
     config_seq: ConfigSeq,
     consensus_type: &'static str,
@@ -47,7 +47,7 @@ impl FakeSupport {
         Self {
             channel: ChannelId::parse("solo").unwrap(),
             state: Mutex::new(State {
-                taken: Vec::new(),
+                accepted: Vec::new(),
                 tip: [7; 32],
                 config_seq: ConfigSeq(1),
                 consensus_type: SOLO,
@@ -69,16 +69,16 @@ impl FakeSupport {
     /// The names in each block, in order; block 1 first.
     pub(super) fn blocks(&self) -> Vec<Vec<String>> {
         let names = |block: &Block| block.data.as_ref().unwrap().data.iter().map(name).collect();
-        self.state().taken.iter().map(names).collect()
+        self.state().accepted.iter().map(names).collect()
     }
 
     fn take(&self, block: Block) -> BoxFuture<'static, Result<(), WriteError>> {
         let number = BlockNumber(block.header.as_ref().unwrap().number);
         let mut state = self.state();
         assert_eq!(block.header.as_ref().unwrap().previous_hash[..], state.tip[..]);
-        assert_eq!(number.0, state.taken.len() as u64 + 1);
+        assert_eq!(number.0, state.accepted.len() as u64 + 1);
         state.tip = block::header_hash(block.header.as_ref().unwrap());
-        state.taken.push(block);
+        state.accepted.push(block);
         let (disk, fails) = (Arc::clone(&self.disk), self.fail_at == Some(number.0));
         async move {
             disk.acquire().await.unwrap().forget();
@@ -171,7 +171,7 @@ impl ConsenterSupport for Shared {
     }
 
     fn height(&self) -> Height {
-        Height(self.0.state().taken.len() as u64 + 1)
+        Height(self.0.state().accepted.len() as u64 + 1)
     }
 
     fn batch_config(&self) -> BatchConfig {
@@ -208,7 +208,7 @@ impl ConsenterSupport for Shared {
 
     fn create_next_block(&self, batch: Vec<Envelope>) -> Block {
         let state = self.0.state();
-        let number = BlockNumber(state.taken.len() as u64 + 1);
+        let number = BlockNumber(state.accepted.len() as u64 + 1);
         let tip = state.tip;
         drop(state);
         assert_ne!(Some(number.0), self.0.panic_at, "making block {}", number.0);

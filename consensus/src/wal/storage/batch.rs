@@ -8,7 +8,7 @@ use protos::ChannelId;
 use raft::eraftpb::{Entry, EntryType};
 use raft_engine::{Command, LogBatch};
 
-use super::records::{Bounds, bounds_bytes, checkpoint_bytes, number_bytes, records_of};
+use super::records::{Bounds, bounds_bytes, checkpoint_bytes, encode_records, number_bytes};
 use super::{BOUNDS, CHANNEL, CHECKPOINT, CHECKPOINT_INDEX, Format, NEXT, TABLE};
 use crate::wal::{Checkpoint, EntryKind, LogEntry, LogWrite};
 
@@ -175,7 +175,7 @@ impl<'a> Batch<'a> {
     }
 
     fn records(&mut self, channel: Channel, write: &LogWrite) -> Result<(), BatchError> {
-        let mut records = records_of(write).into_iter();
+        let mut records = encode_records(write).into_iter();
         records.try_for_each(|(name, record)| self.put(channel.log(), name.as_bytes(), record))
     }
 

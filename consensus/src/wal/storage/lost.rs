@@ -33,7 +33,7 @@ impl EngineLog {
         let left = read_records(&self.engine, corrupt).without_entries(why);
         // Use a new channel number so that no old data can reappear.
         let mut batch = Batch::new(&state.channels, state.next, LogBatch::default());
-        let added = batch.add(channel, &LogWrite::of_records(&left));
+        let added = batch.add(channel, &LogWrite::from_records(&left));
         let (mut items, changes) = batch.finish();
         for group in [corrupt.log(), corrupt.checkpoint()] {
             items.add_command(group, Command::Clean);
@@ -50,12 +50,12 @@ impl EngineLog {
 
     /// Marks the logs of all channels as lost if this log replaced unreadable files and is still empty. This also
     /// covers a crash between the two steps.
-    pub(super) fn record_loss_of_all(&self, damage: &str) -> Result<(), LogError> {
+    pub(super) fn mark_all_lost(&self, cause: &str) -> Result<(), LogError> {
         if self.state().next > 1 || !kept_name(&self.folder, 1).exists() {
             return Ok(());
         }
         let lost = LogWrite {
-            identity: Some(Identity::unreadable(Identity::UNKNOWN_ID, damage)),
+            identity: Some(Identity::unreadable(Identity::UNKNOWN_ID, cause)),
             ..LogWrite::default()
         };
         let channels = channels_with_log(&self.wal_dir).map_err(|error| io_error(&self.wal_dir, error))?;
@@ -68,7 +68,7 @@ impl EngineLog {
 }
 
 /// Renames a directory of unreadable files to an unused name.
-pub(super) fn move_aside(folder: &Path, damage: &LogError) -> Result<(), LogError> {
+pub(super) fn move_aside(folder: &Path, cause: &LogError) -> Result<(), LogError> {
     let free = (1..=KEPT_MAX)
         .map(|number| kept_name(folder, number))
         .find(|path| !path.exists());
@@ -77,7 +77,7 @@ pub(super) fn move_aside(folder: &Path, damage: &LogError) -> Result<(), LogErro
         .and_then(|aside| fs::rename(folder, &aside).map(|()| aside));
     let aside = renamed.map_err(|error| io_error(folder, error))?;
     tracing::error!(
-        "the raft log cannot be read, so the logs of all channels are lost: {damage}. Its files were moved \
+        "the raft log cannot be read, so the logs of all channels are lost: {cause}. Its files were moved \
          to {} and are no longer needed",
         aside.display()
     );

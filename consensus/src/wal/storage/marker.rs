@@ -52,10 +52,10 @@ impl Marker {
         let file = File::create_new(path(folder, number))?;
         file.sync_all()?;
         File::open(folder)?.sync_all()?;
-        Ok(Self::of(number, &file.metadata()?))
+        Ok(Self::from_metadata(number, &file.metadata()?))
     }
 
-    fn of(number: u64, metadata: &Metadata) -> Self {
+    fn from_metadata(number: u64, metadata: &Metadata) -> Self {
         let created = metadata.created().ok();
         let created = created.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
         let changed = metadata.ctime().saturating_mul(1_000_000_000);
@@ -76,7 +76,7 @@ impl Marker {
         }
         match fs::metadata(path(folder, self.number)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            found => Ok(self.is_same(Self::of(self.number, &found?))),
+            found => Ok(self.is_same(Self::from_metadata(self.number, &found?))),
         }
     }
 

@@ -88,7 +88,7 @@ const CHECKPOINT: &[u8] = b"checkpoint";
 const CHECKPOINT_INDEX: u64 = 1;
 
 /// Free space required, in addition to the batch size, before retrying on a full disk.
-const ROOM_BYTES: usize = 4 << 20;
+const HEADROOM_BYTES: usize = 4 << 20;
 
 /// Defines the entry type for the engine.
 struct Format;
@@ -145,7 +145,7 @@ impl EngineLog {
             }
             opened => (opened?, "the node stopped while creating a new log".to_owned()),
         };
-        log.record_loss_of_all(&corruption)?;
+        log.mark_all_lost(&corruption)?;
         log.recognise(&log.folder)?;
         Ok(log)
     }
@@ -249,9 +249,9 @@ impl EngineLog {
     }
 
     /// Recreates missing directories and files that tools inspect.
-    fn heal_folders(&self, channel: &ChannelId, newest: Option<&Checkpoint>) {
-        let made = std::fs::create_dir_all(self.wal_dir.join(channel.as_str()));
-        if let Err(error) = made.and(self.snaps.heal(channel, newest)) {
+    fn restore_folders(&self, channel: &ChannelId, newest: Option<&Checkpoint>) {
+        let created = std::fs::create_dir_all(self.wal_dir.join(channel.as_str()));
+        if let Err(error) = created.and(self.snaps.restore(channel, newest)) {
             tracing::warn!(%channel, %error, "cannot create the channel's directories");
         }
     }
@@ -261,7 +261,7 @@ impl Wal for EngineLog {
     fn load(&self, channel: &ChannelId) -> Result<LogState, LogError> {
         let state = self.read(channel)?;
         let shown = state.checkpoint.as_ref().filter(|_| state.retired.is_none());
-        self.heal_folders(channel, shown);
+        self.restore_folders(channel, shown);
         Ok(state)
     }
 
@@ -342,7 +342,7 @@ impl State {
             return Err(broken.clone());
         }
         if self.is_disk_full {
-            check_room(folder, batch.approximate_size() + ROOM_BYTES)?;
+            check_free_space(folder, batch.approximate_size() + HEADROOM_BYTES)?;
         }
         let written = guarded(folder, || engine.write(batch, true));
         self.is_disk_full = matches!(&written, Err(error) if error.is_disk_full());
@@ -363,7 +363,7 @@ impl State {
 }
 
 /// Checks for free space with a probe file, because each engine write that fails on a full disk leaves an extra file.
-fn check_room(folder: &Path, bytes: usize) -> Result<(), LogError> {
+fn check_free_space(folder: &Path, bytes: usize) -> Result<(), LogError> {
     let path = folder.join("room.probe");
     let written = std::fs::File::create(&path).and_then(|mut file| {
         std::io::copy(

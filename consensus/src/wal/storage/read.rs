@@ -146,10 +146,10 @@ fn read_entries(engine: &Engine, channel: Channel) -> Result<Vec<LogEntry>, Read
     if !(first..=last).eq(entries.iter().map(|entry| entry.index)) {
         return Err(ReadError::MissingEntries { first, last });
     }
-    entries.into_iter().map(entry_of_engine).collect()
+    entries.into_iter().map(entry_from_engine).collect()
 }
 
-fn entry_of_engine(entry: Entry) -> Result<LogEntry, ReadError> {
+fn entry_from_engine(entry: Entry) -> Result<LogEntry, ReadError> {
     let kind = match entry.entry_type {
         EntryType::EntryNormal => EntryKind::Normal,
         EntryType::EntryConfChange => EntryKind::ConfChange,

@@ -39,7 +39,7 @@ impl SnapDir {
     }
 
     /// Creates the channel's directory, and the file for `newest` if it is missing or corrupt.
-    pub(super) fn heal(&self, channel: &ChannelId, newest: Option<&Checkpoint>) -> io::Result<()> {
+    pub(super) fn restore(&self, channel: &ChannelId, newest: Option<&Checkpoint>) -> io::Result<()> {
         let folder = self.folder(channel);
         std::fs::create_dir_all(&folder)?;
         let Some(newest) = newest else { return Ok(()) };
@@ -95,8 +95,8 @@ fn remove_old(folder: &Path) -> io::Result<()> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder)? {
         let entry = entry?;
-        let place = entry.file_name().to_str().and_then(parse_name);
-        found.extend(place.map(|(term, index)| ((index, term), entry.path())));
+        let position = entry.file_name().to_str().and_then(parse_name);
+        found.extend(position.map(|(term, index)| ((index, term), entry.path())));
     }
     found.sort_unstable();
     let old = found.len().saturating_sub(FILES_KEPT);
@@ -176,12 +176,12 @@ mod tests {
         let world = World::new();
         let newest = checkpoint(2, 9);
         let path = world.root.path().join("snap/ch1").join(file_name(&newest));
-        world.snaps.heal(&world.channel, None).unwrap();
+        world.snaps.restore(&world.channel, None).unwrap();
         assert!(world.names("snap/ch1").is_empty());
-        world.snaps.heal(&world.channel, Some(&newest)).unwrap();
+        world.snaps.restore(&world.channel, Some(&newest)).unwrap();
         let whole = std::fs::read(&path).unwrap();
         std::fs::write(&path, &whole[..20]).unwrap();
-        world.snaps.heal(&world.channel, Some(&newest)).unwrap();
+        world.snaps.restore(&world.channel, Some(&newest)).unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), whole);
         world.snaps.remove(&world.channel).unwrap();
         world.snaps.remove(&world.channel).unwrap();

@@ -7,7 +7,7 @@ use protos::{BlockNumber, ConsenterId};
 use tempfile::TempDir;
 
 use super::*;
-use crate::wal::{EntryKind, HardState, Identity, LogEntry, MembersAt, TakenPart};
+use crate::wal::{EntryKind, HardState, Identity, LogEntry, MembersAt, Participants};
 
 const SMALL_FILE: ReadableSize = ReadableSize::kb(16);
 const SMALL_THRESHOLD: ReadableSize = ReadableSize::kb(64);
@@ -133,7 +133,7 @@ fn all_state_survives_restart() {
         }),
         checkpoint: Some(checkpoint(1)),
         entries: vec![conf_change, entry(2, 4, 0), entry(3, 4, 3000)],
-        taken_part: Some(Box::new(TakenPart {
+        participants: Some(Box::new(Participants {
             term: 4,
             known_from: 1,
             ids: [ConsenterId(2), ConsenterId(3)].into(),
@@ -149,7 +149,7 @@ fn all_state_survives_restart() {
         assert_eq!(Some(state.members), write.members);
         assert_eq!(state.checkpoint, write.checkpoint);
         assert_eq!(state.entries, write.entries);
-        assert_eq!(Some(&state.taken_part), write.taken_part.as_deref());
+        assert_eq!(Some(&state.participants), write.participants.as_deref());
         assert_eq!(world.indexes("ch2"), [1, 2]);
         world.open().unwrap();
     }
@@ -328,7 +328,7 @@ fn tail_torn_at_any_offset_recovers_complete_writes() {
 }
 
 /// Corrupts the middle of the first run of ten `wanted` bytes in a file.
-fn damage(path: &std::path::Path, wanted: u8) {
+fn corrupt(path: &std::path::Path, wanted: u8) {
     let mut bytes = std::fs::read(path).unwrap();
     let found = bytes
         .windows(10)
@@ -362,7 +362,7 @@ fn with_damaged(checkpoint_too: bool) -> World {
     world.write("ch2", entries(1..=3, 1));
     let path = world.files().pop().unwrap();
     world.log = None;
-    damage(&path, if checkpoint_too { 7 } else { 2 });
+    corrupt(&path, if checkpoint_too { 7 } else { 2 });
     world.open().unwrap();
     world
 }
@@ -389,11 +389,11 @@ fn corrupt_entry_or_checkpoint_loses_only_its_channel() {
             world.open().unwrap();
         }
         // Simulate removing the node from the consenters and adding it again.
-        let anew = LogWrite {
+        let reset = LogWrite {
             resets: true,
             ..entries(1..=2, 5)
         };
-        world.write("ch1", anew);
+        world.write("ch1", reset);
         world.open().unwrap();
         assert_eq!(world.indexes("ch1"), [1, 2]);
     }
@@ -600,8 +600,8 @@ fn failed_sync_reports_the_os_error() {
         Ok(())
     });
     let reason = broken.unwrap_err().to_string();
-    let told = "disk error while writing the raft log: Input/output error";
-    assert!(reason.ends_with(told), "{reason}");
+    let expected = "disk error while writing the raft log: Input/output error";
+    assert!(reason.ends_with(expected), "{reason}");
 }
 
 #[test]

@@ -124,11 +124,11 @@ fn with_other_signatures(blocks: &[SealedBlock]) -> Vec<SealedBlock> {
 
 #[test]
 fn empty_or_other_archive_is_refused_and_left_untouched() {
-    let (mut pruned, empty, of_other_node) = (Pruned::new(), SimDisk::new(3), SimDisk::new(4));
+    let (mut pruned, empty, other_node_disk) = (Pruned::new(), SimDisk::new(3), SimDisk::new(4));
     let mut other = store_with(&SimDisk::new(5), &pruned.blocks);
-    archive_and_prune(&mut other, &archive_on(&of_other_node), 0).unwrap();
+    archive_and_prune(&mut other, &archive_on(&other_node_disk), 0).unwrap();
     let first = pruned.first();
-    for wrong in [&empty, &of_other_node] {
+    for wrong in [&empty, &other_node_disk] {
         let error = archive_and_prune(&mut pruned.store, &archive_on(wrong), usize::MAX).unwrap_err();
         assert!(
             error.to_string().contains("is empty or is a different archive"),
@@ -138,9 +138,9 @@ fn empty_or_other_archive_is_refused_and_left_untouched() {
     assert!(empty.root().list().unwrap().is_empty());
     assert_eq!(pruned.first(), first);
 
-    let accepted = archive_on(&of_other_node).accept(&pruned.store.reader(), 9);
+    let accepted = archive_on(&other_node_disk).accept(&pruned.store.reader(), 9);
     assert!(accepted.unwrap().is_empty());
-    archive_and_prune(&mut pruned.store, &archive_on(&of_other_node), usize::MAX).unwrap();
+    archive_and_prune(&mut pruned.store, &archive_on(&other_node_disk), usize::MAX).unwrap();
     assert!(pruned.first() > first);
 }
 

@@ -63,9 +63,9 @@ fn archive_and_prune(
     segments: usize,
 ) -> Result<(), Box<dyn std::error::Error>> {
     let reader = store.reader();
-    let distinct = reader
-        .tip()?
-        .map_or(0, |tip| u64::from_be_bytes(ShortHash::of(tip.hash()).to_bytes()));
+    let distinct = reader.tip()?.map_or(0, |tip| {
+        u64::from_be_bytes(ShortHash::from_hash(tip.hash()).to_bytes())
+    });
     archive.attach(&reader, distinct)?;
     while let Some(segment) = archive.next_to_write(&reader) {
         archive.write(&reader, segment)?;
@@ -124,7 +124,7 @@ fn pruned_chain_without_segments_does_not_resume() {
     let error = factory(&disk, &Arc::default())
         .open_channel(&channel())
         .unwrap_err();
-    assert_eq!(error.damage().unwrap().block, first);
+    assert_eq!(error.corruption().unwrap().block, first);
 }
 
 #[test]
@@ -242,8 +242,8 @@ struct Unreliable {
 
 impl Unreliable {
     fn reach(&self) -> io::Result<&FolderStore> {
-        let is_there = !self.is_lost.load(Ordering::Relaxed);
-        is_there
+        let exists = !self.is_lost.load(Ordering::Relaxed);
+        exists
             .then_some(&self.store)
             .ok_or(io::ErrorKind::TimedOut.into())
     }

@@ -230,7 +230,7 @@ impl State {
 
     pub(super) fn write_at(&mut self, file: Inode, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let offset = usize::try_from(offset).map_err(|_| io::ErrorKind::FileTooLarge)?;
-        let (allowed, outcome) = self.how_much_to_write(file, offset, bytes.len())?;
+        let (allowed, outcome) = self.plan_write(file, offset, bytes.len())?;
         let state = self.file_mut(file)?;
         state.dirty_from = state.dirty_from.min(offset);
         let end = offset + allowed;
@@ -244,21 +244,16 @@ impl State {
     }
 
     /// How many of the bytes are written, and the result of the call.
-    fn how_much_to_write(
-        &mut self,
-        file: Inode,
-        offset: usize,
-        len: usize,
-    ) -> io::Result<(usize, io::Result<()>)> {
+    fn plan_write(&mut self, file: Inode, offset: usize, len: usize) -> io::Result<(usize, io::Result<()>)> {
         if self.take_fault(Fault::Write) {
             let error = io::Error::other("injected write error");
             return Ok((self.chance.up_to(len), Err(error)));
         }
         let grows = (offset + len).saturating_sub(self.file(file)?.content.len()) as u64;
         if self.capacity.is_some_and(|most| self.used() + grows > most) {
-            let room = self.capacity.unwrap_or(0).saturating_sub(self.used());
-            let room = usize::try_from(room).unwrap_or(len);
-            let allowed = self.chance.up_to(room.min(len));
+            let free = self.capacity.unwrap_or(0).saturating_sub(self.used());
+            let free = usize::try_from(free).unwrap_or(len);
+            let allowed = self.chance.up_to(free.min(len));
             return Ok((allowed, Err(io::ErrorKind::StorageFull.into())));
         }
         Ok((len, Ok(())))

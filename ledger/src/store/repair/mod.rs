@@ -134,7 +134,7 @@ impl SegmentRepair {
         while self.next_number() < self.end {
             let first = self.next_number();
             let Some((head, block)) = self.read(self.offset, first) else {
-                let end = self.skip_damage(first);
+                let end = self.skip_corruption(first);
                 return Ok(Some(Gap { first, end }));
             };
             self.offset += head.record_bytes();
@@ -155,7 +155,7 @@ impl SegmentRepair {
             return Err(RepairError::NotNext { expected, got });
         }
         // All blocks before it are durable.
-        let head = Head::of(got, Height(got.0), block.bytes()).ok_or(RepairError::TooLarge(got))?;
+        let head = Head::for_block(got, Height(got.0), block.bytes()).ok_or(RepairError::TooLarge(got))?;
         self.write(&head, block.bytes())
     }
 
@@ -189,7 +189,7 @@ impl SegmentRepair {
 
     /// Advances to the next intact record after the unreadable block `due`. Returns its number, or the end of the
     /// segment.
-    fn skip_damage(&mut self, mut due: BlockNumber) -> BlockNumber {
+    fn skip_corruption(&mut self, mut due: BlockNumber) -> BlockNumber {
         while let Some((offset, number)) = self.following(due) {
             self.offset = offset;
             if number >= self.end {

@@ -85,7 +85,7 @@ fn without(missing: &[u64], count: u64) -> Vec<u64> {
 }
 
 #[test]
-fn any_damaged_block_is_replaced_by_the_longer_one_of_another_and_the_rest_stays() {
+fn corrupt_block_is_replaced_by_longer_copy_without_other_changes() {
     let blocks = chain(20);
     for number in 0..20 {
         for at in [3, 40] {
@@ -136,20 +136,20 @@ fn corrupt_blocks_truncated_and_missing_files_are_repaired() {
         .recovery()
         .damaged
         .iter()
-        .map(|damage| damage.block.0)
+        .map(|corruption| corruption.block.0)
         .collect();
-    let last_of_cut = files[4].0 - 1;
-    assert_eq!(damaged, [0, last_of_cut, files[6].0], "one for each gap");
+    let last_truncated = files[4].0 - 1;
+    assert_eq!(damaged, [0, last_truncated, files[6].0], "one for each gap");
     assert_eq!(repair(&mut store, 0, &blocks).unwrap(), [(0, 2)]);
     assert_eq!(
-        repair(&mut store, last_of_cut, &blocks).unwrap(),
-        [(last_of_cut, files[4].0)]
+        repair(&mut store, last_truncated, &blocks).unwrap(),
+        [(last_truncated, files[4].0)]
     );
     assert_eq!(
         repair(&mut store, files[6].0, &blocks).unwrap(),
         [(files[6].0, files[7].0)]
     );
-    let replaced: Vec<_> = [0, 1, last_of_cut]
+    let replaced: Vec<_> = [0, 1, last_truncated]
         .into_iter()
         .chain(files[6].0..files[7].0)
         .collect();
@@ -182,7 +182,7 @@ fn longer_segment_file_from_another_member_is_accepted() {
     let mut offset = 0;
     for block in &blocks {
         let block = with_other_signatures(block);
-        let head = Head::of(block.number(), Height(block.number().0), block.bytes()).unwrap();
+        let head = Head::for_block(block.number(), Height(block.number().0), block.bytes()).unwrap();
         file.write_at(offset, &[&head.encode(), block.bytes()]).unwrap();
         offset += head.record_bytes();
     }
@@ -240,7 +240,7 @@ fn damaged_block_is_read_from_spare_and_reported() {
     let (disk, index) = (SimDisk::new(1), Arc::default());
     let store = filled(&disk, &index, &blocks);
     for copied in [5, 3] {
-        store.keep_copy(&blocks[copied]).unwrap();
+        store.store_spare_copy(&blocks[copied]).unwrap();
         assert_eq!(store.copied(), Some(BlockNumber(copied as u64)));
     }
     let (file, offset) = record_location(&store, 3);
@@ -249,7 +249,7 @@ fn damaged_block_is_read_from_spare_and_reported() {
     let seen = Arc::clone(&reported);
     store
         .reader()
-        .on_damage(Box::new(move |block| seen.lock().unwrap().push(block.number.0)));
+        .on_corruption(Box::new(move |block| seen.lock().unwrap().push(block.number.0)));
     assert_eq!(originals(&store, &blocks), without(&[], 12));
     assert_eq!(*reported.lock().unwrap(), [3]);
     assert_eq!(store.reader().copy(BlockNumber(3)), Some(blocks[3].clone()));

@@ -45,9 +45,9 @@ pub fn router(keys: Arc<dyn NodeKeys>) -> Router {
 
 async fn serve(State(keys): State<Arc<dyn NodeKeys>>, request: Request) -> Response<Body> {
     match request.method().clone() {
-        Method::GET => answer(move || keys.status().map(|status| reply::keys(&status))).await,
+        Method::GET => respond(move || keys.status().map(|status| reply::keys(&status))).await,
         Method::PUT => match certificates(request).await {
-            Ok(expected) => answer(move || keys.switch_tls(&expected).map(|()| reply::no_content())).await,
+            Ok(expected) => respond(move || keys.switch_tls(&expected).map(|()| reply::no_content())).await,
             Err(reason) => reply::error(StatusCode::BAD_REQUEST, &format!("invalid body: {reason}")),
         },
         other => reply::wrong_method(&other, "GET, PUT"),
@@ -68,7 +68,7 @@ async fn certificates(request: Request) -> Result<TlsCertificates, BodyError> {
     Ok(serde_json::from_slice(&body)?)
 }
 
-async fn answer(work: impl FnOnce() -> Result<Response<Body>, KeyError> + Send + 'static) -> Response<Body> {
+async fn respond(work: impl FnOnce() -> Result<Response<Body>, KeyError> + Send + 'static) -> Response<Body> {
     match tokio::task::spawn_blocking(work).await {
         Ok(Ok(response)) => response,
         Ok(Err(error @ KeyError::Stopping)) => {

@@ -64,7 +64,7 @@ impl Registrar for Participation {
         request: PruneRequest,
     ) -> Option<BoxFuture<'_, Result<PruneReport, PruneError>>> {
         let channel = self.0.get(channel.as_str())?;
-        let pruning = Pruning::of(&channel, tokio::runtime::Handle::current());
+        let pruning = Pruning::for_channel(&channel, tokio::runtime::Handle::current());
         let pruned = tokio::task::spawn_blocking(move || pruning?.on_request(request));
         Some(
             pruned
@@ -79,7 +79,7 @@ impl Registrar for Participation {
         is_dry_run: bool,
     ) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>> {
         let channel = self.0.get(channel.as_str())?;
-        let pruning = Pruning::of(&channel, tokio::runtime::Handle::current());
+        let pruning = Pruning::for_channel(&channel, tokio::runtime::Handle::current());
         let accepted = tokio::task::spawn_blocking(move || pruning?.accept_archive(is_dry_run));
         Some(
             accepted
@@ -177,8 +177,8 @@ fn reason(channel: &ChainSupport, role: &ChannelRole) -> Option<String> {
     match (channel.health(), role) {
         (Health::Quarantined(reason) | Health::HalfRemoved(reason), _) => Some(reason),
         (Health::Following { reason }, ChannelRole::Follower { follower, .. }) => {
-            let trouble = || Some(with_key_hint(follower.status().trouble?, channel));
-            reason.or_else(trouble)
+            let follower_error = || Some(with_key_hint(follower.status().last_error?, channel));
+            reason.or_else(follower_error)
         }
         (Health::Running, ChannelRole::Chain { .. }) => {
             let unavailable = channel.ordering().err().map(|error| error.to_string());
@@ -192,17 +192,17 @@ fn reason(channel: &ChainSupport, role: &ChannelRole) -> Option<String> {
 
 /// Describes the first unreadable block and the suggested fix.
 fn damaged(channel: &ChainSupport) -> Option<String> {
-    let damage = channel.view()?.damage();
-    let report = damage.report()?;
-    let advice = damage.advice().map(|advice| format!("{NEXT}{advice}"));
+    let damaged_blocks = channel.view()?.damaged_blocks();
+    let report = damaged_blocks.report()?;
+    let advice = damaged_blocks.advice().map(|advice| format!("{NEXT}{advice}"));
     Some(report + &advice.unwrap_or_default())
 }
 
 /// Appends a hint to a follower's error if a key mismatch is the cause.
-fn with_key_hint(trouble: String, channel: &ChainSupport) -> String {
+fn with_key_hint(error: String, channel: &ChainSupport) -> String {
     match channel.key_mismatch_hint() {
-        Some(hint) => format!("{trouble}; {hint}"),
-        None => trouble,
+        Some(hint) => format!("{error}; {hint}"),
+        None => error,
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) fn request(method: &Method, query: Option<&str>) -> Result<PruneReque
     Ok(request)
 }
 
-pub(super) fn answer(result: &Result<PruneReport, PruneError>) -> Response<Body> {
+pub(super) fn response(result: &Result<PruneReport, PruneError>) -> Response<Body> {
     let report = match result {
         Ok(report) => report,
         Err(error) => return reply::error(status(error), &error.to_string()),
@@ -81,13 +81,13 @@ mod tests {
 
     #[test]
     fn only_delete_prunes_and_unknown_parameters_are_rejected() {
-        let asked = request(&Method::DELETE, Some("olderThanSeconds=60&lastCopy=true")).unwrap();
+        let parsed = request(&Method::DELETE, Some("olderThanSeconds=60&lastCopy=true")).unwrap();
         let expected = PruneRequest {
             window: Some(Window::Time(Duration::from_mins(1))),
             is_dry_run: false,
             last_copy: true,
         };
-        assert_eq!(asked, expected);
+        assert_eq!(parsed, expected);
         assert!(request(&Method::GET, None).unwrap().is_dry_run);
         for query in ["dryRun=true", "olderThanSeconds=-1", "lastCopy", "lastCopy=yes"] {
             assert!(request(&Method::DELETE, Some(query)).is_err(), "{query}");

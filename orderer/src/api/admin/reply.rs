@@ -224,7 +224,7 @@ fn retention_json(retention: &RetentionInfo) -> RetentionJson<'_> {
         archived_height: archived.map(|blocks| blocks.end.0),
         missing: super::archive::ranges_json(&retention.missing),
         held_back: retention.held_back.as_deref(),
-        trouble: retention.trouble.as_deref(),
+        trouble: retention.last_error.as_deref(),
     }
 }
 

@@ -260,7 +260,7 @@ async fn old_blocks<R: Registrar>(
         Err(refusal) => return refusal,
     };
     match prune::request(method, uri.query()).map(|request| api.registrar.prune(&channel, request)) {
-        Ok(Some(pruning)) => prune::answer(&pruning.await),
+        Ok(Some(pruning)) => prune::response(&pruning.await),
         Ok(None) => reply::error(StatusCode::NOT_FOUND, "channel does not exist"),
         Err(error) => bad_request(&error.to_string()),
     }

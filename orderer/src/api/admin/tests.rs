@@ -229,17 +229,17 @@ async fn send(to: SocketAddr, head: &str, body: &[u8]) -> Reply {
         .await
         .expect("sent");
     stream.write_all(body).await.expect("sent");
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await.expect("an answer");
-    parse(&answer)
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.expect("an answer");
+    parse(&response)
 }
 
-fn parse(answer: &[u8]) -> Reply {
-    let end = answer
+fn parse(response: &[u8]) -> Reply {
+    let end = response
         .windows(4)
         .position(|part| part == b"\r\n\r\n")
         .expect("a head");
-    let head = String::from_utf8(answer[..end].to_vec()).expect("text");
+    let head = String::from_utf8(response[..end].to_vec()).expect("text");
     Reply {
         status: head
             .split(' ')
@@ -248,7 +248,7 @@ fn parse(answer: &[u8]) -> Reply {
             .parse()
             .expect("a number"),
         head,
-        body: answer[end + 4..].to_vec(),
+        body: response[end + 4..].to_vec(),
     }
 }
 
@@ -353,8 +353,8 @@ async fn unknown_and_invalid_channel_names_get_different_errors() {
         (404, "{\"error\":\"channel does not exist\"}\n")
     );
     let reply = get(addr, "/participation/v1/channels/X").await;
-    let told = "{\"error\":\"invalid channel ID: 'X' contains illegal characters\"}\n";
-    assert_eq!((reply.status, reply.text()), (400, told));
+    let expected = "{\"error\":\"invalid channel ID: 'X' contains illegal characters\"}\n";
+    assert_eq!((reply.status, reply.text()), (400, expected));
     let reply = get(addr, "/participation/v1/channels/a%3Cb%3E%26").await;
     assert!(
         reply.text().contains("'a\\u003cb\\u003e\\u0026' contains"),
@@ -493,10 +493,10 @@ async fn blocks_are_fetched_by_name_or_number() {
     for id in ["foo", "-1", "1.5", "18446744073709551616"] {
         let reply = get(addr, &format!("/participation/v1/channels/ch1/blocks/{id}")).await;
         // `<` and `>` are escaped inside of JSON.
-        let told = format!(
+        let expected = format!(
             "{{\"error\":\"invalid block ID: '{id}' not equal \\u003cnewest/oldest/config/(number)\\u003e\"}}\n"
         );
-        assert_eq!((reply.status, reply.text()), (400, told.as_str()));
+        assert_eq!((reply.status, reply.text()), (400, expected.as_str()));
     }
 }
 
@@ -540,8 +540,8 @@ async fn unsupported_method_lists_the_allowed_methods() {
             "{method} {path}"
         );
         if method != "HEAD" {
-            let told = format!("{{\"error\":\"invalid request method: {method}\"}}\n");
-            assert_eq!(reply.text(), told);
+            let expected = format!("{{\"error\":\"invalid request method: {method}\"}}\n");
+            assert_eq!(reply.text(), expected);
         }
     }
 }
@@ -561,8 +561,8 @@ async fn client_must_accept_json() {
     }
     for path in ["", "/ch1", "/ch1/blocks/newest"] {
         let reply = asks("text/html", &format!("/participation/v1/channels{path}")).await;
-        let told = "{\"error\":\"response Content-Type is application/json only\"}\n";
-        assert_eq!((reply.status, reply.text()), (406, told));
+        let expected = "{\"error\":\"response Content-Type is application/json only\"}\n";
+        assert_eq!((reply.status, reply.text()), (406, expected));
     }
 }
 
@@ -607,12 +607,12 @@ async fn tls_serves_only_clients_of_the_trusted_ca() {
         let mut stream = client(&ours, pair.as_ref()).connect(name, tcp).await?;
         let request = b"GET /participation/v1/channels HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
         stream.write_all(request).await?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        std::io::Result::Ok(answer)
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await?;
+        std::io::Result::Ok(response)
     };
-    let answer = ask(Some(ours.issue("admin"))).await.expect("an answer");
-    assert_eq!(parse(&answer).status, 200);
+    let response = ask(Some(ours.issue("admin"))).await.expect("an answer");
+    assert_eq!(parse(&response).status, 200);
     assert!(ask(None).await.is_err());
     assert!(ask(Some(theirs.issue("stranger"))).await.is_err());
 }

@@ -9,7 +9,7 @@ use crate::config::Acknowledge;
 pub const METADATA: &str = "x-acknowledge";
 
 /// Returns the acknowledgement level requested in `headers`, defaulting to `setting`.
-pub fn asked(headers: &HeaderMap, setting: Acknowledge) -> Result<Acknowledge, Status> {
+pub fn requested_level(headers: &HeaderMap, setting: Acknowledge) -> Result<Acknowledge, Status> {
     let Some(value) = headers.get(METADATA) else {
         return Ok(setting);
     };
@@ -30,7 +30,7 @@ mod tests {
     fn metadata_overrides_setting_and_unknown_values_are_rejected() {
         let mut headers = HeaderMap::new();
         assert_eq!(
-            asked(&headers, Acknowledge::Committed).unwrap(),
+            requested_level(&headers, Acknowledge::Committed).unwrap(),
             Acknowledge::Committed
         );
         for (value, level) in [
@@ -38,10 +38,10 @@ mod tests {
             ("committed", Acknowledge::Committed),
         ] {
             headers.insert(METADATA, value.parse().unwrap());
-            assert_eq!(asked(&headers, Acknowledge::Accepted).unwrap(), level);
+            assert_eq!(requested_level(&headers, Acknowledge::Accepted).unwrap(), level);
         }
         headers.insert(METADATA, "eventually".parse().unwrap());
-        let error = asked(&headers, Acknowledge::Accepted).unwrap_err();
+        let error = requested_level(&headers, Acknowledge::Accepted).unwrap_err();
         assert_eq!(error.code(), tonic::Code::InvalidArgument);
     }
 }

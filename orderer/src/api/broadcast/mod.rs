@@ -74,7 +74,7 @@ impl Broadcast {
         B::Error: std::fmt::Display + Send,
     {
         let method = &self.metrics.families().grpc.broadcast;
-        let level = match acknowledge::asked(request.headers(), self.acknowledge) {
+        let level = match acknowledge::requested_level(request.headers(), self.acknowledge) {
             Ok(level) => level,
             Err(status) => return codec::refusal(&status, method.begin()),
         };
@@ -95,7 +95,7 @@ impl Broadcast {
 
     fn throttled(&self, peer: &Peer) -> Option<ThrottledClient> {
         let throttle = self.throttle.clone()?;
-        let client = Client::of_certificate(peer.certificate()?)?;
+        let client = Client::from_certificate(peer.certificate()?)?;
         Some(ThrottledClient { throttle, client })
     }
 }

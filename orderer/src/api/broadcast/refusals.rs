@@ -16,21 +16,21 @@ use crate::multichannel::intake::Refusal;
 #[derive(Debug)]
 pub struct Refusals {
     unavailable: LogLimiter<String>,
-    mistakes: ClientErrorLimiter,
+    client_errors: ClientErrorLimiter,
 }
 
 impl Default for Refusals {
     fn default() -> Self {
         Self {
             unavailable: LogLimiter::new(1, Duration::from_secs(1)),
-            mistakes: ClientErrorLimiter::default(),
+            client_errors: ClientErrorLimiter::default(),
         }
     }
 }
 
 impl Refusals {
     /// Logs a rejection for `client`, subject to the rate limit.
-    pub fn tell(&self, refusal: &Refusal, client: SocketAddr) {
+    pub fn log(&self, refusal: &Refusal, client: SocketAddr) {
         let Some(more) = self.admit_log(refusal) else {
             return;
         };
@@ -56,7 +56,7 @@ impl Refusals {
                 .admit(channel, Instant::now())
                 .map(suppressed_note);
         }
-        self.mistakes.admit(&refusal.channel, &refusal.info)
+        self.client_errors.admit(&refusal.channel, &refusal.info)
     }
 }
 

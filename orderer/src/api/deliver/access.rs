@@ -33,7 +33,7 @@ pub struct Access {
 
 impl Access {
     /// Creates the state for a request that is not yet authorized.
-    pub fn of(request: &SeekRequest, no_expiration_checks: bool) -> Self {
+    pub fn new(request: &SeekRequest, no_expiration_checks: bool) -> Self {
         let expires_at = configtx::identity::expires_at(request.creator());
         Self {
             expires_at: expires_at.filter(|_| !no_expiration_checks),
@@ -99,7 +99,7 @@ mod tests {
         let rules = Rules::new(Arc::new(testing::idemix_channel()), false).unwrap();
         let check = |name| {
             let request = SeekRequest::parse(testing::idemix_vector(name)).unwrap();
-            Access::of(&request, false).check(&request, &rules, SystemTime::now())
+            Access::new(&request, false).check(&request, &rules, SystemTime::now())
         };
         check("seek-member.pb").unwrap();
         let error = check("seek-mismatch.pb").unwrap_err();

@@ -89,8 +89,8 @@ impl Source for ChannelSource {
     }
 
     fn repaired(&self, number: BlockNumber) -> BoxFuture<'static, Result<(), Arc<RepairError>>> {
-        let damage = Arc::clone(self.view.damage());
-        async move { damage.until_repaired(number).await }.boxed()
+        let damaged_blocks = Arc::clone(self.view.damaged_blocks());
+        async move { damaged_blocks.until_repaired(number).await }.boxed()
     }
 }
 

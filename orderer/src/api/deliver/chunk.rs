@@ -18,7 +18,10 @@ pub(super) struct Chunk {
 impl Chunk {
     /// Returns the leading blocks that fit in memory, or a part of the first block if none fits. Nothing is buffered
     /// after a partial block, since its remainder needs the memory.
-    pub(super) fn of(blocks: impl IntoIterator<Item = [Bytes; 2]>, reader: &Reader) -> VecDeque<Self> {
+    pub(super) fn from_blocks(
+        blocks: impl IntoIterator<Item = [Bytes; 2]>,
+        reader: &Reader,
+    ) -> VecDeque<Self> {
         let mut chunks = VecDeque::new();
         for [head, block] in blocks {
             let Some(bytes) = reader.hold(&block) else {
@@ -73,7 +76,7 @@ mod tests {
             }
             [Bytes::new(), block()]
         });
-        let chunks = Chunk::of(blocks, &budget.reader());
+        let chunks = Chunk::from_blocks(blocks, &budget.reader());
         assert_eq!(chunks.len(), 1);
         assert!(chunks[0].next.is_some_and(|next| next < BLOCK_BYTES));
     }

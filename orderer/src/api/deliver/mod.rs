@@ -164,9 +164,9 @@ impl Deliver {
             // Copy the request so that a long-lived stream does not retain the receive buffer.
             let received = Bytes::copy_from_slice(&received);
             if let Some(trace) = &self.trace {
-                trace.keep(&received);
+                trace.record(&received);
             }
-            let status = self.answer(received, sink, &reader, client).await?;
+            let status = self.serve_request(received, sink, &reader, client).await?;
             sink.send_messages(message::status(status), 1).await?;
             if status != WireStatus::Success {
                 return Ok(Status::ok(""));
@@ -184,12 +184,12 @@ impl Deliver {
         tokio::select! {
             biased;
             next = messages.next() => next,
-            () = tasks::stop_begun(&mut stopping) => Err(Status::unavailable("the node is stopping")),
+            () = tasks::stop_requested(&mut stopping) => Err(Status::unavailable("the node is stopping")),
         }
     }
 
     /// Serves one request and returns its final status.
-    async fn answer(
+    async fn serve_request(
         &self,
         received: Bytes,
         sink: &ReplySink,

@@ -28,8 +28,8 @@ pub enum RequestError {
     #[error("channel header has no timestamp")]
     NoTimestamp,
     /// The clocks disagree by more than the window.
-    #[error("timestamp differs from the server time by {apart:?}; the maximum is {window:?}")]
-    TimeApart { apart: Duration, window: Duration },
+    #[error("timestamp differs from the server time by {skew:?}; the maximum is {window:?}")]
+    ClockSkew { skew: Duration, window: Duration },
     /// The TLS certificate hash is missing or does not match.
     #[error("request is not bound to the client's TLS certificate")]
     TlsBinding,
@@ -42,7 +42,7 @@ impl RequestError {
             Self::Unreadable(_) => "unreadable",
             Self::SignatureHeader(_) => "signature header",
             Self::NoTimestamp => "no timestamp",
-            Self::TimeApart { .. } => "time",
+            Self::ClockSkew { .. } => "time",
             Self::TlsBinding => "TLS binding",
         }
     }
@@ -60,10 +60,12 @@ impl SeekRequest {
 
     /// Checks that the request was made within `window` of `now`, before or after.
     pub fn check_time(&self, now: SystemTime, window: Duration) -> Result<(), RequestError> {
-        let made = self.timestamp().ok_or(RequestError::NoTimestamp)?;
-        let apart = now.duration_since(made).unwrap_or_else(|later| later.duration());
-        if apart > window {
-            return Err(RequestError::TimeApart { apart, window });
+        let created_at = self.timestamp().ok_or(RequestError::NoTimestamp)?;
+        let skew = now
+            .duration_since(created_at)
+            .unwrap_or_else(|later| later.duration());
+        if skew > window {
+            return Err(RequestError::ClockSkew { skew, window });
         }
         Ok(())
     }

@@ -79,7 +79,7 @@ impl Seek {
         if errored.as_ref().is_some_and(|errored| *errored.borrow()) {
             return Err(WireStatus::ServiceUnavailable);
         }
-        let mut access = Access::of(&request, service.no_expiration_checks);
+        let mut access = Access::new(&request, service.no_expiration_checks);
         access
             .check(&request, &source.rules(), SystemTime::now())
             .map_err(|denied| forbidden(&request, client, &denied, &service.refusals))?;
@@ -162,7 +162,7 @@ impl Seek {
             },
             () = sink.closed() => Err(ClientGone),
             () = errored(&mut self.errored) => unavailable,
-            () = tasks::stop_begun(&mut self.stopping) => unavailable,
+            () = tasks::stop_requested(&mut self.stopping) => unavailable,
         }
     }
 
@@ -181,10 +181,10 @@ impl Seek {
         sink: BlockSink<'_>,
     ) -> Result<Chunk, NoBlock> {
         if self.read_ahead.is_empty() {
-            let end = self.end_of_reading(number, height);
+            let end = self.read_limit(number, height);
             let (blocks, _permit) = self.read(number, end, sink).await?;
             let framed = blocks.iter().map(|block| self.framed(block));
-            self.read_ahead = Chunk::of(framed, sink.reader);
+            self.read_ahead = Chunk::from_blocks(framed, sink.reader);
         }
         let next = self.read_ahead.pop_front();
         next.ok_or(NoBlock::Status(WireStatus::ServiceUnavailable))
@@ -238,7 +238,7 @@ impl Seek {
     }
 
     /// Returns the exclusive upper bound for reads: the block after the stop position, or the height.
-    fn end_of_reading(&self, number: BlockNumber, height: Height) -> BlockNumber {
+    fn read_limit(&self, number: BlockNumber, height: Height) -> BlockNumber {
         let stop = self.cursor.stop().next();
         let end = height.next_number();
         // A request that starts beyond its stop never ends.

@@ -16,15 +16,15 @@ pub struct Client {
 
 impl Client {
     /// Identifies the client from its DER certificate. Returns `None` if parsing fails.
-    pub fn of_certificate(der: &[u8]) -> Option<Self> {
+    pub fn from_certificate(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let mut subject = certificate.public_key().raw;
         let mut issuer = certificate.issuer().as_raw();
         for extension in certificate.extensions() {
             match extension.parsed_extension() {
                 ParsedExtension::SubjectKeyIdentifier(identifier) => subject = identifier.0,
-                ParsedExtension::AuthorityKeyIdentifier(authority) => {
-                    issuer = authority.key_identifier.as_ref().map_or(issuer, |key| key.0);
+                ParsedExtension::AuthorityKeyIdentifier(ca) => {
+                    issuer = ca.key_identifier.as_ref().map_or(issuer, |key| key.0);
                 }
                 _ => {}
             }
@@ -44,12 +44,11 @@ mod tests {
     #[test]
     fn rekeyed_certificate_is_new_client_in_same_organisation() {
         let (one, other) = (Authority::new("one"), Authority::new("other"));
-        let of =
-            |authority: &Authority| Client::of_certificate(&authority.issue("c").der()).expect("a client");
+        let of = |ca: &Authority| Client::from_certificate(&ca.issue("c").der()).expect("a client");
         let (first, second, foreign) = (of(&one), of(&one), of(&other));
         assert_ne!(first.key, second.key);
         assert_eq!(first.organisation, second.organisation);
         assert_ne!(first.organisation, foreign.organisation);
-        assert_eq!(Client::of_certificate(b"no certificate"), None);
+        assert_eq!(Client::from_certificate(b"no certificate"), None);
     }
 }

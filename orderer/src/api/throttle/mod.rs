@@ -73,9 +73,9 @@ impl Throttle {
     /// Charges `count` to both shares and returns the required delay.
     fn take(&self, client: &Client, count: usize, now: Instant) -> Duration {
         let mut state = self.0.state.lock();
-        let of_client = state.clients.take(client.key, count, now);
-        let of_organisation = state.organisations.take(client.organisation, count, now);
-        of_client.max(of_organisation)
+        let client_delay = state.clients.take(client.key, count, now);
+        let organisation_delay = state.organisations.take(client.organisation, count, now);
+        client_delay.max(organisation_delay)
     }
 }
 

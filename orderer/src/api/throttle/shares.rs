@@ -26,8 +26,8 @@ const PRUNE_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 struct Share {
     /// Balance in envelopes; negative if overdrawn.
-    left: f64,
-    /// When `left` was computed.
+    balance: f64,
+    /// When `balance` was computed.
     at: Instant,
 }
 
@@ -61,17 +61,17 @@ impl Shares {
         let is_new = !self.known.contains_key(&key);
         let each = self.each(self.known.len() + usize::from(is_new));
         let share = self.known.entry(key).or_insert(Share {
-            left: (each * FIRST_SECONDS).max(1.0),
+            balance: (each * FIRST_SECONDS).max(1.0),
             at: now,
         });
-        let filled = share.left + each * now.saturating_duration_since(share.at).as_secs_f64();
+        let filled = share.balance + each * now.saturating_duration_since(share.at).as_secs_f64();
         // Allow a burst of at least one envelope; otherwise a low rate would delay every envelope.
-        share.left = filled.min((each * KEPT_SECONDS).max(1.0)) - count as f64;
+        share.balance = filled.min((each * KEPT_SECONDS).max(1.0)) - count as f64;
         share.at = now.max(share.at);
-        if share.left >= 0.0 {
+        if share.balance >= 0.0 {
             Duration::ZERO
         } else {
-            Duration::try_from_secs_f64(-share.left / each).unwrap_or(Duration::MAX)
+            Duration::try_from_secs_f64(-share.balance / each).unwrap_or(Duration::MAX)
         }
     }
 
@@ -97,7 +97,7 @@ impl Shares {
         let timeout = self.inactivity_timeout;
         self.known.retain(|_, share| {
             let idle = now.saturating_duration_since(share.at);
-            let owes = share.left + each * idle.as_secs_f64() < 0.0;
+            let owes = share.balance + each * idle.as_secs_f64() < 0.0;
             owes || idle <= timeout
         });
     }
@@ -138,8 +138,8 @@ mod tests {
         for _ in 0..100 {
             now += shares.take(key(1), 1, now);
         }
-        let took = (now - begin).as_secs_f64();
-        assert!((4.8..=5.0).contains(&took), "{took}");
+        let elapsed = (now - begin).as_secs_f64();
+        assert!((4.8..=5.0).contains(&elapsed), "{elapsed}");
     }
 
     #[test]

@@ -63,7 +63,7 @@ impl Tip {
     };
 
     /// The end of a chain whose last block is `block`.
-    pub fn of(block: &SealedBlock) -> Self {
+    pub fn from_block(block: &SealedBlock) -> Self {
         Self {
             height: block.height(),
             hash: *block.hash(),

@@ -17,7 +17,7 @@ use protos::{BlockNumber, Height};
 
 use super::driver::{Job, NoWatcher, Watcher, drive};
 use super::endpoints::{Endpoint, endpoint_of, endpoints};
-use super::link::{Link, within};
+use super::link::{Link, with_timeout};
 use super::plan::{Goal, SourceError};
 use super::puller::Puller;
 use super::{Appender, fork, report};
@@ -67,13 +67,13 @@ impl ChannelSource {
 struct StopWhen(BoxFuture<'static, ()>);
 
 impl Watcher for StopWhen {
-    fn config_in_force(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
+    fn config_applied(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
         true
     }
 
-    fn trouble(&mut self, _trouble: Option<String>) {}
+    fn report_error(&mut self, _error: Option<String>) {}
 
-    fn enough(&mut self) -> BoxFuture<'_, ()> {
+    fn should_stop(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(&mut self.0)
     }
 }
@@ -91,10 +91,10 @@ impl BlockSource for ChannelSource {
         });
         let theirs: Vec<_> = theirs.collect();
         async move {
-            let endpoints = heights_of(&links, time);
+            let endpoints = query_heights(&links, time);
             let consenters = theirs
                 .iter()
-                .map(|(consenter, link)| height_of(consenter, link.as_ref(), time));
+                .map(|(consenter, link)| query_height(consenter, link.as_ref(), time));
             let (endpoints, consenters) = join(endpoints, join_all(consenters)).await;
             Heights {
                 endpoints,
@@ -113,8 +113,10 @@ impl BlockSource for ChannelSource {
             self.puller.limits().pull_timeout,
         );
         async move {
-            let asked = links.iter().map(|link| within(time, first_block(link, &bundle)));
-            let shown = join_all(asked).await.into_iter().filter_map(Result::ok);
+            let requests = links
+                .iter()
+                .map(|link| with_timeout(time, first_block(link, &bundle)));
+            let shown = join_all(requests).await.into_iter().filter_map(Result::ok);
             let mut seen = Vec::new();
             for hash in shown {
                 if !seen.contains(&hash) {
@@ -146,15 +148,15 @@ impl BlockSource for ChannelSource {
             self.puller.limits().pull_timeout,
         );
         async move {
-            let asked = links.iter().map(|link| newest_config(link, &bundle));
-            let answers = join_all(asked.map(|asked| within(time, asked))).await;
+            let requests = links.iter().map(|link| newest_config(link, &bundle));
+            let responses = join_all(requests.map(|request| with_timeout(time, request))).await;
             let mut newest: Option<Block> = None;
-            for (link, answer) in links.iter().zip(answers) {
-                match answer {
+            for (link, response) in links.iter().zip(responses) {
+                match response {
                     Ok(found) if number(&found) >= newest.as_ref().map_or(0, number) => newest = Some(found),
                     Ok(_) => {}
-                    Err(trouble) => {
-                        report::log(bundle.channel_id(), &link.endpoint().address, Some(&trouble));
+                    Err(error) => {
+                        report::log(bundle.channel_id(), &link.endpoint().address, Some(&error));
                     }
                 }
             }
@@ -175,33 +177,34 @@ impl BlockSource for ChannelSource {
     }
 }
 
-async fn heights_of(links: &[Link], time: Duration) -> Vec<Height> {
-    let asked = links
+async fn query_heights(links: &[Link], time: Duration) -> Vec<Height> {
+    let requests = links
         .iter()
-        .map(|link| within(time, link.height_and_certificate()));
-    let answers = join_all(asked).await.into_iter().filter_map(Result::ok);
+        .map(|link| with_timeout(time, link.height_and_certificate()));
+    let responses = join_all(requests).await.into_iter().filter_map(Result::ok);
     // A node with two addresses counts once, since a majority may depend on it.
     let mut seen = BTreeSet::new();
-    answers
+    responses
         .filter(|(_, certificate)| certificate.clone().is_none_or(|shown| seen.insert(shown)))
         .map(|(height, _)| height)
         .collect()
 }
 
 /// The height that the consenter itself reports, identified by its key; 0 if it does not have the channel.
-async fn height_of(consenter: &Member, link: Option<&Link>, time: Duration) -> Option<Height> {
+async fn query_height(consenter: &Member, link: Option<&Link>, time: Duration) -> Option<Height> {
     let link = link?;
-    let key = TlsKey::of_pem(&consenter.server_tls_cert).ok()?;
-    let asked = async {
+    let key = TlsKey::from_pem(&consenter.server_tls_cert).ok()?;
+    let request = async {
         let shown = link.certificate().await?;
-        let is_consenter = shown.is_some_and(|shown| TlsKey::of_der(&shown).is_ok_and(|shown| shown == key));
+        let is_consenter =
+            shown.is_some_and(|shown| TlsKey::from_der(&shown).is_ok_and(|shown| shown == key));
         let height = match link.height().await {
             Err(SourceError::NotFound) => Ok(Height::EMPTY),
             height => height,
         };
         height.map(|height| is_consenter.then_some(height))
     };
-    within(time, asked).await.ok().flatten()
+    with_timeout(time, request).await.ok().flatten()
 }
 
 /// Returns the hash of a source's block 1, after verifying its signatures against the genesis config `bundle`.
@@ -209,8 +212,8 @@ async fn first_block(link: &Link, bundle: &Bundle) -> Result<Hash, SourceError> 
     let found = link.block(BlockNumber(1)).await?;
     let block = found.decode().map_err(SourceError::bad_block)?;
     if found.number() != BlockNumber(1) {
-        let (due, got) = (BlockNumber(1), found.number());
-        return Err(SourceError::OutOfTurn { due, got });
+        let (expected, got) = (BlockNumber(1), found.number());
+        return Err(SourceError::OutOfOrder { expected, got });
     }
     verify_content(&block).map_err(SourceError::bad_block)?;
     verify_signatures(&block, bundle).map_err(SourceError::bad_block)?;
@@ -224,22 +227,22 @@ fn number(block: &Block) -> u64 {
 /// Returns a source's newest config block, after verifying its signatures against `bundle`.
 async fn newest_config(link: &Link, bundle: &Bundle) -> Result<Block, SourceError> {
     let newest = link.newest().await?.decode().map_err(SourceError::bad_block)?;
-    let place = last_config(&newest).map_err(SourceError::bad_block)?;
-    let found = link.block(place).await?;
+    let last_config_number = last_config(&newest).map_err(SourceError::bad_block)?;
+    let found = link.block(last_config_number).await?;
     let block = found.decode().map_err(SourceError::bad_block)?;
-    if found.number() != place {
-        let (due, got) = (place, found.number());
-        return Err(SourceError::OutOfTurn { due, got });
+    if found.number() != last_config_number {
+        let (expected, got) = (last_config_number, found.number());
+        return Err(SourceError::OutOfOrder { expected, got });
     }
     verify_content(&block).map_err(SourceError::bad_block)?;
     // Block 0 has no signatures, and no source could have a later tip without it.
-    if place != BlockNumber::GENESIS {
+    if last_config_number != BlockNumber::GENESIS {
         verify_later_config(&block, bundle).map_err(SourceError::bad_block)?;
     }
     let config = ConfigBlock::read(&block).map_err(SourceError::bad_block)?;
     if config.channel_id != *bundle.channel_id() {
         return Err(SourceError::bad_block(format!(
-            "block {place} belongs to channel {}",
+            "block {last_config_number} belongs to channel {}",
             config.channel_id
         )));
     }

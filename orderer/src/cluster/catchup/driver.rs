@@ -53,16 +53,16 @@ pub struct Job {
 
 pub trait Watcher: Send {
     /// Called when config block `number` is durable and `config` is active. Return false to stop the fetch.
-    fn config_in_force(&mut self, number: BlockNumber, config: &Arc<Bundle>) -> bool;
+    fn config_applied(&mut self, number: BlockNumber, config: &Arc<Bundle>) -> bool;
 
     /// Reports why no blocks are arriving, or `None` once they are.
-    fn trouble(&mut self, trouble: Option<String>);
+    fn report_error(&mut self, error: Option<String>);
 
     /// The highest height that a source has reported.
     fn height_known(&mut self, _height: Height) {}
 
     /// Completes when the fetch should stop before reaching its goal.
-    fn enough(&mut self) -> BoxFuture<'_, ()> {
+    fn should_stop(&mut self) -> BoxFuture<'_, ()> {
         futures::future::pending().boxed()
     }
 }
@@ -70,11 +70,11 @@ pub trait Watcher: Send {
 pub struct NoWatcher;
 
 impl Watcher for NoWatcher {
-    fn config_in_force(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
+    fn config_applied(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
         true
     }
 
-    fn trouble(&mut self, _trouble: Option<String>) {}
+    fn report_error(&mut self, _error: Option<String>) {}
 }
 
 /// Fetches until the goal is reached and all blocks are durable, or the watcher stops the fetch. Never completes if the
@@ -126,7 +126,7 @@ struct Driver {
     job: Job,
     channel: ChannelId,
     block_log: LogLimiter<()>,
-    began: Instant,
+    started_at: Instant,
     plan: Plan,
     slots: Vec<Slot>,
     steps: FuturesUnordered<Step>,
@@ -150,7 +150,7 @@ impl Driver {
             job,
             channel,
             block_log: LogLimiter::new(BLOCK_LOGS_MAX, Duration::from_secs(1)),
-            began: Instant::now(),
+            started_at: Instant::now(),
             slots: Vec::new(),
             steps: FuturesUnordered::new(),
             verifier: Some(verifier),
@@ -196,20 +196,20 @@ impl Driver {
     }
 
     fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.started_at.elapsed()
     }
 
     async fn run(mut self, watcher: &mut dyn Watcher) -> Result<(), WriteError> {
-        watcher.trouble(self.trouble());
+        watcher.report_error(self.stall_reason());
         loop {
             let now = self.now();
             let actions = self.plan.poll(now);
             watcher.height_known(self.plan.height_claimed());
-            self.carry_out(actions, watcher);
+            self.execute(actions, watcher);
             if self.plan.is_done() && self.writes.is_empty() {
                 return Ok(());
             }
-            let wake = self.began + self.plan.wake(now);
+            let wake = self.started_at + self.plan.wake(now);
             tokio::select! {
                 Some(step) = self.steps.next() => self.stepped(step),
                 verdict = finished(&mut self.verifying) => self.apply_verdict(verdict),
@@ -223,7 +223,7 @@ impl Driver {
                         return Ok(());
                     }
                 }
-                () = watcher.enough() => return self.finish().await,
+                () = watcher.should_stop() => return self.finish().await,
                 () = tokio::time::sleep_until(wake) => {}
             }
         }
@@ -237,7 +237,7 @@ impl Driver {
         Ok(())
     }
 
-    fn carry_out(&mut self, actions: Vec<Action>, watcher: &mut dyn Watcher) {
+    fn execute(&mut self, actions: Vec<Action>, watcher: &mut dyn Watcher) {
         for action in actions {
             match action {
                 Action::Probe(id) => self.probe(id),
@@ -250,23 +250,23 @@ impl Driver {
                 Action::Redial(id) => self.slots[id.0].link.reset(),
                 Action::Verify(run) => self.verify(run),
                 Action::FindFork(id) => self.find_fork(id),
-                Action::Report(id, trouble) => {
+                Action::Report(id, error) => {
                     let link = &self.slots[id.0].link;
-                    report::log(&self.channel, &link.endpoint().address, trouble.as_ref());
-                    watcher.trouble(self.trouble());
+                    report::log(&self.channel, &link.endpoint().address, error.as_ref());
+                    watcher.report_error(self.stall_reason());
                 }
             }
         }
     }
 
     /// Explains to operators why no blocks are arriving. Returns `None` if any source works.
-    fn trouble(&self) -> Option<String> {
+    fn stall_reason(&self) -> Option<String> {
         let mut texts = Vec::new();
-        for (trouble, slot) in self.plan.troubles().zip(&self.slots) {
-            match trouble {
+        for (error, slot) in self.plan.source_errors().zip(&self.slots) {
+            match error {
                 None => return None,
-                Some(SourceError::Itself) => {}
-                Some(trouble) => texts.push(format!("{}: {trouble}", slot.link.endpoint().address)),
+                Some(SourceError::IsSelf) => {}
+                Some(error) => texts.push(format!("{}: {error}", slot.link.endpoint().address)),
             }
         }
         if texts.is_empty() {
@@ -317,13 +317,13 @@ impl Driver {
         };
         let now = self.now();
         match outcome {
-            Outcome::Height(Ok(height)) => self.plan.says_height(id, height, now),
+            Outcome::Height(Ok(height)) => self.plan.report_height(id, height, now),
             Outcome::Block(Ok((stream, block))) => {
                 self.slots[id.0].stream = Some(stream);
                 self.plan.block(id, block, now);
             }
-            Outcome::Height(Err(trouble)) | Outcome::Block(Err(trouble)) => {
-                self.plan.failed(id, trouble, now);
+            Outcome::Height(Err(error)) | Outcome::Block(Err(error)) => {
+                self.plan.failed(id, error, now);
             }
         }
     }
@@ -345,7 +345,7 @@ impl Driver {
         self.verifier = Some(verifier);
         let good = verdict.good.len();
         let fault = verdict.fault.map(|fault| fault.to_string());
-        let brings_config = verdict.good.last().is_some_and(|last| last.config.is_some());
+        let has_config = verdict.good.last().is_some_and(|last| last.config.is_some());
         for VerifiedBlock {
             block,
             config,
@@ -366,7 +366,7 @@ impl Driver {
                     .boxed(),
             );
         }
-        if brings_config {
+        if has_config {
             self.held = Some((good, fault));
         } else {
             let now = self.now();
@@ -381,14 +381,14 @@ impl Driver {
         let Some(config) = written.config else {
             return Ok(true);
         };
-        let should_continue = watcher.config_in_force(written.number, &config);
+        let should_continue = watcher.config_applied(written.number, &config);
         if let Some((good, fault)) = self.held.take() {
             let now = self.now();
             self.plan.verified(good, fault, now);
         }
         if should_continue {
             self.take_sources(&config);
-            watcher.trouble(self.trouble());
+            watcher.report_error(self.stall_reason());
         }
         Ok(should_continue)
     }

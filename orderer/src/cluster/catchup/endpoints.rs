@@ -15,7 +15,7 @@ pub struct Endpoint {
     /// Address of its Deliver service.
     pub address: Address,
     /// DER-encoded TLS CA certificates of the orderer's organisation.
-    pub authorities: Vec<Bytes>,
+    pub root_cas: Vec<Bytes>,
 }
 
 /// The orderers in `config`, without duplicates and invalid addresses.
@@ -23,9 +23,9 @@ pub fn endpoints(config: &Bundle) -> Vec<Endpoint> {
     let mut found = Vec::new();
     for org in config.orderer().organizations.values() {
         let msp = config.msps().msps().find(|msp| msp.name() == org.msp_id);
-        let authorities = msp.into_iter().flat_map(Msp::tls_authorities);
-        let authorities: Vec<_> = authorities.cloned().collect();
-        add(&mut found, &org.endpoints, &authorities);
+        let cas = msp.into_iter().flat_map(Msp::tls_authorities);
+        let cas: Vec<_> = cas.cloned().collect();
+        add(&mut found, &org.endpoints, &cas);
     }
     if found.is_empty() {
         let all: Vec<_> = config.msps().tls_authorities().cloned().collect();
@@ -51,19 +51,19 @@ pub fn sources(config: &Bundle, consenters: &ConsenterTable) -> Vec<Endpoint> {
 pub fn endpoint_of(member: &Member, config: &Bundle) -> Option<Endpoint> {
     Some(Endpoint {
         address: member.address().parse().ok()?,
-        authorities: config.msps().tls_authorities().cloned().collect(),
+        root_cas: config.msps().tls_authorities().cloned().collect(),
     })
 }
 
-fn add(found: &mut Vec<Endpoint>, addresses: &[String], authorities: &[Bytes]) {
+fn add(found: &mut Vec<Endpoint>, addresses: &[String], root_cas: &[Bytes]) {
     for text in addresses {
         let Ok(address) = text.parse::<Address>() else {
             tracing::warn!("ignoring an invalid orderer endpoint in the channel config: {text:?}");
             continue;
         };
         if found.iter().all(|known| known.address != address) {
-            let authorities = authorities.to_vec();
-            found.push(Endpoint { address, authorities });
+            let root_cas = root_cas.to_vec();
+            found.push(Endpoint { address, root_cas });
         }
     }
 }
@@ -78,6 +78,6 @@ mod tests {
         let config = Bundle::from_block(&Genesis::solo("ch").block()).unwrap();
         let found = endpoints(&config);
         assert!(!found.is_empty());
-        assert!(found.iter().all(|endpoint| endpoint.authorities.len() == 1));
+        assert!(found.iter().all(|endpoint| endpoint.root_cas.len() == 1));
     }
 }

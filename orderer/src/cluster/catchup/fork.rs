@@ -12,7 +12,7 @@ use protos::block::last_config;
 use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock};
 
-use super::link::{Link, within};
+use super::link::{Link, with_timeout};
 use super::plan::{Limits, SourceError};
 use super::{Appender, migration};
 use crate::cause::cause;
@@ -58,13 +58,13 @@ struct Search<'a> {
 
 impl Search<'_> {
     async fn newest(&self) -> Result<BlockNumber, SourceError> {
-        let newest = self.asked(self.link.newest()).await?;
+        let newest = self.with_timeout(self.link.newest()).await?;
         Ok(newest.number())
     }
 
     /// Compares the remote header, unverified, with the local one.
     async fn differs(&self, number: BlockNumber) -> Result<bool, SourceError> {
-        let theirs = self.asked(self.link.header(number)).await?;
+        let theirs = self.with_timeout(self.link.header(number)).await?;
         Ok(theirs.hash() != self.own(number)?.hash())
     }
 
@@ -73,7 +73,7 @@ impl Search<'_> {
         let Some(before) = number.0.checked_sub(1).map(BlockNumber) else {
             return Ok(None);
         };
-        let theirs = self.asked(self.link.block(number)).await?;
+        let theirs = self.with_timeout(self.link.block(number)).await?;
         let ours = self.own(number)?;
         let config = last_config(&decode(&self.own(before)?)?).map_err(|error| unreadable(&error))?;
         let config = Bundle::from_block(&decode(&self.own(config)?)?).map_err(|error| unreadable(&error))?;
@@ -117,8 +117,11 @@ impl Search<'_> {
         found.ok_or_else(|| unreadable(&format!("block {number} is not in the ledger")))
     }
 
-    async fn asked<T>(&self, asked: impl Future<Output = Result<T, SourceError>>) -> Result<T, SourceError> {
-        within(self.link.pull_timeout(), asked).await
+    async fn with_timeout<T>(
+        &self,
+        request: impl Future<Output = Result<T, SourceError>>,
+    ) -> Result<T, SourceError> {
+        with_timeout(self.link.pull_timeout(), request).await
     }
 }
 

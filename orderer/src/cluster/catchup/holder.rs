@@ -9,7 +9,7 @@ use protos::BlockNumber;
 use protos::block::Hash;
 
 use super::endpoints::{Endpoint, endpoint_of, endpoints};
-use super::link::{Link, next, within};
+use super::link::{Link, next, with_timeout};
 use super::plan::SourceError;
 use super::puller::Puller;
 
@@ -55,7 +55,7 @@ async fn find_among(
             continue;
         }
         // A node with two addresses counts once.
-        let shown = within(link.pull_timeout(), link.certificate()).await;
+        let shown = with_timeout(link.pull_timeout(), link.certificate()).await;
         if shown.is_ok_and(|shown| shown.is_none_or(|shown| certificates.insert(shown))) {
             holders.push(link.endpoint().address.to_string());
         }
@@ -68,10 +68,10 @@ async fn find_among(
 
 async fn serves(link: &Link, wanted: &BlockRange) -> Result<bool, SourceError> {
     let ((last, hash), time) = (wanted.last, link.pull_timeout());
-    let mut headers = within(time, link.headers(wanted.first, last)).await?;
+    let mut headers = with_timeout(time, link.headers(wanted.first, last)).await?;
     let mut previous: Option<Hash> = None;
     for _ in wanted.first.0..=last.0 {
-        let block = within(time, next(&mut headers)).await?;
+        let block = with_timeout(time, next(&mut headers)).await?;
         let block = block.ok_or(SourceError::EndedEarly)?;
         if previous.is_some_and(|previous| block.previous_hash() != previous) {
             return Ok(false);

@@ -83,7 +83,7 @@ impl Link {
             headers_only: true,
             ..one(Position::Newest)
         };
-        self.only(seek).await
+        self.fetch_one(seek).await
     }
 
     /// Response timeout for a source.
@@ -97,12 +97,12 @@ impl Link {
             headers_only: true,
             ..one(Position::Number(number))
         };
-        self.only(seek).await
+        self.fetch_one(seek).await
     }
 
     /// Block `number`, not verified.
     pub async fn block(&self, number: BlockNumber) -> Result<SealedBlock, SourceError> {
-        self.only(one(Position::Number(number))).await
+        self.fetch_one(one(Position::Number(number))).await
     }
 
     /// Opens a stream of blocks `first` to `last`, which must exist. Without `last`, the stream follows the channel.
@@ -169,7 +169,7 @@ impl Link {
         DeliverStream::new(connection, self.signer(), seek, Resume::NEVER)
     }
 
-    async fn only(&self, seek: Seek) -> Result<SealedBlock, SourceError> {
+    async fn fetch_one(&self, seek: Seek) -> Result<SealedBlock, SourceError> {
         let connection = self.puller.connect_shared(&self.endpoint).await?;
         let mut stream = self.stream(&connection, seek);
         let block = next(&mut stream).await?;
@@ -178,13 +178,13 @@ impl Link {
     }
 }
 
-/// Awaits `asked`, and reports a stall after `time`.
-pub async fn within<T>(
+/// Awaits `request`, and reports a stall after `time`.
+pub async fn with_timeout<T>(
     time: Duration,
-    asked: impl Future<Output = Result<T, SourceError>>,
+    request: impl Future<Output = Result<T, SourceError>>,
 ) -> Result<T, SourceError> {
-    match tokio::time::timeout(time, asked).await {
-        Ok(answer) => answer,
+    match tokio::time::timeout(time, request).await {
+        Ok(response) => response,
         Err(_) => Err(SourceError::Stalled(time)),
     }
 }
@@ -221,8 +221,8 @@ fn source_error(error: DeliverError) -> SourceError {
         DeliverError::Broken { source } if is_too_large(source) => SourceError::Malformed(cause(error)),
         DeliverError::Broken { .. } => SourceError::Broken(cause(error)),
         DeliverError::Malformed { .. } => SourceError::Malformed(cause(error)),
-        DeliverError::OutOfTurn { expected, got } => SourceError::OutOfTurn {
-            due: *expected,
+        DeliverError::OutOfTurn { expected, got } => SourceError::OutOfOrder {
+            expected: *expected,
             got: *got,
         },
     }

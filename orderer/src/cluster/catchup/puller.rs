@@ -21,7 +21,7 @@ use crate::config::General;
 use crate::tls::{OwnPair, OwnPairs, TlsError, roots};
 
 /// How often other sources are asked for their heights while one is followed.
-const COMPARE_PAUSE: Duration = Duration::from_secs(10);
+const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
 /// Largest block that is accepted, in bytes: the limit of gRPC.
 const BLOCK_BYTES_MAX: usize = 100 << 20;
 
@@ -41,7 +41,7 @@ pub struct Puller {
 
 #[derive(Debug)]
 struct PullTls {
-    shown: Arc<OwnPair>,
+    own_pair: Arc<OwnPair>,
     own: OwnPairs,
     /// CA files trusted in addition to the channel's CAs.
     root_cas: Vec<PathBuf>,
@@ -58,8 +58,8 @@ impl Puller {
             buffer_bytes: replication.buffer_bytes,
             block_bytes_max: BLOCK_BYTES_MAX,
             pull_timeout: replication.pull_timeout,
-            retry_pause: replication.retry_timeout,
-            compare_pause: COMPARE_PAUSE,
+            retry_backoff_max: replication.retry_timeout,
+            compare_interval: COMPARE_INTERVAL,
         };
         let tls = own.client.as_ref();
         let tls = tls.map(|shown| PullTls::load(general, own, Arc::clone(shown)));
@@ -95,7 +95,7 @@ impl Puller {
 
     /// Uses the membership rules of these consensus types.
     #[must_use]
-    pub fn among(self, consenters: Arc<ConsenterTable>) -> Self {
+    pub fn with_consenters(self, consenters: Arc<ConsenterTable>) -> Self {
         Self { consenters, ..self }
     }
 
@@ -119,7 +119,11 @@ impl Puller {
     }
 
     pub(super) async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, SourceError> {
-        let tls = self.tls.as_ref().map(|tls| tls.towards(endpoint)).transpose();
+        let tls = self
+            .tls
+            .as_ref()
+            .map(|tls| tls.for_endpoint(endpoint))
+            .transpose();
         let target = Target {
             address: endpoint.address.clone(),
             tls: tls.map_err(|error| SourceError::Unreachable(cause(error)))?,
@@ -130,10 +134,10 @@ impl Puller {
             .map_err(|error| SourceError::Unreachable(cause(error)))?;
         let is_itself = self.tls.as_ref().is_some_and(|tls| {
             let certificate = connection.server_certificate();
-            certificate.is_some_and(|certificate| tls.own.is_of_listener(certificate))
+            certificate.is_some_and(|certificate| tls.own.is_listener_certificate(certificate))
         });
         if is_itself {
-            return Err(SourceError::Itself);
+            return Err(SourceError::IsSelf);
         }
         Ok(connection)
     }
@@ -158,19 +162,19 @@ impl Puller {
 
 /// Builds a cache key from the address and CAs, since channels may trust different CAs for one address.
 fn key(endpoint: &Endpoint) -> String {
-    let mut authorities = protos::hash::Sha256::default();
-    for der in &endpoint.authorities {
-        authorities.update(der.len().to_be_bytes());
-        authorities.update(der);
+    let mut cas = protos::hash::Sha256::default();
+    for der in &endpoint.root_cas {
+        cas.update(der.len().to_be_bytes());
+        cas.update(der);
     }
-    format!("{} {:x?}", endpoint.address, &authorities.finalize()[..])
+    format!("{} {:x?}", endpoint.address, &cas.finalize()[..])
 }
 
 impl PullTls {
-    fn load(general: &General, own: &OwnPairs, shown: Arc<OwnPair>) -> Result<Self, TlsError> {
+    fn load(general: &General, own: &OwnPairs, own_pair: Arc<OwnPair>) -> Result<Self, TlsError> {
         let settings = &general.cluster;
         Ok(Self {
-            shown,
+            own_pair,
             own: own.clone(),
             trusted: ArcSwap::from_pointee(roots::read(&settings.root_cas)?),
             root_cas: settings.root_cas.clone(),
@@ -180,15 +184,15 @@ impl PullTls {
 
     fn reload(&self) -> Result<(), TlsError> {
         let trusted = roots::read(&self.root_cas)?;
-        self.shown.renew()?;
+        self.own_pair.renew()?;
         self.trusted.store(Arc::new(trusted));
         Ok(())
     }
 
-    fn towards(&self, endpoint: &Endpoint) -> Result<ClientTls, sdk::tls::TlsError> {
+    fn for_endpoint(&self, endpoint: &Endpoint) -> Result<ClientTls, sdk::tls::TlsError> {
         let mut trusted = Vec::clone(&self.trusted.load());
-        trusted.extend(endpoint.authorities.iter().map(|der| der.to_vec().into()));
-        let tls = ClientTls::showing(self.shown.shown(), Authorities::new(&trusted))?;
+        trusted.extend(endpoint.root_cas.iter().map(|der| der.to_vec().into()));
+        let tls = ClientTls::showing(self.own_pair.shown(), Authorities::new(&trusted))?;
         Ok(tls.looking_back(self.shift))
     }
 }

@@ -22,8 +22,8 @@ pub(super) fn got(channel: &ChannelId, block: &SealedBlock, limiter: &LogLimiter
 }
 
 /// Logs a source's failure or recovery. A failed source is retried later; other sources are used meanwhile.
-pub(crate) fn log(channel: &ChannelId, source: &Address, trouble: Option<&SourceError>) {
-    match trouble {
+pub(crate) fn log(channel: &ChannelId, source: &Address, error: Option<&SourceError>) {
+    match error {
         None => tracing::info!(target: LOGGER, %channel, "Resumed pulling blocks from {source}"),
         // Tools search for this text (docs/spec/dropin.md §2).
         Some(SourceError::Forbidden) => tracing::warn!(
@@ -38,13 +38,13 @@ pub(crate) fn log(channel: &ChannelId, source: &Address, trouble: Option<&Source
             target: LOGGER, %channel,
             "Received status:{status} from {source}: not pulling from it for now"
         ),
-        Some(SourceError::Itself) => tracing::debug!(
+        Some(SourceError::IsSelf) => tracing::debug!(
             target: LOGGER, %channel,
             "The orderer endpoint {source} is this node"
         ),
-        Some(lie) if lie.is_lie() => tracing::warn!(
+        Some(fault) if fault.is_byzantine() => tracing::warn!(
             target: LOGGER, %channel,
-            "Temporarily ignoring misbehaving source {source}: {lie}"
+            "Temporarily ignoring misbehaving source {source}: {fault}"
         ),
         Some(other) => tracing::info!(
             target: LOGGER, %channel,

@@ -144,7 +144,7 @@ impl Chain {
 pub(crate) enum Fault {
     None,
     /// Replaces the signed payloads and recomputes the hashes.
-    Lies,
+    Byzantine,
     /// Sends no blocks from this number onwards.
     SilentFrom(u64),
 }
@@ -202,7 +202,7 @@ impl Source for Served {
         }
         match self.fault {
             Fault::SilentFrom(from) if end.0 > from => futures::future::pending().boxed(),
-            Fault::Lies => async move { Ok(blocks.iter().map(forged).collect()) }.boxed(),
+            Fault::Byzantine => async move { Ok(blocks.iter().map(forged).collect()) }.boxed(),
             _ => async move { Ok(blocks) }.boxed(),
         }
     }
@@ -339,7 +339,7 @@ impl MemoryLedger {
     }
 
     /// Creates a ledger with the genesis block of `chain`.
-    pub(crate) fn beginning(chain: &Chain) -> Arc<Self> {
+    pub(crate) fn with_genesis(chain: &Chain) -> Arc<Self> {
         let ledger = Self::empty();
         *ledger.kept.lock() = (vec![chain.genesis()], Some(chain.bundle()));
         ledger
@@ -373,7 +373,7 @@ impl Appender for MemoryLedger {
     }
 
     fn tip(&self) -> Tip {
-        self.kept.lock().0.last().map_or(Tip::EMPTY, Tip::of)
+        self.kept.lock().0.last().map_or(Tip::EMPTY, Tip::from_block)
     }
 
     fn bundle(&self) -> Option<Arc<Bundle>> {
@@ -411,8 +411,8 @@ pub(crate) fn limits() -> Limits {
         buffer_bytes: 1 << 20,
         block_bytes_max: 100 << 20,
         pull_timeout: Duration::from_millis(600),
-        retry_pause: Duration::from_millis(300),
-        compare_pause: Duration::from_secs(1),
+        retry_backoff_max: Duration::from_millis(300),
+        compare_interval: Duration::from_secs(1),
     }
 }
 

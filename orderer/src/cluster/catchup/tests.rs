@@ -29,8 +29,8 @@ use crate::tls::testing::{Authority, Files, Pair};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_from_byzantine_source_are_not_stored() {
-    let (chain, orderers) = orderers(800, &[Fault::None, Fault::Lies, Fault::None]).await;
-    let ledger = MemoryLedger::beginning(&chain);
+    let (chain, orderers) = orderers(800, &[Fault::None, Fault::Byzantine, Fault::None]).await;
+    let ledger = MemoryLedger::with_genesis(&chain);
     let source = ChannelSource::new(puller(testing::orderer()), ledger.clone());
     in_time(source.catch_up(BlockNumber(799))).await.unwrap();
     assert_eq!(ledger.blocks(), chain.blocks());
@@ -42,8 +42,8 @@ async fn blocks_from_byzantine_source_are_not_stored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_honest_source_is_enough_to_reach_the_newest_block_through_config_blocks() {
-    let (chain, orderers) = orderers(60, &[Fault::None, Fault::Lies, Fault::None]).await;
-    let ledger = MemoryLedger::beginning(&chain);
+    let (chain, orderers) = orderers(60, &[Fault::None, Fault::Byzantine, Fault::None]).await;
+    let ledger = MemoryLedger::with_genesis(&chain);
     orderers[2].kill();
     chain.reconfigure("3s");
     chain.grow(20, 10);
@@ -62,7 +62,7 @@ async fn one_honest_source_is_enough_to_reach_the_newest_block_through_config_bl
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelled_search_keeps_received_blocks() {
     let (chain, _orderers) = orderers(60, &[Fault::None, Fault::SilentFrom(0)]).await;
-    let ledger = MemoryLedger::beginning(&chain);
+    let ledger = MemoryLedger::with_genesis(&chain);
     let settings = Limits {
         pull_timeout: Duration::from_hours(1),
         ..limits()
@@ -157,7 +157,7 @@ async fn pulling_forked_chain_fails_with_both_hashes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unverified_claim_does_not_prove_a_fork() {
-    let (chain, orderers) = orderers(60, &[Fault::None, Fault::Lies]).await;
+    let (chain, orderers) = orderers(60, &[Fault::None, Fault::Byzantine]).await;
     let source = ChannelSource::new(puller(testing::orderer()), MemoryLedger::holding(&chain));
     for orderer in &orderers {
         assert_eq!(in_time(source.find_fork(member(orderer))).await, None);
@@ -177,7 +177,7 @@ async fn older_channel_with_same_name_is_not_a_fork() {
 #[tokio::test(flavor = "multi_thread")]
 async fn fetch_completes_after_source_is_killed() {
     let (chain, orderers) = orderers(1500, &[Fault::None, Fault::None]).await;
-    let ledger = MemoryLedger::beginning(&chain);
+    let ledger = MemoryLedger::with_genesis(&chain);
     let source = ChannelSource::new(puller(testing::orderer()), ledger.clone());
     let killed = ledger.clone();
     let caught_up = tokio::spawn(source.catch_up(BlockNumber(1499)));
@@ -190,7 +190,7 @@ async fn fetch_completes_after_source_is_killed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_source_does_not_block_the_fetch() {
     let (chain, _orderers) = orderers(400, &[Fault::SilentFrom(0), Fault::None, Fault::SilentFrom(7)]).await;
-    let ledger = MemoryLedger::beginning(&chain);
+    let ledger = MemoryLedger::with_genesis(&chain);
     let source = ChannelSource::new(puller(testing::orderer()), ledger.clone());
     in_time(source.catch_up(BlockNumber(399))).await.unwrap();
     assert_eq!(ledger.blocks(), chain.blocks());
@@ -200,7 +200,7 @@ async fn silent_source_does_not_block_the_fetch() {
 async fn heights_include_only_responding_sources() {
     let (chain, orderers) = orderers(9, &[Fault::None, Fault::None, Fault::None]).await;
     orderers[1].kill();
-    let source = ChannelSource::new(puller(testing::orderer()), MemoryLedger::beginning(&chain));
+    let source = ChannelSource::new(puller(testing::orderer()), MemoryLedger::with_genesis(&chain));
     let heights = in_time(source.heights(Vec::new())).await;
     assert_eq!(heights.endpoints, [Height(9), Height(9)]);
     let config = in_time(source.newest_config()).await.unwrap();
@@ -233,23 +233,23 @@ General:
 struct ReportedErrors(Arc<Mutex<Vec<Option<String>>>>);
 
 impl Watcher for ReportedErrors {
-    fn config_in_force(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
+    fn config_applied(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
         true
     }
 
-    fn trouble(&mut self, trouble: Option<String>) {
-        self.0.lock().push(trouble);
+    fn report_error(&mut self, error: Option<String>) {
+        self.0.lock().push(error);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mutual_tls_fetch_skips_own_endpoint_by_certificate() {
-    let authority = Authority::new("orderers");
-    let (theirs, ours) = (authority.issue("theirs"), authority.issue("ours"));
+    let ca = Authority::new("orderers");
+    let (theirs, ours) = (ca.issue("theirs"), ca.issue("ours"));
     let files = Files::new(&theirs);
     let chain = Chain::new(Vec::new());
     chain.grow(49, 5000);
-    let settings = files.settings(true, &[authority.pem()]);
+    let settings = files.settings(true, &[ca.pem()]);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let orderer = TestOrderer::serve_over(listener, &chain, Fault::None, Some(&settings));
     let job = |puller, ledger| Job {
@@ -258,23 +258,23 @@ async fn mutual_tls_fetch_skips_own_endpoint_by_certificate() {
         goal: Goal::Through(BlockNumber(49)),
         endpoints: Some(vec![Endpoint {
             address: orderer.address.to_string().parse().unwrap(),
-            authorities: vec![pem::parse(authority.pem()).unwrap().into_contents().into()],
+            root_cas: vec![pem::parse(ca.pem()).unwrap().into_contents().into()],
         }]),
         anchor: None,
         has_quorum: false,
     };
-    let ledger = MemoryLedger::beginning(&chain);
+    let ledger = MemoryLedger::with_genesis(&chain);
     let fetch = job(puller_over_tls(&files, &ours), ledger.clone());
     in_time(drive(fetch, &mut NoWatcher)).await.unwrap();
     assert_eq!(ledger.blocks(), chain.blocks());
 
-    let ledger = MemoryLedger::beginning(&chain);
+    let ledger = MemoryLedger::with_genesis(&chain);
     let fetch = job(puller_over_tls(&files, &theirs), ledger.clone());
-    let mut troubles = ReportedErrors::default();
-    let reported = Arc::clone(&troubles.0);
-    let fetching = tokio::spawn(async move { drive(fetch, &mut troubles).await });
-    let is_alone = || reported.lock().last().is_some_and(Option::is_some);
-    in_time(testing::until(is_alone)).await;
+    let mut errors = ReportedErrors::default();
+    let reported = Arc::clone(&errors.0);
+    let fetching = tokio::spawn(async move { drive(fetch, &mut errors).await });
+    let has_error = || reported.lock().last().is_some_and(Option::is_some);
+    in_time(testing::until(has_error)).await;
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!fetching.is_finished(), "it waits for others to come");
     fetching.abort();
@@ -317,8 +317,8 @@ async fn forbidden_node_logs_once_per_source_and_retries() {
     let subscriber = tracing_subscriber::registry().with(ConsoleLayer(console));
     let _logging = tracing::subscriber::set_default(subscriber);
     let (chain, orderers) = orderers(9, &[Fault::None, Fault::None]).await;
-    let ledger = MemoryLedger::beginning(&chain);
-    let source = ChannelSource::new(puller(testing::stranger()), ledger.clone());
+    let ledger = MemoryLedger::with_genesis(&chain);
+    let source = ChannelSource::new(puller(testing::non_member()), ledger.clone());
     let catching_up = tokio::time::timeout(Duration::from_secs(2), source.catch_up(BlockNumber(8)));
     catching_up.await.unwrap_err();
     assert_eq!(ledger.blocks().len(), 1);

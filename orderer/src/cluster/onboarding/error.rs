@@ -53,8 +53,8 @@ pub(super) enum ProofError {
         last: u64,
         source: SourceError,
     },
-    #[error("the orderer sent block {got}, expected block {due}")]
-    WrongBlock { due: BlockNumber, got: BlockNumber },
+    #[error("the orderer sent block {got}, expected block {expected}")]
+    WrongBlock { expected: BlockNumber, got: BlockNumber },
     #[error("the orderer's {blocks} exceed {mebibytes_max} MiB: join without --recent")]
     TooLarge {
         blocks: &'static str,

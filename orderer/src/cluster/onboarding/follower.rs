@@ -29,7 +29,7 @@ use crate::cluster::catchup::{Appender, Puller};
 use crate::processor::verify_pool::panic_text;
 
 /// Initial delay before block 0 is requested again from all sources; it doubles up to the retry timeout.
-const GENESIS_PAUSE_FIRST: Duration = Duration::from_millis(100);
+const INITIAL_GENESIS_DELAY: Duration = Duration::from_millis(100);
 
 /// The block that a channel is joined with.
 #[derive(Clone, Debug)]
@@ -85,7 +85,7 @@ pub struct FollowerSpec {
 pub struct Follower {
     appender: Arc<dyn Appender>,
     join: Option<BlockNumber>,
-    trouble: Arc<Mutex<Option<String>>>,
+    last_error: Arc<Mutex<Option<String>>>,
     /// Highest height that a source has reported.
     known: Arc<AtomicU64>,
     stop: CancellationToken,
@@ -95,22 +95,22 @@ pub struct Follower {
 impl Follower {
     /// Must be called within a `tokio` runtime.
     pub fn start(following: FollowerSpec) -> Self {
-        let trouble = Arc::<Mutex<Option<String>>>::default();
+        let last_error = Arc::<Mutex<Option<String>>>::default();
         let stop = CancellationToken::new();
         let known = Arc::<AtomicU64>::default();
         let (ended, end) = watch::channel(None);
         let follower = Self {
             appender: Arc::clone(&following.appender),
             join: following.join.as_ref().map(JoinBlock::number),
-            trouble: Arc::clone(&trouble),
+            last_error: Arc::clone(&last_error),
             known: Arc::clone(&known),
             stop: stop.clone(),
             end,
         };
         tokio::spawn(async move {
-            let work = Work {
+            let work = FollowerTask {
                 following,
-                trouble,
+                last_error,
                 known,
                 stopped_by_host: false,
             };
@@ -132,7 +132,7 @@ impl Follower {
             },
             height,
             known: Height(self.known.load(Ordering::Relaxed)),
-            trouble: self.trouble.lock().clone(),
+            last_error: self.last_error.lock().clone(),
         }
     }
 
@@ -162,14 +162,14 @@ impl Drop for Follower {
     }
 }
 
-struct Work {
+struct FollowerTask {
     following: FollowerSpec,
-    trouble: Arc<Mutex<Option<String>>>,
+    last_error: Arc<Mutex<Option<String>>>,
     known: Arc<AtomicU64>,
     stopped_by_host: bool,
 }
 
-impl Work {
+impl FollowerTask {
     async fn run_until(mut self, stop: &CancellationToken) -> FollowerEnd {
         let work = AssertUnwindSafe(self.run()).catch_unwind();
         let ended = tokio::select! {
@@ -210,7 +210,7 @@ impl Work {
                 .append(genesis.block, Some(genesis.config));
             appended.await?;
             if number == BlockNumber::GENESIS {
-                self.config_in_force(number, &config);
+                self.config_applied(number, &config);
             }
         }
         if self.following.appender.tip().height.0 <= number.0 {
@@ -235,26 +235,26 @@ impl Work {
             .into_iter()
             .map(|endpoint| Link::new(Arc::clone(puller), endpoint, channel.clone()))
             .collect();
-        let mut backoff = Backoff::new(GENESIS_PAUSE_FIRST, puller.limits().retry_pause);
+        let mut backoff = Backoff::new(INITIAL_GENESIS_DELAY, puller.limits().retry_backoff_max);
         let mut known = vec![None; links.len()];
         loop {
-            let round = genesis::ask(&links, channel, puller.limits().pull_timeout).await;
+            let round = genesis::query_sources(&links, channel, puller.limits().pull_timeout).await;
             let mut texts = Vec::new();
-            for (at, trouble) in round.troubles {
+            for (at, error) in round.errors {
                 let address = &links[at].endpoint().address;
                 links[at].reset();
-                let text = trouble.to_string();
+                let text = error.to_string();
                 texts.push(format!("{address}: {text}"));
                 if known[at].as_ref() != Some(&text) {
-                    report::log(channel, address, Some(&trouble));
+                    report::log(channel, address, Some(&error));
                     known[at] = Some(text);
                 }
             }
             if let Some(genesis) = round.chosen {
-                *self.trouble.lock() = None;
+                *self.last_error.lock() = None;
                 return genesis;
             }
-            *self.trouble.lock() = Some(format!(
+            *self.last_error.lock() = Some(format!(
                 "cannot fetch block 0 from any orderer: {}",
                 texts.join("; ")
             ));
@@ -279,21 +279,21 @@ impl Work {
     }
 }
 
-impl Watcher for Work {
-    fn config_in_force(&mut self, number: BlockNumber, config: &Arc<Bundle>) -> bool {
+impl Watcher for FollowerTask {
+    fn config_applied(&mut self, number: BlockNumber, config: &Arc<Bundle>) -> bool {
         let is_old = self
             .following
             .join
             .as_ref()
             .is_some_and(|join| number < join.number());
-        if !is_old && self.following.host.config_in_force(number, config) == FollowDecision::Stop {
+        if !is_old && self.following.host.config_applied(number, config) == FollowDecision::Stop {
             self.stopped_by_host = true;
         }
         !self.stopped_by_host
     }
 
-    fn trouble(&mut self, trouble: Option<String>) {
-        *self.trouble.lock() = trouble;
+    fn report_error(&mut self, error: Option<String>) {
+        *self.last_error.lock() = error;
     }
 
     fn height_known(&mut self, height: Height) {

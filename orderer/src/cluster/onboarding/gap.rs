@@ -50,8 +50,8 @@ pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), FetchError> {
         anchor: gap.anchor,
         has_quorum: Requirements::for_config(&gap.config).signature_quorum,
     };
-    let (trouble, seen) = watch::channel(None);
-    let mut watcher = ErrorWatcher(trouble);
+    let (error_sender, seen) = watch::channel(None);
+    let mut watcher = ErrorWatcher(error_sender);
     tokio::select! {
         fetched = drive(job, &mut watcher) => Ok(fetched?),
         error = wait_for_stall(&*appender, seen) => Err(error),
@@ -63,10 +63,10 @@ async fn fetch_genesis(puller: &Arc<Puller>, gap: &Gap) -> Result<(), FetchError
     let channel = gap.appender.channel();
     let link = |endpoint| Link::new(Arc::clone(puller), endpoint, channel.clone());
     let links: Vec<_> = puller.sources(&gap.config).into_iter().map(link).collect();
-    let round = genesis::ask(&links, channel, puller.limits().pull_timeout).await;
+    let round = genesis::query_sources(&links, channel, puller.limits().pull_timeout).await;
     let Some(genesis) = round.chosen else {
-        let troubles = round.troubles.iter();
-        let texts = troubles.map(|(at, trouble)| format!("{}: {trouble}", links[*at].endpoint().address));
+        let errors = round.errors.iter();
+        let texts = errors.map(|(at, error)| format!("{}: {error}", links[*at].endpoint().address));
         let report = texts.collect::<Vec<_>>().join("; ");
         return Err(FetchError::NoGenesis { report });
     };
@@ -81,22 +81,22 @@ async fn fetch_genesis(puller: &Arc<Puller>, gap: &Gap) -> Result<(), FetchError
 struct ErrorWatcher(watch::Sender<Option<String>>);
 
 impl Watcher for ErrorWatcher {
-    fn config_in_force(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
+    fn config_applied(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
         true
     }
 
-    fn trouble(&mut self, trouble: Option<String>) {
-        self.0.send_replace(trouble);
+    fn report_error(&mut self, error: Option<String>) {
+        self.0.send_replace(error);
     }
 }
 
 /// Completes with the cause once the fetch has stalled.
-async fn wait_for_stall(appender: &dyn Appender, trouble: watch::Receiver<Option<String>>) -> FetchError {
+async fn wait_for_stall(appender: &dyn Appender, last_error: watch::Receiver<Option<String>>) -> FetchError {
     let (mut idle, mut failing_for) = (Duration::ZERO, Duration::ZERO);
     loop {
         let tip = appender.tip();
         tokio::time::sleep(POLL_INTERVAL).await;
-        let reason = trouble.borrow().clone();
+        let reason = last_error.borrow().clone();
         idle = if appender.tip() == tip {
             idle + POLL_INTERVAL
         } else {

@@ -13,7 +13,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 
-use crate::cluster::catchup::link::{Link, within};
+use crate::cluster::catchup::link::{Link, with_timeout};
 use crate::cluster::catchup::plan::SourceError;
 
 #[derive(Clone, Debug)]
@@ -28,34 +28,34 @@ pub(super) struct Round {
     /// The block that most orderers have.
     pub(super) chosen: Option<Genesis>,
     /// Faults, with the index of their source.
-    pub(super) troubles: Vec<(usize, SourceError)>,
+    pub(super) errors: Vec<(usize, SourceError)>,
 }
 
 /// Asks every source once, and stops as soon as more than half of them agree.
-pub(super) async fn ask(links: &[Link], channel: &ChannelId, time: Duration) -> Round {
+pub(super) async fn query_sources(links: &[Link], channel: &ChannelId, time: Duration) -> Round {
     let ask = |(at, link)| async move {
-        let answer = within(time, Link::block(link, BlockNumber::GENESIS)).await;
-        (at, answer.and_then(|block| check(block, channel)))
+        let response = with_timeout(time, Link::block(link, BlockNumber::GENESIS)).await;
+        (at, response.and_then(|block| check(block, channel)))
     };
-    let mut asked: FuturesUnordered<_> = links.iter().enumerate().map(ask).collect();
-    let (mut votes, mut troubles) = (Votes::default(), Vec::new());
-    while let Some((at, answer)) = asked.next().await {
-        match answer {
+    let mut requests: FuturesUnordered<_> = links.iter().enumerate().map(ask).collect();
+    let (mut votes, mut errors) = (Votes::default(), Vec::new());
+    while let Some((at, response)) = requests.next().await {
+        match response {
             Ok(genesis) => votes.cast(at, genesis),
-            Err(trouble) => troubles.push((at, trouble)),
+            Err(error) => errors.push((at, error)),
         }
-        if votes.most() * 2 > links.len() {
+        if votes.largest_count() * 2 > links.len() {
             break;
         }
     }
     let (chosen, outvoted) = votes.count();
-    let lie = || {
+    let bad_block = || {
         SourceError::bad_block(
             "the source's block 0 differs from the version returned by the largest number of orderers",
         )
     };
-    troubles.extend(outvoted.into_iter().map(|at| (at, lie())));
-    Round { chosen, troubles }
+    errors.extend(outvoted.into_iter().map(|at| (at, bad_block())));
+    Round { chosen, errors }
 }
 
 /// Checks whether `block` can be the channel's block 0.
@@ -91,13 +91,13 @@ impl Votes {
         }
     }
 
-    fn most(&self) -> usize {
+    fn largest_count(&self) -> usize {
         self.0.iter().map(|(_, voters)| voters.len()).max().unwrap_or(0)
     }
 
     /// Returns the block with the most votes (the first in a tie) and the sources that disagree.
     fn count(self) -> (Option<Genesis>, Vec<usize>) {
-        let most = self.most();
+        let most = self.largest_count();
         let (mut chosen, mut outvoted) = (None, Vec::new());
         for (genesis, voters) in self.0 {
             if chosen.is_none() && voters.len() == most {

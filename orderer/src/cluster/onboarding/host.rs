@@ -11,7 +11,7 @@ pub trait Host: Send + Sync {
     /// Called when block `number` is durable and `config` is active, for the join block and every later config block.
     ///
     /// [`FollowDecision::Stop`] stops the follower before it appends another block.
-    fn config_in_force(&self, number: BlockNumber, config: &Arc<Bundle>) -> FollowDecision;
+    fn config_applied(&self, number: BlockNumber, config: &Arc<Bundle>) -> FollowDecision;
 }
 
 /// Whether a follower continues.
@@ -31,7 +31,7 @@ pub struct FollowerStatus {
     /// Highest height that a source has reported.
     pub known: Height,
     /// The reason that no blocks are arriving, for operators.
-    pub trouble: Option<String>,
+    pub last_error: Option<String>,
 }
 
 /// Phase of a follower (`docs/spec/behaviour.md` §4.2).

@@ -3,7 +3,7 @@
 //! ```text
 //! join block J ──> blocks 0 to J from those that J lists; at J the header must be J's ──> follow the channel
 //! no join block ────────────────────────────────────────────────────────────────────────┘   │
-//!                        Host::config_in_force, at J and at each config block above it <────┘
+//!                        Host::config_applied, at J and at each config block above it <─────┘
 //! ```
 //!
 //! | module | holds |

@@ -18,7 +18,7 @@ struct RecordingHost {
 }
 
 impl Host for RecordingHost {
-    fn config_in_force(&self, number: BlockNumber, _config: &Arc<Bundle>) -> FollowDecision {
+    fn config_applied(&self, number: BlockNumber, _config: &Arc<Bundle>) -> FollowDecision {
         self.numbers.lock().push(number.0);
         if self.stop_at == Some(number) {
             FollowDecision::Stop
@@ -50,7 +50,7 @@ async fn reconfigured(faults: &[Fault]) -> (Arc<Chain>, Vec<crate::cluster::catc
 
 #[tokio::test(flavor = "multi_thread")]
 async fn join_with_later_block_fetches_history_and_follows() {
-    let (chain, _served) = reconfigured(&[Fault::Lies, Fault::None, Fault::None]).await;
+    let (chain, _served) = reconfigured(&[Fault::Byzantine, Fault::None, Fault::None]).await;
     let (ledger, host) = (MemoryLedger::empty(), Arc::<RecordingHost>::default());
     let follower = start(&ledger, Some(&chain.blocks()[40]), &host);
     assert_eq!(follower.status().state, FollowerState::Onboarding);
@@ -94,8 +94,8 @@ async fn chain_not_matching_the_join_block_is_rejected() {
     let (ledger, host) = (MemoryLedger::empty(), Arc::<RecordingHost>::default());
     let follower = start(&ledger, Some(&other), &host);
     let is_reported = || {
-        let trouble = follower.status().trouble.unwrap_or_default();
-        trouble
+        let error = follower.status().last_error.unwrap_or_default();
+        error
             .matches("header of block 40 does not match the join block")
             .count()
             == 2
@@ -111,28 +111,31 @@ async fn join_with_genesis_block_needs_no_source() {
     let chain = Chain::new(vec!["127.0.0.1:1".to_owned()]);
     let (ledger, host) = (MemoryLedger::empty(), Arc::<RecordingHost>::default());
     let follower = start(&ledger, Some(&chain.genesis()), &host);
-    in_time(testing::until(|| follower.status().trouble.is_some())).await;
+    in_time(testing::until(|| follower.status().last_error.is_some())).await;
     assert_eq!(ledger.blocks(), chain.blocks());
     assert_eq!(follower.status().state, FollowerState::Active);
-    let trouble = follower.status().trouble.unwrap();
-    assert!(trouble.contains("127.0.0.1:1"), "{trouble}");
+    let error = follower.status().last_error.unwrap();
+    assert!(error.contains("127.0.0.1:1"), "{error}");
     assert_eq!(*host.numbers.lock(), [0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_block_is_replicated_promptly() {
     let (chain, _served) = orderers(20, &[Fault::None, Fault::None, Fault::None]).await;
-    let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<RecordingHost>::default());
+    let (ledger, host) = (
+        MemoryLedger::with_genesis(&chain),
+        Arc::<RecordingHost>::default(),
+    );
     let _follower = start(&ledger, None, &host);
     in_time(testing::until(|| ledger.blocks().len() == 20)).await;
     let mut delays = Vec::new();
     for number in 20..41 {
         // Sometimes long enough to span a height comparison.
         tokio::time::sleep(Duration::from_millis(120)).await;
-        let made = Instant::now();
+        let started_at = Instant::now();
         chain.grow(1, 1000);
         in_time(testing::until(|| ledger.blocks().len() == number + 1)).await;
-        delays.push(made.elapsed());
+        delays.push(started_at.elapsed());
     }
     delays.sort();
     let middle = delays[delays.len() / 2];
@@ -147,7 +150,10 @@ async fn new_block_is_replicated_promptly() {
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_fails_over_when_its_source_dies() {
     let (chain, served) = orderers(20, &[Fault::None, Fault::None]).await;
-    let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<RecordingHost>::default());
+    let (ledger, host) = (
+        MemoryLedger::with_genesis(&chain),
+        Arc::<RecordingHost>::default(),
+    );
     let follower = start(&ledger, None, &host);
     in_time(testing::until(|| ledger.blocks().len() == 20)).await;
     for (orderer, height) in [(0, 25), (1, 30)] {
@@ -157,7 +163,7 @@ async fn follower_fails_over_when_its_source_dies() {
         if orderer == 0 {
             continue;
         }
-        in_time(testing::until(|| follower.status().trouble.is_some())).await;
+        in_time(testing::until(|| follower.status().last_error.is_some())).await;
     }
     assert_eq!(ledger.blocks(), chain.blocks());
 }

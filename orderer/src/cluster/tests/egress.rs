@@ -27,7 +27,7 @@ struct Lazy {
 
 impl Lazy {
     async fn start(world: &World) -> Self {
-        let pair = world.authority.issue("lazy");
+        let pair = world.ca.issue("lazy");
         let files = Files::new(&pair);
         let tls = files.settings(false, &[]);
         let acceptor = Acceptor::for_grpc(Some(&tls), Duration::from_secs(5)).unwrap();
@@ -37,7 +37,7 @@ impl Lazy {
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
                 let connection = acceptor.accept(tcp).await.unwrap();
-                tokio::spawn(hand_out(connection, sender.clone()));
+                tokio::spawn(accept_streams(connection, sender.clone()));
             }
         });
         Self {
@@ -59,16 +59,16 @@ impl Lazy {
     }
 }
 
-async fn hand_out(connection: crate::tls::Connection, streams: mpsc::UnboundedSender<RecvStream>) {
+async fn accept_streams(connection: crate::tls::Connection, streams: mpsc::UnboundedSender<RecvStream>) {
     let mut builder = h2::server::Builder::new();
     builder
         .initial_window_size(64 << 10)
         .initial_connection_window_size(256 << 10);
     let mut connection = builder.handshake::<_, Bytes>(connection).await.unwrap();
     // Keep the response handles so that no stream closes.
-    let mut answers = Vec::new();
-    while let Some(Ok((request, answer))) = connection.accept().await {
-        answers.push(answer);
+    let mut responses = Vec::new();
+    while let Some(Ok((request, response))) = connection.accept().await {
+        responses.push(response);
         let _ = streams.send(request.into_body());
     }
 }
@@ -186,8 +186,8 @@ async fn offline_peer_rejects_entries_and_keeps_newest_heartbeats() {
 }
 
 fn client_tls(files: &Files, world: &World) -> ClientTls {
-    let pair = OwnPair::of_listener(&files.settings(false, &[])).unwrap();
-    let root = pem::parse(world.authority.pem()).unwrap().into_contents();
+    let pair = OwnPair::for_listener(&files.settings(false, &[])).unwrap();
+    let root = pem::parse(world.ca.pem()).unwrap().into_contents();
     ClientTls::new(pair.shown(), Authorities::new(&[root.into()]), Duration::ZERO)
 }
 
@@ -203,7 +203,7 @@ async fn dial_expecting(
     expected: &Pair,
     host: &str,
 ) -> Result<(), DialError> {
-    let key = TlsKey::of_pem(expected.certificate.as_bytes()).unwrap();
+    let key = TlsKey::from_pem(expected.certificate.as_bytes()).unwrap();
     dial_checking(world, node, ServerCheck::Key(key), host).await
 }
 
@@ -213,7 +213,7 @@ async fn dial_checking(
     server: ServerCheck,
     host: &str,
 ) -> Result<(), DialError> {
-    let files = Files::new(&world.authority.issue("caller"));
+    let files = Files::new(&world.ca.issue("caller"));
     let target = Target {
         host: host.to_owned(),
         port: node.address.port(),
@@ -226,10 +226,10 @@ async fn dial_checking(
 
 #[tokio::test]
 async fn only_member_organisation_cas_verify_its_server() {
-    let (world, elsewhere) = (World::new(), World::new());
-    let node = elsewhere.node(1).await;
-    let check = |authority: &World| ServerCheck::Authorities(authority.authority.pem().into());
-    dial_checking(&world, &node, check(&elsewhere), "localhost")
+    let (world, other_world) = (World::new(), World::new());
+    let node = other_world.node(1).await;
+    let check = |ca: &World| ServerCheck::Authorities(ca.ca.pem().into());
+    dial_checking(&world, &node, check(&other_world), "localhost")
         .await
         .unwrap();
     let refused = dial_checking(&world, &node, check(&world), "localhost").await;
@@ -239,14 +239,14 @@ async fn only_member_organisation_cas_verify_its_server() {
 #[tokio::test]
 async fn wrong_server_key_error_names_both_keys() {
     let world = World::new();
-    let (node, other) = (world.node(1).await, world.authority.issue("other"));
+    let (node, other) = (world.node(1).await, world.ca.issue("other"));
     let error = dial_expecting(&world, &node, &other, "127.0.0.1")
         .await
         .unwrap_err();
     assert!(matches!(error, DialError::OtherKey { .. }), "{error}");
     let text = error.to_string();
     for certificate in [&node.pair.certificate, &other.certificate] {
-        let key = TlsKey::of_pem(certificate.as_bytes()).unwrap().to_string();
+        let key = TlsKey::from_pem(certificate.as_bytes()).unwrap().to_string();
         assert!(text.contains(&key), "{key} in {text}");
     }
     assert!(text.contains("CN=node 1"), "{text}");
@@ -257,8 +257,8 @@ async fn wrong_server_key_error_names_both_keys() {
 
 #[tokio::test]
 async fn expected_key_from_unknown_ca_is_rejected() {
-    let (world, elsewhere) = (World::new(), World::new());
-    let node = elsewhere.node(1).await;
+    let (world, other_world) = (World::new(), World::new());
+    let node = other_world.node(1).await;
     let error = dial_expecting(&world, &node, &node.pair, "127.0.0.1")
         .await
         .unwrap_err();
@@ -276,7 +276,7 @@ async fn peer_is_redialled_when_its_configured_key_changes() {
     beat().unwrap();
     two.next("ch").await;
 
-    let next = world.authority.issue("two again");
+    let next = world.ca.issue("two again");
     let changed = Peer {
         server_tls_cert: next.certificate.clone().into(),
         ..two.as_peer()

@@ -99,7 +99,7 @@ impl Server {
     }
 
     async fn call(&self, pair: Option<&Pair>, body: Vec<Bytes>) -> Status {
-        let connector = client(&self.world.authority, pair);
+        let connector = client(&self.world.ca, pair);
         call(self.node.address, &connector, STEP, body).await
     }
 
@@ -123,7 +123,7 @@ impl Server {
 #[tokio::test]
 async fn non_consenter_is_rejected_and_counted() {
     let server = Server::start().await;
-    let stranger = server.world.authority.issue("stranger");
+    let outsider = server.world.ca.issue("stranger");
     let member = Some(&server.member);
     server
         .expect(
@@ -136,7 +136,7 @@ async fn non_consenter_is_rejected_and_counted() {
         .await;
     server
         .expect(
-            Some(&stranger),
+            Some(&outsider),
             vec![message("ch")],
             Code::PermissionDenied,
             "certificate extracted from TLS connection isn't authorized",
@@ -172,11 +172,11 @@ async fn invalid_message_is_rejected_and_counted() {
 #[tokio::test]
 async fn unknown_caller_gets_no_large_message_memory() {
     let server = Server::start().await;
-    let stranger = server.world.authority.issue("stranger");
+    let outsider = server.world.ca.issue("stranger");
     let large = framed(&vec![0; 1 << 20]).slice(..100);
     server
         .expect(
-            Some(&stranger),
+            Some(&outsider),
             vec![large],
             Code::ResourceExhausted,
             "larger than max",
@@ -209,23 +209,23 @@ async fn chain_rejection_closes_stream_but_full_inbox_does_not() {
         ),
     ] {
         let text = error.to_string();
-        server.node.chains.answer("ch", Err(error));
+        server.node.chains.set_result("ch", Err(error));
         server
             .expect(Some(&member), vec![message("ch")], code, &text, reason)
             .await;
     }
-    server.node.chains.answer("ch", Err(ReceiveError::Full));
+    server.node.chains.set_result("ch", Err(ReceiveError::Full));
     let world = &server.world;
-    let connector = client(&world.authority, Some(&member));
-    let mut going_on = Box::pin(call(server.node.address, &connector, STEP, vec![message("ch")]));
+    let connector = client(&world.ca, Some(&member));
+    let mut open_call = Box::pin(call(server.node.address, &connector, STEP, vec![message("ch")]));
     tokio::select! {
-        status = &mut going_on => panic!("the stream ended: {status}"),
+        status = &mut open_call => panic!("the stream ended: {status}"),
         () = crate::testing::until(|| server.node.cluster.counters().inbox_full() > 0) => {}
     }
-    let waiting = tokio::time::timeout(std::time::Duration::from_millis(200), going_on);
+    let waiting = tokio::time::timeout(std::time::Duration::from_millis(200), open_call);
     assert!(waiting.await.is_err(), "the stream ended");
     assert_eq!(server.node.cluster.counters().inbox_full(), 1);
-    server.node.chains.answer("ch", Ok(()));
+    server.node.chains.set_result("ch", Ok(()));
     server.call_until_taken(&member).await;
 }
 
@@ -233,7 +233,7 @@ async fn chain_rejection_closes_stream_but_full_inbox_does_not() {
 #[tokio::test]
 async fn mark_support_follows_the_peers_last_user_agent() {
     let server = Server::start().await;
-    let connector = client(&server.world.authority, Some(&server.member));
+    let connector = client(&server.world.ca, Some(&server.member));
     for (names, takes_marks) in [(&["grpc-go/1.75.0"][..], false), (&[], true)] {
         let garbage = vec![framed(&[])]; // so that the call ends
         call_as(names, server.node.address, &connector, STEP, garbage).await;
@@ -250,7 +250,7 @@ async fn leaderless_stream_closes_after_last_unmarked_envelope() {
     server
         .node
         .chains
-        .answer("ch", Err(ReceiveError::NoLeader { reason }));
+        .set_result("ch", Err(ReceiveError::NoLeader { reason }));
     let envelope = ClusterMessage::Submit {
         envelope: Envelope::from_received(vec![0x0a, 1, b'p', 0x12, 1, b's'].into()).unwrap(),
         config_seq: ConfigSeq(0),
@@ -270,7 +270,7 @@ async fn leaderless_stream_closes_after_last_unmarked_envelope() {
 
 impl Server {
     async fn call_until_taken(&mut self, member: &Pair) {
-        let connector = client(&self.world.authority, Some(member));
+        let connector = client(&self.world.ca, Some(member));
         let sending = call(self.node.address, &connector, STEP, vec![message("ch")]);
         tokio::select! {
             status = sending => panic!("the stream ended: {status}"),
@@ -285,9 +285,9 @@ impl Server {
 async fn removed_peer_is_rejected_without_affecting_others() {
     let world = World::new();
     let mut node = world.node(3).await;
-    let (stays, goes) = (world.node(1).await, world.node(2).await);
-    let receiver = node.join("ch", &[&stays, &goes]);
-    let senders = [stays.join("ch", &[&node]), goes.join("ch", &[&node])];
+    let (stays, removed) = (world.node(1).await, world.node(2).await);
+    let receiver = node.join("ch", &[&stays, &removed]);
+    let senders = [stays.join("ch", &[&node]), removed.join("ch", &[&node])];
     for sender in &senders {
         let hello = consensus(b"hello", b"");
         sender.send(node.id, MessageKind::Heartbeat, hello).unwrap();
@@ -324,7 +324,7 @@ async fn calls_are_rejected_after_transport_is_dropped() {
         transport,
     } = server;
     drop(transport);
-    let connector = client(&world.authority, Some(&member));
+    let connector = client(&world.ca, Some(&member));
     let status = call(node.address, &connector, STEP, vec![message("ch")]).await;
     assert_eq!(
         status.code(),

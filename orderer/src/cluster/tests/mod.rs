@@ -154,7 +154,7 @@ async fn five_hundred_channels_share_three_connections() {
 }
 
 #[tokio::test]
-async fn a_peer_that_is_restarted_is_reached_again_soon_and_its_streams_are_counted() {
+async fn restarted_peer_is_reconnected_and_streams_are_counted() {
     let world = World::new();
     let (one, mut two) = (world.node(1).await, world.node(2).await);
     let _receiver = two.join("ch", &[&one]);
@@ -175,8 +175,8 @@ async fn a_peer_that_is_restarted_is_reached_again_soon_and_its_streams_are_coun
     until(second).await.unwrap();
     heartbeat().unwrap();
     two.next("ch").await;
-    let took = restarted.elapsed();
-    assert!(took < Duration::from_secs(2), "it took {took:?}");
+    let elapsed = restarted.elapsed();
+    assert!(elapsed < Duration::from_secs(2), "it took {elapsed:?}");
 }
 
 #[tokio::test]
@@ -186,8 +186,8 @@ async fn late_joining_peer_gets_messages_once_it_calls() {
     let sender = one.join("ch", &[&two]);
     let beat = || sender.send(TWO, MessageKind::Heartbeat, consensus(b"beat", b""));
     // Long enough for the stream backoff to exceed the timeout below.
-    let began = tokio::time::Instant::now();
-    while began.elapsed() < Duration::from_secs(4) {
+    let started_at = tokio::time::Instant::now();
+    while started_at.elapsed() < Duration::from_secs(4) {
         beat().unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -196,8 +196,8 @@ async fn late_joining_peer_gets_messages_once_it_calls() {
     let joined = tokio::time::Instant::now();
     let _receiver = two.join("ch", &[&one]);
     two.next("ch").await;
-    let took = joined.elapsed();
-    assert!(took < Duration::from_secs(1), "it took {took:?}");
+    let elapsed = joined.elapsed();
+    assert!(elapsed < Duration::from_secs(1), "it took {elapsed:?}");
 }
 
 #[tokio::test]
@@ -207,13 +207,13 @@ async fn node_identifies_itself_by_its_server_key() {
     assert!(one.cluster.is_self(one.pair.certificate.as_bytes()));
     assert!(!one.cluster.is_self(two.pair.certificate.as_bytes()));
     assert!(!one.cluster.is_self(b"no certificate"));
-    assert_eq!(one.cluster.lacks(), None);
+    assert_eq!(one.cluster.missing_setting(), None);
 }
 
 #[test]
 fn node_without_tls_reports_why_peers_are_unreachable() {
     let cluster = Cluster::new(&support::general(""), &OwnPairs::default(), Arc::default()).unwrap();
-    assert!(cluster.lacks().is_some());
+    assert!(cluster.missing_setting().is_some());
     assert!(!cluster.is_self(b""));
     cluster.set_channel_roots(Vec::new());
     cluster.reload().unwrap();
@@ -240,7 +240,7 @@ async fn a_certificate_renewed_for_the_same_key_needs_no_other_config() {
     let _receiver = two.join("ch", &[&one]);
     let sender = one.join("ch", &[&two]);
     for node in [&one, &two] {
-        let renewed = world.authority.renew("renewed", &node.pair);
+        let renewed = world.ca.renew("renewed", &node.pair);
         assert_ne!(renewed.certificate, node.pair.certificate);
         node.files.replace(&renewed);
         node.cluster.reload().unwrap();
@@ -258,26 +258,26 @@ async fn renewed_certificate_is_presented_after_reload() {
     let sender = one.join("ch", &[&two]);
     reaches(&sender, &mut two, b"before").await;
     assert_eq!(one.cluster.counters().connections(), 1);
-    one.files.replace(&world.authority.renew("renewed", &one.pair));
+    one.files.replace(&world.ca.renew("renewed", &one.pair));
     one.cluster.reload().unwrap();
-    let is_made_anew = async {
+    let reconnected = async {
         while one.cluster.counters().connections() < 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    until(is_made_anew).await;
+    until(reconnected).await;
     reaches(&sender, &mut two, b"after").await;
 }
 
 /// Simulates an operator who installs new files on all nodes before updating the channel configs.
 #[tokio::test]
-async fn a_certificate_with_another_key_waits_for_the_next_start() {
+async fn certificate_with_new_key_requires_restart() {
     let world = World::new();
     let (one, mut two) = (world.node(1).await, world.node(2).await);
     let _receiver = two.join("ch", &[&one]);
     let sender = one.join("ch", &[&two]);
     reaches(&sender, &mut two, b"before").await;
-    let next = world.authority.issue("one again");
+    let next = world.ca.issue("one again");
     one.files.replace(&next);
     one.cluster.reload().unwrap();
     one.cluster.set_channel_roots(Vec::new());
@@ -291,14 +291,13 @@ async fn a_certificate_with_another_key_waits_for_the_next_start() {
 
 #[tokio::test]
 async fn mismatched_key_files_do_not_block_channel_ca_updates() {
-    let (world, elsewhere) = (World::new(), World::new());
-    let (one, mut two) = (world.node(1).await, elsewhere.node(2).await);
+    let (world, other_world) = (World::new(), World::new());
+    let (one, mut two) = (world.node(1).await, other_world.node(2).await);
     let _receiver = two.join("ch", &[&one]);
     let sender = one.join("ch", &[&two]);
-    one.files
-        .write("server.crt", &world.authority.issue("next").certificate);
+    one.files.write("server.crt", &world.ca.issue("next").certificate);
     assert!(one.cluster.reload().is_err(), "the key is still the old one");
-    let root = pem::parse(elsewhere.authority.pem()).unwrap().into_contents();
+    let root = pem::parse(other_world.ca.pem()).unwrap().into_contents();
     one.cluster.set_channel_roots(vec![root.into()]);
     reaches(&sender, &mut two, b"hello").await;
 }

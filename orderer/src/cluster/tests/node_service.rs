@@ -56,7 +56,7 @@ impl Members {
 
     /// Calls node 2 without a TLS certificate.
     async fn call(&self, body: impl FnOnce(&TlsSession) -> Vec<Bytes>) -> Status {
-        let connector = client(&self.world.authority, None);
+        let connector = client(&self.world.ca, None);
         call_with(&[], self.nodes[1].address, &connector, NODE_STEP, body).await
     }
 
@@ -103,7 +103,7 @@ async fn messages_come_from_the_member_that_signed_for_them() {
 }
 
 #[tokio::test]
-async fn an_envelope_waits_until_the_chain_has_room() {
+async fn envelope_waits_until_chain_has_capacity() {
     let mut members = Members::start().await;
     let nodes = &mut members.nodes;
     let sender = nodes[0].join_bft("ch", &[&nodes[1]]);
@@ -117,12 +117,12 @@ async fn an_envelope_waits_until_the_chain_has_room() {
     until(streams.wait_for(|streams| !streams.is_empty()))
         .await
         .unwrap();
-    nodes[1].chains.answer("ch", Err(ReceiveError::Full));
+    nodes[1].chains.set_result("ch", Err(ReceiveError::Full));
     sender
         .send(ConsenterId(2), MessageKind::Submit, envelope.clone())
         .unwrap();
     tokio::time::sleep(Duration::from_millis(100)).await;
-    nodes[1].chains.answer("ch", Ok(()));
+    nodes[1].chains.set_result("ch", Ok(()));
     assert_eq!(nodes[1].next("ch").await, (ConsenterId(1), envelope));
     assert_eq!(nodes[1].cluster.counters().inbox_full(), 0);
 }
@@ -214,7 +214,7 @@ async fn incomplete_large_message_delays_no_other_member() {
     let mut prefix = bytes::BytesMut::new();
     crate::codec::put_prefix(&mut prefix, announced);
     let start: Bytes = [message(b"first"), prefix.freeze()].concat().into();
-    let connector = client(&members.world.authority, None);
+    let connector = client(&members.world.ca, None);
     let [byzantine, receiver, correct] = &mut members.nodes;
     let (id, signer) = (ConsenterId(1), Arc::new(byzantine.identity()));
     let body = |session: &TlsSession| {

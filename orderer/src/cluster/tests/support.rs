@@ -73,13 +73,13 @@ pub(super) fn general(content: &str) -> General {
 
 /// One CA for all nodes.
 pub(super) struct World {
-    pub(super) authority: Authority,
+    pub(super) ca: Authority,
 }
 
 impl World {
     pub(super) fn new() -> Self {
         Self {
-            authority: Authority::new("ca"),
+            ca: Authority::new("ca"),
         }
     }
 
@@ -94,8 +94,8 @@ impl World {
     }
 
     async fn start(&self, id: u64, requires_certificates: bool) -> Node {
-        let pair = self.authority.issue(&format!("node {id}"));
-        Node::start(id, pair, &self.authority.pem(), requires_certificates).await
+        let pair = self.ca.issue(&format!("node {id}"));
+        Node::start(id, pair, &self.ca.pem(), requires_certificates).await
     }
 }
 
@@ -119,7 +119,7 @@ impl Node {
     /// Starts a node that presents `pair` and trusts the PEM certificates in `trusted`.
     pub(super) async fn start(id: u64, pair: Pair, trusted: &str, requires_certificates: bool) -> Self {
         let files = Files::new(&pair);
-        let authority = files.write("ca.crt", trusted);
+        let ca = files.write("ca.crt", trusted);
         let folder = files.path().display();
         let settings = general(&format!(
             "
@@ -127,7 +127,7 @@ General:
   TLS: {{Enabled: true, PrivateKey: {folder}/server.key, Certificate: {folder}/server.crt}}
   Cluster: {{RootCAs: [{}], RPCTimeout: 500ms, DialTimeout: 2s}}
 ",
-            authority.display()
+            ca.display()
         ));
         let own = OwnPairs::read(&settings).unwrap();
         let cluster = Cluster::new(&settings, &own, Arc::default()).unwrap();
@@ -279,7 +279,7 @@ type Received = (ConsenterId, ClusterMessage);
 
 /// The chains of one node.
 #[derive(Default)]
-pub(super) struct Chains(Mutex<BTreeMap<ChannelId, Arc<Keeper>>>);
+pub(super) struct Chains(Mutex<BTreeMap<ChannelId, Arc<RecordingChain>>>);
 
 impl Channels for Chains {
     fn find(&self, _channel: &str) -> Result<Arc<dyn Source>, Status> {
@@ -288,7 +288,7 @@ impl Channels for Chains {
 }
 
 impl Chains {
-    fn chain_of(&self, channel: &ChannelId) -> Arc<Keeper> {
+    fn chain_of(&self, channel: &ChannelId) -> Arc<RecordingChain> {
         let mut chains = self.0.lock();
         Arc::clone(chains.entry(channel.clone()).or_default())
     }
@@ -298,8 +298,8 @@ impl Chains {
     }
 
     /// Sets the result that the chain of `name` returns for later messages.
-    pub(super) fn answer(&self, name: &str, answer: Result<(), ReceiveError>) {
-        *self.chain_of(&channel(name)).answer.lock() = answer;
+    pub(super) fn set_result(&self, name: &str, response: Result<(), ReceiveError>) {
+        *self.chain_of(&channel(name)).result.lock() = response;
     }
 
     pub(super) fn set_message_bytes_max(&self, name: &str, bytes: usize) {
@@ -315,26 +315,26 @@ impl Receivers for Chains {
 }
 
 /// A chain that keeps the messages it gets.
-struct Keeper {
+struct RecordingChain {
     sender: mpsc::UnboundedSender<Received>,
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Received>>>,
-    answer: Mutex<Result<(), ReceiveError>>,
+    result: Mutex<Result<(), ReceiveError>>,
     message_bytes_max: Mutex<usize>,
 }
 
-impl Default for Keeper {
+impl Default for RecordingChain {
     fn default() -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
         Self {
             sender,
             receiver: Mutex::new(Some(receiver)),
-            answer: Mutex::new(Ok(())),
+            result: Mutex::new(Ok(())),
             message_bytes_max: Mutex::new(0),
         }
     }
 }
 
-impl Chain for Keeper {
+impl Chain for RecordingChain {
     fn enqueue_all(&self, _submissions: Vec<Submission>) -> BoxFuture<'_, Result<Tickets, EnqueueError>> {
         Box::pin(std::future::ready(Err(EnqueueError::NotStarted)))
     }
@@ -348,12 +348,12 @@ impl Chain for Keeper {
     }
 
     fn receive(&self, from: ConsenterId, message: ClusterMessage) -> Result<(), ReceiveError> {
-        let answer = self.answer.lock().clone();
-        if matches!(answer, Ok(()) | Err(ReceiveError::NoLeader { .. })) {
+        let response = self.result.lock().clone();
+        if matches!(response, Ok(()) | Err(ReceiveError::NoLeader { .. })) {
             let kept = self.sender.send((from, message));
             kept.map_err(|_| ReceiveError::Stopped)?;
         }
-        answer
+        response
     }
 
     fn receive_when_room(
@@ -362,7 +362,7 @@ impl Chain for Keeper {
         message: ClusterMessage,
     ) -> BoxFuture<'_, Result<(), ReceiveError>> {
         Box::pin(async move {
-            while matches!(*self.answer.lock(), Err(ReceiveError::Full)) {
+            while matches!(*self.result.lock(), Err(ReceiveError::Full)) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             self.receive(from, message)

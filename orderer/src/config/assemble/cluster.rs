@@ -34,7 +34,7 @@ const BACKOFF: Backoff = Backoff {
 pub(super) fn cluster(assembly: &mut Assembly<'_>, general: Option<&ServerTls>) -> ClusterSettings {
     let listener = cluster_listener(assembly);
     let client = cluster_client(assembly, listener.is_some(), general);
-    let shift_of = if listener.is_some() {
+    let shift_key = if listener.is_some() {
         "General.Cluster.TLSHandshakeTimeShift"
     } else {
         "General.TLS.TLSHandshakeTimeShift"
@@ -43,7 +43,7 @@ pub(super) fn cluster(assembly: &mut Assembly<'_>, general: Option<&ServerTls>) 
         listener,
         client,
         root_cas: assembly.paths("General.Cluster.RootCAs"),
-        handshake_time_shift: assembly.values.duration(shift_of),
+        handshake_time_shift: assembly.values.duration(shift_key),
         send_buffer_messages: assembly.size("General.Cluster.SendBufferSize"),
         dial_timeout: assembly.values.duration("General.Cluster.DialTimeout"),
         rpc_timeout: assembly.values.duration("General.Cluster.RPCTimeout"),
@@ -62,19 +62,19 @@ pub(super) fn cluster(assembly: &mut Assembly<'_>, general: Option<&ServerTls>) 
 }
 
 fn cluster_listener(assembly: &mut Assembly<'_>) -> Option<ClusterListener> {
-    let lacking: Vec<&str> = LISTENER_KEYS
+    let missing: Vec<&str> = LISTENER_KEYS
         .into_iter()
         .filter(|key| !assembly.values.is_set(key))
         .collect();
-    if lacking.len() == LISTENER_KEYS.len() {
+    if missing.len() == LISTENER_KEYS.len() {
         return None;
     }
-    if !lacking.is_empty() {
+    if !missing.is_empty() {
         let origin = LISTENER_KEYS.into_iter().find(|key| assembly.values.is_set(key));
         let what = format!(
             "a cluster listener requires all four of {}; not set: {}",
             LISTENER_KEYS.join(", "),
-            lacking.join(", ")
+            missing.join(", ")
         );
         assembly.problem(origin.unwrap_or(LISTENER_KEYS[0]), what);
     }
@@ -98,11 +98,11 @@ fn cluster_client(
     own_listener: bool,
     general: Option<&ServerTls>,
 ) -> Option<CertificatePair> {
-    let lacking: Vec<&str> = CLIENT_KEYS
+    let missing: Vec<&str> = CLIENT_KEYS
         .into_iter()
         .filter(|key| !assembly.values.is_set(key))
         .collect();
-    match lacking.as_slice() {
+    match missing.as_slice() {
         [] => Some(CertificatePair {
             certificate: PathBuf::from(assembly.values.text(CLIENT_KEYS[0])),
             private_key: PathBuf::from(assembly.values.text(CLIENT_KEYS[1])),

@@ -18,7 +18,7 @@ fn a_generated_file_has_a_listener_for_orderers() {
         cluster.client.as_ref().map(|pair| &pair.certificate),
         Some(&server)
     );
-    assert_eq!(general.lack_for_cluster(), None);
+    assert_eq!(general.missing_cluster_setting(), None);
     assert_eq!(cluster.rpc_timeout, Duration::from_secs(7));
     assert_eq!(cluster.backoff.max, Duration::from_mins(2));
     let consensus = good(GENERATED).consensus;
@@ -35,7 +35,7 @@ fn orderers_share_the_general_listener_and_its_pair_by_default() {
         let client = general.cluster.client.as_ref().expect("the pair of General.TLS");
         assert_eq!(client.certificate, PathBuf::from("/etc/node/tls/server.crt"));
         assert_eq!(general.cluster_server_tls(), general.tls.as_ref());
-        assert_eq!(general.lack_for_cluster(), None);
+        assert_eq!(general.missing_cluster_setting(), None);
     }
 }
 
@@ -43,8 +43,8 @@ fn orderers_share_the_general_listener_and_its_pair_by_default() {
 fn node_without_tls_reports_missing_cluster_settings() {
     let general = good("").general;
     assert_eq!(general.cluster_server_certificate(), None);
-    let lack = general.lack_for_cluster().expect("a missing setting");
-    assert!(lack.starts_with("General.TLS.Enabled is false"), "{lack}");
+    let missing = general.missing_cluster_setting().expect("a missing setting");
+    assert!(missing.starts_with("General.TLS.Enabled is false"), "{missing}");
 }
 
 #[test]

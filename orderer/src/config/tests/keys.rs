@@ -93,7 +93,7 @@ const DEFAULTS: &[(&str, &str)] = &[
 ];
 
 /// Sections whose keys are tested where they are used: the operations listener, metrics and traces.
-const ELSEWHERE: [&str; 3] = ["Operations.", "Metrics.", "Debug."];
+const TESTED_ELSEWHERE: [&str; 3] = ["Operations.", "Metrics.", "Debug."];
 
 #[test]
 fn every_key_has_fabrics_default() {
@@ -107,7 +107,7 @@ fn every_key_has_fabrics_default() {
         .iter()
         .filter(|key| key.effect == Effect::Full && !is_listed(key))
         .map(|key| key.path)
-        .filter(|path| !ELSEWHERE.iter().any(|section| path.starts_with(section)))
+        .filter(|path| !TESTED_ELSEWHERE.iter().any(|section| path.starts_with(section)))
         .collect();
     assert_eq!(
         left_out, [""; 0],
@@ -152,7 +152,7 @@ fn sample(key: &Key) -> (String, String) {
 }
 
 /// Keys that are only accepted together with others.
-const TOGETHER: [&str; 7] = [
+const DEPENDENT_KEYS: [&str; 7] = [
     "General.Cluster.ListenPort",
     "General.Cluster.ListenAddress",
     "General.Cluster.ServerCertificate",
@@ -166,7 +166,7 @@ const TOGETHER: [&str; 7] = [
 fn companions(key: &Key) -> Vec<(&'static str, String)> {
     let group: &[&str] = match key.path {
         "General.DiskGuard.MinFree" => return vec![("General.DiskGuard.ResumeFree", "8 GB".to_owned())],
-        path if TOGETHER.contains(&path) => &TOGETHER[..6],
+        path if DEPENDENT_KEYS.contains(&path) => &DEPENDENT_KEYS[..6],
         _ => &[],
     };
     let others = KEYS

@@ -7,7 +7,7 @@ use super::*;
 
 mod cluster;
 mod keys;
-mod said;
+mod messages;
 
 const FILE: &str = "/etc/node/orderer.yaml";
 
@@ -392,12 +392,12 @@ fn fabric_cfg_path_is_searched_first() {
 #[test]
 fn a_folder_in_place_of_the_file_is_an_error() {
     let folder = tempfile::tempdir().expect("a folder");
-    let in_place = folder.path().join("orderer.yaml");
-    std::fs::create_dir(&in_place).expect("made");
+    let default_path = folder.path().join("orderer.yaml");
+    std::fs::create_dir(&default_path).expect("made");
     std::fs::write(folder.path().join("orderer.yml"), "").expect("written");
     let variables = environment(&[("FABRIC_CFG_PATH", &folder.path().display().to_string())]);
     let found = locate(&variables).expect("found");
-    assert_eq!(found, in_place);
+    assert_eq!(found, default_path);
     let error = Config::read(&found, &variables)
         .expect_err("a folder")
         .to_string();

@@ -2,16 +2,16 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`mod@reference`] | Fabric's families, for existing dashboards and alerts |
+//! | [`mod@fabric`] | Fabric's families, for existing dashboards and alerts |
 //! | [`smartbft`] | Fabric's families for members of BFT channels |
 //! | [`ordain`] | families with the prefix `ordain_` |
 //! | [`protection`] | Ordain's families for limits |
 //!
 //! `docs/operating/metrics.md` lists the metrics to alert on.
 
+pub mod fabric;
 pub mod ordain;
 pub mod protection;
-pub mod reference;
 pub mod smartbft;
 
 use ::metrics::family::Family;
@@ -19,9 +19,9 @@ use ::metrics::process::Process;
 use ::metrics::{Gauge, Registry};
 
 use super::grpc::Grpc;
+use fabric::{Bft, Broadcast, Cluster, Consensus, Deliver, Ledger, Logging, Participation};
 use ordain::OrdainFamilies;
 use protection::Protection;
-use reference::{Bft, Broadcast, Cluster, Consensus, Deliver, Ledger, Logging, Participation};
 use smartbft::SmartBft;
 
 const CHANNEL: &[&str] = &["channel"];

@@ -7,14 +7,14 @@ use consensus::meter::BftState;
 use protos::ConsenterId;
 
 use super::CHANNEL;
-use super::reference::COMMIT_BOUNDS;
+use super::fabric::COMMIT_BOUNDS;
 use crate::metrics::ChannelMetrics;
 
 type Read = fn(&BftState) -> u64;
 
 /// Reasons why the pool rejects a request. A full pool never rejects one: the client waits instead.
 const TOO_LARGE: &str = "MAX_BYTES";
-const NO_ROOM: &str = "SEMAPHORE_ACQUIRE_FAIL";
+const POOL_FULL: &str = "SEMAPHORE_ACQUIRE_FAIL";
 
 /// Name, description, and where the value comes from.
 const GAUGES: [(&str, &str, Read); 10] = [
@@ -190,7 +190,7 @@ impl SmartBft {
         for (family, read) in &self.counters {
             counted.member(family, &[]).raise_to(read(state));
         }
-        for (reason, count) in [(TOO_LARGE, state.counts.too_large), (NO_ROOM, 0)] {
+        for (reason, count) in [(TOO_LARGE, state.counts.too_large), (POOL_FULL, 0)] {
             counted.member(&self.refused, &[reason]).raise_to(count);
         }
         counted.member(&self.blacklisted, &[]).set_count(0_u64);

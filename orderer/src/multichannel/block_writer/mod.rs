@@ -42,7 +42,7 @@ pub(super) use store_writer::StoreWriter;
 /// Maximum number of blocks per sync.
 const GROUP_MAX: usize = 64;
 /// Delay before retrying a write after a full disk or an HSM failure.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Queues the blocks of one channel for the writer threads. The ledger is closed once this is dropped and the queue is
 /// empty.
@@ -191,7 +191,7 @@ impl Work for BlockQueue {
         let result = catch_unwind(AssertUnwindSafe(|| store.write_group(jobs, given_up)));
         match result {
             Ok(None) => {}
-            Ok(Some(pause)) => return NextRun::After(pause),
+            Ok(Some(delay)) => return NextRun::After(delay),
             // The group's senders are dropped by the panic, which notifies the chain.
             Err(panic) => store.fail(&format!("the writer panicked: {}", panic_text(&*panic))),
         }

@@ -11,11 +11,11 @@ use protos::{BlockNumber, ChannelId, SealedBlock};
 use tokio::sync::oneshot;
 
 use super::sealing::UnsignedBlock;
-use super::{Job, QueuedBlock, RETRY_PAUSE, complete, number_of, write_error};
+use super::{Job, QueuedBlock, RETRY_DELAY, complete, number_of, write_error};
 use crate::metrics::ChannelMetrics;
 use crate::multichannel::LOGGER;
-use crate::multichannel::channel_ledger::keep_copy;
-use crate::multichannel::disk_space::WaitingForRoom;
+use crate::multichannel::channel_ledger::store_spare_copy;
+use crate::multichannel::disk_space::DiskSpaceWaiter;
 use crate::multichannel::node_context::NodeContext;
 use crate::multichannel::refused;
 use crate::multichannel::view::View;
@@ -35,7 +35,7 @@ pub(in crate::multichannel) struct StoreWriter {
     /// Blocks that wait for the HSM. They come after those in `waiting`.
     unsigned: Vec<(BlockNumber, PreparedBlock<Draft>)>,
     /// Blocks waiting for disk space.
-    waiting: Option<(Vec<PreparedBlock>, WaitingForRoom)>,
+    waiting: Option<(Vec<PreparedBlock>, DiskSpaceWaiter)>,
     /// The error that stopped the writer.
     failed: Option<String>,
 }
@@ -97,7 +97,7 @@ impl StoreWriter {
                 self.persist(blocks, None, given_up);
             }
         }
-        self.is_waiting().then_some(RETRY_PAUSE)
+        self.is_waiting().then_some(RETRY_DELAY)
     }
 
     /// Stops the writer, unless it has already failed.
@@ -253,7 +253,7 @@ impl StoreWriter {
     fn persist(
         &mut self,
         blocks: Vec<PreparedBlock>,
-        waiting: Option<WaitingForRoom>,
+        waiting: Option<DiskSpaceWaiter>,
         given_up: Option<&'static str>,
     ) {
         let persisted = match self.append_and_sync(&blocks) {
@@ -280,7 +280,7 @@ impl StoreWriter {
                 self.metrics.writing().durable(queued_at);
             }
             if let (Some(rules), Ok(())) = (rules, &persisted) {
-                keep_copy(&self.store, &self.channel, Some(&block));
+                store_spare_copy(&self.store, &self.channel, Some(&block));
                 self.view.set_rules(rules);
                 self.node.configs.send_modify(|count| *count += 1);
             }
@@ -291,14 +291,14 @@ impl StoreWriter {
         }
     }
 
-    fn begin_to_wait(&self, error: &PersistError) -> WaitingForRoom {
+    fn begin_to_wait(&self, error: &PersistError) -> DiskSpaceWaiter {
         let waiting = self.node.space.wait();
         tracing::error!(target: LOGGER, "channel {}: intake is paused until disk space is available: {error}", self.channel);
         waiting
     }
 
     fn append_and_sync(&mut self, blocks: &[PreparedBlock]) -> Result<(), PersistError> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let height = self.store.height();
         // After a disk-full error, skip the blocks that the store already has.
         let next = self.store.next_number();
@@ -308,7 +308,7 @@ impl StoreWriter {
         }
         let durable = self.store.sync()?.0 - height.0;
         let blocks = usize::try_from(durable).unwrap_or(usize::MAX);
-        self.metrics.writing().synced(blocks, began.elapsed());
+        self.metrics.writing().synced(blocks, started_at.elapsed());
         Ok(())
     }
 }

@@ -131,7 +131,7 @@ impl ChainSupport {
     ) -> Arc<Self> {
         let reason = node.reports.write(&channel, refused);
         // This config was active before, so its limits are valid.
-        let view = View::under(Arc::clone(&refused.in_force), reader, node);
+        let view = View::under(Arc::clone(&refused.active_config), reader, node);
         Self::readable(channel, node, view.ok(), &reason)
     }
 
@@ -247,12 +247,12 @@ impl ChainSupport {
                 Some(view),
             ) => {
                 let rules = view.rules();
-                let in_force = &rules.bundle().orderer().consensus_type.kind;
-                if in_force == consensus_type {
+                let current_kind = &rules.bundle().orderer().consensus_type.kind;
+                if current_kind == consensus_type {
                     return Ok((Arc::clone(chain), rules));
                 }
                 match self.health.get() {
-                    Health::Running => Ok((self.next_chain(in_force, chain), rules)),
+                    Health::Running => Ok((self.next_chain(current_kind, chain), rules)),
                     health => unavailable(format!("channel is {health}")),
                 }
             }

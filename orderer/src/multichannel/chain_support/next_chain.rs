@@ -50,8 +50,8 @@ impl NextChain {
 impl Chain for NextChain {
     fn enqueue_all(&self, submissions: Vec<Submission>) -> BoxFuture<'_, Result<Tickets, EnqueueError>> {
         async move {
-            let begun = timeout(WAIT_MAX, self.wait_for_start()).await;
-            let chain = begun.unwrap_or(Err(EnqueueError::NotStarted))?;
+            let started = timeout(WAIT_MAX, self.wait_for_start()).await;
+            let chain = started.unwrap_or(Err(EnqueueError::NotStarted))?;
             chain.enqueue_all(submissions).await
         }
         .boxed()
@@ -152,8 +152,8 @@ mod tests {
         let mut submitted = next.enqueue_all(Vec::new());
         assert!(timeout(Duration::from_secs(20), &mut submitted).await.is_err());
         next.role.store(role("BFT"));
-        let answer = submitted.await.err().unwrap();
-        assert_eq!(answer.to_string(), "no Raft leader: BFT");
+        let response = submitted.await.err().unwrap();
+        assert_eq!(response.to_string(), "no Raft leader: BFT");
     }
 
     #[tokio::test(start_paused = true)]

@@ -29,7 +29,7 @@ const SHORT_ROLE: Duration = Duration::from_secs(2);
 /// Consecutive short roles allowed without a delay. One is normal for a node that became a consenter while it was down.
 const SHORT_ROLES_MAX: u32 = 3;
 /// Delay after further short roles.
-const SHORT_ROLES_PAUSE: Duration = Duration::from_secs(5);
+const SHORT_ROLES_DELAY: Duration = Duration::from_secs(5);
 
 /// How long the last blocks of a role may take to be durable.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -122,7 +122,7 @@ struct RoleSupervisor {
 impl RoleSupervisor {
     async fn run(mut self, mut key_changes: watch::Receiver<()>) {
         while let Some(next) = self.next_role(&mut key_changes).await {
-            self.pause_after_short_roles().await;
+            self.back_off_after_short_roles().await;
             self.settle().await;
             let supervisor = Self {
                 support: Arc::clone(&self.support),
@@ -232,11 +232,11 @@ impl RoleSupervisor {
         self.support.health.set(&Health::Quarantined(reason.to_string()));
     }
 
-    async fn pause_after_short_roles(&mut self) {
+    async fn back_off_after_short_roles(&mut self) {
         let is_short = self.started.elapsed() < SHORT_ROLE;
         self.short_roles = if is_short { self.short_roles + 1 } else { 0 };
         if self.short_roles > SHORT_ROLES_MAX {
-            tokio::time::sleep(SHORT_ROLES_PAUSE).await;
+            tokio::time::sleep(SHORT_ROLES_DELAY).await;
         }
     }
 
@@ -285,7 +285,7 @@ impl RoleSupervisor {
             .map_err(|error| RoleError::Ledger(cause(error)))?;
         match consenter.handle_chain(Arc::clone(&self.ledger) as _, metadata) {
             Ok(chain) => {
-                self.warn_of_rejected_signatures(self.ledger.rules().bundle());
+                self.warn_about_rejected_signatures(self.ledger.rules().bundle());
                 Ok(PreparedRole::Chain {
                     chain,
                     consensus_type: consensus_type.to_owned(),
@@ -301,7 +301,7 @@ impl RoleSupervisor {
     }
 
     /// The node still participates: the others may need it for a quorum, and a config update may fix the problem.
-    fn warn_of_rejected_signatures(&self, bundle: &Bundle) {
+    fn warn_about_rejected_signatures(&self, bundle: &Bundle) {
         let identity = &self.support.node.identity;
         if Requirements::for_config(bundle).signature_quorum {
             return; // no single signature is sufficient, and this node was recognised by its key

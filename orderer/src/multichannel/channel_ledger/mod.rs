@@ -52,16 +52,16 @@ impl ChannelLedger {
             (View::under(bundle, store.reader(), node)?, Tip::EMPTY, None)
         } else {
             let (view, newest) = View::open(&channel, store.reader(), node)?;
-            (view, Tip::of(&newest.sealed), Some(newest.last_config))
+            (view, Tip::from_block(&newest.sealed), Some(newest.last_config))
         };
         let view = Arc::new(view);
-        for damage in &store.recovery().damaged {
-            view.damage().add(UnreadableBlock::from(damage));
+        for corruption in &store.recovery().damaged {
+            view.damaged_blocks().add(UnreadableBlock::from(corruption));
         }
         // Corruption is reported only from this point on.
         let config = last_config.filter(|number| view.reader().check(*number).is_ok());
         if let Some(number) = config.filter(|number| store.copied() != Some(*number)) {
-            keep_copy(&store, &channel, view.reader().get(number)?.as_ref());
+            store_spare_copy(&store, &channel, view.reader().get(number)?.as_ref());
         }
         let metrics = node.metrics.open_channel(&channel);
         let store = StoreWriter::new(
@@ -233,8 +233,8 @@ impl Appender for ChannelLedger {
 }
 
 /// Stores a backup copy of the latest config block, without which the channel cannot be opened.
-pub(super) fn keep_copy(store: &BlockStore, channel: &ChannelId, config: Option<&SealedBlock>) {
-    if let Some(error) = config.and_then(|config| store.keep_copy(config).err()) {
+pub(super) fn store_spare_copy(store: &BlockStore, channel: &ChannelId, config: Option<&SealedBlock>) {
+    if let Some(error) = config.and_then(|config| store.store_spare_copy(config).err()) {
         tracing::debug!(target: LOGGER, "channel {channel}: cannot store a backup copy of the config block: {error}");
     }
 }

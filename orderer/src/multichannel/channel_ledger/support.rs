@@ -159,7 +159,7 @@ impl ConsenterSupport for ChannelLedger {
     }
 
     fn own_place(&self, members: &[Member]) -> Option<usize> {
-        self.node.own_place(members).ok().flatten()
+        self.node.own_index(members).ok().flatten()
     }
 
     fn transport(&self) -> Arc<dyn Transport> {

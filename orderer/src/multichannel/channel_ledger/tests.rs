@@ -23,7 +23,7 @@ struct Node {
 }
 
 impl Node {
-    fn of(consenter: u32) -> Self {
+    fn for_consenter(consenter: u32) -> Self {
         Self::new(&bft_block(1, 0), bft_consenter(consenter))
     }
 
@@ -78,7 +78,7 @@ fn signed(signer: &SigningIdentity, channel: &str, kind: HeaderType) -> Bytes {
 
 #[tokio::test]
 async fn appended_blocks_keep_signatures_and_are_idempotent() {
-    let Node { ledger, _ledgers } = Node::of(1);
+    let Node { ledger, _ledgers } = Node::for_consenter(1);
     for number in 1..4 {
         ledger.append_block(bft_block(1, number)).await.unwrap();
         // The same block, signed by others.
@@ -98,7 +98,7 @@ async fn appended_blocks_keep_signatures_and_are_idempotent() {
 
 #[tokio::test]
 async fn different_block_with_same_number_is_an_error() {
-    let Node { ledger, _ledgers } = Node::of(1);
+    let Node { ledger, _ledgers } = Node::for_consenter(1);
     ledger.append_block(bft_block(1, 1)).await.unwrap();
     ledger.append_block(bft_block(1, 2)).await.unwrap();
     for number in [1, 2] {
@@ -113,7 +113,7 @@ async fn different_block_with_same_number_is_an_error() {
 
 #[tokio::test]
 async fn proposals_of_honest_consenters_are_accepted() {
-    let node = Node::of(1);
+    let node = Node::for_consenter(1);
     for number in 1..4 {
         assert_eq!(node.check(entries(number)).await, Ok(()), "block {number}");
         node.ledger.append_block(bft_block(1, number)).await.unwrap();
@@ -125,16 +125,16 @@ async fn proposals_of_honest_consenters_are_accepted() {
 
 #[tokio::test]
 async fn one_bad_entry_is_enough_to_refuse_a_proposal() {
-    let node = Node::of(1);
+    let node = Node::for_consenter(1);
     let client = bft_client();
     let transaction = HeaderType::EndorserTransaction;
     let mut forged = signed(&client, "bft-four", transaction).to_vec();
     *forged.last_mut().unwrap() ^= 1;
-    let stranger = signed(&testing::stranger(), "bft-four", transaction);
+    let non_member = signed(&testing::non_member(), "bft-four", transaction);
     let config = entries(2).remove(0);
     for (bad, why) in [
         (forged.into(), "the signature does not verify"),
-        (stranger, "policy /Channel/Writers is not satisfied"),
+        (non_member, "policy /Channel/Writers is not satisfied"),
         (
             signed(&client, "other", transaction),
             "envelope belongs to channel \"other\"",
@@ -160,7 +160,7 @@ async fn one_bad_entry_is_enough_to_refuse_a_proposal() {
 
 #[tokio::test]
 async fn proposed_config_must_match_its_update() {
-    let node = Node::of(1);
+    let node = Node::for_consenter(1);
     let good = ConfigBlock::read(&bft_block(1, 2)).unwrap();
     let mut envelope = ConfigEnvelope {
         config: Some(good.config),
@@ -206,7 +206,7 @@ async fn forwarded_config_request_skips_the_intake_only_checks() {
 
 #[tokio::test]
 async fn consenters_are_identified_by_enrolment_keys() {
-    let node = Node::of(3);
+    let node = Node::for_consenter(3);
     let members = members();
     assert_eq!(node.ledger.own_place(&members), Some(2));
     assert_eq!(node.ledger.own_place(&members[..2]), None);
@@ -223,7 +223,7 @@ async fn consenters_are_identified_by_enrolment_keys() {
 
 #[tokio::test]
 async fn client_signature_is_not_a_consenter_signature() {
-    let node = Node::of(3);
+    let node = Node::for_consenter(3);
     let client = bft_client();
     let identity = MemberIdentity {
         msp_id: client.msp_id().to_owned(),

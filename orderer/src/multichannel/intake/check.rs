@@ -73,11 +73,11 @@ fn verify(signatures: &BatchVerifier, batches: &[Batch]) -> Vec<bool> {
     } else {
         batches.len().max(1)
     };
-    let verify_together = |batches| verify_together(signatures, batches);
+    let verify_together = |batches| verify_batches(signatures, batches);
     batches.chunks(together).flat_map(verify_together).collect()
 }
 
-fn verify_together(signatures: &BatchVerifier, batches: &[Batch]) -> Vec<bool> {
+fn verify_batches(signatures: &BatchVerifier, batches: &[Batch]) -> Vec<bool> {
     let candidates = batches.iter().flat_map(|batch| &batch.candidates);
     let envelopes: Vec<_> = candidates.map(|candidate| &candidate.prepared).collect();
     UnverifiedEnvelope::verify_all(&envelopes, signatures)
@@ -106,7 +106,7 @@ impl Manager {
     /// Runs all checks except signature verification.
     fn prepare(&self, channels: &Channels, envelope: Bytes, now: SystemTime) -> Result<Candidate, Refusal> {
         let opened = processor::open(envelope).map_err(|error| refuse("", MessageType::default(), &error))?;
-        let kind = MessageType::of(opened.channel_header.r#type);
+        let kind = MessageType::from_header_type(opened.channel_header.r#type);
         let (channel, chain, rules) = match self.find(channels, &opened.channel_header.channel_id) {
             Ok(found) => found,
             Err(error) => return Err(refuse(&opened.channel_header.channel_id, kind, &error)),

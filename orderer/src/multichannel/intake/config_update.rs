@@ -24,7 +24,7 @@ use crate::processor::{self, ProcessError};
 /// How long an update waits for the chain to learn which members are alive. The leader reports this after an election
 /// timeout.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(6);
-const MEMBERS_PAUSE: Duration = Duration::from_millis(100);
+const MEMBERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A decoded update, and the channel it names.
 struct ConfigUpdate {
@@ -99,7 +99,7 @@ impl Manager {
                 .map_err(|error| UpdateError::Internal(cause(error)))?;
             match checked {
                 Err(ProcessError::MembersUnknown) if Instant::now() < until => {
-                    tokio::time::sleep(MEMBERS_PAUSE).await;
+                    tokio::time::sleep(MEMBERS_POLL_INTERVAL).await;
                 }
                 checked => return checked.map_err(|error| refused(channel.id(), error)),
             }

@@ -9,7 +9,7 @@ use protos::ChannelId;
 use protos::wire::common::Status;
 
 use super::{CheckedBatch, CheckedEnvelope, Intake, Refusal, TracedEnvelope, Verdicts};
-use crate::metrics::channel::Answers;
+use crate::metrics::channel::ResponseSeries;
 use crate::metrics::{Counter, MessageType};
 use crate::telemetry::EnvelopeTrace;
 
@@ -167,16 +167,22 @@ impl Intake {
     }
 
     /// Records metrics for envelopes that passed validation, with one lock-free lookup per run.
-    fn count_checks(&self, channel: &ChannelId, kind: MessageType, count: usize, time: Duration) -> Answers {
+    fn count_checks(
+        &self,
+        channel: &ChannelId,
+        kind: MessageType,
+        count: usize,
+        time: Duration,
+    ) -> ResponseSeries {
         let (seconds, count) = (time.as_secs_f64(), to_count(count));
         let metrics = &self.node.metrics;
         let counted = match metrics.channel(channel.as_str()) {
             Some(channel) => {
                 channel.validated().observe_many(seconds, count);
-                channel.taken(kind).clone()
+                channel.accepted(kind).clone()
             }
             // The channel was just removed.
-            None => metrics.answered(channel.as_str(), kind, Status::Success),
+            None => metrics.response_series(channel.as_str(), kind, Status::Success),
         };
         counted.validate.observe_many(seconds, count);
         counted
@@ -184,7 +190,7 @@ impl Intake {
 
     fn count_refused_check(&self, refusal: &Refusal, time: Duration) {
         let metrics = &self.node.metrics;
-        let counted = metrics.answered(&refusal.channel, refusal.kind, refusal.status);
+        let counted = metrics.response_series(&refusal.channel, refusal.kind, refusal.status);
         counted.validate.observe_time(time);
         if let Some(channel) = metrics.channel(&refusal.channel) {
             channel.validated().observe_time(time);

@@ -18,9 +18,9 @@ pub(super) fn find(reader: &BlockReader, update: &Envelope) -> Option<ValidEnvel
     for _ in 0..CONFIG_BLOCKS_MAX {
         let number = block::last_config(&newest.decode().ok()?).ok()?;
         let config = reader.get(number).ok()??.decode().ok()?;
-        let made = made_from(&config, update);
-        if made.is_some() {
-            return made;
+        let envelope = made_from(&config, update);
+        if envelope.is_some() {
+            return envelope;
         }
         newest = reader.get(BlockNumber(number.0.checked_sub(1)?)).ok()??;
     }
@@ -39,7 +39,7 @@ fn made_from(block: &Block, update: &Envelope) -> Option<ValidEnvelope> {
         kind: SubmissionKind::Config,
         // The envelope was valid under the preceding config.
         config_seq: ConfigSeq(sequence.saturating_sub(1)),
-        of_other_type: None,
+        type_change_config: None,
     })
 }
 

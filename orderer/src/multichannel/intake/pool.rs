@@ -78,19 +78,19 @@ impl Work for QueuedBatch {
 struct CheckRequest {
     traces: Vec<(usize, EnvelopeTrace)>,
     /// Called on the thread that has checked the batch.
-    then: Box<dyn FnOnce(Result<CheckedBatch, CheckError>) + Send>,
+    on_done: Box<dyn FnOnce(Result<CheckedBatch, CheckError>) + Send>,
 }
 
 impl CheckRequest {
-    fn complete(self, verdicts: Verdicts, began: Instant) {
-        let Self { mut traces, then } = self;
+    fn complete(self, verdicts: Verdicts, started_at: Instant) {
+        let Self { mut traces, on_done } = self;
         let checked_at = Instant::now();
         for (_, trace) in &mut traces {
             trace.checked();
         }
-        then(Ok(CheckedBatch {
+        on_done(Ok(CheckedBatch {
             verdicts,
-            check_time: checked_at - began,
+            check_time: checked_at - started_at,
             checked_at,
             traces,
         }));
@@ -105,7 +105,7 @@ impl Intake {
     pub fn start(threads: usize, checker: Arc<dyn Checker>, node: Arc<NodeContext>) -> std::io::Result<Self> {
         Ok(Self {
             node,
-            pool: VerifyPool::start(threads, move |batches| check_together(&*checker, batches))?,
+            pool: VerifyPool::start(threads, move |batches| check_batches(&*checker, batches))?,
             slots: Arc::new(Semaphore::new(threads.max(1) * BATCHES_PER_THREAD_MAX)),
         })
     }
@@ -156,10 +156,10 @@ impl Intake {
         &self,
         envelopes: Vec<Bytes>,
         traces: Vec<(usize, EnvelopeTrace)>,
-        then: impl FnOnce(Result<CheckedBatch, CheckError>) + Send + 'static,
+        on_done: impl FnOnce(Result<CheckedBatch, CheckError>) + Send + 'static,
     ) {
-        let then = Box::new(then);
-        let request = CheckRequest { traces, then };
+        let on_done = Box::new(on_done);
+        let request = CheckRequest { traces, on_done };
         self.pool.put(QueuedBatch { envelopes, request });
     }
 
@@ -174,7 +174,7 @@ impl Intake {
 }
 
 /// Checks batches together. After a panic, each batch without results is checked alone, so that only one fails.
-fn check_together(checker: &dyn Checker, batches: Vec<QueuedBatch>) {
+fn check_batches(checker: &dyn Checker, batches: Vec<QueuedBatch>) {
     let parts = batches
         .into_iter()
         .map(|batch| (batch.envelopes, Some(batch.request)));
@@ -188,7 +188,7 @@ fn check_together(checker: &dyn Checker, batches: Vec<QueuedBatch>) {
         }
         let result = check(checker, slice::from_ref(batch), slice::from_mut(request));
         if let (Err(error), Some(request)) = (result, request.take()) {
-            (request.then)(Err(error));
+            (request.on_done)(Err(error));
         }
     }
 }
@@ -199,10 +199,10 @@ fn check(
     batches: &[Vec<Bytes>],
     requests: &mut [Option<CheckRequest>],
 ) -> Result<(), CheckError> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut report = |index: usize, verdicts: Verdicts| {
         if let Some(request) = requests.get_mut(index).and_then(Option::take) {
-            request.complete(verdicts, began);
+            request.complete(verdicts, started_at);
         }
     };
     let checking = || checker.check_all(batches, SystemTime::now(), &mut report);
@@ -247,12 +247,12 @@ mod tests {
 
     fn queued(text: &'static str) -> (QueuedBatch, PendingCheck<CheckedBatch>) {
         let (sender, pending) = PendingCheck::new();
-        let then = Box::new(move |checked: Result<CheckedBatch, CheckError>| {
+        let on_done = Box::new(move |checked: Result<CheckedBatch, CheckError>| {
             assert!(sender.send(checked).is_ok(), "somebody waits");
         });
         let request = CheckRequest {
             traces: Vec::new(),
-            then,
+            on_done,
         };
         let envelopes = vec![Bytes::from_static(text.as_bytes())];
         (QueuedBatch { envelopes, request }, pending)
@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn panic_fails_only_its_own_stream() {
         let (gathered, pending): (Vec<_>, Vec<_>) = ["a", "panic", "b"].map(queued).into_iter().unzip();
-        check_together(&Echo, gathered);
+        check_batches(&Echo, gathered);
         let results = pending.into_iter().map(|pending| {
             let checked = pending.result().now_or_never().expect("it was completed");
             checked.map(texts).map_err(|error| error.to_string())

@@ -98,14 +98,14 @@ impl Manager {
         Ok(JoinedChannel {
             channel: self.open_joined(name, existed, || self.join_ledger(name, join))?,
             role: join.role,
-            follows_first: !join.orders_at_once(),
+            follows_first: !join.orders_immediately(),
         })
     }
 
     /// No join file is needed, because the ledger is created with a config.
     fn join_at_tip(&self, name: &ChannelId, recent: &RecentBlocks) -> Result<JoinedChannel, JoinError> {
         let role = self.node.role(&recent.config).map_err(JoinError::refused)?;
-        if role == ConfiguredRole::Alone {
+        if role == ConfiguredRole::Standalone {
             let reason = "cannot join a solo channel at a recent block: two nodes would order the channel independently";
             return Err(JoinError::refused(reason));
         }
@@ -137,7 +137,7 @@ impl Manager {
             self.undo_join(name, keeps_ledger);
             return Err(JoinError::internal(reason));
         }
-        self.keep(&channel);
+        self.insert(&channel);
         self.lost.lock().remove(name);
         Ok(channel)
     }

@@ -45,7 +45,7 @@ impl Manager {
                 "the channel's {blocks} are missing from this node's disk{NEXT}rejoin the channel on this \
                  node with any of its config blocks: ordain channel join"
             );
-            self.keep(&ChainSupport::quarantined(channel.clone(), &self.node, &reason));
+            self.insert(&ChainSupport::quarantined(channel.clone(), &self.node, &reason));
             self.lost.lock().insert(channel);
         }
     }
@@ -76,8 +76,8 @@ impl Manager {
         channel: &ChannelId,
         error: ledger::OpenError,
     ) -> Result<BlockStore, ledger::OpenError> {
-        let is_recoverable = error.damage().is_some()
-            && self.config_of_others(channel).is_some()
+        let is_recoverable = error.corruption().is_some()
+            && self.spare_config_if_replicated(channel).is_some()
             && self.ledgers.forget_index(channel).is_ok();
         if !is_recoverable {
             return Err(error);
@@ -87,14 +87,14 @@ impl Manager {
     }
 
     /// Returns the backup copy of the latest config block, if other orderers have the channel.
-    fn config_of_others(&self, channel: &ChannelId) -> Option<Block> {
+    fn spare_config_if_replicated(&self, channel: &ChannelId) -> Option<Block> {
         let block = self.ledgers.config_copy(channel)?.decode().ok()?;
         let bundle = Bundle::from_block(&block).ok()?;
         self.node.has_others(&bundle).then_some(block)
     }
 
     fn open_empty(&self, channel: &ChannelId) -> Option<Arc<ChainSupport>> {
-        if let Some(block) = self.config_of_others(channel) {
+        if let Some(block) = self.spare_config_if_replicated(channel) {
             tracing::error!(
                 target: LOGGER,
                 "channel {channel}: the blocks are missing from this node's disk; rejoining with the latest \
@@ -128,8 +128,8 @@ impl Manager {
     /// Quarantines a channel whose ledger cannot be opened. Blocks before the corruption are still served.
     fn open_damaged(&self, channel: &ChannelId, error: &ledger::OpenError) -> Arc<ChainSupport> {
         let reader = error
-            .damage()
-            .and_then(|damage| self.ledgers.read_before(channel, damage).ok());
+            .corruption()
+            .and_then(|corruption| self.ledgers.read_before(channel, corruption).ok());
         match reader {
             Some(reader) => ChainSupport::damaged(channel.clone(), reader, &self.node, error),
             None => ChainSupport::quarantined(channel.clone(), &self.node, error),

@@ -44,7 +44,7 @@ pub type Channels = HashMap<ChannelId, Arc<ChainSupport>>;
 
 /// How long the ledger of a removed channel may stay in use.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
-const RELEASE_PAUSE: Duration = Duration::from_millis(10);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// All channels of this node.
 pub struct Manager {
@@ -94,7 +94,7 @@ impl Manager {
     /// Durably removes a channel's ledger and all its other stored data.
     fn remove_ledger(&self, channel: &ChannelId) -> Result<(), CleanupError> {
         let forget = |channel: &ChannelId| forget_rest(channel, &self.joins, &self.node);
-        let began = Instant::now();
+        let started_at = Instant::now();
         loop {
             match self.ledgers.remove_with(channel, &|channel| Ok(forget(channel)?)) {
                 Ok(()) => return Ok(()),
@@ -103,8 +103,8 @@ impl Manager {
                     self.ledgers.forget_index(channel)?;
                     return forget(channel);
                 }
-                Err(LedgerRemoveError::StillOpen { .. }) if began.elapsed() < RELEASE_TIMEOUT => {
-                    std::thread::sleep(RELEASE_PAUSE);
+                Err(LedgerRemoveError::StillOpen { .. }) if started_at.elapsed() < RELEASE_TIMEOUT => {
+                    std::thread::sleep(RELEASE_POLL_INTERVAL);
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -124,11 +124,11 @@ impl Manager {
     }
 
     /// Puts a channel into the table.
-    fn keep(&self, channel: &Arc<ChainSupport>) {
-        self.keep_all(std::slice::from_ref(channel));
+    fn insert(&self, channel: &Arc<ChainSupport>) {
+        self.insert_all(std::slice::from_ref(channel));
     }
 
-    fn keep_all(&self, opened: &[Arc<ChainSupport>]) {
+    fn insert_all(&self, opened: &[Arc<ChainSupport>]) {
         for channel in opened {
             self.node.metrics.open_channel(channel.id());
         }
@@ -144,7 +144,7 @@ impl Manager {
     }
 
     /// Returns the distinct TLS CA certificates of all organisations in all channels, in DER.
-    pub fn tls_authorities(&self) -> BTreeSet<Bytes> {
+    pub fn tls_cas(&self) -> BTreeSet<Bytes> {
         let channels = self.channels();
         let rules = channels
             .values()

@@ -60,7 +60,7 @@ impl Manager {
         let _one_at_a_time = self.changing.lock().await;
         let channel = self.get(name.as_str()).ok_or(RemoveError::NoChannel)?;
         tracing::info!(target: LOGGER, "Removing channel {name}");
-        self.keep(&ChainSupport::in_health(
+        self.insert(&ChainSupport::in_health(
             name.clone(),
             &self.node,
             &Health::Removing,
@@ -91,7 +91,7 @@ impl Manager {
             }
             Err(error) => {
                 let health = Health::HalfRemoved(error.to_string());
-                self.keep(&ChainSupport::in_health(name.clone(), &self.node, &health));
+                self.insert(&ChainSupport::in_health(name.clone(), &self.node, &health));
                 Err(RemoveError::Failed(error))
             }
         }
@@ -111,10 +111,10 @@ fn removed_chain(view: &View) -> Option<RemovedChain> {
 /// exist.
 fn hash_of(reader: &BlockReader, number: BlockNumber) -> Result<Option<Hash>, ReadError> {
     reader.get(number).map_or_else(
-        |damage| {
+        |corruption| {
             let next = reader.get(number.next())?;
             let hash = next.and_then(|next| Hash::try_from(next.previous_hash()).ok());
-            hash.map(Some).ok_or(damage)
+            hash.map(Some).ok_or(corruption)
         },
         |block| Ok(block.map(|block| *block.hash())),
     )

@@ -22,7 +22,7 @@ use crate::multichannel::node_context::NodeContext;
 
 /// How long to retry opening a locked data folder.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
-const LOCK_PAUSE: Duration = Duration::from_millis(50);
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Threads that open channels at the start.
 const OPENERS_MAX: usize = 8;
 
@@ -117,7 +117,7 @@ impl Manager {
             }
             work();
         });
-        self.keep_all(&opened.into_inner());
+        self.insert_all(&opened.into_inner());
     }
 
     /// Opens one channel. Returns `None` if its ledger is empty.
@@ -213,11 +213,11 @@ pub(crate) fn retry_while_locked<T, E>(
     open: impl Fn() -> Result<T, E>,
     is_locked: impl Fn(&E) -> bool,
 ) -> Result<T, E> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     loop {
         match open() {
-            Err(error) if is_locked(&error) && began.elapsed() < LOCK_TIMEOUT => {
-                std::thread::sleep(LOCK_PAUSE);
+            Err(error) if is_locked(&error) && started_at.elapsed() < LOCK_TIMEOUT => {
+                std::thread::sleep(LOCK_RETRY_DELAY);
             }
             opened => return opened,
         }

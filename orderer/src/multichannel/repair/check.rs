@@ -15,11 +15,11 @@ const STEP_BYTES: u64 = 256 << 10;
 /// Maximum number of blocks read per step.
 const STEP_BLOCKS_MAX: usize = 256;
 /// Shortest pause between two steps.
-const STEP_PAUSE_MIN: Duration = Duration::from_millis(50);
+const STEP_DELAY_MIN: Duration = Duration::from_millis(50);
 /// Minimum duration of a round over all channels, so that a small ledger is not read continuously.
 const ROUND_TIME_MIN: Duration = Duration::from_hours(24);
 /// Polling interval while the node has no channels.
-const NO_CHANNELS_PAUSE: Duration = Duration::from_mins(1);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Scans all channels in turn. The position is not persisted: each round starts at a random block of each chain, so
 /// that long chains are covered even if the node restarts often.
@@ -69,8 +69,8 @@ impl BlockCheck {
             return;
         };
         let bytes = rest.read(view.reader());
-        let pause = Duration::from_millis(bytes.saturating_mul(1000) / self.rate);
-        self.due = now + pause.max(STEP_PAUSE_MIN);
+        let delay = Duration::from_millis(bytes.saturating_mul(1000) / self.rate);
+        self.due = now + delay.max(STEP_DELAY_MIN);
         self.current = (rest.left > 0).then_some(rest);
     }
 
@@ -85,7 +85,7 @@ impl BlockCheck {
             let is_idle = self.channels.is_empty();
             self.next_round = now
                 + if is_idle {
-                    NO_CHANNELS_PAUSE
+                    IDLE_POLL_INTERVAL
                 } else {
                     ROUND_TIME_MIN
                 };

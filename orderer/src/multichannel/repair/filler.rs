@@ -147,7 +147,7 @@ impl Appender for GapFiller {
         let number = block.number();
         {
             let mut end = self.end.lock();
-            end.tip = Tip::of(&block);
+            end.tip = Tip::from_block(&block);
             end.config = config.map(|config| (number, config)).or(end.config.take());
         }
         let (written, outcome) = oneshot::channel();

@@ -27,7 +27,7 @@ use tokio::runtime::Handle;
 use super::chain_support::ChainSupport;
 use super::channel_ledger::ChannelLedger;
 use super::cluster_services::ClusterServices;
-use super::damage::{DamagedBlocks, RepairSignal};
+use super::damaged_blocks::{DamagedBlocks, RepairSignal};
 use super::error::RepairError;
 use super::view::View;
 use super::{LOGGER, Manager};
@@ -38,8 +38,8 @@ pub(super) use filler::GapFetch;
 
 /// Delay before a failed repair is retried, unless a reader requests the block sooner. The delay doubles each time,
 /// since an attempt may copy a whole file.
-const RETRY_PAUSE_FIRST: Duration = Duration::from_mins(1);
-const RETRY_PAUSE_MAX: Duration = Duration::from_hours(1);
+const INITIAL_RETRY_DELAY: Duration = Duration::from_mins(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_hours(1);
 /// How long repairs of one channel may fail before the other channels have their turn.
 const FAILURE_TIME_BUDGET: Duration = Duration::from_secs(10);
 /// How often the thread checks whether the node has shut down.
@@ -49,7 +49,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// the scan). Must be called within a `tokio` runtime. Uses a dedicated thread so that a hung disk blocks nothing else.
 pub fn start(manager: &Arc<Manager>, check_rate: u64) {
     let task = RepairTask {
-        signal: manager.node().damage.clone(),
+        signal: manager.node().repair_signal.clone(),
         manager: Arc::downgrade(manager),
         runtime: Handle::current(),
     };
@@ -69,17 +69,17 @@ struct RepairTask {
 
 impl RepairTask {
     fn run(&self, mut check: BlockCheck) {
-        let (mut retry_at, mut pause) = (Instant::now(), RETRY_PAUSE_FIRST);
+        let (mut retry_at, mut delay) = (Instant::now(), INITIAL_RETRY_DELAY);
         while self.manager.strong_count() > 0 {
             let now = Instant::now();
             let end = (now + POLL_INTERVAL).min(check.due().unwrap_or(now + POLL_INTERVAL));
             if self.signal.wait_until(end) || Instant::now() >= retry_at {
                 let is_done = self.repair_all();
-                retry_at = Instant::now() + pause;
-                pause = if is_done {
-                    RETRY_PAUSE_FIRST
+                retry_at = Instant::now() + delay;
+                delay = if is_done {
+                    INITIAL_RETRY_DELAY
                 } else {
-                    RETRY_PAUSE_MAX.min(2 * pause)
+                    RETRY_DELAY_MAX.min(2 * delay)
                 };
             }
             check.step(&self.manager);
@@ -91,7 +91,7 @@ impl RepairTask {
         let channels = self.manager.upgrade().map(|manager| manager.channels());
         let damaged = channels.iter().flat_map(|channels| channels.values());
         let repairs: Vec<_> = damaged
-            .filter_map(|channel| ChannelRepair::of(channel, &self.runtime))
+            .filter_map(|channel| ChannelRepair::for_channel(channel, &self.runtime))
             .collect();
         drop(channels);
         let failed = repairs.iter().filter(|repair| !repair.run());
@@ -110,9 +110,9 @@ struct ChannelRepair {
 
 impl ChannelRepair {
     /// Returns `None` if the channel has no corrupt block.
-    fn of(channel: &ChainSupport, runtime: &Handle) -> Option<Self> {
+    fn for_channel(channel: &ChainSupport, runtime: &Handle) -> Option<Self> {
         let view = channel.view()?;
-        view.damage().next_except(&BTreeSet::new())?;
+        view.damaged_blocks().next_except(&BTreeSet::new())?;
         let node = channel.node();
         let has_others = node.has_others(view.rules().bundle());
         Some(Self {
@@ -126,9 +126,12 @@ impl ChannelRepair {
     /// Returns false if any block remains unrepaired.
     fn run(&self) -> bool {
         let channel = self.view.reader().channel();
-        repair_each(channel, self.view.damage(), FAILURE_TIME_BUDGET, |number| {
-            self.repair(number)
-        })
+        repair_each(
+            channel,
+            self.view.damaged_blocks(),
+            FAILURE_TIME_BUDGET,
+            |number| self.repair(number),
+        )
     }
 
     /// Replaces all unreadable blocks in the file that contains block `number`. Returns the file's first block and the
@@ -212,7 +215,7 @@ impl ChannelRepair {
             })
         });
         let after = match gap.first.0.checked_sub(1) {
-            Some(before) => Tip::of(&filler::read(reader, BlockNumber(before))?),
+            Some(before) => Tip::from_block(&filler::read(reader, BlockNumber(before))?),
             None => Tip::EMPTY,
         };
         let fetch = GapFetch {
@@ -227,20 +230,20 @@ impl ChannelRepair {
     }
 }
 
-/// Calls `repair` for each corrupt block until all are repaired or have failed, or failures have taken `time_max`.
+/// Calls `repair` for each corrupt block until all are repaired or have failed, or failures have taken `timeout`.
 /// Returns false if any block remains. Clients can trigger repairs at will, so a repeated failure is logged only once.
 fn repair_each(
     channel: &ChannelId,
-    damage: &DamagedBlocks,
-    time_max: Duration,
+    damaged_blocks: &DamagedBlocks,
+    timeout: Duration,
     mut repair: impl FnMut(BlockNumber) -> Result<(BlockNumber, BlockNumber), RepairError>,
 ) -> bool {
-    let (began, known) = (Instant::now(), damage.last_error());
+    let (started_at, known) = (Instant::now(), damaged_blocks.last_error());
     let (mut tried, mut failure) = (BTreeSet::new(), None);
-    while let Some((number, reason)) = damage.next_except(&tried) {
+    while let Some((number, reason)) = damaged_blocks.next_except(&tried) {
         match repair(number) {
             Ok((first, end)) => {
-                damage.repaired(first, end);
+                damaged_blocks.repaired(first, end);
                 tried.clear();
                 failure = None;
                 tracing::warn!(target: LOGGER, "channel {channel}: repaired: {reason}");
@@ -251,7 +254,7 @@ fn repair_each(
                     tracing::error!(target: LOGGER, "channel {channel}: {reason}; the block cannot be replaced: {error}");
                 }
                 failure = Some((number, error));
-                if began.elapsed() >= time_max {
+                if started_at.elapsed() >= timeout {
                     break;
                 }
             }
@@ -259,7 +262,7 @@ fn repair_each(
     }
     let is_done = failure.is_none();
     if let Some((number, error)) = failure {
-        damage.failed(number, error);
+        damaged_blocks.failed(number, error);
     }
     is_done
 }
@@ -273,23 +276,23 @@ mod tests {
     #[test]
     fn failing_repairs_time_out_and_rotate_through_blocks() {
         let channel = ChannelId::parse("ch").unwrap();
-        let damage = DamagedBlocks::new(RepairSignal::default());
+        let damaged_blocks = DamagedBlocks::new(RepairSignal::default());
         for number in [3, 5, 9] {
-            damage.add(UnreadableBlock {
+            damaged_blocks.add(UnreadableBlock {
                 number: BlockNumber(number),
                 reason: String::new(),
             });
         }
         let mut tried = Vec::new();
         for _ in 0..4 {
-            let is_done = repair_each(&channel, &damage, Duration::ZERO, |number| {
+            let is_done = repair_each(&channel, &damaged_blocks, Duration::ZERO, |number| {
                 tried.push(number.0);
                 Err(RepairError::NoOthers)
             });
             assert!(!is_done);
         }
         assert_eq!(tried, [3, 5, 9, 3]);
-        let is_done = repair_each(&channel, &damage, Duration::MAX, |number| {
+        let is_done = repair_each(&channel, &damaged_blocks, Duration::MAX, |number| {
             if number.0 == 5 {
                 Err(RepairError::NoOthers)
             } else {
@@ -297,6 +300,9 @@ mod tests {
             }
         });
         assert!(!is_done);
-        assert_eq!(damage.next_except(&BTreeSet::new()).unwrap().0, BlockNumber(5));
+        assert_eq!(
+            damaged_blocks.next_except(&BTreeSet::new()).unwrap().0,
+            BlockNumber(5)
+        );
     }
 }

@@ -9,17 +9,17 @@
 //! |---|---|
 //! | `plan` | decides which segments may be pruned; pure |
 //! | `pruning` | one turn of work on one channel |
-//! | `upkeep` | the part of a turn that checks the archive, writes to it and restores it |
+//! | `archiving` | the part of a turn that checks the archive, writes to it and restores it |
 //! | `scan` | reads all archived objects slowly |
 //! | `task` | the thread that schedules the channels' turns |
 //!
 //! Decision: `docs/adr/028-old-blocks-go-to-an-archive.md`.
 
+mod archiving;
 mod plan;
 mod pruning;
 mod scan;
 mod task;
-mod upkeep;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -36,18 +36,18 @@ use tokio::sync::Semaphore;
 use super::LOGGER;
 use crate::cluster::NEXT;
 use crate::config::Window;
-use upkeep::RestoreFailure;
+use archiving::RestoreFailure;
 
+pub use archiving::Acceptance;
 pub use pruning::{PruneError, PruneReport, PruneRequest, Pruning};
 pub use task::start;
-pub use upkeep::Acceptance;
 
 /// Maximum concurrent archive reads. The limit is separate so that a slow archive does not delay disk reads.
 const READS_MAX: usize = 4;
 /// How long a reader waits for a permit and its blocks. After that, the client is better served by another node.
 const READ_TIMEOUT: Duration = Duration::from_mins(1);
 /// Minimum interval between warnings, because clients can trigger read failures at will.
-const WARNING_PAUSE: Duration = Duration::from_mins(1);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// Work that takes longer is reported: calls to a folder on a network file system have no timeout.
 const HANG_THRESHOLD: Duration = Duration::from_mins(15);
 
@@ -83,7 +83,7 @@ impl Retention {
         result
     }
 
-    fn hang(&self) -> Option<String> {
+    fn hang_report(&self) -> Option<String> {
         let time = self.busy_since.lock().map(|since| since.elapsed())?;
         (time > HANG_THRESHOLD).then(|| {
             format!(
@@ -107,7 +107,7 @@ pub struct RetentionInfo {
     /// Describes the member that is holding back pruning.
     pub held_back: Option<String>,
     /// Why blocks are not archived, not pruned, or not read from the archive.
-    pub trouble: Option<String>,
+    pub last_error: Option<String>,
 }
 
 /// The blocks of one channel that have been pruned, or are about to be.
@@ -128,12 +128,12 @@ struct State {
     /// Blocks that are not served while other orderers are queried for them, and the subset that is kept.
     leaving: Option<(Range<BlockNumber>, BTreeSet<BlockNumber>)>,
     /// The next turn is due now.
-    wants_turn: bool,
+    is_turn_requested: bool,
     /// The heights that other consenters last reported, by their addresses.
     heights: Vec<(String, u64)>,
     held_back: Option<String>,
     /// Why the last turn failed, unless the audit of the archive is the reason.
-    trouble: Option<String>,
+    turn_error: Option<String>,
     /// The result of the audit that was logged last.
     logged_audit: Option<AuditError>,
     /// The result of the audit on a node without an archive, and the blocks concerned.
@@ -145,8 +145,8 @@ struct State {
 impl ChannelRetention {
     pub(super) fn new(node: &Arc<Retention>, reader: BlockReader) -> Arc<Self> {
         let archive = node.archive.as_ref();
-        let may_lack_archive = archive.is_none() && reader.first() > BlockNumber::GENESIS;
-        let unset = may_lack_archive
+        let may_miss_archive = archive.is_none() && reader.first() > BlockNumber::GENESIS;
+        let unset = may_miss_archive
             .then(|| NoArchive(&reader).check().err())
             .flatten();
         let state = State {
@@ -166,7 +166,10 @@ impl ChannelRetention {
     /// Returns `None` if the channel has all its blocks and the node neither prunes nor archives.
     pub fn info(&self) -> Option<RetentionInfo> {
         let (first, window) = (self.reader.first(), self.node.window);
-        let archived = self.archive.as_ref().map(|archive| archive.around(first));
+        let archived = self
+            .archive
+            .as_ref()
+            .map(|archive| archive.contiguous_range(first));
         let missing = self.archive.as_ref().map(|archive| archive.missing(first));
         let (audit, state) = (self.audit_text(), self.state.lock());
         let missing = missing.or_else(|| Some(state.unset_archive.as_ref()?.1.clone()));
@@ -176,7 +179,11 @@ impl ChannelRetention {
             archived,
             missing: missing.unwrap_or_default(),
             held_back: state.held_back.clone(),
-            trouble: self.node.hang().or_else(|| state.trouble.clone()).or(audit),
+            last_error: self
+                .node
+                .hang_report()
+                .or_else(|| state.turn_error.clone())
+                .or(audit),
         })
     }
 
@@ -209,7 +216,7 @@ impl ChannelRetention {
     }
 
     fn request_turn(&self) {
-        self.state.lock().wants_turn = true;
+        self.state.lock().is_turn_requested = true;
     }
 
     /// Returns the number of requests for blocks that this node can no longer serve.
@@ -256,8 +263,8 @@ impl ChannelRetention {
             .and_then(|()| archive.read(first, count_max));
         read.unwrap_or_else(|error| {
             let mut state = self.state.lock();
-            if state.warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
-                (state.warned, state.wants_turn) = (Some(Instant::now()), true);
+            if state.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                (state.warned, state.is_turn_requested) = (Some(Instant::now()), true);
                 let channel = self.reader.channel();
                 tracing::warn!(target: LOGGER, "channel {channel}: cannot read block {first} from the archive: {error}");
             }

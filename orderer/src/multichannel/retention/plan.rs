@@ -22,7 +22,7 @@ pub(super) struct Consenter {
     pub(super) address: String,
     /// The last reported height; 0 if none was reported.
     pub(super) height: u64,
-    pub(super) answers: bool,
+    pub(super) is_reachable: bool,
 }
 
 /// Returns how many of the oldest `files` are outside the window. The newest file is always inside the window.
@@ -46,7 +46,7 @@ pub(super) fn outside(files: &[SegmentFile], window: Window) -> usize {
 
 /// Returns how many of the `due` oldest `files` may be pruned, and which consenters hold back the rest. Blocks that a
 /// consenter lacks are kept while it responds, and otherwise for one more window.
-pub(super) fn may_go(
+pub(super) fn prunable_count(
     files: &[SegmentFile],
     due: usize,
     window: Window,
@@ -54,7 +54,7 @@ pub(super) fn may_go(
 ) -> (usize, Option<String>) {
     let allowed = |other: &Consenter| {
         let has = files.partition_point(|file| file.segment.end <= BlockNumber(other.height));
-        if other.answers {
+        if other.is_reachable {
             has
         } else {
             has.max(outside(files, window.doubled()))
@@ -62,13 +62,13 @@ pub(super) fn may_go(
     };
     let count = others.iter().map(allowed).fold(due, usize::min);
     let holding = others.iter().filter(|other| allowed(other) < due);
-    let texts: Vec<_> = holding.map(|other| in_words(other, window)).collect();
+    let texts: Vec<_> = holding.map(|other| describe(other, window)).collect();
     (count, (!texts.is_empty()).then(|| texts.join("; ")))
 }
 
-fn in_words(other: &Consenter, window: Window) -> String {
+fn describe(other: &Consenter, window: Window) -> String {
     let Consenter { address, height, .. } = other;
-    if other.answers {
+    if other.is_reachable {
         format!("{address} has only {height} blocks, so the blocks that it still needs are retained")
     } else {
         let limit = window.doubled();
@@ -95,11 +95,11 @@ mod tests {
         (0..10).map(file).collect()
     }
 
-    fn other(height: u64, answers: bool) -> Consenter {
+    fn other(height: u64, is_reachable: bool) -> Consenter {
         Consenter {
             address: "o2:7050".to_owned(),
             height,
-            answers,
+            is_reachable,
         }
     }
 
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn lagging_consenter_holds_back_pruning() {
-        let may_go = |others: &[Consenter]| may_go(&files(), 8, Window::Blocks(20), others);
+        let may_go = |others: &[Consenter]| prunable_count(&files(), 8, Window::Blocks(20), others);
         assert_eq!(may_go(&[other(80, true), other(99, false)]), (8, None));
         let (count, named) = may_go(&[other(100, true), other(29, true)]);
         assert_eq!(count, 2);

@@ -107,7 +107,7 @@ pub struct Pruning {
 impl Pruning {
     /// # Errors
     /// Returns an error if the channel's ledger is not open for writing.
-    pub fn of(channel: &ChainSupport, runtime: Handle) -> Result<Self, PruneError> {
+    pub fn for_channel(channel: &ChainSupport, runtime: Handle) -> Result<Self, PruneError> {
         let ledger = channel.ledger().ok_or(PruneError::Stopped)?;
         let (node, config) = (channel.node(), ledger.config());
         let mut members = Vec::new();
@@ -170,8 +170,9 @@ impl Pruning {
             .archive
             .as_ref()
             .is_some_and(ChannelArchive::is_listed);
-        let is_healthy =
-            is_listed && self.retention().audit().is_ok() && self.retention().state.lock().trouble.is_none();
+        let is_healthy = is_listed
+            && self.retention().audit().is_ok()
+            && self.retention().state.lock().turn_error.is_none();
         // Listings cost money, and many channels never fill a segment.
         if is_healthy && reader.first() == BlockNumber::GENESIS && reader.segments().len() < 2 {
             return Ok(PruneReport::default());
@@ -209,7 +210,7 @@ impl Pruning {
         let files = self.files();
         let due = self.due(&files, window)?;
         let others = if due > 0 { self.consenters()? } else { Vec::new() };
-        let (count, held_back) = plan::may_go(&files, due, window, &others);
+        let (count, held_back) = plan::prunable_count(&files, due, window, &others);
         let from = self.view.reader().first();
         let mut report = PruneReport {
             from,
@@ -218,12 +219,12 @@ impl Pruning {
             ..PruneReport::default()
         };
         for file in &files[..count] {
-            let has_begun = report.first > from;
-            if !has_begun || !request.is_dry_run {
+            let has_started = report.first > from;
+            if !has_started || !request.is_dry_run {
                 match self.prune_segment(file.segment, request) {
-                    Ok(copy) => report.copy = copy.filter(|_| !has_begun || report.copy.is_some()),
+                    Ok(copy) => report.copy = copy.filter(|_| !has_started || report.copy.is_some()),
                     // The next turn starts with this segment and reports the error.
-                    Err(_) if has_begun => report.is_unfinished = true,
+                    Err(_) if has_started => report.is_unfinished = true,
                     Err(error) => return Err(error),
                 }
             }
@@ -345,17 +346,17 @@ impl Pruning {
             return Ok(Vec::new());
         }
         let asking = self.ledger()?.block_source().heights(self.members.clone());
-        let answers = self.wait_for(asking)?.consenters;
+        let responses = self.wait_for(asking)?.consenters;
         let mut state = self.retention().state.lock();
         let consenters = self.members.iter().enumerate().map(|(index, member)| {
             let address = member.address();
             // A node that is still joining responds as if it did not have the channel.
-            let answer = answers.get(index).copied().flatten();
-            let answer = answer.map(|height| height.0).filter(|height| *height > 0);
+            let response = responses.get(index).copied().flatten();
+            let response = response.map(|height| height.0).filter(|height| *height > 0);
             let known = state.heights.iter().find(|(known, _)| *known == address);
             Consenter {
-                height: answer.or(known.map(|(_, height)| *height)).unwrap_or(0),
-                answers: answer.is_some(),
+                height: response.or(known.map(|(_, height)| *height)).unwrap_or(0),
+                is_reachable: response.is_some(),
                 address,
             }
         });

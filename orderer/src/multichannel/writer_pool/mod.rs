@@ -117,7 +117,7 @@ fn start_thread(shared: &Arc<Shared>, number: usize) -> std::io::Result<()> {
         .spawn_thread(move || {
             while let Some(work) = shared.next() {
                 let next = work.run();
-                shared.put_back(work, next);
+                shared.requeue(work, next);
             }
         })
         .map(drop)
@@ -136,7 +136,7 @@ impl Shared {
                 return None;
             }
             queue.idle += 1;
-            match queue.next_pause_ends() {
+            match queue.next_resume_at() {
                 Some(at) => drop(self.changed.wait_until(&mut queue, at)),
                 None => self.changed.wait(&mut queue),
             }
@@ -144,7 +144,7 @@ impl Shared {
         }
     }
 
-    fn put_back(&self, work: Arc<dyn Work>, next: NextRun) {
+    fn requeue(&self, work: Arc<dyn Work>, next: NextRun) {
         let mut queue = self.queue.lock();
         match next {
             // Dropped outside of the lock: this may be the last owner of the channel, and close its ledger.
@@ -153,8 +153,8 @@ impl Shared {
                 drop(work);
             }
             NextRun::Again => queue.ready.push_back(work),
-            NextRun::After(pause) => {
-                queue.paused.push((Instant::now() + pause, work));
+            NextRun::After(delay) => {
+                queue.paused.push((Instant::now() + delay, work));
                 // Wake a thread that waits without a deadline.
                 self.changed.notify_one();
             }
@@ -171,7 +171,7 @@ impl WriteQueue {
         }
     }
 
-    fn next_pause_ends(&self) -> Option<Instant> {
+    fn next_resume_at(&self) -> Option<Instant> {
         self.paused.iter().map(|(at, _)| *at).min()
     }
 }

@@ -67,9 +67,9 @@ fn hung_channel_occupies_only_one_thread() {
 fn paused_channel_resumes_without_blocking_a_thread() {
     let pool = WriterPool::default();
     let (ran_tx, ran_rx) = mpsc::channel();
-    let pause = NextRun::After(Duration::from_millis(30));
+    let delay = NextRun::After(Duration::from_millis(30));
     for _ in 0..2 * THREADS_MAX {
-        pool.schedule(scripted("waits", &ran_tx, &[pause])).unwrap();
+        pool.schedule(scripted("waits", &ran_tx, &[delay])).unwrap();
     }
     let first: Vec<_> = (0..2 * THREADS_MAX)
         .map(|_| ran_rx.recv_timeout(WAIT_MAX).unwrap())
@@ -98,9 +98,9 @@ fn threads_start_on_demand_and_exit_with_pool() {
     assert!(pool.threads() < THREADS_MAX, "{} threads", pool.threads());
     let shared = Arc::downgrade(&pool.0.0);
     drop(pool);
-    let began = Instant::now();
+    let started_at = Instant::now();
     while shared.strong_count() > 0 {
-        assert!(began.elapsed() < WAIT_MAX, "threads go on");
+        assert!(started_at.elapsed() < WAIT_MAX, "threads go on");
         std::thread::sleep(Duration::from_millis(1));
     }
 }

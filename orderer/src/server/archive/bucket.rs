@@ -63,7 +63,7 @@ impl Bucket {
             cloud,
             prefix: Path::parse(prefix)?,
             location: location.to_string(),
-            endpoint: Names::of(cloud).endpoint(environment),
+            endpoint: Names::for_cloud(cloud).endpoint(environment),
             runtime: Some(runtime.build()?),
         })
     }
@@ -141,7 +141,7 @@ impl Bucket {
                 let text = format!(
                     "the request is malformed; check {}, {}",
                     self.endpoint,
-                    Names::of(self.cloud).credentials
+                    Names::for_cloud(self.cloud).credentials
                 );
                 Err(io::Error::new(ErrorKind::InvalidInput, text))
             }
@@ -158,7 +158,7 @@ impl Bucket {
     /// Adds the innermost cause, which the error's own text leaves out, and the settings to check.
     fn explain(&self, error: &object_store::Error) -> io::Error {
         use object_store::Error::{AlreadyExists, NotFound, PermissionDenied, Unauthenticated};
-        let names = Names::of(self.cloud);
+        let names = Names::for_cloud(self.cloud);
         let causes =
             || std::iter::successors(Some(error as &(dyn Error + 'static)), |error| cause_of(*error));
         let is_untrusted =

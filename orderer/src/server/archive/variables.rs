@@ -53,7 +53,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn of(cloud: Cloud) -> Self {
+    pub(super) fn for_cloud(cloud: Cloud) -> Self {
         match cloud {
             Cloud::S3 => Self {
                 prefix: "AWS_",
@@ -113,12 +113,12 @@ pub fn has_credentials(cloud: Cloud, environment: &Environment) -> bool {
         }
         _ => is_set(name),
     };
-    Names::of(cloud).credential_sources.iter().any(is_usable)
+    Names::for_cloud(cloud).credential_sources.iter().any(is_usable)
 }
 
 /// Whether a custom endpoint replaces the cloud's default.
 pub fn has_endpoint(cloud: Cloud, environment: &Environment) -> bool {
-    environment.contains_key(Names::of(cloud).endpoint(environment))
+    environment.contains_key(Names::for_cloud(cloud).endpoint(environment))
 }
 
 /// Builds the clients of a bucket. The clients differ only in how they upload objects.
@@ -127,7 +127,7 @@ pub(super) fn clients(
     bucket: &str,
     environment: &Environment,
 ) -> Result<Vec<Box<dyn ObjectStore>>, OpenError> {
-    let names = Names::of(cloud);
+    let names = Names::for_cloud(cloud);
     validate(cloud, &names, environment)?;
     let retry = RetryConfig {
         max_retries: RETRIES_MAX,
@@ -270,8 +270,8 @@ fn check_endpoint(value: &str, is_plain_allowed: bool, names: &Names) -> Result<
         return Err(Fault::Empty);
     }
     let url = value.parse::<http::Uri>().map_err(|_| Fault::NotUrl)?;
-    let (authority, host) = url.authority().zip(url.host()).ok_or(Fault::NotUrl)?;
-    let is_port_valid = authority.as_str() == host || authority.port_u16().is_some();
+    let (ca, host) = url.authority().zip(url.host()).ok_or(Fault::NotUrl)?;
+    let is_port_valid = ca.as_str() == host || ca.port_u16().is_some();
     if host.is_empty() || !is_port_valid || value.contains(['@', '?', '#']) {
         return Err(Fault::NotUrl);
     }

@@ -44,7 +44,7 @@ impl Guard {
     }
 
     /// Decides whether to stop or resume intake, based on the folders whose free space is known.
-    pub fn look(&mut self, data_folders: &[DataFolder]) -> GuardStep {
+    pub fn check(&mut self, data_folders: &[DataFolder]) -> GuardStep {
         let Some(least) = data_folders
             .iter()
             .min_by_key(|data_folder| data_folder.free_bytes)
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn intake_stops_and_resumes_with_hysteresis() {
         let mut guard = guard();
-        for (free, stops, goes_on) in [
+        for (free, stops, resumes) in [
             (500, false, false),
             (100, false, false),
             (99, true, false),
@@ -115,27 +115,27 @@ mod tests {
             (101, false, false),
             (99, true, false),
         ] {
-            let step = guard.look(&data_folders(&[free]));
+            let step = guard.check(&data_folders(&[free]));
             assert_eq!(matches!(step, GuardStep::Stop(_)), stops, "{free}: {step:?}");
-            assert_eq!(step == GuardStep::Resume, goes_on, "{free}: {step:?}");
+            assert_eq!(step == GuardStep::Resume, resumes, "{free}: {step:?}");
         }
     }
 
     #[test]
     fn fullest_disk_decides_and_is_named() {
         let mut guard = guard();
-        let step = guard.look(&data_folders(&[900, 42, 900]));
+        let step = guard.check(&data_folders(&[900, 42, 900]));
         let text = "only 42 MB free on the disk for Consensus.WALDir (/data), below General.DiskGuard.MinFree (100 \
                     MB); intake will resume at 150 MB";
         assert_eq!(step, GuardStep::Stop(text.to_owned()));
-        assert_eq!(guard.look(&data_folders(&[149, 900, 900])), GuardStep::Nothing);
-        assert_eq!(guard.look(&data_folders(&[150, 900, 900])), GuardStep::Resume);
+        assert_eq!(guard.check(&data_folders(&[149, 900, 900])), GuardStep::Nothing);
+        assert_eq!(guard.check(&data_folders(&[150, 900, 900])), GuardStep::Resume);
     }
 
     #[test]
     fn unreadable_disks_change_nothing() {
         let mut guard = guard();
-        assert_eq!(guard.look(&[]), GuardStep::Nothing);
+        assert_eq!(guard.check(&[]), GuardStep::Nothing);
         assert!(!guard.is_low());
     }
 }

@@ -57,13 +57,13 @@ pub fn start(config: &Config, manager: &Arc<Manager>) {
             .intake_stopped
             .clone(),
         manager: Arc::downgrade(manager),
-        stepped_aside: None,
+        last_transfer_at: None,
     };
-    task.look();
+    task.check();
     let work = move || {
         while task.manager.strong_count() > 0 {
             thread::sleep(settings.interval);
-            task.look();
+            task.check();
         }
     };
     if let Err(error) = Task::permanent("disk-guard").spawn_thread(work) {
@@ -88,27 +88,27 @@ struct GuardTask {
     /// A weak reference, because shutdown waits until the `Manager` is dropped.
     manager: Weak<Manager>,
     /// Time of the last leadership transfer attempt.
-    stepped_aside: Option<Instant>,
+    last_transfer_at: Option<Instant>,
 }
 
 impl GuardTask {
-    fn look(&mut self) {
+    fn check(&mut self) {
         let data_folders = self.data_folders();
-        match self.guard.look(&data_folders) {
+        match self.guard.check(&data_folders) {
             GuardStep::Stop(reason) => {
                 self.space.set_low(Some(reason.clone()));
                 tracing::warn!(target: LOGGER, "intake stops: {reason}");
             }
             GuardStep::Resume => {
                 self.space.set_low(None);
-                self.stepped_aside = None;
+                self.last_transfer_at = None;
                 tracing::info!(target: LOGGER, "intake resumed: enough disk space is available again");
             }
             GuardStep::Nothing => {}
         }
         self.stopped.set_flag(self.guard.is_low());
         if self.guard.is_low() {
-            self.step_aside(Instant::now());
+            self.transfer_leadership(Instant::now());
         }
     }
 
@@ -126,14 +126,14 @@ impl GuardTask {
 
     /// Transfers leadership to other members, which may have space. Otherwise this node would keep ordering envelopes
     /// forwarded by followers.
-    fn step_aside(&mut self, now: Instant) {
+    fn transfer_leadership(&mut self, now: Instant) {
         let recently = self
-            .stepped_aside
+            .last_transfer_at
             .is_some_and(|then| now.duration_since(then) < STEP_DOWN_INTERVAL);
         if recently {
             return;
         }
-        self.stepped_aside = Some(now);
+        self.last_transfer_at = Some(now);
         if let Some(manager) = self.manager.upgrade() {
             manager.transfer_leadership();
         }

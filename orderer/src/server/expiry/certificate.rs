@@ -41,7 +41,7 @@ impl fmt::Display for Role {
 pub struct ExpiringCertificate {
     pub role: Role,
     /// The certificate's file, or its channel and consenter.
-    pub place: String,
+    pub location: String,
     pub subject: String,
     /// Serial number in hex.
     pub serial: String,
@@ -53,11 +53,11 @@ pub struct ExpiringCertificate {
 
 impl ExpiringCertificate {
     /// Parses a DER-encoded certificate. Returns `None` if it is invalid.
-    pub fn of(role: Role, place: String, der: &[u8]) -> Option<Self> {
+    pub fn from_der(role: Role, location: String, der: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
         Some(Self {
             role,
-            place,
+            location,
             subject: parsed.subject().to_string(),
             serial: parsed.raw_serial_as_string(),
             not_before: parsed.validity().not_before.timestamp(),
@@ -66,7 +66,7 @@ impl ExpiringCertificate {
     }
 
     /// Returns the remaining validity at `now`, or `None` if the certificate has expired.
-    pub fn left(&self, now: SystemTime) -> Option<Duration> {
+    pub fn remaining(&self, now: SystemTime) -> Option<Duration> {
         let left = self.seconds_left(now);
         u64::try_from(left)
             .ok()
@@ -99,7 +99,7 @@ impl fmt::Display for ExpiringCertificate {
         write!(
             f,
             "{} {} ({}, serial {})",
-            self.role, self.place, self.subject, self.serial
+            self.role, self.location, self.subject, self.serial
         )
     }
 }

@@ -20,10 +20,10 @@ pub fn consenters(manager: &Manager) -> Vec<ExpiringCertificate> {
 }
 
 fn certificates_of(member: &Member, channel: &ChainSupport) -> impl Iterator<Item = ExpiringCertificate> {
-    let place = format!("of {} on channel {}", member.address(), channel.id());
+    let location = format!("of {} on channel {}", member.address(), channel.id());
     let certificates = [&member.server_tls_cert, &member.client_tls_cert];
     certificates.into_iter().filter_map(move |pem| {
         let der = CertificateDer::from_pem_slice(pem).ok()?;
-        ExpiringCertificate::of(Role::Consenter, place.clone(), &der)
+        ExpiringCertificate::from_der(Role::Consenter, location.clone(), &der)
     })
 }

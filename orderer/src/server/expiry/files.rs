@@ -10,7 +10,7 @@ use crate::tls::OwnPairs;
 use crate::tls::files::certificates;
 
 /// MSP folders that contain CA certificates.
-const AUTHORITY_FOLDERS: [&str; 4] = [
+const CA_FOLDERS: [&str; 4] = [
     "cacerts",
     "intermediatecerts",
     "tlscacerts",
@@ -19,7 +19,7 @@ const AUTHORITY_FOLDERS: [&str; 4] = [
 
 /// Enrollment, server and client certificates of this node.
 pub fn own(config: &Config) -> Vec<ExpiringCertificate> {
-    let mut own = first_of_folder(Role::Enrollment, &config.general.local_msp_dir.join("signcerts"));
+    let mut own = first_in_folder(Role::Enrollment, &config.general.local_msp_dir.join("signcerts"));
     for (listener, tls) in listeners(config) {
         own.extend(first(Role::Server(listener), &tls.certificate));
     }
@@ -33,25 +33,25 @@ pub fn own(config: &Config) -> Vec<ExpiringCertificate> {
 pub fn all(config: &Config) -> Vec<ExpiringCertificate> {
     let mut all = own(config);
     let msp = &config.general.local_msp_dir;
-    let mut authorities: Vec<PathBuf> = config.general.cluster.root_cas.clone();
+    let mut cas: Vec<PathBuf> = config.general.cluster.root_cas.clone();
     for (_, tls) in listeners(config) {
-        authorities.extend(tls.root_cas.iter().chain(&tls.client_root_cas).cloned());
+        cas.extend(tls.root_cas.iter().chain(&tls.client_root_cas).cloned());
     }
-    for folder in AUTHORITY_FOLDERS {
-        authorities.extend(files_of(&msp.join(folder)));
+    for folder in CA_FOLDERS {
+        cas.extend(files_in(&msp.join(folder)));
     }
-    let authorities: BTreeSet<PathBuf> = authorities.into_iter().collect();
-    for file in authorities {
-        all.extend(every(Role::Authority, &file));
+    let cas: BTreeSet<PathBuf> = cas.into_iter().collect();
+    for file in cas {
+        all.extend(all_in_file(Role::Authority, &file));
     }
-    for file in files_of(&msp.join("admincerts")) {
-        all.extend(every(Role::Admin, &file));
+    for file in files_in(&msp.join("admincerts")) {
+        all.extend(all_in_file(Role::Admin, &file));
     }
     all
 }
 
 /// Returns certificates that remain in use until the next restart although their file was replaced.
-pub(super) fn outlived(shown: &OwnPairs) -> Vec<ExpiringCertificate> {
+pub(super) fn replaced_but_in_use(shown: &OwnPairs) -> Vec<ExpiringCertificate> {
     let listener = if shown.cluster.is_some() {
         "cluster"
     } else {
@@ -64,8 +64,8 @@ pub(super) fn outlived(shown: &OwnPairs) -> Vec<ExpiringCertificate> {
         .filter(|(_, pair)| pair.is_replaced_at_next_start())
         .filter_map(|(role, pair)| {
             let file = pair.files().certificate.display();
-            let place = format!("in use until the next restart instead of {file}");
-            ExpiringCertificate::of(role, place, &pair.certificate())
+            let location = format!("in use until the next restart instead of {file}");
+            ExpiringCertificate::from_der(role, location, &pair.certificate())
         })
         .collect()
 }
@@ -86,27 +86,27 @@ pub(crate) fn listeners(config: &Config) -> Vec<(&'static str, &ServerTls)> {
 }
 
 fn first(role: Role, file: &Path) -> Option<ExpiringCertificate> {
-    every(role, file).into_iter().next()
+    all_in_file(role, file).into_iter().next()
 }
 
-fn first_of_folder(role: Role, folder: &Path) -> Vec<ExpiringCertificate> {
-    files_of(folder)
+fn first_in_folder(role: Role, folder: &Path) -> Vec<ExpiringCertificate> {
+    files_in(folder)
         .first()
         .and_then(|file| first(role, file))
         .into_iter()
         .collect()
 }
 
-fn every(role: Role, file: &Path) -> Vec<ExpiringCertificate> {
+fn all_in_file(role: Role, file: &Path) -> Vec<ExpiringCertificate> {
     let found = certificates(file).unwrap_or_default();
     found
         .iter()
-        .filter_map(|der| ExpiringCertificate::of(role, file.display().to_string(), der))
+        .filter_map(|der| ExpiringCertificate::from_der(role, file.display().to_string(), der))
         .collect()
 }
 
 /// Returns the files in a folder, sorted by name. The list is empty if the folder does not exist.
-fn files_of(folder: &Path) -> Vec<PathBuf> {
+fn files_in(folder: &Path) -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(folder) else {
         return Vec::new();
     };

@@ -39,11 +39,11 @@ use warnings::ExpiryWarnings;
 const POLL_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Logs the expiry dates of this node's certificates, and warns about upcoming expiry until the channels are dropped.
-/// `shown` holds the key pairs in use. Must be called within a `tokio` runtime.
-pub fn start(config: &Config, manager: &Arc<Manager>, shown: OwnPairs) {
+/// `own_pairs` holds the key pairs in use. Must be called within a `tokio` runtime.
+pub fn start(config: &Config, manager: &Arc<Manager>, own_pairs: OwnPairs) {
     let mut task = ExpiryTask {
         config: config.clone(),
-        shown,
+        own_pairs,
         manager: Arc::downgrade(manager),
         warnings: ExpiryWarnings::new(config.general.cluster.certificate_warning_time),
     };
@@ -67,7 +67,7 @@ pub fn start(config: &Config, manager: &Arc<Manager>, shown: OwnPairs) {
 
 struct ExpiryTask {
     config: Config,
-    shown: OwnPairs,
+    own_pairs: OwnPairs,
     /// A weak reference, because shutdown waits until the `Manager` is dropped.
     manager: Weak<Manager>,
     warnings: ExpiryWarnings,
@@ -80,7 +80,7 @@ impl ExpiryTask {
             return false;
         };
         let mut all = files::all(&self.config);
-        all.extend(files::outlived(&self.shown));
+        all.extend(files::replaced_but_in_use(&self.own_pairs));
         all.extend(channels::consenters(&manager));
         drop(manager);
         for warning in self.warnings.due(&all, SystemTime::now()) {

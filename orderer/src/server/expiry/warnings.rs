@@ -35,7 +35,7 @@ impl ExpiryWarnings {
                 self.warned.remove(certificate);
                 continue;
             };
-            if self.is_news(certificate, now) {
+            if self.is_due(certificate, now) {
                 self.warned.insert(certificate.clone(), now);
                 warnings.push(warning);
             }
@@ -45,7 +45,7 @@ impl ExpiryWarnings {
 
     /// Returns whether the certificate has had no warning yet, or the repeat interval has passed since the last
     /// warning.
-    fn is_news(&self, certificate: &ExpiringCertificate, now: SystemTime) -> bool {
+    fn is_due(&self, certificate: &ExpiringCertificate, now: SystemTime) -> bool {
         let warned = self
             .warned
             .get(certificate)
@@ -57,7 +57,7 @@ impl ExpiryWarnings {
         if certificate.is_early(now) {
             return Some(format!("The {certificate} is not valid yet"));
         }
-        let Some(left) = certificate.left(now) else {
+        let Some(left) = certificate.remaining(now) else {
             return Some(format!("The {certificate} expired on {}", certificate.end()));
         };
         (left <= self.threshold).then(|| {
@@ -86,7 +86,7 @@ mod tests {
     fn certificate(subject: &str) -> ExpiringCertificate {
         ExpiringCertificate {
             role: Role::Enrollment,
-            place: "msp/signcerts/cert.pem".to_owned(),
+            location: "msp/signcerts/cert.pem".to_owned(),
             subject: subject.to_owned(),
             serial: "01".to_owned(),
             not_before: 100 * 3600,
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn not_yet_valid_certificate_is_reported() {
         let mut watch = ExpiryWarnings::new(Duration::from_hours(1));
-        let told = watch.due(&[certificate("a")], at(99));
-        assert!(told[0].ends_with("is not valid yet"), "{told:?}");
+        let warnings = watch.due(&[certificate("a")], at(99));
+        assert!(warnings[0].ends_with("is not valid yet"), "{warnings:?}");
     }
 }

@@ -43,7 +43,7 @@ struct NamedCertificate {
     setting: &'static str,
     file: PathBuf,
     /// Selects the matching key pair in use, if it is presented to other orderers.
-    shown: fn(&OwnPairs) -> Option<&Arc<OwnPair>>,
+    select_pair: fn(&OwnPairs) -> Option<&Arc<OwnPair>>,
 }
 
 /// The data sources of the readiness check.
@@ -52,7 +52,7 @@ pub(super) struct FactsSource {
     folders: Vec<(&'static str, PathBuf)>,
     certificates: Vec<NamedCertificate>,
     /// Certificates in use. Unset until the node serves.
-    shown: OnceLock<OwnPairs>,
+    own_pairs: OnceLock<OwnPairs>,
     general: General,
     free_bytes_min: u64,
     certificate_warning_time: Duration,
@@ -60,14 +60,18 @@ pub(super) struct FactsSource {
 }
 
 impl FactsSource {
-    pub(super) fn of(config: &Config) -> Self {
+    pub(super) fn from_config(config: &Config) -> Self {
         let general = &config.general;
         let cluster = &general.cluster;
         let listener = cluster.listener.as_ref().map(|listener| &listener.tls);
         let file = |tls: Option<&ServerTls>| tls.map(|tls| tls.certificate.clone());
         let client = cluster.client.as_ref().map(|pair| pair.certificate.clone());
-        let named = |setting, file: Option<PathBuf>, shown| {
-            file.map(|file| NamedCertificate { setting, file, shown })
+        let named = |setting, file: Option<PathBuf>, select_pair| {
+            file.map(|file| NamedCertificate {
+                setting,
+                file,
+                select_pair,
+            })
         };
         let certificates = [
             named("General.TLS.Certificate", file(general.tls.as_ref()), |own| {
@@ -92,7 +96,7 @@ impl FactsSource {
                 ("raft log", config.consensus.wal_dir.clone()),
             ],
             certificates: certificates.into_iter().flatten().collect(),
-            shown: OnceLock::new(),
+            own_pairs: OnceLock::new(),
             general: general.clone(),
             free_bytes_min: free_bytes_min(general.disk_guard.as_ref()),
             certificate_warning_time: cluster.certificate_warning_time,
@@ -101,8 +105,8 @@ impl FactsSource {
     }
 
     /// Sets the certificates in use, once.
-    pub(super) fn showing(&self, own: OwnPairs) {
-        let _ = self.shown.set(own);
+    pub(super) fn set_own_pairs(&self, own: OwnPairs) {
+        let _ = self.own_pairs.set(own);
     }
 
     /// Gathers the facts. Performs blocking I/O.
@@ -125,7 +129,7 @@ impl FactsSource {
             } else {
                 self.disks(&mut unreadable)
             },
-            no_room: manager.as_ref().and_then(|manager| no_room(manager)),
+            disk_full_reason: manager.as_ref().and_then(|manager| disk_full_reason(manager)),
             hsm_fault: manager
                 .as_ref()
                 .and_then(|manager| manager.node().identity.fault()),
@@ -133,7 +137,7 @@ impl FactsSource {
             certificates: self.certificates(&mut unreadable),
             certificate_warning_time: self.certificate_warning_time,
             new_keys: manager.as_ref().map_or_else(Vec::new, |manager| {
-                new_key_files(&self.general, self.shown.get(), manager)
+                new_key_files(&self.general, self.own_pairs.get(), manager)
             }),
             unreadable,
             channels: manager.map_or_else(Vec::new, |manager| self.channels(&manager)),
@@ -186,14 +190,14 @@ impl FactsSource {
         };
         let signing = signing.iter().map(|(setting, file)| (*setting, file, None));
         let named = self.certificates.iter().map(|named| {
-            let shown = self.shown.get().and_then(named.shown);
+            let shown = self.own_pairs.get().and_then(named.select_pair);
             (named.setting, &named.file, shown)
         });
         let now = SystemTime::now();
         let mut found = Vec::new();
         for (setting, file, shown) in signing.chain(named) {
             // Always read the file, because the next start needs it.
-            let leaf = first_of(file).map(|leaf| shown.map_or(leaf, |pair| pair.certificate()));
+            let leaf = first_certificate(file).map(|leaf| shown.map_or(leaf, |pair| pair.certificate()));
             match leaf.and_then(|leaf| certificate(setting, file, &leaf, now)) {
                 Ok(certificate) => found.push(certificate),
                 Err(reason) => unreadable.push(format!("{setting}: {reason}")),
@@ -210,7 +214,7 @@ fn free_bytes_min(guard: Option<&DiskGuard>) -> u64 {
 
 /// Returns the reason why intake is stopped for lack of disk space, if any. The disk guard stops intake before writes
 /// have to wait.
-fn no_room(manager: &Manager) -> Option<String> {
+fn disk_full_reason(manager: &Manager) -> Option<String> {
     let space = &manager.node().space;
     let full = "the disk is full: accepted envelopes are queued until space is available";
     let guarded = space.low().map(|reason| reason.as_str().to_owned());
@@ -231,7 +235,7 @@ fn channels(manager: &Arc<Manager>) -> Vec<ChannelFacts> {
             since_block: view.map(|view| view.since_block()).unwrap_or_default(),
             newest_hash: view.and_then(|view| view.newest_hash()),
             identity_refusal: channel.identity_refusal(),
-            damaged: view.and_then(|view| view.damage().report()),
+            damaged: view.and_then(|view| view.damaged_blocks().report()),
             info: participation.channel(name)?,
         })
     });
@@ -258,7 +262,7 @@ fn first_file(folder: &Path) -> io::Result<PathBuf> {
 }
 
 /// The first certificate of `file`.
-fn first_of(file: &Path) -> Result<CertificateDer<'static>, TlsError> {
+fn first_certificate(file: &Path) -> Result<CertificateDer<'static>, TlsError> {
     let chain = files::certificates(file)?;
     chain.into_iter().next().ok_or_else(|| unusable(file))
 }
@@ -308,33 +312,33 @@ mod tests {
         fs::write(&file, pair.certificate).unwrap();
         let end = UNIX_EPOCH + Duration::from_hours(525_960);
         for (before_end, days_left) in [(Duration::from_hours(36), 1), (Duration::ZERO, 0)] {
-            let leaf = first_of(&file).unwrap();
+            let leaf = first_certificate(&file).unwrap();
             let found = certificate("General.TLS.Certificate", &file, &leaf, end - before_end).unwrap();
             assert_eq!(found.not_after, "2030-01-01T00:00:00Z");
             assert_eq!(found.days_left, days_left);
             assert!(found.subject.contains("CN=o1"), "{}", found.subject);
         }
-        let leaf = first_of(&file).unwrap();
+        let leaf = first_certificate(&file).unwrap();
         let found = certificate("x", &file, &leaf, end + Duration::from_secs(1)).unwrap();
         assert_eq!((found.days_left, found.seconds_left), (-1, -1));
     }
 
     #[test]
     fn certificate_in_use_takes_precedence_over_pending_file() {
-        let authority = Authority::new("ca");
-        let files = Files::new(&authority.issue_between("old", 2020, 2050));
+        let ca = Authority::new("ca");
+        let files = Files::new(&ca.issue_between("old", 2020, 2050));
         let text = format!(
             "General: {{TLS: {{Enabled: true, Certificate: {0}/server.crt, PrivateKey: {0}/server.key}}}}",
             files.path().display()
         );
         let config = Config::parse(&files.path().join("orderer.yaml"), &text, &BTreeMap::new()).unwrap();
-        let source = FactsSource::of(&config);
-        source.showing(OwnPairs::read(&config.general).unwrap());
-        files.replace(&authority.issue("new"));
-        let told = source.certificates(&mut Vec::new());
-        let ends: Vec<_> = told
+        let source = FactsSource::from_config(&config);
+        source.set_own_pairs(OwnPairs::read(&config.general).unwrap());
+        files.replace(&ca.issue("new"));
+        let reported = source.certificates(&mut Vec::new());
+        let ends: Vec<_> = reported
             .iter()
-            .map(|told| (told.purpose, &told.not_after[..]))
+            .map(|reported| (reported.purpose, &reported.not_after[..]))
             .collect();
         let end = "2050-01-01T00:00:00Z";
         assert_eq!(
@@ -350,7 +354,7 @@ mod tests {
     fn invalid_certificate_file_is_named() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("server.crt");
-        let error = first_of(&file).unwrap_err().to_string();
+        let error = first_certificate(&file).unwrap_err().to_string();
         assert!(error.contains("server.crt"), "{error}");
         assert!(first_file(folder.path()).is_err());
     }

@@ -53,15 +53,15 @@ impl Operations {
     pub async fn start(config: &Config, loggers: Arc<dyn Loggers>) -> Result<Self, RunError> {
         let node = Arc::new(NodeProgram {
             state: RwLock::new(NodeState::Starting),
-            source: FactsSource::of(config),
+            source: FactsSource::from_config(config),
         });
-        let place = ListenerOptions {
+        let options = ListenerOptions {
             listen: config.operations.listen.clone(),
             tls: config.operations.tls.clone(),
-            handshake_time_max: config.general.connection_timeout,
+            handshake_timeout: config.general.connection_timeout,
             limits: config.general.limits,
         };
-        let listener = operations::Operations::start(place, Arc::clone(&node) as _, loggers).await;
+        let listener = operations::Operations::start(options, Arc::clone(&node) as _, loggers).await;
         let listener = listener.map_err(|error| run_error(error, config))?;
         Ok(Self { listener, node })
     }
@@ -80,7 +80,7 @@ impl Operations {
     pub fn serving(&self, node: &Node) {
         let health = self.listener.health();
         health.watch_component("raft log", node.raft_log_needs_restart());
-        self.node.source.showing(node.own_pairs().clone());
+        self.node.source.set_own_pairs(node.own_pairs().clone());
         *self.node.state.write() = NodeState::Serving(Arc::downgrade(node.manager()));
         Task::permanent("lag monitor").spawn(watch_lags(Arc::downgrade(&self.node)));
     }
@@ -107,12 +107,12 @@ async fn watch_lags(node: Weak<NodeProgram>) {
     loop {
         interval.tick().await;
         let Some(node) = node.upgrade() else { return };
-        let looking = tokio::task::spawn_blocking(move || {
+        let check = tokio::task::spawn_blocking(move || {
             // The lock is not held while the disk is read.
             let state = node.state.read().clone();
             node.source.note_lags(&state);
         });
-        let _ = looking.await; // after a panic, the next check may succeed
+        let _ = check.await; // after a panic, the next check may succeed
     }
 }
 

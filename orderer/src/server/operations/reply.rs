@@ -54,7 +54,7 @@ struct ChannelJson<'a> {
 
 /// Builds the response; `verbose` includes all facts.
 pub(super) fn readiness(report: &Report, verdict: Verdict, verbose: bool) -> Response {
-    let (code, status) = (verdict.status(), verdict.word(report));
+    let (code, status) = (verdict.status(), verdict.label(report));
     if !verbose {
         let body = ShortJson {
             status,
@@ -92,7 +92,7 @@ impl Verdict {
         }
     }
 
-    fn word(self, report: &Report) -> &'static str {
+    fn label(self, report: &Report) -> &'static str {
         let is_about = |code| report.reasons.iter().any(|reason| reason.code == code);
         match self {
             Self::Ready => "ready",
@@ -115,9 +115,9 @@ fn channel(report: &ChannelReport) -> ChannelJson<'_> {
 }
 
 fn counted(report: &Report) -> Vec<CountJson> {
-    let of_channels = report.channels.iter().flat_map(|channel| &channel.reasons);
+    let channel_reasons = report.channels.iter().flat_map(|channel| &channel.reasons);
     let mut counts = BTreeMap::new();
-    for reason in report.reasons.iter().chain(of_channels) {
+    for reason in report.reasons.iter().chain(channel_reasons) {
         *counts.entry((reason.code, reason.blocking)).or_insert(0) += 1;
     }
     let count = |((code, blocking), count)| CountJson {

@@ -23,16 +23,16 @@ const LOGGER: &str = "orderer.common.server.diag";
 /// Logs the report. Without a node, only the process is described.
 pub(super) fn write(node: Option<(&RunningNode, &Handle)>) {
     let tasks = match node {
-        Some((_, runtime)) => of_runtime(runtime),
+        Some((_, runtime)) => runtime_report(runtime),
         None => "the node is starting".to_owned(),
     };
-    tracing::info!(target: LOGGER, "Go routines report: {tasks}\n{}", of_threads());
+    tracing::info!(target: LOGGER, "Go routines report: {tasks}\n{}", thread_report());
     if let Some((node, _)) = node {
         tracing::info!(target: LOGGER, "Node activity:\n{}", node.describe());
     }
 }
 
-fn of_runtime(runtime: &Handle) -> String {
+fn runtime_report(runtime: &Handle) -> String {
     let metrics = runtime.metrics();
     format!(
         "{} tasks on {} threads, {} waiting to run",
@@ -42,7 +42,7 @@ fn of_runtime(runtime: &Handle) -> String {
     )
 }
 
-fn of_threads() -> String {
+fn thread_report() -> String {
     let threads = match threads::all() {
         Ok(threads) => threads,
         Err(error) => return format!("cannot list the threads: {error}"),

@@ -15,7 +15,7 @@ pub struct Thread {
     /// `R` running, `S` sleeping, `D` waiting for the disk; see `proc(5)`.
     pub state: char,
     /// CPU time so far, or `None` if the kernel does not track it.
-    pub on_processor: Option<Duration>,
+    pub cpu_time: Option<Duration>,
     /// The kernel functions in which the thread is waiting, innermost first. Without privileges, as in many containers,
     /// at most the innermost function is available.
     pub waits_in: Vec<String>,
@@ -50,7 +50,7 @@ fn read(task: &Path) -> Option<Thread> {
         id,
         name,
         state,
-        on_processor: text("schedstat").and_then(|times| on_processor(&times)),
+        cpu_time: text("schedstat").and_then(|times| parse_cpu_time(&times)),
         waits_in,
     })
 }
@@ -63,7 +63,7 @@ fn stat(line: &str) -> Option<(u32, String, char)> {
 }
 
 /// The fields are CPU time in nanoseconds, run queue wait in nanoseconds, and the number of time slices.
-fn on_processor(line: &str) -> Option<Duration> {
+fn parse_cpu_time(line: &str) -> Option<Duration> {
     let nanos = line.split_whitespace().next()?;
     Some(Duration::from_nanos(nanos.parse().ok()?))
 }
@@ -71,8 +71,8 @@ fn on_processor(line: &str) -> Option<Duration> {
 /// Extracts the function names from lines such as `[<0>] futex_wait_queue+0x60/0x90`.
 fn functions(stack: &str) -> Vec<String> {
     let function = |line: &str| {
-        let (_, place) = line.split_once("] ")?;
-        let name = place.split('+').next()?.trim();
+        let (_, location) = line.split_once("] ")?;
+        let name = location.split('+').next()?.trim();
         Some(name.to_owned()).filter(|name| !name.is_empty())
     };
     stack.lines().filter_map(function).collect()
@@ -81,7 +81,7 @@ fn functions(stack: &str) -> Vec<String> {
 impl fmt::Display for Thread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { id, state, name, .. } = self;
-        match self.on_processor {
+        match self.cpu_time {
             Some(time) => write!(f, "{id} {state} {:>10.3} s {name}", time.as_secs_f64())?,
             None => write!(f, "{id} {state}            - {name}")?,
         }
@@ -101,10 +101,10 @@ mod tests {
         assert_eq!(stat("12 (a) b) S 1 2"), Some((12, "a) b".to_owned(), 'S')));
         assert_eq!(stat("12"), None);
         assert_eq!(
-            on_processor("1500000000 2 3\n"),
+            parse_cpu_time("1500000000 2 3\n"),
             Some(Duration::from_millis(1500))
         );
-        assert_eq!(on_processor(""), None);
+        assert_eq!(parse_cpu_time(""), None);
         let stack = "[<0>] futex_wait_queue+0x60/0x90\n[<0>] do_futex+0x1/0x2\n[<0>] 0xffff\n";
         assert_eq!(functions(stack), ["futex_wait_queue", "do_futex", "0xffff"]);
         assert_eq!(functions(""), [""; 0]);
@@ -113,11 +113,11 @@ mod tests {
     #[test]
     fn a_named_thread_of_this_process_is_found() {
         let (wake, wait) = std::sync::mpsc::channel::<()>();
-        let (begun, up) = std::sync::mpsc::channel();
+        let (started, up) = std::sync::mpsc::channel();
         let thread = std::thread::Builder::new()
             .name("a waiting one".to_owned())
             .spawn(move || {
-                begun.send(()).unwrap();
+                started.send(()).unwrap();
                 wait.recv()
             });
         // The thread sets its name before it does anything else.

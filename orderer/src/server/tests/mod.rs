@@ -154,9 +154,9 @@ async fn health_service_reports_serving() {
         "grpc.health.v1.Health",
     ] {
         let service = service.to_owned();
-        let answer = health.check(HealthCheckRequest { service }).await.unwrap();
+        let response = health.check(HealthCheckRequest { service }).await.unwrap();
         assert_eq!(
-            answer.into_inner().status(),
+            response.into_inner().status(),
             tonic_health::pb::health_check_response::ServingStatus::Serving
         );
     }
@@ -181,9 +181,13 @@ async fn shutdown_writes_accepted_envelopes_and_closes_streams() {
     let idle = broadcast::open(&world.connect().await, BroadcastOptions::default());
     let World { folder, node } = world;
     let context = Arc::downgrade(node.manager().node());
-    let began = Instant::now();
+    let started_at = Instant::now();
     node.stop().await;
-    assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+    assert!(
+        started_at.elapsed() < Duration::from_secs(5),
+        "{:?}",
+        started_at.elapsed()
+    );
     assert!(ended.await.unwrap());
     drop(idle);
     testing::until(|| context.strong_count() == 0).await;

@@ -10,8 +10,8 @@ use ledger::archive::{Archive, ArchiveError};
 use ledger::disk::RealDisk;
 use protos::{BlockNumber, ChannelId};
 
-use super::places;
 use super::report::{ok, problem, warning};
+use super::resources;
 use crate::config::{ArchiveLocation, Cloud, Environment};
 use crate::server::archive::{self, Bucket};
 
@@ -59,8 +59,9 @@ fn try_folder(folder: &Path) -> Finding {
             ),
         );
     }
-    let unusable = places::unusable(KEY, folder).map(|finding| warning(Code::ArchiveUnusable, finding.what));
-    unusable.unwrap_or_else(|| places::folder(KEY, folder))
+    let unusable =
+        resources::unusable(KEY, folder).map(|finding| warning(Code::ArchiveUnusable, finding.what));
+    unusable.unwrap_or_else(|| resources::folder(KEY, folder))
 }
 
 /// The check never asks a metadata service for credentials: it may run on another machine than the node.

@@ -9,16 +9,16 @@
 //! | module | holds |
 //! |---|---|
 //! | [`report`] | the result, as text and JSON |
-//! | [`trials`] | dry run of the startup steps |
-//! | [`places`] | folders and addresses |
+//! | [`dry_run`] | dry run of the startup steps |
+//! | [`resources`] | folders and addresses |
 //! | `archive` | access to the archive, and whether it has the pruned blocks |
 //! | `names` | server certificates without names |
 
 mod archive;
+pub mod dry_run;
 mod names;
-pub mod places;
 pub mod report;
-pub mod trials;
+pub mod resources;
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -81,7 +81,7 @@ pub fn run(Command::Check(arguments): &Command, environment: &Environment) -> Ex
 pub fn check(environment: &Environment) -> Report {
     let file = match locate(environment) {
         Ok(file) => file,
-        Err(error) => return Report::of_file(None, vec![problem(Code::InvalidSetting, error.to_string())]),
+        Err(error) => return Report::from_file(None, vec![problem(Code::InvalidSetting, error.to_string())]),
     };
     let config = match Config::read(&file, environment) {
         Ok(config) => config,
@@ -89,14 +89,14 @@ pub fn check(environment: &Environment) -> Report {
             let problems = problems
                 .iter()
                 .map(|fault| problem(Code::InvalidSetting, fault.located(&file)));
-            return Report::of_file(Some(file.clone()), problems.collect());
+            return Report::from_file(Some(file.clone()), problems.collect());
         }
         Err(error) => {
             let code = match error {
                 ConfigError::Settings(SettingsError::Unreadable { .. }) => Code::FileUnreadable,
                 _ => Code::InvalidSetting,
             };
-            return Report::of_file(Some(file), vec![problem(code, error.to_string())]);
+            return Report::from_file(Some(file), vec![problem(code, error.to_string())]);
         }
     };
     let warnings = config
@@ -104,8 +104,8 @@ pub fn check(environment: &Environment) -> Report {
         .iter()
         .map(|text| warning(Code::SuspiciousSetting, text));
     let mut findings: Vec<_> = warnings.collect();
-    findings.extend(trials::all(&config, environment));
-    Report::of_config(&config, findings)
+    findings.extend(dry_run::all(&config, environment));
+    Report::from_config(&config, findings)
 }
 
 #[cfg(test)]

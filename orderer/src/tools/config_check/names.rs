@@ -43,10 +43,10 @@ mod tests {
 
     #[test]
     fn common_name_is_not_a_host_name() {
-        let authority = Authority::new("localhost");
-        let files = Files::new(&authority.issue("localhost"));
+        let ca = Authority::new("localhost");
+        let files = Files::new(&ca.issue("localhost"));
         assert!(!is_nameless(&files.path().join("server.crt")));
-        assert!(is_nameless(&files.write("ca.crt", &authority.pem())));
+        assert!(is_nameless(&files.write("ca.crt", &ca.pem())));
         assert!(!is_nameless(&files.path().join("missing.crt")));
     }
 }

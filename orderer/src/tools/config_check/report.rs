@@ -8,20 +8,20 @@ use client::diagnostics::{Code, Diagnosis, Finding, Severity};
 use crate::config::{Config, Effective, Origin};
 
 /// The location of all findings. Their messages name the key, file and line.
-const PLACE: &str = "settings";
+const LOCATION: &str = "settings";
 
 pub(super) fn ok(text: impl Into<String>) -> Finding {
-    Finding::ok(PLACE, text)
+    Finding::ok(LOCATION, text)
 }
 
 /// A fault that does not prevent a start.
 pub(super) fn warning(code: Code, text: impl Into<String>) -> Finding {
-    Finding::warning(code, PLACE, text)
+    Finding::warning(code, LOCATION, text)
 }
 
 /// A fault that prevents a start.
 pub(super) fn problem(code: Code, text: impl Into<String>) -> Finding {
-    Finding::problem(code, PLACE, text)
+    Finding::problem(code, LOCATION, text)
 }
 
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ pub struct Report {
 
 impl Report {
     /// The report for a missing or invalid file.
-    pub(super) fn of_file(file: Option<PathBuf>, findings: Vec<Finding>) -> Self {
+    pub(super) fn from_file(file: Option<PathBuf>, findings: Vec<Finding>) -> Self {
         Self {
             file,
             settings: Vec::new(),
@@ -41,7 +41,7 @@ impl Report {
         }
     }
 
-    pub(super) fn of_config(config: &Config, findings: Vec<Finding>) -> Self {
+    pub(super) fn from_config(config: &Config, findings: Vec<Finding>) -> Self {
         Self {
             file: Some(config.file.clone()),
             settings: config.effective.clone(),

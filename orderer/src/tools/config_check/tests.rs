@@ -70,15 +70,15 @@ Admin: {{ListenAddress: 127.0.0.1:0}}
 }
 
 fn texts(report: &Report, level: Severity) -> Vec<&str> {
-    let of_level = report
+    let at_level = report
         .findings()
         .iter()
         .filter(|finding| finding.severity == level);
-    of_level.map(|finding| finding.what.as_str()).collect()
+    at_level.map(|finding| finding.what.as_str()).collect()
 }
 
 #[track_caller]
-fn assert_told(report: &Report, level: Severity, part: &str) {
+fn assert_reported(report: &Report, level: Severity, part: &str) {
     assert!(
         texts(report, level).iter().any(|text| text.contains(part)),
         "no {level:?} with {part:?} in\n{}",
@@ -91,13 +91,13 @@ fn valid_configuration_passes_and_creates_nothing() {
     let world = World::good("");
     let report = world.check();
     assert!(report.would_start(), "{}", report.text());
-    assert_told(&report, Severity::Ok, "General.LocalMSPDir: ");
-    assert_told(
+    assert_reported(&report, Severity::Ok, "General.LocalMSPDir: ");
+    assert_reported(
         &report,
         Severity::Ok,
         "the TLS certificate and key of the general listener match",
     );
-    assert_told(&report, Severity::Ok, " will be created at startup");
+    assert_reported(&report, Severity::Ok, " will be created at startup");
     let entries = fs::read_dir(world.path()).expect("a folder").count();
     assert_eq!(entries, 1, "orderer.yaml alone");
 }
@@ -120,8 +120,8 @@ fn fabric_data_is_reported_with_the_startup_message() {
         fs::write(&file, b"").expect("written");
         let report = world.check();
         assert!(!report.would_start());
-        assert_told(&report, Severity::Problem, words);
-        assert_told(&report, Severity::Problem, "orderer ledger import --fabric");
+        assert_reported(&report, Severity::Problem, words);
+        assert_reported(&report, Severity::Problem, "orderer ledger import --fabric");
     }
 }
 
@@ -201,7 +201,7 @@ fn missing_file_error_lists_search_paths_and_quickstart() {
     let report = check(&Environment::from([("FABRIC_CFG_PATH".to_owned(), path.clone())]));
     assert!(!report.would_start());
     for part in [path.as_str(), "/etc/hyperledger/fabric", "orderer quickstart"] {
-        assert_told(&report, Severity::Problem, part);
+        assert_reported(&report, Severity::Problem, part);
     }
 }
 
@@ -211,7 +211,7 @@ fn all_file_errors_are_reported_with_line_numbers() {
     let report = world.check();
     let file = world.path().join("orderer.yaml").display().to_string();
     for part in ["2: General.ListenPort: 'seven'", "3: unknown key General.Typo"] {
-        assert_told(&report, Severity::Problem, &format!("{file}:{part}"));
+        assert_reported(&report, Severity::Problem, &format!("{file}:{part}"));
     }
     assert!(
         report.text().contains("the node would not start: 2 problems"),
@@ -226,8 +226,8 @@ fn unusable_data_subfolder_is_reported() {
     fs::create_dir(world.path().join("data")).expect("a folder");
     fs::write(world.path().join("data/chains"), "in the way").expect("written");
     let report = world.check();
-    assert_told(&report, Severity::Ok, "FileLedger.Location: ");
-    assert_told(&report, Severity::Problem, "data/chains is not a folder");
+    assert_reported(&report, Severity::Ok, "FileLedger.Location: ");
+    assert_reported(&report, Severity::Problem, "data/chains is not a folder");
 }
 
 #[test]
@@ -235,8 +235,8 @@ fn missing_ca_files_warn_without_preventing_startup() {
     let world = World::good("").with("ORDERER_GENERAL_TLS_ROOTCAS", "[/no/such/ca.crt]");
     let report = world.check();
     assert!(report.would_start(), "{}", report.text());
-    let told = "General.TLS.RootCAs: cannot read /no/such/ca.crt";
-    assert_told(&report, Severity::Warning, told);
+    let expected = "General.TLS.RootCAs: cannot read /no/such/ca.crt";
+    assert_reported(&report, Severity::Warning, expected);
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn startup_failures_are_detected_in_advance() {
         ("FABRIC_LOGGING_SPEC", "louder".to_owned(), "louder"),
     ] {
         let report = World::good("").with(variable, &value).check();
-        assert_told(&report, Severity::Problem, part);
+        assert_reported(&report, Severity::Problem, part);
     }
 }
 
@@ -297,7 +297,7 @@ fn two_listeners_at_one_address_are_found() {
     let world = World::good("")
         .with("ORDERER_GENERAL_LISTENPORT", "7123")
         .with("ORDERER_ADMIN_LISTENADDRESS", "127.0.0.1:7123");
-    assert_told(
+    assert_reported(
         &world.check(),
         Severity::Problem,
         "the admin listener have the same address, 127.0.0.1:7123",
@@ -312,7 +312,7 @@ fn address_in_use_is_only_a_warning() {
         .with("ORDERER_ADMIN_LISTENADDRESS", &address)
         .check();
     assert!(report.would_start());
-    assert_told(
+    assert_reported(
         &report,
         Severity::Warning,
         &format!("the admin listener: {address} is in use"),
@@ -371,13 +371,13 @@ fn low_disk_space_causes_only_one_warning() {
         interval: std::time::Duration::from_secs(1),
     };
     let folder = tempfile::tempdir().expect("a folder");
-    let not_made = folder.path().join("wal");
+    let missing_folder = folder.path().join("wal");
     let folders = [
         ("ledger", folder.path()),
-        ("log", &not_made),
+        ("log", &missing_folder),
         ("other", Path::new("/dev")),
     ];
-    let found = places::low_disks(&folders, &guard);
+    let found = resources::low_disks(&folders, &guard);
     let keys: Vec<_> = found
         .iter()
         .filter_map(|one| one.what.split(':').next())

@@ -64,37 +64,37 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
     let mut status = NodeStatus::default();
     let (configs, mut findings) = if blocks.is_empty() {
         status = running::status(config).await.unwrap_or_default();
-        of_running(config, &status).await
+        configs_from_node(config, &status).await
     } else {
-        of_files(blocks)
+        configs_from_files(blocks)
     };
     // With a new key, the node is not using the files on disk, and the warning already gives the next step.
     let has_new_key = status.reasons.iter().any(|reason| reason.code == NEW_KEY);
     for bundle in &configs {
         if !has_new_key && !reports_refused_identity(&status, bundle) {
-            findings.extend(own_standing(config, bundle));
+            findings.extend(check_own_membership(config, bundle));
         }
         let tls = match own_tls(config, &channel::authorities(bundle)) {
             Ok(tls) => tls,
             Err(reason) => {
-                let place = format!("channel {}", bundle.channel_id());
+                let location = format!("channel {}", bundle.channel_id());
                 let what = format!(
                     "cannot connect to the channel's consenters with this node's certificate: {reason}"
                 );
-                findings.push(Finding::problem(Code::ClientCertificateUnusable, place, what));
+                findings.push(Finding::problem(Code::ClientCertificateUnusable, location, what));
                 continue;
             }
         };
         findings
             .extend(channel::findings(bundle, &tls, SystemTime::now(), &[], &RunningNodes::default()).await);
     }
-    findings.extend(of_process(&status));
+    findings.extend(process_findings(&status));
     findings
 }
 
 /// Returns the findings that only the running node can report: its settings may differ from the file, and its devices
 /// may fail.
-fn of_process(status: &NodeStatus) -> impl Iterator<Item = Finding> {
+fn process_findings(status: &NodeStatus) -> impl Iterator<Item = Finding> {
     let is_own = |reason: &&Reason| {
         [NEW_KEY, "disk_full", "disk_hangs", "hsm_failing"].contains(&reason.code.as_str())
     };
@@ -110,7 +110,7 @@ fn reports_refused_identity(status: &NodeStatus, bundle: &Bundle) -> bool {
         .any(|reason| reason.code == "identity_refused")
 }
 
-fn of_files(blocks: &[PathBuf]) -> (Vec<Bundle>, Vec<Finding>) {
+fn configs_from_files(blocks: &[PathBuf]) -> (Vec<Bundle>, Vec<Finding>) {
     let (mut configs, mut findings) = (Vec::new(), Vec::new());
     for file in blocks {
         match read_config(file) {
@@ -138,7 +138,7 @@ fn read_config(file: &Path) -> Result<Bundle, AccessError> {
 }
 
 /// The configs of the running node's channels, from its admin listener.
-async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<Finding>) {
+async fn configs_from_node(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<Finding>) {
     let listing = async {
         let admin = admin(config)?;
         let list = timeout(RESPONSE_TIMEOUT, admin.list()).await??;
@@ -147,26 +147,26 @@ async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<F
     let (admin, list) = match listing.await {
         Ok(listed) => listed,
         Err(error) => {
-            let place = format!("admin listener {}", config.admin.listen);
+            let location = format!("admin listener {}", config.admin.listen);
             let what = format!("cannot check this node's channels: {error}");
             let next = "start the node and run this command again, or pass config blocks from another node with --block";
             return (
                 Vec::new(),
-                vec![Finding::warning(Code::AdminUnreachable, place, what).with_next(next)],
+                vec![Finding::warning(Code::AdminUnreachable, location, what).with_next(next)],
             );
         }
     };
     let (mut configs, mut findings) = (Vec::new(), Vec::new());
     for entry in list.channels {
-        let place = format!("channel {}", entry.name);
+        let location = format!("channel {}", entry.name);
         let channel = status
             .channels
             .iter()
             .find(|channel| channel.said.info.name == entry.name);
         let problems = channel
-            .map(|channel| nodes::of_channel(&place, channel))
+            .map(|channel| nodes::of_channel(&location, channel))
             .unwrap_or_default();
-        match config_of(&admin, &entry.name).await {
+        match fetch_config(&admin, &entry.name).await {
             Ok(bundle) => configs.push(bundle),
             Err(reason) if problems.is_empty() => findings.push(without_config(&entry.name, &reason)),
             // The channel's own problems explain the error.
@@ -190,7 +190,7 @@ fn without_config(name: &str, reason: &AccessError) -> Finding {
     .with_next(next)
 }
 
-async fn config_of(admin: &AdminClient, name: &str) -> Result<Bundle, AccessError> {
+async fn fetch_config(admin: &AdminClient, name: &str) -> Result<Bundle, AccessError> {
     let channel = ChannelId::parse(name)?;
     let fetching = admin.block(&channel, BlockChoice::Config);
     let block = timeout(RESPONSE_TIMEOUT, fetching).await??;
@@ -212,16 +212,16 @@ pub(super) fn own_listener(
     let Some(tls) = tls else {
         return Ok((address, None));
     };
-    let mut authorities = Vec::new();
+    let mut cas = Vec::new();
     for file in tls.root_cas.iter().chain(&tls.client_root_cas) {
         let found = files::certificates(file)?;
-        authorities.extend(found.iter().map(|der| der.to_vec()));
+        cas.extend(found.iter().map(|der| der.to_vec()));
     }
     let own = CertificatePair {
         certificate: tls.certificate.clone(),
         private_key: tls.private_key.clone(),
     };
-    Ok((address, Some(client_tls(Some(&own), &authorities)?)))
+    Ok((address, Some(client_tls(Some(&own), &cas)?)))
 }
 
 /// Returns the address to dial, using loopback for a listener on all interfaces.
@@ -234,11 +234,11 @@ fn dialled(listen: &Listen) -> String {
 }
 
 /// Returns the TLS settings that this node uses to call other orderers.
-fn own_tls(config: &Config, authorities: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
-    client_tls(config.general.cluster.client.as_ref(), authorities)
+fn own_tls(config: &Config, cas: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
+    client_tls(config.general.cluster.client.as_ref(), cas)
 }
 
-fn client_tls(pair: Option<&CertificatePair>, authorities: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
+fn client_tls(pair: Option<&CertificatePair>, cas: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
     let read = |file: &Path| {
         fs::read(file).map_err(|source| TlsError::Unreadable {
             file: file.to_owned(),
@@ -252,19 +252,25 @@ fn client_tls(pair: Option<&CertificatePair>, authorities: &[Vec<u8>]) -> Result
     let shown = pair
         .as_ref()
         .map(|(certificate, key)| ClientCertificate { certificate, key });
-    let authorities = authorities.iter().map(Vec::as_slice);
-    Ok(ClientTls::for_authorities(authorities, shown)?)
+    let cas = cas.iter().map(Vec::as_slice);
+    Ok(ClientTls::for_authorities(cas, shown)?)
 }
 
 /// Checks that the config lists this node and that other nodes accept its signatures.
-fn own_standing(config: &Config, bundle: &Bundle) -> Vec<Finding> {
-    let place = format!("this node in {}", bundle.channel_id());
+fn check_own_membership(config: &Config, bundle: &Bundle) -> Vec<Finding> {
+    let location = format!("this node in {}", bundle.channel_id());
     let members = consenters(None).members(bundle, &ConsenterMetadata::default());
     let members = members.ok().flatten().unwrap_or_default();
     let found = if members.iter().any(|member| member.identity.is_some()) {
-        [enrolment::own_place(config, bundle, &place, &members), None]
+        [
+            enrolment::check_own_entry(config, bundle, &location, &members),
+            None,
+        ]
     } else {
-        [own_signature(config, bundle), own_place(config, place, &members)]
+        [
+            own_signature(config, bundle),
+            check_own_entry(config, location, &members),
+        ]
     };
     found.into_iter().flatten().collect()
 }
@@ -274,26 +280,26 @@ fn own_standing(config: &Config, bundle: &Bundle) -> Vec<Finding> {
 fn own_signature(config: &Config, bundle: &Bundle) -> Option<Finding> {
     let identity = local_msp::load(&config.general).ok()?;
     let error = accepts_signer(bundle, &identity).err()?;
-    let place = format!("this node in {}", bundle.channel_id());
+    let location = format!("this node in {}", bundle.channel_id());
     let (subject, msp_id) = (identity.certificate().subject(), identity.msp_id());
     let what = format!("blocks that this node signs as {subject} of {msp_id} will be rejected: {error}");
-    Some(Finding::problem(Code::SignerRejected, place, what))
+    Some(Finding::problem(Code::SignerRejected, location, what))
 }
 
 /// Checks whether `members` lists this node's TLS certificates. Returns `None` if the channel has no members.
-fn own_place(config: &Config, place: String, members: &[Member]) -> Option<Finding> {
+fn check_own_entry(config: &Config, location: String, members: &[Member]) -> Option<Finding> {
     if members.is_empty() {
         return None;
     }
     let server = own_key(config.general.cluster_server_certificate());
     let pair = config.general.cluster.client.as_ref();
     let client = own_key(pair.map(|pair| pair.certificate.as_path()));
-    let is = |pem: &[u8], key: &Option<[u8; 32]>| key.is_some() && key_of_pem(pem) == *key;
+    let is = |pem: &[u8], key: &Option<[u8; 32]>| key.is_some() && key_from_pem(pem) == *key;
     let found = members
         .iter()
         .find(|member| is(&member.server_tls_cert, &server) || is(&member.client_tls_cert, &client));
     let Some(member) = found else {
-        return Some(nowhere(config, place, members));
+        return Some(diagnose_unlisted(config, location, members));
     };
     let address = member.address();
     let wrong = match (
@@ -302,7 +308,7 @@ fn own_place(config: &Config, place: String, members: &[Member]) -> Option<Findi
     ) {
         (true, true) => {
             let what = format!("this node is consenter {address}, and its certificates match the config");
-            return Some(Finding::ok(place, what));
+            return Some(Finding::ok(location, what));
         }
         (false, _) => "server",
         (true, false) => "client",
@@ -312,17 +318,17 @@ fn own_place(config: &Config, place: String, members: &[Member]) -> Option<Findi
          so other orderers reject it"
     );
     Some(
-        Finding::problem(Code::ConsenterKeyMismatch, place, what)
+        Finding::problem(Code::ConsenterKeyMismatch, location, what)
             .with_next(key_mismatch_advice(&address, members.len())),
     )
 }
 
 /// Diagnoses the case in which no consenter has this node's keys. If a consenter has this node's address, the
 /// certificate was replaced.
-fn nowhere(config: &Config, place: String, members: &[Member]) -> Finding {
+fn diagnose_unlisted(config: &Config, location: String, members: &[Member]) -> Finding {
     let Some(member) = at_own_address(config, members) else {
         let what = "this node is not a consenter, so it is a follower";
-        return Finding::ok(place, what);
+        return Finding::ok(location, what);
     };
     let own = own_certificate(config);
     let address = member.address();
@@ -335,7 +341,7 @@ fn nowhere(config: &Config, place: String, members: &[Member]) -> Finding {
          certificate the node cannot vote, and other orderers reject it\nthis node: {own}\nin config: \
          {expected}"
     );
-    Finding::problem(Code::ConsenterKeyMismatch, place, what)
+    Finding::problem(Code::ConsenterKeyMismatch, location, what)
         .with_next(key_mismatch_advice(&address, members.len()))
 }
 
@@ -360,9 +366,9 @@ fn own_certificate(config: &Config) -> Vec<u8> {
 }
 
 fn own_key(file: Option<&Path>) -> Option<[u8; 32]> {
-    key_of_pem(&fs::read(file?).ok()?)
+    key_from_pem(&fs::read(file?).ok()?)
 }
 
-pub(super) fn key_of_pem(pem: &[u8]) -> Option<[u8; 32]> {
+pub(super) fn key_from_pem(pem: &[u8]) -> Option<[u8; 32]> {
     channel::key(Certificate::from_pem(pem).ok()?.der())
 }

@@ -8,33 +8,33 @@ use configtx::Bundle;
 use configtx::validator::consenters::check_identity;
 use consensus::Member;
 
-use super::channels::{at_own_address, key_of_pem};
+use super::channels::{at_own_address, key_from_pem};
 use crate::config::Config;
 use crate::server::local_msp;
 
 /// Checks whether `members` lists this node's identity. Errors in the identity itself are reported by the settings
 /// check.
-pub(super) fn own_place(
+pub(super) fn check_own_entry(
     config: &Config,
     bundle: &Bundle,
-    place: &str,
+    location: &str,
     members: &[Member],
 ) -> Option<Finding> {
     let own = local_msp::own_certificate(&config.general).ok()?;
-    let own = key_of_pem(own.to_pem().as_bytes())?;
+    let own = key_from_pem(own.to_pem().as_bytes())?;
     let has_own_key = |member: &&Member| {
         let identity = member.identity.as_ref();
-        identity.and_then(|identity| key_of_pem(&identity.certificate)) == Some(own)
+        identity.and_then(|identity| key_from_pem(&identity.certificate)) == Some(own)
     };
     if let Some(member) = members.iter().find(has_own_key) {
         // An invalid entry is reported with the channel, and no setting of this node repairs it.
         let entry = member.identity.as_ref()?;
         check_identity(bundle, &entry.msp_id, &entry.certificate).ok()?;
-        return Some(with_own_key(config, place, member, members));
+        return Some(with_own_key(config, location, member, members));
     }
     let Some(member) = at_own_address(config, members) else {
         return Some(Finding::ok(
-            place,
+            location,
             "this node is not a consenter, so it is a follower",
         ));
     };
@@ -45,19 +45,19 @@ pub(super) fn own_place(
     );
     let next = "restore the old certificate and key in General.LocalMSPDir, and restart the node. A renewed certificate \
          must use the same key";
-    Some(Finding::problem(Code::ConsenterIdentityMismatch, place, what).with_next(next))
+    Some(Finding::problem(Code::ConsenterIdentityMismatch, location, what).with_next(next))
 }
 
 /// Checks the address and MSP ID of `member`, the consenter that has this node's key.
-fn with_own_key(config: &Config, place: &str, member: &Member, members: &[Member]) -> Finding {
+fn with_own_key(config: &Config, location: &str, member: &Member, members: &[Member]) -> Finding {
     let address = member.address();
     let is_at_own_address = at_own_address(config, slice::from_ref(member)).is_some();
-    if let Some(here) = at_own_address(config, members).filter(|_| !is_at_own_address) {
+    if let Some(at_address) = at_own_address(config, members).filter(|_| !is_at_own_address) {
         let what = format!(
             "this node listens on the address of consenter {}, but has the enrolment key of {address}",
-            here.address()
+            at_address.address()
         );
-        return Finding::problem(Code::ConsenterIdentityMismatch, place, what).with_next(
+        return Finding::problem(Code::ConsenterIdentityMismatch, location, what).with_next(
             "put this node's certificate and key in General.LocalMSPDir, and restart it. If they are already \
              there, the config is wrong: docs/operating/bft.md#wrong-identities",
         );
@@ -66,14 +66,14 @@ fn with_own_key(config: &Config, place: &str, member: &Member, members: &[Member
     match member.identity.as_ref().map(|identity| &identity.msp_id) {
         Some(listed) if listed != own => Finding::problem(
             Code::ConsenterIdentityMismatch,
-            place,
+            location,
             format!("this node is consenter {address} of {listed}, but General.LocalMSPID is {own}"),
         )
         .with_next(format!(
             "set General.LocalMSPID to {listed}, and restart the node"
         )),
         _ => Finding::ok(
-            place,
+            location,
             format!("this node is consenter {address}, and its enrolment key matches the config"),
         ),
     }

@@ -6,8 +6,8 @@ use std::fs;
 use client::diagnostics::{Code, Finding};
 
 use crate::config::{Config, Listen};
-use crate::tools::config_check::places;
-use crate::tools::config_check::trials::all_listeners;
+use crate::tools::config_check::dry_run::all_listeners;
+use crate::tools::config_check::resources;
 
 /// Process name of a running node.
 const OWN_NAME: &str = "orderer";
@@ -27,7 +27,7 @@ pub(super) fn findings(config: &Config) -> Vec<Finding> {
         .filter(|listener| is_taken(listener.listen));
     listeners
         .map(|listener| {
-            taken(
+            port_in_use(
                 listener.name,
                 listener.listen,
                 holder(listener.listen.port).as_ref(),
@@ -37,18 +37,19 @@ pub(super) fn findings(config: &Config) -> Vec<Finding> {
 }
 
 fn is_taken(listen: &Listen) -> bool {
-    places::address("", listen).code == Code::PortInUse
+    resources::address("", listen).code == Code::PortInUse
 }
 
-fn taken(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Finding {
-    let place = format!("{name} listener {listen}");
+fn port_in_use(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Finding {
+    let location = format!("{name} listener {listen}");
     match holder {
-        Some(ListeningProcess { id, name }) if name == OWN_NAME => {
-            Finding::ok(place, format!("process {id} ({name}) is listening on this port"))
-        }
+        Some(ListeningProcess { id, name }) if name == OWN_NAME => Finding::ok(
+            location,
+            format!("process {id} ({name}) is listening on this port"),
+        ),
         Some(ListeningProcess { id, name: other }) => {
             let what = format!("the port is in use by process {id} ({other}), which is not an orderer");
-            Finding::problem(Code::PortInUse, place, what)
+            Finding::problem(Code::PortInUse, location, what)
         }
         None => {
             let what = "the port is in use by a process that the current user cannot inspect";
@@ -56,7 +57,7 @@ fn taken(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Find
                 "run this command as the node's user or as root, or find the process with: ss -ltnp 'sport = :{}'",
                 listen.port
             );
-            Finding::warning(Code::PortInUse, place, what).with_next(next)
+            Finding::warning(Code::PortInUse, location, what).with_next(next)
         }
     }
 }
@@ -134,12 +135,17 @@ mod tests {
             id: 7,
             name: name.to_owned(),
         };
-        let finding = taken("general", &listen, Some(&by("nginx")));
+        let finding = port_in_use("general", &listen, Some(&by("nginx")));
         assert_eq!(
             finding.what,
             "the port is in use by process 7 (nginx), which is not an orderer"
         );
-        assert_eq!(taken("general", &listen, Some(&by("orderer"))).next, None);
-        assert!(taken("general", &listen, None).next.unwrap().contains("ss -ltnp"));
+        assert_eq!(port_in_use("general", &listen, Some(&by("orderer"))).next, None);
+        assert!(
+            port_in_use("general", &listen, None)
+                .next
+                .unwrap()
+                .contains("ss -ltnp")
+        );
     }
 }

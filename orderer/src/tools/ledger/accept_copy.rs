@@ -91,7 +91,7 @@ fn accept_loss(
     let newest = newest.decode()?;
     let config = reader.get(block::last_config(&newest)?)?;
     let config = Bundle::from_block(&config.ok_or("the channel's config block is missing")?.decode()?)?;
-    let log = logs.of(&config.orderer().consensus_type.kind);
+    let log = logs.for_type(&config.orderer().consensus_type.kind);
     let Some(log) = log.filter(|_| Requirements::for_config(&config).listed_identities) else {
         return Ok(false);
     };
@@ -103,6 +103,6 @@ fn accept_loss(
         newest: &newest,
         metadata: &metadata,
         members: &members,
-        own: own.among(&members),
+        own: own.find_in(&members),
     })?)
 }

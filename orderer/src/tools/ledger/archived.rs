@@ -14,7 +14,7 @@ use crate::server;
 /// Iterates in order over the archived blocks from a given block up to the first block on disk.
 pub(super) struct ArchivedBlocks {
     archive: ChannelArchive,
-    left: Range<BlockNumber>,
+    remaining: Range<BlockNumber>,
     read: VecDeque<SealedBlock>,
 }
 
@@ -60,9 +60,9 @@ impl ArchivedBlocks {
             .segments()
             .into_iter()
             .find(|segment| (segment.first..segment.end).contains(&from));
-        let gap = containing.map_or(from, |segment| archive.around(segment.first).end);
+        let gap = containing.map_or(from, |segment| archive.contiguous_range(segment.first).end);
         if gap < end {
-            let oldest = archive.around(first).start;
+            let oldest = archive.contiguous_range(first).start;
             let before = if gap > from {
                 format!("--to {}, and ", gap.0 - 1)
             } else {
@@ -75,23 +75,23 @@ impl ArchivedBlocks {
         }
         Ok(Some(Self {
             archive,
-            left: from..first,
+            remaining: from..first,
             read: VecDeque::new(),
         }))
     }
 
     pub(super) fn next_block(&mut self) -> Result<Option<SealedBlock>, Failure> {
-        if self.left.is_empty() {
+        if self.remaining.is_empty() {
             return Ok(None);
         }
         if self.read.is_empty() {
             self.read = self
                 .archive
-                .read(self.left.start, usize::MAX)
+                .read(self.remaining.start, usize::MAX)
                 .map_err(Failure::new)?
                 .into();
         }
-        self.left.start = self.left.start.next();
+        self.remaining.start = self.remaining.start.next();
         Ok(self.read.pop_front())
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
-use ledger::{Damage, InspectedRecord, Inspection, ReadError, RecordLocation};
+use ledger::{CorruptRecord, InspectedRecord, Inspection, ReadError, RecordLocation};
 use protos::{BlockNumber, Height, SealedBlock};
 
 /// Why the next block is not available.
@@ -12,7 +12,7 @@ pub(super) enum BlockError {
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error("{0}")]
-    Corrupt(Damage),
+    Corrupt(CorruptRecord),
     #[error("blocks {from} to {to} are missing before {}", .file.display())]
     Missing {
         file: PathBuf,
@@ -27,7 +27,7 @@ pub(super) struct DurableReader {
     /// Blocks not yet known to be durable. `None` if all blocks are returned immediately.
     held: Option<VecDeque<InspectedRecord>>,
     is_synced: bool,
-    unfinished: Option<Damage>,
+    unfinished: Option<CorruptRecord>,
 }
 
 impl DurableReader {
@@ -46,11 +46,11 @@ impl DurableReader {
                 return self.inspection.next().transpose();
             };
             // A later record shows that a block is durable.
-            let is_sure = |found: &InspectedRecord| match found {
+            let is_durable = |found: &InspectedRecord| match found {
                 InspectedRecord::Block { block, .. } => block.number().0 < self.inspection.known_durable().0,
                 InspectedRecord::Damaged(_) | InspectedRecord::Missing { .. } => true,
             };
-            if held.front().is_some_and(is_sure) {
+            if held.front().is_some_and(is_durable) {
                 return Ok(held.pop_front());
             }
             let Some(found) = self.inspection.next().transpose()? else {
@@ -79,12 +79,12 @@ impl DurableReader {
         &self.inspection
     }
 
-    pub(super) fn file(&self, place: &RecordLocation) -> PathBuf {
-        self.inspection.file(place)
+    pub(super) fn file(&self, location: &RecordLocation) -> PathBuf {
+        self.inspection.file(location)
     }
 
     /// After the last block, returns any write that is incomplete or still in progress.
-    pub(super) fn unfinished(&self) -> Option<&Damage> {
+    pub(super) fn unfinished(&self) -> Option<&CorruptRecord> {
         self.unfinished.as_ref()
     }
 
@@ -96,10 +96,10 @@ impl DurableReader {
             Some(InspectedRecord::Damaged(part)) => {
                 // Later records show whether this write was finished.
                 while self.inspection.next().transpose()?.is_some() {}
-                if !part.is_in_newest_file || part.damage.block.0 < self.vouched().0 {
-                    return Err(BlockError::Corrupt(part.damage));
+                if !part.is_in_newest_file || part.corruption.block.0 < self.vouched().0 {
+                    return Err(BlockError::Corrupt(part.corruption));
                 }
-                self.unfinished = Some(part.damage);
+                self.unfinished = Some(part.corruption);
                 Ok(None)
             }
             Some(InspectedRecord::Missing { file, from, to }) => Err(BlockError::Missing { file, from, to }),

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use cli::Failure;
-use ledger::{Damage, Inspection};
+use ledger::{CorruptRecord, Inspection};
 use protos::hash::Sha256;
 use protos::{BlockNumber, ChannelId, SealedBlock, block_file};
 use sdk::atomic_file::AtomicFile;
@@ -14,8 +14,8 @@ use serde::Serialize;
 
 use super::archived::ArchivedBlocks;
 use super::durable_reader::DurableReader;
-use super::folder::{FolderArguments, speed};
-use super::{damaged, progress, say};
+use super::folder::{FolderArguments, format_throughput};
+use super::{damaged, print_line, progress};
 
 pub(super) const AFTER_HELP: &str = "\
 The output uses Fabric's block file format, so Fabric's tools can read it, and `orderer ledger import` can load it
@@ -139,7 +139,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         )?,
         disk: DurableReader::new(inspection, usage.is_running()),
     };
-    let began = Instant::now();
+    let started_at = Instant::now();
     let to_stdout = arguments.output.as_os_str() == "-";
     let exported = if to_stdout {
         if io::stdout().is_terminal() {
@@ -153,11 +153,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         into_file(arguments, reading, &bar)?
     };
     bar.finish_and_clear();
-    eprintln!("{}", speed(exported.bytes, exported.blocks, began.elapsed()));
+    eprintln!(
+        "{}",
+        format_throughput(exported.bytes, exported.blocks, started_at.elapsed())
+    );
     match (to_stdout, arguments.json) {
         (true, _) => {}
-        (false, true) => say(serde_json::to_string(&exported).map_err(Failure::new)?),
-        (false, false) => say(format!(
+        (false, true) => print_line(serde_json::to_string(&exported).map_err(Failure::new)?),
+        (false, false) => print_line(format!(
             "exported blocks {} to {} of {} to {}; newest hash {}",
             exported.first,
             exported.last,
@@ -241,7 +244,7 @@ fn copy<W: Write>(
             break;
         }
     }
-    if let Some(Damage { file, offset, .. }) = reading.disk.unfinished() {
+    if let Some(CorruptRecord { file, offset, .. }) = reading.disk.unfinished() {
         let file = file.display();
         eprintln!("{file} ends with an incomplete write at byte {offset}, which was not copied");
     }
@@ -256,8 +259,8 @@ fn copy<W: Write>(
 }
 
 fn check_range(arguments: &Arguments, newest: BlockNumber) -> Result<(), Failure> {
-    let asked = arguments.to.unwrap_or(arguments.from);
-    if asked > newest.0 {
+    let requested = arguments.to.unwrap_or(arguments.from);
+    if requested > newest.0 {
         return Err(Failure::new(format!(
             "block range is out of bounds: the last block of channel {} is {newest}",
             arguments.channel()?

@@ -163,10 +163,10 @@ impl Folder {
     }
 
     /// Returns the entries of `chains` that are not channels: unfinished imports and foreign files.
-    pub(super) fn strangers(&self) -> Result<(Vec<String>, Vec<String>), Failure> {
+    pub(super) fn non_channel_entries(&self) -> Result<(Vec<String>, Vec<String>), Failure> {
         let names = self.entries(CHAINS)?.into_iter();
-        let strangers = names.filter(|name| ChannelId::parse(name).is_err());
-        Ok(strangers.partition(|name| name.starts_with(UNFINISHED_PREFIX)))
+        let others = names.filter(|name| ChannelId::parse(name).is_err());
+        Ok(others.partition(|name| name.starts_with(UNFINISHED_PREFIX)))
     }
 
     /// Returns the entry names in a subfolder, or an empty list if the subfolder does not exist.
@@ -198,8 +198,8 @@ pub(super) fn names(channels: &BTreeSet<ChannelId>) -> String {
 }
 
 /// Formats the throughput in MB/s and blocks/s.
-pub(super) fn speed(bytes: u64, blocks: u64, took: Duration) -> String {
-    let seconds = took.as_secs_f64().max(0.001);
+pub(super) fn format_throughput(bytes: u64, blocks: u64, elapsed: Duration) -> String {
+    let seconds = elapsed.as_secs_f64().max(0.001);
     #[expect(clippy::cast_precision_loss, reason = "only used for display")]
     let (megabytes, blocks) = (bytes as f64 / 1e6, blocks as f64);
     format!(

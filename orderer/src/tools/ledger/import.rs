@@ -9,11 +9,11 @@ use cli::Failure;
 use indicatif::ProgressBar;
 use protos::SealedBlock;
 
-use super::folder::{FolderArguments, speed};
+use super::fabric::{self, FabricArguments};
+use super::folder::{FolderArguments, format_throughput};
 use super::members::{MemberArguments, OwnKey, describe};
 use super::overlap::Overlap;
 use super::records::{Records, RecordsError};
-use super::reference::{self, ReferenceArguments};
 use super::staging::{ImportReport, print_report, refused, take};
 use super::{damaged, progress};
 
@@ -55,7 +55,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "FILE", conflicts_with = "fabric")]
     genesis: Option<PathBuf>,
     #[command(flatten)]
-    reference: ReferenceArguments,
+    fabric: FabricArguments,
     #[command(flatten)]
     members: MemberArguments,
     #[command(flatten)]
@@ -67,17 +67,17 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let members = &arguments.members;
-    if !arguments.reference.is_wanted() && (members.others_run || arguments.reference.names_channels()) {
+    if !arguments.fabric.is_wanted() && (members.others_run || arguments.fabric.names_channels()) {
         return Err(Failure::new("--others-run and --channel require --fabric"));
     }
     let folder = arguments.folder.resolve()?;
-    if arguments.reference.is_wanted() {
-        return reference::run(&arguments.reference, members, &folder, arguments.json);
+    if arguments.fabric.is_wanted() {
+        return fabric::run(&arguments.fabric, members, &folder, arguments.json);
     }
     let genesis = arguments.genesis.as_deref().map(read_genesis).transpose()?;
     let mut copies = Copies::open(&arguments.files)?;
     let bar = progress(copies.bytes(), "import");
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut next = || {
         copies
             .next(&bar)
@@ -101,7 +101,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     taken.incoming.finish().map_err(refused)?;
     bar.finish_and_clear();
     print_report(&imported, arguments.json)?;
-    eprintln!("{}", speed(bytes, imported.height, began.elapsed()));
+    eprintln!(
+        "{}",
+        format_throughput(bytes, imported.height, started_at.elapsed())
+    );
     Ok(())
 }
 

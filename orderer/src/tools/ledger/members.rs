@@ -18,7 +18,7 @@ use protos::{BlockNumber, ChannelId, SealedBlock};
 use super::folder::Folder;
 use super::sequence::{Job, Sequence};
 use super::staging::StagedChain;
-use super::{damaged, pipeline, say};
+use super::{damaged, pipeline, print_line};
 use crate::cluster::TlsKey;
 use crate::config::{Config, General};
 use crate::multichannel::consenters::StoppedLogs;
@@ -63,7 +63,7 @@ pub(super) struct StoppedAt {
 }
 
 impl StoppedAt {
-    fn of(channel: &ChannelId, newest: &SealedBlock) -> Self {
+    fn from_block(channel: &ChannelId, newest: &SealedBlock) -> Self {
         let mut hash = hex::encode(newest.hash());
         hash.truncate(HASH_DIGITS);
         Self {
@@ -119,7 +119,7 @@ impl OwnKey {
         let enrolment = local_msp::own_certificate(general).ok();
         let listener = general.cluster_server_certificate().map(|file| {
             let chain = files::certificates(file).map_err(Failure::new)?;
-            let key = chain.first().map(|leaf| TlsKey::of_der(leaf)).transpose();
+            let key = chain.first().map(|leaf| TlsKey::from_der(leaf)).transpose();
             key.map_err(|error| Failure::new(format!("{}: {error}", file.display())))
         });
         Ok(Self {
@@ -129,12 +129,12 @@ impl OwnKey {
     }
 
     /// Finds this node in `members`.
-    pub(super) fn among<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
+    pub(super) fn find_in<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
         let is_self = |one: &&Member| match (&one.identity, &self.enrolment) {
             (Some(identity), Some(key)) => identity.has_key(key),
             (Some(_), None) => false,
             (None, _) => {
-                self.listener.is_some() && TlsKey::of_pem(&one.server_tls_cert).ok() == self.listener
+                self.listener.is_some() && TlsKey::from_pem(&one.server_tls_cert).ok() == self.listener
             }
         };
         members.iter().find(is_self)
@@ -147,7 +147,7 @@ pub(super) fn describe(
     own: Option<&OwnKey>,
     next: &mut dyn FnMut() -> Result<Option<SealedBlock>, Failure>,
 ) -> Result<(), Failure> {
-    let sequence = RefCell::new(Sequence::of(channel));
+    let sequence = RefCell::new(Sequence::for_channel(channel));
     pipeline::run(
         || Ok(next()?.map(|block| sequence.borrow_mut().take(block, None))),
         |job| refuse_faults(&job),
@@ -159,27 +159,30 @@ pub(super) fn describe(
         return Err(damaged("the input contains no blocks"));
     };
     let (height, hash) = (newest.height(), hex::encode(newest.hash()));
-    say(format!("channel {channel}: height {height}, newest hash {hash}"));
+    print_line(format!("channel {channel}: height {height}, newest hash {hash}"));
     let Some(own) = own else { return Ok(()) };
     let kind = &bundle.orderer().consensus_type.kind;
-    let (table, carried) = (consenters(None), sequence.carried());
-    let Ok(members) = table.members(bundle, carried) else {
-        say(format!(
+    let (table, metadata) = (consenters(None), sequence.consenter_metadata());
+    let Ok(members) = table.members(bundle, metadata) else {
+        print_line(format!(
             "  consensus type {kind}: this node will serve its blocks, but not order it"
         ));
         return Ok(());
     };
     let Some(members) = members else {
-        say(format!("  consensus type {kind}: this node will order it alone"));
+        print_line(format!("  consensus type {kind}: this node will order it alone"));
         return Ok(());
     };
-    match (own.among(&members), table.membership(bundle)) {
+    match (own.find_in(&members), table.membership(bundle)) {
         (Some(own), Ok(membership)) => {
-            let what = membership.describe(own, &members, carried);
-            say(format!("  this node is {what}"));
-            say(format!("  --all-stopped-at {}", StoppedAt::of(channel, newest)));
+            let what = membership.describe(own, &members, metadata);
+            print_line(format!("  this node is {what}"));
+            print_line(format!(
+                "  --all-stopped-at {}",
+                StoppedAt::from_block(channel, newest)
+            ));
         }
-        _ => say("  this node is not a consenter of the channel and will be a follower"),
+        _ => print_line("  this node is not a consenter of the channel and will be a follower"),
     }
     Ok(())
 }
@@ -222,14 +225,14 @@ impl<'a> Logs<'a> {
         let Some(bundle) = taken.sequence.bundle() else {
             return Ok(None);
         };
-        let Some(log) = self.kept.of(&bundle.orderer().consensus_type.kind) else {
+        let Some(log) = self.kept.for_type(&bundle.orderer().consensus_type.kind) else {
             return Ok(None);
         };
-        let metadata = taken.sequence.carried();
+        let metadata = taken.sequence.consenter_metadata();
         let members = consenters(None).members(bundle, metadata);
         let members = members.map_err(|reason| damaged(format!("channel {channel}: {reason}")))?;
         let members = members.unwrap_or_default();
-        let Some(own) = self.own.among(&members) else {
+        let Some(own) = self.own.find_in(&members) else {
             return Ok(None);
         };
         // A channel with only its genesis block starts its log automatically.
@@ -237,26 +240,26 @@ impl<'a> Logs<'a> {
             return Ok(None);
         }
         let newest = taken.newest.decode().map_err(damaged)?;
-        let begun = log.begin_anew(&LedgerEnd {
+        let first_index = log.reset(&LedgerEnd {
             channel,
             newest: &newest,
             metadata,
             members: &members,
             own: Some(own),
         });
-        begun.map(Some).map_err(Failure::new)
+        first_index.map(Some).map_err(Failure::new)
     }
 
     /// Whether the operator has confirmed that all members are stopped at this block.
     fn is_confirmed(&self, taken: &StagedChain<'_>) -> Result<bool, Failure> {
         let channel = &taken.channel;
-        let here = StoppedAt::of(channel, &taken.newest);
+        let stopped_at = StoppedAt::from_block(channel, &taken.newest);
         let mut confirmed = self.arguments.all_stopped_at.iter();
         match confirmed.find(|confirmed| confirmed.channel == *channel) {
-            Some(confirmed) if *confirmed == here => Ok(true),
+            Some(confirmed) if *confirmed == stopped_at => Ok(true),
             Some(confirmed) => {
                 let what = format!(
-                    "channel {channel} ends at {here}, but --all-stopped-at specifies {confirmed}; the \
+                    "channel {channel} ends at {stopped_at}, but --all-stopped-at specifies {confirmed}; the \
                      channel was not imported"
                 );
                 Err(Failure::new(what).hint(
@@ -271,7 +274,7 @@ impl<'a> Logs<'a> {
                 );
                 Err(Failure::new(what).hint(format!(
                     "if all members of the channel are stopped and are migrated together, pass \
-                     --all-stopped-at {here} on each member; if other members keep running, pass --others-run"
+                     --all-stopped-at {stopped_at} on each member; if other members keep running, pass --others-run"
                 )))
             }
             None => Ok(false),

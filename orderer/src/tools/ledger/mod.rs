@@ -20,7 +20,7 @@
 //! | `export`, `import` | the commands of these names |
 //! | `staging` | stages a chain during import |
 //! | `members` | this node among a channel's members, and the raft log it begins with |
-//! | `reference` | `import --fabric`: channels of a Fabric orderer |
+//! | `fabric` | `import --fabric`: channels of a Fabric orderer |
 //! | `accept_copy` | accepts a data folder that was moved or restored, or has lost BFT logs |
 //!
 //! Invariants: verify and export never write to the data folder. A channel is imported completely, with every block
@@ -30,6 +30,7 @@ mod accept_copy;
 mod archived;
 mod durable_reader;
 mod export;
+mod fabric;
 mod folder;
 mod import;
 mod members;
@@ -37,7 +38,6 @@ mod overlap;
 mod pipeline;
 mod problem;
 mod records;
-mod reference;
 mod sequence;
 mod staging;
 mod verify;
@@ -114,7 +114,7 @@ fn progress(bytes: u64, what: &str) -> ProgressBar {
 }
 
 /// Prints a result line. Write errors are ignored, because the exit status still reports the result.
-fn say(line: impl Display) {
+fn print_line(line: impl Display) {
     let _ = cli::output::line(line);
 }
 

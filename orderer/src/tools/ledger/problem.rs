@@ -37,7 +37,7 @@ impl Problem {
         }
     }
 
-    pub(super) fn of(self, channel: &ChannelId) -> Self {
+    pub(super) fn in_channel(self, channel: &ChannelId) -> Self {
         Self {
             channel: Some(channel.to_string()),
             ..self
@@ -63,30 +63,30 @@ impl Problem {
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut place = String::new();
+        let mut location = String::new();
         if let Some(channel) = &self.channel {
-            let _ = write!(place, "channel {channel}, "); // writing to a `String` cannot fail
+            let _ = write!(location, "channel {channel}, "); // writing to a `String` cannot fail
         }
         match (self.block, self.last_block) {
             (Some(first), Some(last)) if first != last => {
-                let _ = write!(place, "blocks {first} to {last}, ");
+                let _ = write!(location, "blocks {first} to {last}, ");
             }
             (Some(block), _) => {
-                let _ = write!(place, "block {block}, ");
+                let _ = write!(location, "block {block}, ");
             }
             _ => {}
         }
         if let Some(file) = &self.file {
-            let _ = write!(place, "{}, ", file.display());
+            let _ = write!(location, "{}, ", file.display());
         }
         if let Some(offset) = self.offset {
-            let _ = write!(place, "byte {offset}, ");
+            let _ = write!(location, "byte {offset}, ");
         }
-        let place = place.trim_end_matches(", ");
-        if place.is_empty() {
+        let location = location.trim_end_matches(", ");
+        if location.is_empty() {
             write!(f, "{}\n    next: {}", self.what, self.next)
         } else {
-            write!(f, "{place}: {}\n    next: {}", self.what, self.next)
+            write!(f, "{location}: {}\n    next: {}", self.what, self.next)
         }
     }
 }
@@ -125,7 +125,7 @@ pub(super) struct Report {
 impl Report {
     /// Number of faults.
     pub(super) fn problems(&self) -> usize {
-        let of_channels = self.channels.iter().map(|channel| channel.problems.len());
-        self.problems.len() + of_channels.sum::<usize>()
+        let channel_counts = self.channels.iter().map(|channel| channel.problems.len());
+        self.problems.len() + channel_counts.sum::<usize>()
     }
 }

@@ -52,7 +52,7 @@ impl Kind {
 }
 
 impl Fault {
-    fn of(number: BlockNumber, error: &ChainError) -> Self {
+    fn from_chain_error(number: BlockNumber, error: &ChainError) -> Self {
         use BlockVerifyError::{Metadata, Number, PreviousHash, SignatureHeader, Signatures};
         let (kind, text) = match error {
             ChainError::Block(Number { expected, found }) => {
@@ -84,17 +84,18 @@ impl Fault {
 pub(super) struct Job {
     pub(super) block: SealedBlock,
     /// The location from which the block was read, if known.
-    pub(super) place: Option<RecordLocation>,
+    pub(super) location: Option<RecordLocation>,
     pub(super) faults: Vec<Fault>,
-    taken: CheckedBlock,
+    checked: CheckedBlock,
 }
 
 impl Job {
     /// Runs the checks that need no other block.
     pub(super) fn run(&mut self) {
-        self.taken.finish();
-        let (number, errors) = (self.block.number(), self.taken.faults.drain(..));
-        self.faults.extend(errors.map(|error| Fault::of(number, &error)));
+        self.checked.finish();
+        let (number, errors) = (self.block.number(), self.checked.faults.drain(..));
+        self.faults
+            .extend(errors.map(|error| Fault::from_chain_error(number, &error)));
     }
 
     /// Returns the fault that prevents an import. Consenter metadata faults are ignored, because other nodes accept
@@ -111,8 +112,8 @@ pub(super) struct Sequence {
     newest: Option<SealedBlock>,
     consenters: ConsenterTable,
     /// The newest consenter metadata.
-    carried: ConsenterMetadata,
-    /// Set if blocks are missing since `carried` was read, so the next metadata need not follow it.
+    consenter_metadata: ConsenterMetadata,
+    /// Set if blocks are missing since `consenter_metadata` was read, so the next metadata need not follow it.
     is_after_gap: bool,
     /// Blocks whose signatures could not be checked, since the config before them is missing.
     unchecked: Option<(BlockNumber, BlockNumber)>,
@@ -120,9 +121,9 @@ pub(super) struct Sequence {
 }
 
 impl Sequence {
-    pub(super) fn of(channel: Option<ChannelId>) -> Self {
+    pub(super) fn for_channel(channel: Option<ChannelId>) -> Self {
         Self {
-            chain: ChainVerifier::of(channel),
+            chain: ChainVerifier::for_channel(channel),
             consenters: consenters(None),
             ..Self::default()
         }
@@ -143,8 +144,8 @@ impl Sequence {
     }
 
     /// The newest consenter metadata.
-    pub(super) fn carried(&self) -> &ConsenterMetadata {
-        &self.carried
+    pub(super) fn consenter_metadata(&self) -> &ConsenterMetadata {
+        &self.consenter_metadata
     }
 
     /// Number of config blocks.
@@ -164,21 +165,21 @@ impl Sequence {
         self.chain.skip();
     }
 
-    pub(super) fn take(&mut self, block: SealedBlock, place: Option<RecordLocation>) -> Job {
-        let (number, taken) = (block.number(), self.chain.take(&block));
-        self.configs += u64::from(taken.brings_config());
-        let is_unchecked = taken.block().is_some() && !taken.has_signers();
+    pub(super) fn take(&mut self, block: SealedBlock, location: Option<RecordLocation>) -> Job {
+        let (number, checked) = (block.number(), self.chain.take(&block));
+        self.configs += u64::from(checked.is_config());
+        let is_unchecked = checked.block().is_some() && !checked.has_signers();
         if is_unchecked && number != BlockNumber::GENESIS {
             let (first, _) = self.unchecked.unwrap_or((number, number));
             self.unchecked = Some((first, number));
         }
-        let faults = self.check_consenter(number, &taken);
+        let faults = self.check_consenter(number, &checked);
         self.newest = Some(block.clone());
         Job {
             block,
-            place,
+            location,
             faults,
-            taken,
+            checked,
         }
     }
 
@@ -187,19 +188,20 @@ impl Sequence {
         // Unreadable metadata is reported with the config number in it.
         let metadata = taken.block().map(block::orderer_metadata);
         let metadata = metadata.and_then(Result::ok).flatten().unwrap_or_default();
-        let carried = ConsenterMetadata(metadata.consenter_metadata);
+        let consenter_metadata = ConsenterMetadata(metadata.consenter_metadata);
         let is_certain = taken.config.is_some() || taken.has_signers();
         let Some(bundle) = self
             .chain
             .bundle()
-            .filter(|_| is_certain && !carried.0.is_empty())
+            .filter(|_| is_certain && !consenter_metadata.0.is_empty())
         else {
             return Vec::new();
         };
         let follows = !std::mem::take(&mut self.is_after_gap);
         let membership = self.consenters.membership(bundle).ok().filter(|_| follows);
-        let texts = membership.map(|rules| rules.check_block(number, &carried, &self.carried, bundle));
-        self.carried = carried;
+        let texts = membership
+            .map(|rules| rules.check_block(number, &consenter_metadata, &self.consenter_metadata, bundle));
+        self.consenter_metadata = consenter_metadata;
         let texts = texts.unwrap_or_default().into_iter();
         texts
             .map(|text| Fault {

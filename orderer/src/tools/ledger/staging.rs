@@ -9,7 +9,7 @@ use protos::{ChannelId, Height, SealedBlock};
 use serde::Serialize;
 
 use super::sequence::{Job, Sequence};
-use super::{damaged, pipeline, say};
+use super::{damaged, pipeline, print_line};
 
 /// Number of bytes written between syncs. This limit bounds memory usage.
 const SYNC_BYTES: usize = 32 << 20;
@@ -36,7 +36,7 @@ pub(super) fn take<'a>(
     channel: Option<ChannelId>,
     next: &mut dyn FnMut() -> Result<Option<SealedBlock>, Failure>,
 ) -> Result<StagedChain<'a>, Failure> {
-    let sequence = RefCell::new(Sequence::of(channel));
+    let sequence = RefCell::new(Sequence::for_channel(channel));
     let mut writing = ImportWriter::new(factory);
     pipeline::run(
         || {
@@ -157,7 +157,7 @@ pub(super) struct ImportReport {
 
 pub(super) fn print_report(imported: &ImportReport, json: bool) -> Result<(), Failure> {
     if json {
-        say(serde_json::to_string(imported).map_err(Failure::new)?);
+        print_line(serde_json::to_string(imported).map_err(Failure::new)?);
         return Ok(());
     }
     let ImportReport {
@@ -166,11 +166,11 @@ pub(super) fn print_report(imported: &ImportReport, json: bool) -> Result<(), Fa
         newest_hash,
         raft_log_begins_at,
     } = imported;
-    say(format!(
+    print_line(format!(
         "imported channel {channel}: height {height}, newest hash {newest_hash}"
     ));
     if let Some(index) = raft_log_begins_at {
-        say(format!("  the new consensus log starts at index {index}"));
+        print_line(format!("  the new consensus log starts at index {index}"));
     }
     Ok(())
 }

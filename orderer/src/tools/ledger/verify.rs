@@ -14,12 +14,12 @@ use ledger::{DamagedPart, FolderFault, InspectedRecord, Inspection};
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
 use super::durable_reader::DurableReader;
-use super::folder::{Folder, FolderArguments, names, speed};
+use super::folder::{Folder, FolderArguments, format_throughput, names};
 use super::pipeline;
 use super::problem::{ChannelReport, Problem, Report};
 use super::sequence::{Job, Sequence};
 use super::witnesses::{self, Witnesses};
-use super::{DAMAGED, progress, say};
+use super::{DAMAGED, print_line, progress};
 
 pub(super) const AFTER_HELP: &str = "\
 Verifies the checksums, numbers, hash links, data hashes and signatures of all blocks in each channel, and validates
@@ -38,7 +38,7 @@ Examples:
 Exit status: 0 no corruption; 1 invalid command line, or a folder cannot be read; 2 corruption was found (each
 problem is listed with its location and a suggested fix).";
 
-const NEXT_DAMAGE: &str = "start the node to fetch the blocks from other nodes of the channel; if no node has them, restore them from \
+const CORRUPTION_ADVICE: &str = "start the node to fetch the blocks from other nodes of the channel; if no node has them, restore them from \
      a backup (ordain backup, orderer ledger import): docs/operating/recover.md";
 const NEXT_FORGED: &str = "do not serve this chain: compare the block with another node's, then remove the channel \
                            from this node and join it again (docs/operating/recover.md)";
@@ -78,7 +78,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         }
     })?;
     if arguments.json {
-        say(serde_json::to_string(&report).map_err(Failure::new)?);
+        print_line(serde_json::to_string(&report).map_err(Failure::new)?);
     } else {
         print_rest(&report);
     }
@@ -131,12 +131,12 @@ fn print_channel(checked: &ChannelReport) {
     } else {
         "DAMAGED"
     };
-    say(format!(
+    print_line(format!(
         "{:<24} {sound:<8} height {}, {} config blocks, {}",
         checked.channel,
         checked.height,
         checked.config_blocks,
-        speed(
+        format_throughput(
             checked.bytes,
             checked.blocks,
             Duration::from_secs_f64(checked.seconds)
@@ -145,26 +145,29 @@ fn print_channel(checked: &ChannelReport) {
     checked
         .problems
         .iter()
-        .for_each(|problem| say(format!("  {problem}")));
+        .for_each(|problem| print_line(format!("  {problem}")));
     checked
         .notes
         .iter()
-        .for_each(|note| say(format!("  note: {note}")));
+        .for_each(|note| print_line(format!("  note: {note}")));
 }
 
 fn print_rest(report: &Report) {
     if report.in_use {
-        say(format!(
+        print_line(format!(
             "note: a node is running on {}; its durable blocks were checked, but its index and raft log were skipped",
             report.location.display()
         ));
     }
-    report.problems.iter().for_each(say);
-    report.notes.iter().for_each(|note| say(format!("note: {note}")));
+    report.problems.iter().for_each(print_line);
+    report
+        .notes
+        .iter()
+        .for_each(|note| print_line(format!("note: {note}")));
     match report.problems() {
-        0 => say("no problems found"),
-        1 => say("1 problem"),
-        count => say(format!("{count} problems")),
+        0 => print_line("no problems found"),
+        1 => print_line("1 problem"),
+        count => print_line(format!("{count} problems")),
     }
 }
 
@@ -174,7 +177,7 @@ fn check_channel(
     witnesses: &Witnesses,
     in_use: bool,
 ) -> Result<ChannelReport, Failure> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let chain = folder.chain(channel)?;
     let mut report = match Inspection::open(Arc::clone(&chain)) {
         Ok(inspection) => Check::new(channel, witnesses, inspection, in_use)?.run(&*chain)?,
@@ -186,11 +189,11 @@ fn check_channel(
         }
         Err(fault) => ChannelReport {
             channel: channel.to_string(),
-            problems: vec![Problem::new("folder", fault, NEXT_FOREIGN).of(channel)],
+            problems: vec![Problem::new("folder", fault, NEXT_FOREIGN).in_channel(channel)],
             ..ChannelReport::default()
         },
     };
-    report.seconds = began.elapsed().as_secs_f64();
+    report.seconds = started_at.elapsed().as_secs_f64();
     Ok(report)
 }
 
@@ -207,7 +210,7 @@ struct Check<'a> {
     /// Faults in the newest file, until it is known whether those blocks were durable.
     in_newest_file: Vec<DamagedPart>,
     /// The first missing block before the end.
-    hole: Option<BlockNumber>,
+    first_missing: Option<BlockNumber>,
     /// Number of blocks whose position differs from the index, and the first such block.
     misplaced: (u64, Option<BlockNumber>),
     bar: ProgressBar,
@@ -236,9 +239,9 @@ impl<'a> Check<'a> {
                 bytes,
                 ..ChannelReport::default()
             },
-            sequence: Sequence::of(Some(channel.clone())),
+            sequence: Sequence::for_channel(Some(channel.clone())),
             in_newest_file: Vec::new(),
-            hole: None,
+            first_missing: None,
             misplaced: (0, None),
             bar: progress(bytes, channel.as_str()),
         })
@@ -274,21 +277,18 @@ impl<'a> Check<'a> {
         loop {
             match self.reading.next().map_err(Failure::new)? {
                 None => return Ok(None),
-                Some(InspectedRecord::Block {
-                    block,
-                    location: place,
-                }) => {
-                    self.bar.inc(place.len);
+                Some(InspectedRecord::Block { block, location }) => {
+                    self.bar.inc(location.len);
                     self.report.blocks += 1;
-                    return Ok(Some(self.sequence.take(block, Some(place))));
+                    return Ok(Some(self.sequence.take(block, Some(location))));
                 }
                 Some(InspectedRecord::Missing { file, from, to }) => {
-                    self.hole.get_or_insert(from);
+                    self.first_missing.get_or_insert(from);
                     self.sequence.skip();
                     let what = format!("{} blocks are missing before this file", to.0 - from.0);
                     let last = BlockNumber(to.0.saturating_sub(1));
                     self.add(
-                        Problem::new("missing-blocks", what, NEXT_DAMAGE)
+                        Problem::new("missing-blocks", what, CORRUPTION_ADVICE)
                             .at(file, None)
                             .blocks(from, last),
                     );
@@ -329,19 +329,19 @@ impl<'a> Check<'a> {
     }
 
     fn add(&mut self, problem: Problem) {
-        self.report.problems.push(problem.of(self.channel));
+        self.report.problems.push(problem.in_channel(self.channel));
     }
 
     fn damaged(&mut self, part: &DamagedPart) {
-        let damage = &part.damage;
-        self.hole.get_or_insert(damage.block);
+        let corruption = &part.corruption;
+        self.first_missing.get_or_insert(corruption.block);
         let last = part
-            .goes_on_with
-            .map_or(damage.block.0, |next| next.0.saturating_sub(1));
-        let what = format!("{}: {} bytes cannot be read", damage.fault, part.bytes);
-        let problem = Problem::new("record", what, NEXT_DAMAGE)
-            .at(damage.file.clone(), Some(damage.offset))
-            .blocks(damage.block, BlockNumber(last.max(damage.block.0)));
+            .resumes_at
+            .map_or(corruption.block.0, |next| next.0.saturating_sub(1));
+        let what = format!("{}: {} bytes cannot be read", corruption.fault, part.bytes);
+        let problem = Problem::new("record", what, CORRUPTION_ADVICE)
+            .at(corruption.file.clone(), Some(corruption.offset))
+            .blocks(corruption.block, BlockNumber(last.max(corruption.block.0)));
         self.add(problem);
     }
 
@@ -350,15 +350,15 @@ impl<'a> Check<'a> {
         let number = job.block.number();
         for fault in job.faults {
             let mut problem = Problem::new(fault.kind.name(), fault.text, NEXT_FORGED).blocks(number, number);
-            if let Some(place) = &job.place {
-                problem = problem.at(self.reading.file(place), Some(place.offset));
+            if let Some(location) = &job.location {
+                problem = problem.at(self.reading.file(location), Some(location.offset));
             }
             self.add(problem);
         }
-        if job
-            .place
-            .is_some_and(|place| self.witnesses.is_elsewhere(self.channel, number, &place))
-        {
+        if job.location.is_some_and(|location| {
+            self.witnesses
+                .is_indexed_elsewhere(self.channel, number, &location)
+        }) {
             self.misplaced.0 += 1;
             self.misplaced.1.get_or_insert(number);
         }
@@ -368,13 +368,16 @@ impl<'a> Check<'a> {
     fn classify_newest_file(&mut self) {
         let parts = std::mem::take(&mut self.in_newest_file);
         let vouched = self.reading.vouched().max(self.witnesses.indexed(self.channel));
-        if let Some(first) = parts.first().filter(|first| first.damage.block.0 >= vouched.0) {
-            self.hole.get_or_insert(first.damage.block);
+        if let Some(first) = parts
+            .first()
+            .filter(|first| first.corruption.block.0 >= vouched.0)
+        {
+            self.first_missing.get_or_insert(first.corruption.block);
             if !self.in_use {
                 self.report.notes.push(format!(
                     "{} ends with an incomplete write at byte {}, which will be removed at the next startup",
-                    first.damage.file.display(),
-                    first.damage.offset
+                    first.corruption.file.display(),
+                    first.corruption.offset
                 ));
             }
         } else {
@@ -382,7 +385,7 @@ impl<'a> Check<'a> {
                 self.damaged(part);
             }
         }
-        self.report.height = match (self.hole, self.sequence.newest()) {
+        self.report.height = match (self.first_missing, self.sequence.newest()) {
             (Some(hole), _) => hole.0,
             (None, Some(newest)) => newest.height().0,
             (None, None) => 0,
@@ -392,11 +395,13 @@ impl<'a> Check<'a> {
     fn compare_with_index(&mut self) {
         let indexed = self.witnesses.indexed(self.channel);
         let end = self.sequence.newest().map_or(Height::EMPTY, SealedBlock::height);
-        if indexed > end && self.hole.is_none() {
+        if indexed > end && self.first_missing.is_none() {
             let what = format!("the index records {indexed} durable blocks, but the files end after {end}");
             let last = BlockNumber(indexed.0.saturating_sub(1));
-            self.hole = Some(BlockNumber(end.0));
-            self.add(Problem::new("missing-blocks", what, NEXT_DAMAGE).blocks(BlockNumber(end.0), last));
+            self.first_missing = Some(BlockNumber(end.0));
+            self.add(
+                Problem::new("missing-blocks", what, CORRUPTION_ADVICE).blocks(BlockNumber(end.0), last),
+            );
         }
         if let (count, Some(first)) = self.misplaced {
             let what = format!("the index has wrong positions for {count} blocks");
@@ -409,10 +414,10 @@ impl<'a> Check<'a> {
         let (Some(newest), Some(bundle)) = (self.sequence.newest(), self.sequence.bundle()) else {
             return;
         };
-        if self.in_use || self.hole.is_some() || !self.report.problems.is_empty() {
+        if self.in_use || self.first_missing.is_some() || !self.report.problems.is_empty() {
             return;
         }
-        let metadata = self.sequence.carried();
+        let metadata = self.sequence.consenter_metadata();
         match self.witnesses.check_log(self.channel, newest, bundle, metadata) {
             LogCheck::Good => {}
             LogCheck::Note(note) => self.report.notes.push(note),

@@ -92,15 +92,15 @@ impl Witnesses {
     }
 
     /// Returns true if the index records a different position for the block.
-    pub(super) fn is_elsewhere(
+    pub(super) fn is_indexed_elsewhere(
         &self,
         channel: &ChannelId,
         number: BlockNumber,
-        place: &RecordLocation,
+        location: &RecordLocation,
     ) -> bool {
         let known = self.index.as_ref().map(|index| index.nearest(channel, number));
         known.is_some_and(|known| match known {
-            Ok(known) => known.is_some_and(|(nearest, known)| nearest == number && known != *place),
+            Ok(known) => known.is_some_and(|(nearest, known)| nearest == number && known != *location),
             Err(_) => true,
         })
     }
@@ -114,16 +114,16 @@ impl Witnesses {
         metadata: &ConsenterMetadata,
     ) -> LogCheck {
         let members = consenters(None).members(bundle, metadata).ok().flatten();
-        let log = self.logs.of(&bundle.orderer().consensus_type.kind);
+        let log = self.logs.for_type(&bundle.orderer().consensus_type.kind);
         let (Some(members), Some(log), Ok(newest)) = (members, log, newest.decode()) else {
             return LogCheck::Good; // an undecodable block is reported with the other block problems
         };
-        log.judge(&LedgerEnd {
+        log.check(&LedgerEnd {
             channel,
             newest: &newest,
             metadata,
             members: &members,
-            own: self.own.as_ref().and_then(|own| own.among(&members)),
+            own: self.own.as_ref().and_then(|own| own.find_in(&members)),
         })
     }
 }
@@ -137,7 +137,7 @@ fn open_index(location: &Path, copies: &Path, report: &mut Report) -> Result<Opt
         return Ok(None);
     }
     copy(&from, &to)?;
-    match SledIndex::open_beside(&to, location.join(OLDER_INDEX)) {
+    match SledIndex::open_with_legacy_path(&to, location.join(OLDER_INDEX)) {
         Ok(index) => Ok(Some(index)),
         Err(error @ ledger::index::IndexError::Outdated) => {
             let note = format!("{error}; the index will be rebuilt from the blocks at the next startup");
@@ -190,13 +190,13 @@ pub(super) fn markers(folder: &Folder, report: &mut Report) -> Result<(), Failur
     for name in folder.entries(JOINS)? {
         check_join_file(folder.location.join(JOINS).join(&name), &name, report);
     }
-    let (unfinished, strangers) = folder.strangers()?;
+    let (unfinished, foreign) = folder.non_channel_entries()?;
     for name in unfinished {
         report.notes.push(format!(
             "chains/{name} is an incomplete import: import the channel again, or delete the folder"
         ));
     }
-    for name in strangers {
+    for name in foreign {
         report
             .notes
             .push(format!("skipped chains/{name}: not a valid channel name"));

@@ -58,8 +58,8 @@ where
             stream,
             pings: Pings::new(client_limits.ping_interval_min),
             client_limits,
-            incoming: Frames::of_client(),
-            outgoing: Frames::of_server(),
+            incoming: Frames::for_client(),
+            outgoing: Frames::for_server(),
             closing: Closing::NotStarted,
             is_shut: false,
             writer: None,
@@ -111,7 +111,7 @@ where
             return;
         }
         self.client_limits.slow.inc();
-        if self.incoming.has_begun() {
+        if self.incoming.has_started() {
             let time = self.client_limits.header_time;
             self.start_closing(&format!("timed out after {time:?} waiting for request headers"));
         } else {
@@ -168,7 +168,7 @@ where
     }
 
     /// Returns how many of `len` bytes may be written now.
-    fn poll_room(&mut self, context: &Context<'_>, len: usize) -> Poll<io::Result<usize>> {
+    fn poll_capacity(&mut self, context: &Context<'_>, len: usize) -> Poll<io::Result<usize>> {
         match self.closing {
             Closing::NotStarted => Poll::Ready(Ok(len)),
             Closing::SendingGoAway { .. } if self.outgoing.rest() > 0 => {
@@ -220,8 +220,8 @@ where
 {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let room = ready!(this.poll_room(context, bytes.len()))?;
-        let count = ready!(Pin::new(&mut this.stream).poll_write(context, &bytes[..room]))?;
+        let capacity = ready!(this.poll_capacity(context, bytes.len()))?;
+        let count = ready!(Pin::new(&mut this.stream).poll_write(context, &bytes[..capacity]))?;
         this.sent(&bytes[..count]);
         Poll::Ready(Ok(count))
     }
@@ -301,17 +301,17 @@ mod tests {
         let client = tokio::spawn(async move {
             let (mut incoming, mut outgoing) = TcpStream::connect(address).await.unwrap().into_split();
             let sending = tokio::spawn(async move { outgoing.write_all(&vec![0; FLOOD_BYTES]).await });
-            let mut answer = Vec::new();
-            incoming.read_to_end(&mut answer).await.unwrap();
-            (answer, sending.await.unwrap())
+            let mut response = Vec::new();
+            incoming.read_to_end(&mut response).await.unwrap();
+            (response, sending.await.unwrap())
         });
         let (stream, _) = listener.accept().await.unwrap();
         let mut guarded = LimitedConnection::new(stream, limits());
         guarded.write_all(b"the last answer").await.unwrap();
         guarded.shutdown().await.unwrap();
         drop(guarded);
-        let (answer, sent) = client.await.unwrap();
-        assert_eq!(answer, b"the last answer");
+        let (response, sent) = client.await.unwrap();
+        assert_eq!(response, b"the last answer");
         sent.unwrap();
     }
 }

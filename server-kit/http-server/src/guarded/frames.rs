@@ -22,7 +22,7 @@ pub enum Frame {
 #[derive(Debug)]
 pub struct Frames {
     state: State,
-    has_begun: bool,
+    has_started: bool,
     /// A HEADERS frame arrived without `END_HEADERS`.
     is_head_open: bool,
 }
@@ -41,20 +41,20 @@ const BETWEEN: State = State::Head {
 
 impl Frames {
     /// Expects the preface first.
-    pub fn of_client() -> Self {
+    pub fn for_client() -> Self {
         Self {
             state: State::Preface {
                 missing: PREFACE.len(),
             },
-            has_begun: false,
+            has_started: false,
             is_head_open: false,
         }
     }
 
-    pub fn of_server() -> Self {
+    pub fn for_server() -> Self {
         Self {
             state: BETWEEN,
-            has_begun: true,
+            has_started: true,
             is_head_open: false,
         }
     }
@@ -105,7 +105,7 @@ impl Frames {
         if is_head {
             self.is_head_open = flags & END_HEADERS == 0;
         }
-        self.has_begun = true;
+        self.has_started = true;
         self.state = match missing {
             0 => BETWEEN,
             missing => State::Payload { missing, is_head },
@@ -121,12 +121,12 @@ impl Frames {
             State::Head { have, .. } => have > 0,
             State::Payload { is_head, .. } => is_head,
         };
-        within || self.is_head_open || !self.has_begun
+        within || self.is_head_open || !self.has_started
     }
 
     /// Whether the first frame has begun.
-    pub fn has_begun(&self) -> bool {
-        self.has_begun
+    pub fn has_started(&self) -> bool {
+        self.has_started
     }
 
     /// Returns a lower bound on the remaining bytes of the current frame; 0 between frames.
@@ -187,7 +187,7 @@ mod tests {
     fn frames_are_parsed_across_any_chunk_boundaries() {
         let (bytes, expected) = session();
         for size in [1, 2, 8, 9, 10, 31, 1000] {
-            let (mut frames, mut found) = (Frames::of_client(), Vec::new());
+            let (mut frames, mut found) = (Frames::for_client(), Vec::new());
             for piece in bytes.chunks(size) {
                 frames.feed(piece, |frame| found.push(frame));
             }
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn only_preface_and_headers_count_as_incomplete() {
-        let mut frames = Frames::of_client();
+        let mut frames = Frames::for_client();
         let mut owing = Vec::new();
         for (name, bytes) in [
             ("half a preface", &PREFACE[..12]),
@@ -222,19 +222,19 @@ mod tests {
 
     #[test]
     fn remaining_frame_bytes_are_exact() {
-        let mut frames = Frames::of_server();
+        let mut frames = Frames::for_server();
         let bytes = frame(0x0, 0, 6);
-        let mut rests = Vec::new();
+        let mut remainders = Vec::new();
         for byte in &bytes {
             frames.feed(std::slice::from_ref(byte), |_| {});
-            rests.push(frames.rest());
+            remainders.push(frames.rest());
         }
-        assert_eq!(rests, [8, 7, 6, 5, 4, 3, 2, 1, 6, 5, 4, 3, 2, 1, 0]);
+        assert_eq!(remainders, [8, 7, 6, 5, 4, 3, 2, 1, 6, 5, 4, 3, 2, 1, 0]);
     }
 
     #[test]
     fn goaway_is_a_single_frame() {
-        let (bytes, mut frames) = (go_away("too_many_pings"), Frames::of_server());
+        let (bytes, mut frames) = (go_away("too_many_pings"), Frames::for_server());
         let mut found = Vec::new();
         frames.feed(&bytes, |frame| found.push(frame));
         assert_eq!((found, frames.rest()), (vec![Frame::Other], 0));

@@ -77,8 +77,8 @@ async fn stream_with_capacity(client: &SendRequest<Bytes>, path: &str, bytes: u3
 #[tokio::test]
 async fn only_the_widened_connection_gets_large_windows() {
     let address = server(LONG).await;
-    let (stranger, member) = (client(address).await, client(address).await);
-    let narrow = stream_with_capacity(&stranger, "/other", INITIAL.stream).await;
+    let (outsider, member) = (client(address).await, client(address).await);
+    let narrow = stream_with_capacity(&outsider, "/other", INITIAL.stream).await;
     let first = stream_with_capacity(&member, "/member", WIDE.stream).await;
     let later = stream_with_capacity(&member, "/other", WIDE.stream).await;
     let capacities = [&narrow, &first, &later].map(SendStream::capacity);

@@ -40,8 +40,8 @@ struct Component {
 /// Records when the runtime last ran a task.
 #[derive(Debug)]
 struct Heartbeat {
-    began: Instant,
-    /// Milliseconds after `began`.
+    started_at: Instant,
+    /// Milliseconds after `started_at`.
     last_beat: AtomicU64,
 }
 
@@ -49,7 +49,7 @@ impl Health {
     /// Monitors the current runtime.
     pub(super) fn watch_runtime() -> Self {
         let heartbeat = Arc::new(Heartbeat {
-            began: Instant::now(),
+            started_at: Instant::now(),
             last_beat: AtomicU64::new(0),
         });
         // The task exits with the runtime, or when the monitor is dropped.
@@ -88,14 +88,16 @@ impl Health {
 
 impl Heartbeat {
     fn beat(&self, now: Instant) {
-        let since = now.saturating_duration_since(self.began).as_millis();
+        let since = now.saturating_duration_since(self.started_at).as_millis();
         let since = u64::try_from(since).unwrap_or(u64::MAX);
         self.last_beat.store(since, Ordering::Relaxed);
     }
 
     fn silence(&self, now: Instant) -> Option<FailedCheck> {
         let last = Duration::from_millis(self.last_beat.load(Ordering::Relaxed));
-        let silent = now.saturating_duration_since(self.began).saturating_sub(last);
+        let silent = now
+            .saturating_duration_since(self.started_at)
+            .saturating_sub(last);
         (silent > SILENCE_MAX).then(|| FailedCheck {
             component: "runtime".to_owned(),
             reason: format!("no task has been scheduled for {} s", silent.as_secs()),

@@ -104,7 +104,7 @@ pub struct ListenerOptions {
     pub listen: Listen,
     /// If `None`, the listener uses plaintext without authentication.
     pub tls: Option<ServerTls>,
-    pub handshake_time_max: Duration,
+    pub handshake_timeout: Duration,
     pub limits: Limits,
 }
 
@@ -179,7 +179,7 @@ impl Operations {
         program: Arc<dyn Program>,
         loggers: Arc<dyn Loggers>,
     ) -> Result<Self, StartError> {
-        let acceptor = Acceptor::for_http(options.tls.as_ref(), options.handshake_time_max)
+        let acceptor = Acceptor::for_http(options.tls.as_ref(), options.handshake_timeout)
             .map_err(|error| StartError::Tls(Box::new(error)))?;
         let shared = Arc::new(Shared {
             is_tls: acceptor.is_tls(),
@@ -288,6 +288,6 @@ async fn serve(
 }
 
 async fn open(options: &ListenerOptions, acceptor: Acceptor) -> std::io::Result<Incoming> {
-    let bounds = Bounds::of(&options.limits, Counter::default());
+    let bounds = Bounds::from_limits(&options.limits, Counter::default());
     Incoming::bounded(bind(&options.listen).await?, acceptor, bounds)
 }

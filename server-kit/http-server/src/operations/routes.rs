@@ -110,7 +110,7 @@ async fn set_logspec(shared: &Shared, request: Request) -> Response {
             ));
         }
     };
-    let set = spec_of(&body).and_then(|spec| shared.loggers.set_spec(&spec));
+    let set = parse_spec(&body).and_then(|spec| shared.loggers.set_spec(&spec));
     match set {
         Ok(()) => {
             let spec = shared.loggers.spec();
@@ -123,7 +123,7 @@ async fn set_logspec(shared: &Shared, request: Request) -> Response {
 
 /// Parses the spec in a request body as Fabric does: the key is case-insensitive, a missing key means an empty spec,
 /// and other keys are ignored.
-fn spec_of(body: &Bytes) -> Result<String, String> {
+fn parse_spec(body: &Bytes) -> Result<String, String> {
     if body.is_empty() {
         return Err("EOF".to_owned());
     }

@@ -31,8 +31,8 @@ pub fn watch(mut files: Vec<PathBuf>, interval: Duration, reload: impl Fn() + Se
     Task::permanent("TLS reload").spawn(async move {
         loop {
             tokio::time::sleep(interval).await;
-            let looked_at = files.clone();
-            let Ok(now) = tokio::task::spawn_blocking(move || stamps(&looked_at)).await else {
+            let watched = files.clone();
+            let Ok(now) = tokio::task::spawn_blocking(move || stamps(&watched)).await else {
                 return; // a panic, or the runtime is shutting down
             };
             let to_read = changes.settled(now);

@@ -27,7 +27,7 @@ use super::roots::{self, Roots};
 pub struct Acceptor {
     /// `None` for plaintext.
     tls: Option<Arc<Tls>>,
-    handshake_time_max: Duration,
+    handshake_timeout: Duration,
 }
 
 struct Tls {
@@ -39,7 +39,7 @@ struct Tls {
     /// The CAs for client certificates. This lock also serializes configuration changes.
     roots: Mutex<Roots>,
     /// The part shared by all configurations.
-    beginning: ConfigBuilder<ServerConfig, WantsVerifier>,
+    base_config: ConfigBuilder<ServerConfig, WantsVerifier>,
     /// The configuration for new connections.
     current: ArcSwap<ServerConfig>,
 }
@@ -56,33 +56,33 @@ pub enum HandshakeError {
 impl Acceptor {
     /// Creates an acceptor for a gRPC listener, which verifies client certificates if they are required and otherwise
     /// accepts any. Uses plaintext without `tls`.
-    pub fn for_grpc(tls: Option<&ServerTls>, handshake_time_max: Duration) -> Result<Self, TlsError> {
-        let pair = tls.map(OwnPair::of_listener).transpose()?;
-        Self::for_grpc_showing(tls.zip(pair.map(Arc::new)), handshake_time_max)
+    pub fn for_grpc(tls: Option<&ServerTls>, handshake_timeout: Duration) -> Result<Self, TlsError> {
+        let pair = tls.map(OwnPair::for_listener).transpose()?;
+        Self::for_grpc_showing(tls.zip(pair.map(Arc::new)), handshake_timeout)
     }
 
     /// Like [`for_grpc`](Self::for_grpc), with a certificate that may be shared with other users.
     pub fn for_grpc_showing(
         tls: Option<(&ServerTls, Arc<OwnPair>)>,
-        handshake_time_max: Duration,
+        handshake_timeout: Duration,
     ) -> Result<Self, TlsError> {
         let unverified = ClientCertificates::Unverified;
-        Self::new(tls, unverified, b"h2", handshake_time_max)
+        Self::new(tls, unverified, b"h2", handshake_timeout)
     }
 
     /// Creates an acceptor for an HTTP listener (admin, operations), which verifies client certificates. They are
     /// optional unless required by the settings. Uses plaintext without `tls`.
-    pub fn for_http(tls: Option<&ServerTls>, handshake_time_max: Duration) -> Result<Self, TlsError> {
+    pub fn for_http(tls: Option<&ServerTls>, handshake_timeout: Duration) -> Result<Self, TlsError> {
         if tls.is_some_and(|tls| tls.client_auth_required && tls.client_root_cas.is_empty()) {
             return Err(TlsError::NoClientRoots);
         }
-        let pair = tls.map(OwnPair::of_listener).transpose()?;
+        let pair = tls.map(OwnPair::for_listener).transpose()?;
         let if_shown = ClientCertificates::VerifiedIfShown;
         Self::new(
             tls.zip(pair.map(Arc::new)),
             if_shown,
             b"http/1.1",
-            handshake_time_max,
+            handshake_timeout,
         )
     }
 
@@ -90,7 +90,7 @@ impl Acceptor {
         tls: Option<(&ServerTls, Arc<OwnPair>)>,
         not_required: ClientCertificates,
         protocol: &'static [u8],
-        handshake_time_max: Duration,
+        handshake_timeout: Duration,
     ) -> Result<Self, TlsError> {
         let tls = tls.map(|(settings, pair)| {
             let clients = if settings.client_auth_required {
@@ -102,7 +102,7 @@ impl Acceptor {
         });
         Ok(Self {
             tls: tls.transpose()?,
-            handshake_time_max,
+            handshake_timeout,
         })
     }
 
@@ -120,7 +120,7 @@ impl Acceptor {
     pub fn set_channel_roots(&self, roots: Vec<CertificateDer<'static>>) {
         if let Some(tls) = &self.tls {
             let mut held = tls.roots.lock();
-            held.of_channels = roots;
+            held.from_channels = roots;
             tls.verify_against(&held);
         }
     }
@@ -131,7 +131,7 @@ impl Acceptor {
 
     /// Returns the expiry time of the certificate for new connections, or `None` without TLS.
     pub fn certificate_end(&self) -> Option<SystemTime> {
-        end_of(&self.tls.as_ref()?.pair.certificate())
+        certificate_expiry(&self.tls.as_ref()?.pair.certificate())
     }
 
     pub async fn accept(&self, stream: TcpStream) -> Result<Connection, HandshakeError> {
@@ -139,10 +139,10 @@ impl Acceptor {
             return Connection::plain(stream).map_err(HandshakeError::Failed);
         };
         let handshake = TlsAcceptor::from(tls.current.load_full()).accept(stream);
-        match tokio::time::timeout(self.handshake_time_max, handshake).await {
+        match tokio::time::timeout(self.handshake_timeout, handshake).await {
             Ok(Ok(stream)) => Connection::tls(stream).map_err(HandshakeError::Failed),
             Ok(Err(error)) => Err(HandshakeError::Failed(error)),
-            Err(_) => Err(HandshakeError::TooSlow(self.handshake_time_max)),
+            Err(_) => Err(HandshakeError::TooSlow(self.handshake_timeout)),
         }
     }
 }
@@ -165,18 +165,23 @@ impl Tls {
     ) -> Result<Self, TlsError> {
         let provider = ordain_tls::provider();
         let clock = Arc::new(ShiftedClock(settings.handshake_time_shift));
-        let beginning = ServerConfig::builder_with_details(provider, clock)
+        let base_config = ServerConfig::builder_with_details(provider, clock)
             .with_safe_default_protocol_versions()
             .map_err(TlsError::Library)?;
-        let roots = Roots::of_files(&settings.client_root_cas)?;
-        let first = config(beginning.clone(), &pair, Verifier::new(clients, &roots), protocol);
+        let roots = Roots::from_files(&settings.client_root_cas)?;
+        let first = config(
+            base_config.clone(),
+            &pair,
+            Verifier::new(clients, &roots),
+            protocol,
+        );
         Ok(Self {
             settings,
             clients,
             protocol,
             pair,
             roots: Mutex::new(roots),
-            beginning,
+            base_config,
             current: ArcSwap::from_pointee(first),
         })
     }
@@ -185,26 +190,26 @@ impl Tls {
         let mut held = self.roots.lock();
         let of_files = roots::read(&self.settings.client_root_cas)?;
         self.pair.renew()?;
-        held.of_files = of_files;
+        held.from_settings = of_files;
         self.verify_against(&held);
         Ok(())
     }
 
     fn verify_against(&self, roots: &Roots) {
         let verifier = Verifier::new(self.clients, roots);
-        let next = config(self.beginning.clone(), &self.pair, verifier, self.protocol);
+        let next = config(self.base_config.clone(), &self.pair, verifier, self.protocol);
         self.current.store(Arc::new(next));
     }
 }
 
 /// An expired certificate is still served, because clients with a time shift accept it.
 fn config(
-    beginning: ConfigBuilder<ServerConfig, WantsVerifier>,
+    base_config: ConfigBuilder<ServerConfig, WantsVerifier>,
     pair: &Arc<OwnPair>,
     verifier: Verifier,
     protocol: &'static [u8],
 ) -> ServerConfig {
-    let mut config = beginning
+    let mut config = base_config
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::clone(pair) as _);
     config.alpn_protocols = vec![protocol.to_vec()];
@@ -214,7 +219,7 @@ fn config(
 }
 
 /// The expiry of a certificate in DER.
-pub fn end_of(certificate: &[u8]) -> Option<SystemTime> {
+pub fn certificate_expiry(certificate: &[u8]) -> Option<SystemTime> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let seconds = u64::try_from(certificate.validity().not_after.timestamp()).ok()?;
     SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))

@@ -52,8 +52,8 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if let Some(authorities) = &self.authorities {
-            authorities.check_client(end_entity, intermediates, now)?;
+        if let Some(cas) = &self.authorities {
+            cas.check_client(end_entity, intermediates, now)?;
         }
         Ok(ClientCertVerified::assertion())
     }

@@ -29,7 +29,7 @@ const READY_MAX: usize = 64;
 const BACKLOG: i32 = 1024;
 
 /// Delay after an accept fails for lack of resources, such as file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// How long the OS may keep the ports of a process that was killed just before this one started.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -51,7 +51,7 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    pub fn of(limits: &Limits, refused: Counter) -> Self {
+    pub fn from_limits(limits: &Limits, refused: Counter) -> Self {
         Self {
             connections: limits.connections,
             handshakes: limits.handshakes,
@@ -183,7 +183,7 @@ async fn accept_all(
             Ok((stream, _)) => {
                 if let Some(slot) = slots.take() {
                     let slot = (slot, permit);
-                    tokio::spawn(shake_hands(
+                    tokio::spawn(handshake(
                         stream,
                         acceptor.clone(),
                         ready.clone(),
@@ -198,7 +198,7 @@ async fn accept_all(
                     let more = suppressed_note(suppressed);
                     tracing::warn!("cannot accept connections: {error}{more}");
                 }
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
@@ -243,12 +243,12 @@ fn is_about_one_connection(error: &io::Error) -> bool {
 /// Performs the handshake. Repeated failures are rate-limited in the log, because clients with a wrong certificate
 /// retry indefinitely. Holds both permits until the connection is handed over, so that queued connections count against
 /// the limits.
-async fn shake_hands(
+async fn handshake(
     stream: TcpStream,
     acceptor: Acceptor,
     ready: mpsc::Sender<Connection>,
     log_limiter: Arc<ClientErrorLimiter>,
-    (slot, _shaking): (ConnectionSlot, OwnedSemaphorePermit),
+    (slot, _handshake_permit): (ConnectionSlot, OwnedSemaphorePermit),
 ) {
     let remote = remote_addr(&stream).ok();
     let (host, remote) = match remote {

@@ -44,7 +44,7 @@ impl OwnPair {
     }
 
     /// Loads a listener's pair, whose key may change on reload.
-    pub fn of_listener(tls: &ServerTls) -> Result<Self, TlsError> {
+    pub fn for_listener(tls: &ServerTls) -> Result<Self, TlsError> {
         Self::read(tls.pair(), None)
     }
 
@@ -80,7 +80,7 @@ impl OwnPair {
             return Ok(None);
         }
         let found = certified(&self.files)?;
-        Ok((!self.has_key_of(&found)).then(|| Arc::new(found)))
+        Ok((!self.has_same_key(&found)).then(|| Arc::new(found)))
     }
 
     /// Uses a [pending](Self::pending) pair for new connections.
@@ -90,7 +90,7 @@ impl OwnPair {
         *waiting = None;
     }
 
-    fn has_key_of(&self, other: &CertifiedKey) -> bool {
+    fn has_same_key(&self, other: &CertifiedKey) -> bool {
         other.key.public_key() == self.shown.load().key.public_key()
     }
 
@@ -100,7 +100,7 @@ impl OwnPair {
     pub fn renew(&self) -> Result<(), TlsError> {
         let found = certified(&self.files)?;
         let mut waiting = self.waiting.lock();
-        let Some(reason) = self.known_by_key.filter(|_| !self.has_key_of(&found)) else {
+        let Some(reason) = self.known_by_key.filter(|_| !self.has_same_key(&found)) else {
             *waiting = None;
             self.shown.store(Arc::new(found));
             return Ok(());
@@ -126,7 +126,7 @@ impl ResolvesServerCert for OwnPair {
 fn certified(files: &CertificatePair) -> Result<CertifiedKey, TlsError> {
     let chain = files::certificates(&files.certificate)?;
     let key = files::private_key(&files.private_key)?;
-    if chain.first().is_some_and(is_of_older_version) {
+    if chain.first().is_some_and(is_older_version) {
         return Err(TlsError::Broken {
             file: files.certificate.clone(),
             what: OLDER_VERSION.to_owned(),
@@ -140,7 +140,7 @@ fn certified(files: &CertificatePair) -> Result<CertifiedKey, TlsError> {
     })
 }
 
-fn is_of_older_version(certificate: &CertificateDer<'_>) -> bool {
+fn is_older_version(certificate: &CertificateDer<'_>) -> bool {
     X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| parsed.version() != X509Version::V3)
 }
 
@@ -152,13 +152,13 @@ mod tests {
 
     #[test]
     fn new_key_needs_restart_only_if_it_identifies_node() {
-        let authority = Authority::new("ca");
-        let (first, second) = (authority.issue("first"), authority.issue("second"));
-        let renewed = authority.renew("renewed", &first);
+        let ca = Authority::new("ca");
+        let (first, second) = (ca.issue("first"), ca.issue("second"));
+        let renewed = ca.renew("renewed", &first);
         let files = Files::new(&first);
         let settings = files.settings(false, &[]);
         let known = OwnPair::known_by_key(settings.pair(), "others know it").unwrap();
-        let other = OwnPair::of_listener(&settings).unwrap();
+        let other = OwnPair::for_listener(&settings).unwrap();
         for (found, shown, waits) in [
             (&second, &first, true),
             (&renewed, &renewed, false),
@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn version_1_certificate_is_rejected_with_explanation() {
         let files = Files::new(&Authority::new("ca").issue_version_1("server"));
-        let refused = OwnPair::of_listener(&files.settings(false, &[])).unwrap_err();
+        let refused = OwnPair::for_listener(&files.settings(false, &[])).unwrap_err();
         let message = refused.to_string();
         for part in [
             "server.crt: the certificate is X.509 version 1",

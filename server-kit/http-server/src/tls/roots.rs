@@ -13,21 +13,21 @@ use super::{TlsError, files};
 #[derive(Debug, Default)]
 pub struct Roots {
     /// From the files in the settings.
-    pub of_files: Vec<CertificateDer<'static>>,
+    pub from_settings: Vec<CertificateDer<'static>>,
     /// From the configs of the channels.
-    pub of_channels: Vec<CertificateDer<'static>>,
+    pub from_channels: Vec<CertificateDer<'static>>,
 }
 
 impl Roots {
-    pub fn of_files(files: &[PathBuf]) -> Result<Self, TlsError> {
+    pub fn from_files(files: &[PathBuf]) -> Result<Self, TlsError> {
         Ok(Self {
-            of_files: read(files)?,
-            of_channels: Vec::new(),
+            from_settings: read(files)?,
+            from_channels: Vec::new(),
         })
     }
 
     pub fn authorities(&self) -> Authorities {
-        Authorities::new(&[self.of_files.as_slice(), &self.of_channels].concat())
+        Authorities::new(&[self.from_settings.as_slice(), &self.from_channels].concat())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Real handshakes over loopback.
 
 mod accepting;
-mod words;
+mod error_messages;
 
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
@@ -111,8 +111,8 @@ async fn connected(
 
 #[tokio::test]
 async fn exported_keys_match_and_are_unique_per_connection() {
-    let authority = Authority::new("ours");
-    let files = Files::new(&authority.issue("server"));
+    let ca = Authority::new("ours");
+    let files = Files::new(&ca.issue("server"));
     let acceptor = grpc(&files.settings(false, &[]));
     let mut keys = Vec::new();
     for version in [
@@ -120,7 +120,7 @@ async fn exported_keys_match_and_are_unique_per_connection() {
         &rustls::version::TLS13,
         &rustls::version::TLS13,
     ] {
-        let connector = client_speaking(&[version], &authority, None);
+        let connector = client_speaking(&[version], &ca, None);
         let (connection, client) = connected(&acceptor, &connector).await;
         let session = connection.peer().session.clone().expect("TLS");
         let exported = client
@@ -198,9 +198,9 @@ async fn http_listener_verifies_presented_certificate() {
     greet(&client(&ours, Some(&ours.issue("client"))), server.addr)
         .await
         .expect("a certificate from the trusted CA is accepted");
-    let stranger = greet(&client(&ours, Some(&theirs.issue("stranger"))), server.addr).await;
+    let outsider = greet(&client(&ours, Some(&theirs.issue("stranger"))), server.addr).await;
     assert!(
-        stranger.is_err(),
+        outsider.is_err(),
         "one that does not verify is refused in the handshake"
     );
 }
@@ -240,7 +240,7 @@ async fn version_1_client_certificate_is_accepted_but_cannot_issue() {
     let files = Files::new(&ours.issue("server"));
     let member = ours.issue_version_1("member");
     // The holder of a leaf certificate tries to issue another one.
-    let friend = Authority::of("member", &member.key).issue("friend");
+    let friend = Authority::from_name_and_key("member", &member.key).issue("friend");
     let friend = Pair {
         certificate: friend.certificate + &member.certificate,
         key: friend.key,
@@ -252,8 +252,8 @@ async fn version_1_client_certificate_is_accepted_but_cannot_issue() {
             .expect("its CA is trusted");
         let peer = server.peers.recv().await.expect("a peer");
         assert_eq!(peer.certificate(), Some(member.der().as_ref()));
-        for stranger in [&friend, &theirs.issue_version_1("stranger")] {
-            let greeted = greet(&client(&ours, Some(stranger)), server.addr).await;
+        for outsider in [&friend, &theirs.issue_version_1("stranger")] {
+            let greeted = greet(&client(&ours, Some(outsider)), server.addr).await;
             assert_eq!(greeted.is_err(), required);
         }
     }
@@ -291,7 +291,7 @@ async fn listed_non_ca_certificate_cannot_issue_others() {
         &files.settings(true, std::slice::from_ref(&listed.certificate)),
     ))
     .await;
-    let friend = Authority::of("listed", &listed.key).issue("friend");
+    let friend = Authority::from_name_and_key("listed", &listed.key).issue("friend");
     for (pair, is_let_in) in [(&listed, true), (&friend, false)] {
         let greeted = greet(&client(&ours, Some(pair)), server.addr).await;
         assert_eq!(greeted.is_ok(), is_let_in);

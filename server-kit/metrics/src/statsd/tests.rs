@@ -27,12 +27,12 @@ fn counted() -> (
     (move || registry.collect(), counters)
 }
 
-/// Reads lines until one begins with `beginning`.
-async fn line(stream: tokio::net::TcpStream, beginning: &str) -> String {
+/// Reads lines until one begins with `prefix`.
+async fn line(stream: tokio::net::TcpStream, prefix: &str) -> String {
     let mut lines = BufReader::new(stream).lines();
     let found = async {
         while let Some(line) = lines.next_line().await.unwrap() {
-            if line.starts_with(beginning) {
+            if line.starts_with(prefix) {
                 return line;
             }
         }

@@ -172,8 +172,8 @@ async fn order(orderer: &OrdererClient, channel: &str, checks: &mut Checks) {
     let oldest = orderer.fetch_block(channel, BlockPosition::Oldest).await.expect("the oldest block");
     checks.that(oldest.encode_to_vec() == file("GENESIS"), "block 0 is the one that was joined");
 
-    let stranger = orderer.fetch_block("nobody-has-it", BlockPosition::Newest).await;
-    let error = stranger.expect_err("no such channel").to_string();
+    let unknown = orderer.fetch_block("nobody-has-it", BlockPosition::Newest).await;
+    let error = unknown.expect_err("no such channel").to_string();
     checks.that(error.contains("404"), &error);
     let elsewhere = orderer.broadcast(transaction("nobody-has-it", 4, b"")).await;
     let error = elsewhere.expect_err("no such channel").to_string();
@@ -235,10 +235,10 @@ async fn update(orderer: &OrdererClient, channel: &str, checks: &mut Checks) {
 }
 
 /// Returns the expected config: the crate's result, with incremented versions for the changed elements.
-fn expected(changed: &Config, in_force: &Config) -> Option<fabric_sdk::fabric::common::ConfigGroup> {
+fn expected(changed: &Config, current: &Config) -> Option<fabric_sdk::fabric::common::ConfigGroup> {
     let mut group = changed.channel_group.clone()?;
     let org = variable("USER_ORG");
-    let now = in_force.channel_group.as_ref()?;
+    let now = current.channel_group.as_ref()?;
     let application = group.groups.get_mut("Application")?;
     let organisation = application.groups.get_mut(&org)?;
     organisation.version = now.groups.get("Application")?.groups.get(&org)?.version;

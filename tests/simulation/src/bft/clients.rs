@@ -15,7 +15,7 @@ impl World<Bft> {
     /// everything.
     pub(super) fn tally_responses(&mut self) -> SimResult {
         let envelope = &Material::get().envelopes[self.envelopes.saturating_sub(1)];
-        let request = RequestId::of(envelope).ok_or("an envelope is unreadable")?;
+        let request = RequestId::from_entry(envelope).ok_or("an envelope is unreadable")?;
         let members = self.newest_rules().members.clone();
         let mut listed = self.rng.permutation(members.len());
         listed.truncate(1 + self.rng.index(members.len()));

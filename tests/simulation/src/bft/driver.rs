@@ -56,7 +56,7 @@ impl World<Bft> {
             Action::Persist { number, write } => self.claim_and_persist(run, number, write)?,
             Action::Send { to, kind, message } => self.send(run, to, kind, &message)?,
             Action::SetPeers(peers) => self.with_member(run, |member| member.peers = peers),
-            Action::Judge {
+            Action::Validate {
                 token,
                 proposal,
                 expected,
@@ -133,7 +133,7 @@ impl World<Bft> {
             }
             Ok(requests)
         });
-        self.step(run, Event::Judged { token, result })
+        self.step(run, Event::Validated { token, result })
     }
 
     fn send(&mut self, run: Run, to: ConsenterId, kind: MessageKind, message: &ClusterMessage) -> SimResult {
@@ -215,5 +215,8 @@ impl World<Bft> {
 /// Extracts the requests and entries of a proposal without validating it.
 fn unchecked(proposal: &Proposal) -> Result<(Vec<RequestId>, Vec<Bytes>), BadProposal> {
     let entries = proposal::into_block(proposal, &[])?.data.unwrap_or_default().data;
-    Ok((entries.iter().filter_map(RequestId::of).collect(), entries))
+    Ok((
+        entries.iter().filter_map(RequestId::from_entry).collect(),
+        entries,
+    ))
 }

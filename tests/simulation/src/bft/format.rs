@@ -18,9 +18,9 @@ pub(super) fn event(event: &Event) -> String {
         Event::Received { from, payload } => format!("from {from}: {}", message(payload)),
         Event::Submitted { ticket, request } => format!("Submitted {}: {}", ticket.0, short(&request.id.id)),
         Event::Forwarded { from, request } => format!("from {from}: request {}", short(&request.id.id)),
-        Event::Judged { token, result } => {
+        Event::Validated { token, result } => {
             let result = result.as_ref().map(Vec::len);
-            format!("Judged {token}: {result:?}")
+            format!("Validated {token}: {result:?}")
         }
         Event::ConfigApplied { number, config } => {
             let members = format_ids(&config.members);
@@ -45,7 +45,9 @@ pub(super) fn action(action: &Action) -> String {
             ClusterMessage::Submit { .. } => format!("to {to}: a request"),
         },
         Action::SetPeers(peers) => format!("SetPeers {}", format_ids(peers)),
-        Action::Judge { token, proposal, .. } => format!("Judge {token}: {}", self::proposal(Some(proposal))),
+        Action::Validate { token, proposal, .. } => {
+            format!("Validate {token}: {}", self::proposal(Some(proposal)))
+        }
         Action::WriteBlock { number, .. } => format!("WriteBlock {number}"),
         Action::Resolve { tickets, outcome } => format_resolve(tickets, outcome),
         other => format!("{other:?}"),

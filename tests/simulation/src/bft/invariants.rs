@@ -42,7 +42,7 @@ pub(super) struct BftInvariants {
 
 /// Configures the kernel's invariants for BFT.
 pub(super) fn common(initial: &Ledger) -> Invariants {
-    let (mut no_fork, mut acknowledged) = (NoFork::default(), Acknowledged::of_requests());
+    let (mut no_fork, mut acknowledged) = (NoFork::default(), Acknowledged::for_requests());
     for block in initial.blocks_from(0) {
         no_fork.written(0, block).expect("the first blocks");
     }
@@ -76,7 +76,7 @@ fn signed_block(commit: &Commit) -> Option<(BlockNumber, Hash)> {
 
 pub(super) fn requests_of(block: &Block) -> Vec<RequestId> {
     let entries = block.data.iter().flat_map(|data| &data.data);
-    entries.filter_map(RequestId::of).collect()
+    entries.filter_map(RequestId::from_entry).collect()
 }
 
 impl World<Bft> {
@@ -122,7 +122,7 @@ impl World<Bft> {
             let previous = no_fork
                 .get(BlockNumber(number.0 - 1))
                 .ok_or("a block has no predecessor")?;
-            let decision = |block: &Block| Decision::of_block(block, config.sequence).map_err(violation);
+            let decision = |block: &Block| Decision::from_block(block, config.sequence).map_err(violation);
             view_metadata::check(
                 block,
                 self.protocol.configs[0].number,

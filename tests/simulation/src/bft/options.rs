@@ -38,8 +38,8 @@ pub(super) struct BftOptions {
 pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
     let is_steady = rng.chance(200);
     // Calm seeds lose data and have few other faults. Most other faults cause a view change, which ends a recovery early.
-    let is_calm = !is_steady && rng.chance(150);
-    let members = draw_members(rng, is_steady, is_calm);
+    let is_fault_free = !is_steady && rng.chance(150);
+    let members = draw_members(rng, is_steady, is_fault_free);
     let tolerated = faulty_max(members);
     let updates = rng.maybe_interval(if is_steady { 0 } else { 600 }, 800, 5_000);
     let mut settings = draw_settings(rng);
@@ -52,7 +52,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         // Several consecutive view changes must fit into the fault phase.
         settings.options.view_change_timeout = millis(rng.between(1_500, 2_500));
         (tolerated, rng.millis(15_000, 30_000))
-    } else if is_calm {
+    } else if is_fault_free {
         (rng.index(tolerated), rng.millis(10_000, 20_000))
     } else {
         let byzantine = rng.index(tolerated + 1).max(rng.index(tolerated + 1));
@@ -71,9 +71,9 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
     let crash_after_vote = rng.maybe_rate(400, 100);
     let mut faults = draw_faults(rng, is_steady);
     let membership = updates.is_some() && rng.chance(700);
-    faults.retain(|_| !is_calm || rng.chance(250));
+    faults.retain(|_| !is_fault_free || rng.chance(250));
     let mut wipes = Vec::new();
-    if is_calm || byzantine < tolerated && rng.chance(700) {
+    if is_fault_free || byzantine < tolerated && rng.chance(700) {
         wipes = draw_wipes(rng);
         let interval = Micros(fault_duration.0 / rng.pick(&[4, 4, 12]));
         faults.push((Fault::Protocol(BftFault::LoseData), Some(interval)));
@@ -99,7 +99,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         receive_bytes_max: rng.pick(&[2_000, 100 << 20]),
     };
     // Some channels are mostly idle, so that a recovery can complete before the next block.
-    let is_quiet = rng.chance(if is_calm { 800 } else { 50 });
+    let is_quiet = rng.chance(if is_fault_free { 800 } else { 50 });
     let common = Options {
         members,
         fault_duration,

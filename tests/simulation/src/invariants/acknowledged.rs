@@ -71,7 +71,7 @@ pub struct Counts {
 
 impl Acknowledged {
     /// Creates the checker for a BFT channel.
-    pub fn of_requests() -> Self {
+    pub fn for_requests() -> Self {
         Self {
             merges_duplicates: true,
             ..Self::default()

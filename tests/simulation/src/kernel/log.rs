@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::wal::storage::records::{
-    InvalidRecord, checkpoint_bytes, read_checkpoint, read_record, records_of,
+    InvalidRecord, checkpoint_bytes, encode_records, read_checkpoint, read_record,
 };
 use consensus::wal::{EntryKind, Identity, LogEntry, LogState, LogWrite};
 use ledger::disk::{Directory, File};
@@ -121,7 +121,7 @@ impl SimLog {
         let (_, state) = Self::open(root, None)?;
         remove_durably(&*root.folder(FOLDER)?, LOG)?;
         let (mut log, _) = Self::open(root, None)?;
-        log.append(&LogWrite::of_records(&state.without_entries("corrupt")))?;
+        log.append(&LogWrite::from_records(&state.without_entries("corrupt")))?;
         log.sync()
     }
 
@@ -244,7 +244,7 @@ impl Frame {
             data: Some(entry.data.clone()),
         };
         Self {
-            records: records_of(write).into_iter().map(named).collect(),
+            records: encode_records(write).into_iter().map(named).collect(),
             checkpoint: write.checkpoint.as_ref().map(checkpoint_bytes),
             entries: write.entries.iter().map(entry).collect(),
             resets: write.resets,

@@ -12,7 +12,7 @@ use orderer::config::Acknowledge as NodeLevel;
 use orderer::metrics::MessageType;
 use orderer::multichannel::intake::Refusal;
 use sdk::broadcast::{
-    self, Acknowledge, Answer, BroadcastAnswers, BroadcastError, BroadcastSender, Verdicts,
+    self, Acknowledge, BroadcastAnswers, BroadcastError, BroadcastSender, SendOutcome, Verdicts,
 };
 use tokio::sync::mpsc;
 
@@ -60,13 +60,13 @@ impl Stream {
         }
         let (to_node, envelopes) = mpsc::channel(IN_FLIGHT_MAX);
         let (responses, from_node) = mpsc::channel(1);
-        let (sender, answers) = broadcast::over_queues(to_node, from_node);
+        let (sender, replies) = broadcast::over_queues(to_node, from_node);
         Ok(Self {
             run,
             level,
-            node_level: acknowledge::asked(&headers, NodeLevel::Accepted).map_err(violation)?,
+            node_level: acknowledge::requested_level(&headers, NodeLevel::Accepted).map_err(violation)?,
             sender,
-            answers,
+            answers: replies,
             envelopes,
             responses,
             in_flight: VecDeque::new(),
@@ -151,8 +151,8 @@ impl World<Raft> {
                 .responses
                 .try_send(framed.slice(PREFIX_BYTES..))
                 .map_err(violation)?;
-            let answer = stream.answers.next().now_or_never();
-            if let Err(error) = answer.ok_or("the SDK does not read a response")? {
+            let response = stream.answers.next().now_or_never();
+            if let Err(error) = response.ok_or("the SDK does not read a response")? {
                 self.report_end(stream.run, Some(error), &stream.in_flight);
                 return Ok(());
             }
@@ -184,13 +184,13 @@ impl World<Raft> {
         end: Option<BroadcastError>,
         in_flight: &VecDeque<(TicketId, Option<Outcome>)>,
     ) {
-        let Verdicts { first, rest } = Verdicts::of(end, &run);
+        let Verdicts { first, rest } = Verdicts::from_stream_end(end, &run);
         let verdicts = std::iter::once(&first).chain(std::iter::repeat(&rest));
         for ((ticket, _), verdict) in in_flight.iter().zip(verdicts) {
             self.log(run.node, || {
                 format!("the SDK reports ticket {}: {verdict:?}", ticket.0)
             });
-            if matches!(verdict, Answer::NotTaken(_) | Answer::Refused { .. }) {
+            if matches!(verdict, SendOutcome::NotTaken(_) | SendOutcome::Refused { .. }) {
                 self.invariants.acknowledged.reported_not_ordered(run, *ticket);
             }
         }

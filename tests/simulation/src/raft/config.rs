@@ -8,7 +8,7 @@ use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
 use configtx::identity::SigningIdentity;
 use configtx::{Bundle, Severity, validator};
-use consensus::raft::core::ConfigInForce;
+use consensus::raft::core::ActiveConfig;
 use consensus::{Members, Revalidate, RevalidateError};
 use orderer::cluster::catchup::endpoints;
 use orderer::processor::{self, ProcessError, Proposer, Rules, ValidEnvelope, Verdict, config_update};
@@ -105,12 +105,12 @@ pub fn consenters(rules: &Rules) -> Result<Vec<Consenter>, String> {
 }
 
 /// Returns the config for the core of the node with this certificate, or `None` for other consensus types.
-pub fn core_config(rules: &Rules, certificate: &Bytes) -> Result<Option<ConfigInForce>, String> {
+pub fn core_config(rules: &Rules, certificate: &Bytes) -> Result<Option<ActiveConfig>, String> {
     if !is_raft(rules) {
         return Ok(None);
     }
     let raft = read(rules)?;
-    Ok(Some(ConfigInForce {
+    Ok(Some(ActiveConfig {
         sequence: rules.bundle().sequence(),
         batch: rules.batch(),
         lists_this_node: lists(&raft.consenters, certificate),

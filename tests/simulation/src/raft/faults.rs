@@ -5,7 +5,7 @@ use std::io;
 use consensus::raft::ChannelState as _;
 use consensus::raft::core::Origin;
 use consensus::raft::opening::origin;
-use consensus::wal::{RetiredLogOrigin, TakenPart, Wal as _};
+use consensus::wal::{Participants, RetiredLogOrigin, Wal as _};
 use ledger::disk::SimDisk;
 use protos::{BlockNumber, ConsenterId, Height};
 
@@ -194,7 +194,7 @@ impl World<Raft> {
         let state = &mut self.nodes[node].state;
         state.lost_id = state.lost_id.max(newest_id).max(Some(id));
         (state.voter_id, state.has_lost_log) = (None, true);
-        (state.term, state.seen) = (0, TakenPart::default());
+        (state.term, state.seen) = (0, Participants::default());
     }
 
     fn record_lost_blocks(&mut self, node: usize) {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use consensus::raft::responses::ChannelQuery;
 use consensus::raft::{ChannelState, first_block_metadata, read_block_metadata};
 use consensus::support::BlockReadError;
-use consensus::wal::{LogWrite, TakenPart};
+use consensus::wal::{LogWrite, Participants};
 use consensus::{BatchConfig, ConsenterMetadata, Member};
 use ledger::disk::SimDisk;
 use ledger::index::MemoryIndex;
@@ -48,7 +48,7 @@ pub struct NodeState {
     pub(super) join_block: BlockNumber,
     /// The durable term and list of participants.
     pub(super) term: u64,
-    pub(super) seen: TakenPart,
+    pub(super) seen: Participants,
     /// An id that the node has learned it must no longer use.
     pub(super) stale_id: Option<ConsenterId>,
     /// The index of the TLS certificate in use.
@@ -66,7 +66,7 @@ impl NodeState {
             self.voter_id = (identity.votes_from == 0 && identity.lost.is_none()).then_some(identity.id);
             self.has_lost_log &= self.voter_id.is_none();
         }
-        if let Some(seen) = write.taken_part.as_deref() {
+        if let Some(seen) = write.participants.as_deref() {
             self.seen = seen.clone();
         }
         self.term = write.hard_state.map_or(self.term, |state| state.term);
@@ -234,7 +234,7 @@ impl ChannelState for ProcessState {
             .clone()
     }
 
-    fn own_place(&self, members: &[Member]) -> Option<usize> {
+    fn own_index(&self, members: &[Member]) -> Option<usize> {
         members
             .iter()
             .position(|member| member.client_tls_cert == *self.certificate)

@@ -225,7 +225,7 @@ impl World<Raft> {
     pub(super) fn verify_as_client(&mut self) -> SimResult {
         let running = self.running();
         let run = self.rng.pick(&running);
-        let mut verifier = ChainVerifier::of(Some(Material::get().channel.clone()));
+        let mut verifier = ChainVerifier::for_channel(Some(Material::get().channel.clone()));
         for number in (0..self.height(run.node).0).map(BlockNumber) {
             let block = self.state(run).store.reader().get(number).map_err(violation)?;
             let result = verifier.check(&block.ok_or("a block below the height is missing")?);

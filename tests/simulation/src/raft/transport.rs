@@ -131,7 +131,7 @@ impl World<Raft> {
                 run,
                 Event::SubmitStreamOpened {
                     to: id,
-                    takes_marks: true,
+                    supports_marks: true,
                 },
             );
         }

@@ -33,8 +33,8 @@ fn start(runtime: &Runtime) -> (Members, [Agent; 3], String) {
 
 /// Returns the problems that an agent reports.
 async fn findings(agent: &Agent) -> String {
-    let answer = api(agent).await.get_status(GetStatusRequest {}).await;
-    let channels = answer.expect("a status").into_inner().channels.into_iter();
+    let response = api(agent).await.get_status(GetStatusRequest {}).await;
+    let channels = response.expect("a status").into_inner().channels.into_iter();
     let findings = channels.flat_map(|channel| channel.findings);
     findings.map(|finding| finding.what + "\n").collect()
 }
@@ -53,9 +53,9 @@ async fn pay_five(agent: &Agent, id: &str) -> String {
     };
     let mut api = api(agent).await;
     let paying = async {
-        let answers = api.pay(stream::iter([request])).await;
-        let answer = answers.expect("answers").into_inner().message().await;
-        answer
+        let responses = api.pay(stream::iter([request])).await;
+        let response = responses.expect("answers").into_inner().message().await;
+        response
             .expect("the request should get a response")
             .expect("the request should get a response")
             .results[0]
@@ -88,8 +88,8 @@ fn stale_copy_closes_with_newest_state_and_pays_again() {
     agents[1].wait_until_ready();
     runtime.block_on(async {
         let north = &agents[1];
-        let is_told = async || findings(north).await.contains("an old copy");
-        until("the agent says that its records were old", is_told).await;
+        let is_reported = async || findings(north).await.contains("an old copy");
+        until("the agent says that its records were old", is_reported).await;
         assert!(pay_five(north, &id).await.contains("payment open"));
         let id = open(north, "south", [DEPOSIT / 2, 0]).await;
         assert_eq!(pay_five(north, &id).await, "");
@@ -118,24 +118,24 @@ fn concurrent_copy_is_reported_and_cannot_pay() {
     second.launch();
     second.wait_until_ready();
     runtime.block_on(async {
-        let is_told = async || {
+        let is_reported = async || {
             findings(&second)
                 .await
                 .contains("another agent with this account's key is connected to")
         };
-        until("the copy says that the original runs", is_told).await;
+        until("the copy says that the original runs", is_reported).await;
         assert!(pay_five(&second, &id).await.contains("another agent"));
         assert_eq!(
             pay_five(&agents[1], &id).await,
             "",
             "the original should keep working"
         );
-        let is_told = async || {
+        let is_reported = async || {
             findings(&agents[1])
                 .await
                 .contains("another agent with this account's key")
         };
-        until("the original says that there is a copy", is_told).await;
+        until("the original says that there is a copy", is_reported).await;
     });
 }
 
@@ -155,12 +155,12 @@ fn trial_restore_closes_nothing_while_original_runs() {
     trial.launch();
     trial.wait_until_ready();
     runtime.block_on(async {
-        let is_told = async || {
+        let is_reported = async || {
             findings(&trial)
                 .await
                 .contains("this agent will not make payments or close channels with that partner")
         };
-        until("the restored agent says that the other one runs", is_told).await;
+        until("the restored agent says that the other one runs", is_reported).await;
         assert_eq!(pay_five(&agents[1], &id).await, "", "nothing was closed");
     });
 }
@@ -189,9 +189,9 @@ fn payments_can_be_read_by_number_after_a_restart() {
             first: 1,
             ..ReadPaymentsRequest::default()
         };
-        let answers = api(&agents[2]).await.read_payments(request).await;
-        let mut answers = answers.expect("payments").into_inner();
-        let payments = answers
+        let responses = api(&agents[2]).await.read_payments(request).await;
+        let mut responses = responses.expect("payments").into_inner();
+        let payments = responses
             .message()
             .await
             .expect("the request should get a response")
@@ -200,6 +200,6 @@ fn payments_can_be_read_by_number_after_a_restart() {
         let numbers: Vec<_> = payments.iter().filter_map(|payment| payment.number).collect();
         assert_eq!(numbers, [1, 2]);
         assert!(payments.iter().all(|payment| payment.reference == "order 17"));
-        assert!(answers.message().await.expect("an end").is_none());
+        assert!(responses.message().await.expect("an end").is_none());
     });
 }

@@ -11,12 +11,12 @@ fn guard_doctor_reports_unknown_organisation() {
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");
-    bank.tell("  GuardFor: [north, suoth]\n");
+    bank.append_settings("  GuardFor: [north, suoth]\n");
     bank.launch();
     bank.wait_until_ready();
-    let told = String::from_utf8(bank.run(&["doctor", "--json"]).stdout).expect("text");
-    assert!(told.contains("Channel.GuardFor lists suoth"), "{told}");
-    assert!(!told.contains("Channel.GuardFor lists north"), "{told}");
+    let stdout = String::from_utf8(bank.run(&["doctor", "--json"]).stdout).expect("text");
+    assert!(stdout.contains("Channel.GuardFor lists suoth"), "{stdout}");
+    assert!(!stdout.contains("Channel.GuardFor lists north"), "{stdout}");
 }
 
 #[test]

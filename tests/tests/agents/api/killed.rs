@@ -22,7 +22,7 @@ const SEED: u64 = 1;
 /// Number of callers per payment channel.
 const CALLERS: usize = 2;
 /// Maximum wait for a payment between two kills.
-const PROGRESS_TIME_MAX: Duration = Duration::from_millis(700);
+const PROGRESS_TIMEOUT: Duration = Duration::from_millis(700);
 /// Maximum random delay before a kill.
 const LATER_MS_MAX: u64 = 40;
 
@@ -35,11 +35,11 @@ fn kill_again_and_again(runtime: &Runtime, agents: &mut [Agent; 3], books: &[Arc
         runtime.block_on(async {
             let progress = async {
                 while count() == before {
-                    sleep(PAUSE).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             };
             // An agent may also be killed before it has fully recovered.
-            let _ = timeout(PROGRESS_TIME_MAX, progress).await;
+            let _ = timeout(PROGRESS_TIMEOUT, progress).await;
             sleep(Duration::from_millis(random.random_range(0..LATER_MS_MAX))).await;
         });
         let agent = &mut agents[random.random_range(0..3)];

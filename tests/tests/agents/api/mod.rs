@@ -51,8 +51,8 @@ use tonic::transport::Channel;
 const MONEY: u64 = 2_000_000;
 const DEPOSIT: u64 = 1_000_000;
 /// Number of payments submitted in one request.
-const TOGETHER: u64 = 4;
-const PAUSE: Duration = Duration::from_millis(10);
+const PAYMENTS_PER_REQUEST: u64 = 4;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Api = AgentClient<Channel>;
@@ -63,7 +63,7 @@ struct Books {
     /// Reference of the last payment.
     last: AtomicU64,
     /// Sum and number of the confirmed payments.
-    made: AtomicU64,
+    confirmed: AtomicU64,
     count: AtomicU64,
     /// Sum of the payments with unknown outcome.
     unknown: AtomicU64,
@@ -72,18 +72,18 @@ struct Books {
 impl Books {
     /// Returns the next payments, with increasing references.
     fn next(&self) -> Vec<Payment> {
-        let first = self.last.fetch_add(TOGETHER, Ordering::Relaxed);
+        let first = self.last.fetch_add(PAYMENTS_PER_REQUEST, Ordering::Relaxed);
         let payment = |reference: u64| Payment {
             asset: String::new(),
             amount: reference % 9 + 1,
             reference: reference.to_be_bytes().to_vec().into(),
         };
-        (first..first + TOGETHER).map(payment).collect()
+        (first..first + PAYMENTS_PER_REQUEST).map(payment).collect()
     }
 
     fn note(&self, payment: &Payment, is_made: bool) {
         if is_made {
-            self.made.fetch_add(payment.amount, Ordering::Relaxed);
+            self.confirmed.fetch_add(payment.amount, Ordering::Relaxed);
             self.count.fetch_add(1, Ordering::Relaxed);
         } else {
             self.unknown.fetch_add(payment.amount, Ordering::Relaxed);
@@ -96,7 +96,7 @@ impl Books {
 
     /// Asserts that the partner received all confirmed payments, plus at most those with unknown outcome.
     fn check(&self, received: u64) {
-        let least = self.made.load(Ordering::Relaxed);
+        let least = self.confirmed.load(Ordering::Relaxed);
         let most = least + self.unknown.load(Ordering::Relaxed);
         println!(
             "{} payments were made: {least} <= {received} <= {most}",
@@ -132,7 +132,7 @@ async fn api(agent: &Agent) -> Api {
 async fn until(what: &str, holds: impl AsyncFn() -> bool) {
     let held = async {
         while !holds().await {
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     let held = timeout(TIMEOUT, held).await;
@@ -143,11 +143,11 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
 async fn keep_paying(address: String, id: String, books: Arc<Books>, is_over: Arc<AtomicBool>) {
     while !is_over.load(Ordering::Relaxed) {
         let Some(mut api) = connect(&address).await else {
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
             continue;
         };
         while !is_over.load(Ordering::Relaxed) && pay(&mut api, &id, &books).await {}
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -159,14 +159,17 @@ async fn pay(api: &mut Api, id: &str, books: &Books) -> bool {
         payments: payments.clone(),
         ..PayRequest::default()
     };
-    let answered = async {
-        let mut answers = api.pay(stream::iter([request])).await.ok()?.into_inner();
-        answers.message().await.ok()?
+    let responded = async {
+        let mut responses = api.pay(stream::iter([request])).await.ok()?.into_inner();
+        responses.message().await.ok()?
     };
-    let results = answered.await.map(|answer| answer.results).unwrap_or_default();
-    let is_made = |place: usize| results.get(place).is_some_and(|result| result.error.is_empty());
-    for (place, payment) in payments.iter().enumerate() {
-        books.note(payment, is_made(place));
+    let results = responded
+        .await
+        .map(|response| response.results)
+        .unwrap_or_default();
+    let is_made = |index: usize| results.get(index).is_some_and(|result| result.error.is_empty());
+    for (index, payment) in payments.iter().enumerate() {
+        books.note(payment, is_made(index));
     }
     (0..payments.len()).all(is_made)
 }
@@ -187,7 +190,7 @@ async fn open(agent: &Agent, partner: &str, [own, theirs]: [u64; 2]) -> String {
     let opened = async {
         loop {
             match api.open_payment_channel(request.clone()).await {
-                Err(status) if is_early(status.message()) => sleep(PAUSE).await,
+                Err(status) if is_early(status.message()) => sleep(POLL_INTERVAL).await,
                 opened => return opened.expect("the payment channel should open").into_inner().id,
             }
         }

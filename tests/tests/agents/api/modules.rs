@@ -140,12 +140,12 @@ fn builtin_modules_are_readable_and_reject_messages() {
     assert!(count > 1);
     let listed = String::from_utf8(bank.run(&["module", "list", "asset"]).stdout).unwrap();
     assert_eq!(listed.lines().count(), count);
-    for (arguments, told) in [
+    for (arguments, expected) in [
         (&["module", "list", "notes"][..], "setup has no module `notes`"),
         (&["module", "get", "asset", "nothing"], "has no record 'nothing'"),
         (&["module", "send", "setup", "-"], "is a built-in module"),
     ] {
-        let said = bank.fail(arguments);
-        assert!(said.contains(told), "{said}");
+        let stderr = bank.fail(arguments);
+        assert!(stderr.contains(expected), "{stderr}");
     }
 }

@@ -96,7 +96,7 @@ impl Pair {
 }
 
 async fn start_channels() -> [Members; 2] {
-    let mut channels = CHANNELS.map(|name| Members::of_channel(name, 1));
+    let mut channels = CHANNELS.map(|name| Members::with_channel(name, 1));
     for members in &mut channels {
         members.start().await;
     }

@@ -26,18 +26,24 @@ const TRANSFERS_MIN: usize = 5;
 const OWN: u64 = 100_000;
 
 /// Notes of the confirmed transfers.
-type Made = Arc<Mutex<BTreeSet<String>>>;
+type ConfirmedNotes = Arc<Mutex<BTreeSet<String>>>;
 
-fn count(made: &Made) -> usize {
+fn count(made: &ConfirmedNotes) -> usize {
     made.lock().expect("no task should panic").len()
 }
 
 /// Transfers continuously, reconnecting as needed, until `is_over` is set.
-async fn keep_transferring(agent: String, from: &str, to: String, made: Made, is_over: Arc<AtomicBool>) {
+async fn keep_transferring(
+    agent: String,
+    from: &str,
+    to: String,
+    made: ConfirmedNotes,
+    is_over: Arc<AtomicBool>,
+) {
     let mut number = 0;
     while !is_over.load(Ordering::Relaxed) {
         let Some(mut api) = connect(&agent).await else {
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
             continue;
         };
         while !is_over.load(Ordering::Relaxed) {
@@ -55,7 +61,7 @@ async fn keep_transferring(agent: String, from: &str, to: String, made: Made, is
             }
             made.lock().expect("no task should panic").insert(note);
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -64,7 +70,7 @@ async fn leader(members: &Members) -> usize {
         loop {
             match members.leader().await {
                 Some(leader) => return leader,
-                None => sleep(PAUSE).await,
+                None => sleep(POLL_INTERVAL).await,
             }
         }
     };
@@ -72,7 +78,12 @@ async fn leader(members: &Members) -> usize {
 }
 
 /// Kills and restarts the leader, and sometimes an agent, while funds are moving.
-fn kill_again_and_again(runtime: &Runtime, members: &mut Members, agents: &mut [Agent; 3], made: &Made) {
+fn kill_again_and_again(
+    runtime: &Runtime,
+    members: &mut Members,
+    agents: &mut [Agent; 3],
+    made: &ConfirmedNotes,
+) {
     for kill in 0..KILLS {
         let before = count(made);
         let moved = async || count(made) >= before + TRANSFERS_MIN;
@@ -93,13 +104,13 @@ fn kill_again_and_again(runtime: &Runtime, members: &mut Members, agents: &mut [
 }
 
 async fn status(agent: &Agent) -> ChannelStatus {
-    let answer = api(agent).await.get_status(GetStatusRequest {}).await;
-    let mut channels = answer.expect("a status").into_inner().channels;
+    let response = api(agent).await.get_status(GetStatusRequest {}).await;
+    let mut channels = response.expect("a status").into_inner().channels;
     channels.pop().expect("a channel")
 }
 
 /// Waits until no agent has a message in flight and all agents have seen all messages.
-async fn come_to_rest(agents: &[Agent; 3]) {
+async fn wait_until_idle(agents: &[Agent; 3]) {
     for agent in agents {
         let is_done = async || status(agent).await.open_submissions == 0;
         until("every message is in a block", is_done).await;
@@ -107,8 +118,8 @@ async fn come_to_rest(agents: &[Agent; 3]) {
     let heights = join_all(agents.iter().map(status)).await;
     let height = heights.iter().map(|status| status.height).max();
     for agent in agents {
-        let is_there = async || Some(status(agent).await.height) >= height;
-        until("every agent has these blocks", is_there).await;
+        let exists = async || Some(status(agent).await.height) >= height;
+        until("every agent has these blocks", exists).await;
     }
 }
 
@@ -119,17 +130,17 @@ async fn statement(api: &mut Api, account: String) -> Vec<Booking> {
         until: i64::MAX,
         ..ReadStatementRequest::default()
     };
-    let answers = api.read_statement(request).await;
-    let mut answers = answers.expect("a statement").into_inner();
+    let responses = api.read_statement(request).await;
+    let mut responses = responses.expect("a statement").into_inner();
     let mut bookings = Vec::new();
-    while let Some(answer) = answers.message().await.expect("all of it") {
-        bookings.extend(answer.bookings);
+    while let Some(response) = responses.message().await.expect("all of it") {
+        bookings.extend(response.bookings);
     }
     bookings
 }
 
 /// Asserts that, according to an agent, each transfer was made once and no funds were created or lost.
-async fn check(members: &Members, agent: &Agent, made: &Made, books: &Books) {
+async fn check(members: &Members, agent: &Agent, made: &ConfirmedNotes, books: &Books) {
     let mut api = api(agent).await;
     let (mut notes, mut received) = (BTreeSet::new(), 0);
     for name in MEMBERS {
@@ -182,7 +193,7 @@ fn funds_move_once_despite_repeatedly_killed_leader() {
     });
 
     let (made, books, is_over) = (
-        Made::default(),
+        ConfirmedNotes::default(),
         Arc::<Books>::default(),
         Arc::<AtomicBool>::default(),
     );
@@ -193,10 +204,10 @@ fn funds_move_once_despite_repeatedly_killed_leader() {
         Arc::clone(&is_over),
     );
     let mut moving = vec![runtime.spawn(paying)];
-    for (place, name) in MEMBERS.into_iter().enumerate() {
+    for (index, name) in MEMBERS.into_iter().enumerate() {
         let (agent, to) = (
-            agents[place].api().to_owned(),
-            account(&members, MEMBERS[(place + 1) % 3]),
+            agents[index].api().to_owned(),
+            account(&members, MEMBERS[(index + 1) % 3]),
         );
         let transferring = keep_transferring(agent, name, to, Arc::clone(&made), Arc::clone(&is_over));
         moving.push(runtime.spawn(transferring));
@@ -216,7 +227,7 @@ fn funds_move_once_despite_repeatedly_killed_leader() {
         let mut north = api(&agents[1]).await;
         let finished = timeout(TIMEOUT, north.finish_payment_channel(finish)).await;
         finished.expect("in time").expect("the operation should finish");
-        come_to_rest(&agents).await;
+        wait_until_idle(&agents).await;
         for agent in &agents {
             check(&members, agent, &made, &books).await;
         }

@@ -64,12 +64,12 @@ fn ineffective_signature_is_added_with_warning() {
         let output = bank.run(&[
             "setup", "sign", file, "-c", connection, "--msp-id", msp_id, "--msp", msp,
         ]);
-        let told = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{told}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{stderr}");
         assert_eq!(
-            told.contains("does not count"),
+            stderr.contains("does not count"),
             !counts,
-            "{user} of {msp_id}: {told}"
+            "{user} of {msp_id}: {stderr}"
         );
     }
 }

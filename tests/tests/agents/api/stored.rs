@@ -69,7 +69,7 @@ fn wait_for(agent: &Agent, command: &[&str], key: &str, expected: &Value) {
             Instant::now() < end,
             "{command:?}: {found}, and not {expected}; {errors}"
         );
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

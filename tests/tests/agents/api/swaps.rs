@@ -18,10 +18,10 @@ const OFFER: &str = "offer south --give paris/eur=100 --get rome/eur=300";
 fn swap_demo_survives_cheating_and_offline_partners() {
     let output = Command::new(binaries::agent()).args(["demo", "--swap"]).output();
     let output = output.expect("the program starts");
-    let told = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{told}{error}");
-    let lines: Vec<Vec<_>> = told
+    assert!(output.status.success(), "{stdout}{error}");
+    let lines: Vec<Vec<_>> = stdout
         .lines()
         .map(|line| line.split_whitespace().collect())
         .collect();
@@ -29,7 +29,7 @@ fn swap_demo_survives_cheating_and_offline_partners() {
         ["customer", "EUR", "500.00", "USD", "650.00"],
         ["shop", "EUR", "500.00", "USD", "550.00"],
     ] {
-        assert!(lines.contains(&line.to_vec()), "{told}");
+        assert!(lines.contains(&line.to_vec()), "{stdout}");
     }
 }
 
@@ -56,7 +56,7 @@ struct Market {
 
 impl Market {
     async fn start() -> Self {
-        let mut channels = CHANNELS.map(|name| Members::of_channel(name, 1));
+        let mut channels = CHANNELS.map(|name| Members::with_channel(name, 1));
         for members in &mut channels {
             members.start().await;
         }
@@ -66,7 +66,7 @@ impl Market {
             .expect("the address should be valid");
         let mut agents = MEMBERS.map(|name| {
             let agent = channels[0].agent(name);
-            agent.tell(&match name {
+            agent.append_settings(&match name {
                 "bank" => "  GuardFor: [north, south]\n".to_owned(),
                 _ => format!("  Guards: ['{guard}']\n"),
             });
@@ -96,12 +96,12 @@ impl Market {
             bank.issue(issue).await.expect("money");
         }
         let market = Self { agents, channels };
-        market.comes_to([0, 0]).await;
+        market.wait_for_balances([0, 0]).await;
         market
     }
 
     /// Waits until both members' balances show these payments, by north in paris and by south in rome.
-    async fn comes_to(&self, [north, south]: [u64; 2]) {
+    async fn wait_for_balances(&self, [north, south]: [u64; 2]) {
         let expected = [
             ("north", [MONEY - north, south]),
             ("south", [north, MONEY - south]),
@@ -114,8 +114,8 @@ impl Market {
                         account: account(&self.channels[0], name),
                     };
                     let has_it = async || {
-                        let answer = api(agent).await.list_balances(request.clone()).await;
-                        let balances = answer.expect("balances").into_inner().balances;
+                        let response = api(agent).await.list_balances(request.clone()).await;
+                        let balances = response.expect("balances").into_inner().balances;
                         balances.first().map_or(0, |balance| balance.amount) == amount
                     };
                     until(&format!("{name} has {amount} in {channel}"), has_it).await;
@@ -160,7 +160,7 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
         let mut market = Market::start().await;
         market.open().await;
         let north = &market.agents[1];
-        for (command, told) in [
+        for (command, expected) in [
             (
                 "offer south --give eur=1 --get rome/eur=1",
                 "specify the channel as well",
@@ -176,14 +176,14 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
             ("withdraw south", "has no pending offer"),
         ] {
             let error = north.fail(&words(command));
-            assert!(error.contains(told), "{command}: {error}");
+            assert!(error.contains(expected), "{command}: {error}");
         }
         north.succeed(&words(OFFER));
         market.agents[1..].iter_mut().for_each(restart);
         market.accept().await;
         restart(&mut market.agents[2]);
         market.agents[1].succeed(&words("finish south --timeout 60s"));
-        market.comes_to([100, 300]).await;
+        market.wait_for_balances([100, 300]).await;
         let scraper = market.agents[1].scraper();
         for channel in CHANNELS {
             let series =
@@ -196,7 +196,7 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
 
         let declined = market.agents[1].fail(&words(&OPEN.replace("2000", "1000001")));
         assert!(declined.contains("Channel.Accept"), "{declined}");
-        market.comes_to([100, 300]).await;
+        market.wait_for_balances([100, 300]).await;
 
         market.open().await;
         let folder = tempfile::tempdir().expect("a folder");
@@ -211,6 +211,6 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
         south.succeed(&["restore", backup]);
         south.launch();
         south.wait_until_ready();
-        market.comes_to([200, 600]).await;
+        market.wait_for_balances([200, 600]).await;
     });
 }

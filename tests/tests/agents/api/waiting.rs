@@ -6,11 +6,11 @@ use super::*;
 
 /// Returns south's balance in the payment channel, as south reports it.
 async fn received(south: &Agent) -> u64 {
-    let answer = api(south)
+    let response = api(south)
         .await
         .list_payment_channels(ChannelRequest::default())
         .await;
-    let channels = answer
+    let channels = response
         .expect("the request should get a response")
         .into_inner()
         .payment_channels;
@@ -73,15 +73,18 @@ fn payment_to_unresponsive_partner_reports_its_outcome() {
 
     agents[2].pause();
     let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2"]);
-    let (status, says) = waiting.interrupt();
+    let (status, stderr) = waiting.interrupt();
     assert!(
-        status == Some(130) && says.contains("the payment will still be made"),
-        "{says}"
+        status == Some(130) && stderr.contains("the payment will still be made"),
+        "{stderr}"
     );
     let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2", "--again"]);
     agents[1].kill();
-    let (status, says) = waiting.finish();
-    assert!(status == Some(1) && says.contains("before retrying"), "{says}");
+    let (status, stderr) = waiting.finish();
+    assert!(
+        status == Some(1) && stderr.contains("before retrying"),
+        "{stderr}"
+    );
 
     agents[1].launch();
     agents[1].wait_until_ready();

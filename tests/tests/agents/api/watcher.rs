@@ -90,7 +90,7 @@ impl Pair {
         };
         let started = watcher(agent).await.start_watching(request).await;
         started
-            .map(|answer| answer.into_inner().id)
+            .map(|response| response.into_inner().id)
             .map_err(|status| status.code())
     }
 
@@ -131,8 +131,8 @@ impl Pair {
     }
 }
 
-fn code<T>(answer: Result<T, Status>) -> Result<(), Code> {
-    answer.map(drop).map_err(|status| status.code())
+fn code<T>(response: Result<T, Status>) -> Result<(), Code> {
+    response.map(drop).map_err(|status| status.code())
 }
 
 async fn watcher(agent: &Agent) -> WatcherClient<Channel> {
@@ -161,11 +161,11 @@ fn start(runtime: &Runtime, name: &str, setting: &str) -> (Members, [Agent; 2]) 
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut agents = ["bank", name].map(|name| members.agent(name));
-    agents[1].tell(&format!("  {setting}\n"));
+    agents[1].append_settings(&format!("  {setting}\n"));
     agents.iter_mut().for_each(Agent::launch);
     agents.iter().for_each(Agent::wait_until_ready);
-    let begun = runtime.block_on(begin(&members, &agents[0]));
-    begun.expect("the setup and the initial funding should succeed");
+    let started = runtime.block_on(begin(&members, &agents[0]));
+    started.expect("the setup and the initial funding should succeed");
     (members, agents)
 }
 
@@ -251,7 +251,10 @@ fn published_state_refutes_old_one_after_kill() {
             ("registered", 2),
             ("concluded", 2),
         ] {
-            let event = next(&mut events).await.and_then(|told| told.event).unwrap();
+            let event = next(&mut events)
+                .await
+                .and_then(|response| response.event)
+                .unwrap();
             let kind = match event.kind {
                 Some(Kind::Opened(_)) => "opened",
                 Some(Kind::Registered(_)) => "registered",

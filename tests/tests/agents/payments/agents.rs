@@ -31,19 +31,20 @@ fn beat(member: &Member) -> u64 {
 }
 
 /// Returns the ticks of each beat: the sender and the digests of its state.
-fn said(member: &Member) -> BTreeMap<u64, Vec<(String, Vec<services::wire::clock::Digest>)>> {
+fn ticks_by_beat(member: &Member) -> BTreeMap<u64, Vec<(String, Vec<services::wire::clock::Digest>)>> {
     let events = member.replica().events(0, 100_000).expect("events");
-    let mut said = BTreeMap::<_, Vec<_>>::new();
+    let mut ticks = BTreeMap::<_, Vec<_>>::new();
     for (_, event) in events {
         if event.module == clock::NAME && event.kind == "Ticked" {
             let ticked = Ticked::decode(event.data).expect("a tick");
             let tick = ticked.tick.expect("a tick");
-            said.entry(tick.beat)
+            ticks
+                .entry(tick.beat)
                 .or_default()
                 .push((ticked.organisation, tick.digests));
         }
     }
-    said
+    ticks
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,14 +56,14 @@ async fn digests_match_at_each_beat_including_late_starter() {
         let transfer = in_time(north.transfer(bank.account(), EURO, 1, "")).await;
         assert_eq!(transfer.expect("the request should get a response"), Code::Ok);
     }
-    let said = said(&bank);
-    assert!(said.len() as u64 >= last);
-    for (beat, said) in said {
-        let organisations: BTreeSet<_> = said.iter().map(|(organisation, _)| organisation).collect();
+    let ticks = ticks_by_beat(&bank);
+    assert!(ticks.len() as u64 >= last);
+    for (beat, ticks) in ticks {
+        let organisations: BTreeSet<_> = ticks.iter().map(|(organisation, _)| organisation).collect();
         assert!(organisations.len() >= 2, "beat {beat}: {organisations:?}");
         assert!(
-            said.windows(2).all(|two| two[0].1 == two[1].1),
-            "beat {beat}: {said:?}"
+            ticks.windows(2).all(|two| two[0].1 == two[1].1),
+            "beat {beat}: {ticks:?}"
         );
     }
     let late = members.member("south").await;
@@ -114,7 +115,7 @@ async fn agent_missing_a_module_reports_it_without_affecting_others() {
     let (members, bank, _north) = channel(&["bank"]).await;
     let rules = Rules::none().with(Setups).with(Clock).with(Assets);
     let south = members.member_with("south", rules).await;
-    let trouble = || {
+    let last_error = || {
         south
             .replica()
             .position()
@@ -123,8 +124,8 @@ async fn agent_missing_a_module_reports_it_without_affecting_others() {
             .clone()
             .unwrap_or_default()
     };
-    until(|| trouble().contains("`settlement`")).await;
-    assert!(trouble().contains("from block 2 on"), "{}", trouble());
+    until(|| last_error().contains("`settlement`")).await;
+    assert!(last_error().contains("from block 2 on"), "{}", last_error());
     assert_eq!(south.replica().position().borrow().height, 2);
     let issued = in_time(bank.issue(EURO, bank.account(), 1)).await;
     assert_eq!(issued.expect("the request should get a response"), Code::Ok);

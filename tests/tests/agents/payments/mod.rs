@@ -29,7 +29,7 @@ use tests::fixture::members::{EURO, Members, set_up};
 
 /// Upper bound for any step of these tests.
 const TIMEOUT: Duration = Duration::from_mins(1);
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 async fn in_time<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, work)
@@ -40,7 +40,7 @@ async fn in_time<T>(work: impl Future<Output = T>) -> T {
 async fn until(holds: impl Fn() -> bool) {
     in_time(async {
         while !holds() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     })
     .await;
@@ -82,7 +82,7 @@ async fn open(payer: &Member, partner: &str, own: u64) -> Bytes {
     in_time(async {
         loop {
             match payer.payments().open(opening(partner, own)).await {
-                Err(PaymentError::NoPartner { .. }) => tokio::time::sleep(PAUSE).await,
+                Err(PaymentError::NoPartner { .. }) => tokio::time::sleep(POLL_INTERVAL).await,
                 opened => return opened.expect("the payment channel should open"),
             }
         }

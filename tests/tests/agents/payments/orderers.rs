@@ -58,7 +58,7 @@ async fn orderer(members: &Members, blocks: Vec<SealedBlock>) -> SocketAddr {
 }
 
 /// Starts a new replica of the channel's state that reads from these orderers.
-fn follow(members: &Members, orderers: &[SocketAddr], folder: &Path, life: &TaskGroup) -> Replica {
+fn follow(members: &Members, orderers: &[SocketAddr], folder: &Path, tasks: &TaskGroup) -> Replica {
     let listed = |address: &SocketAddr| OrdererAddresses {
         address: address.to_string(),
         ..OrdererAddresses::default()
@@ -76,7 +76,7 @@ fn follow(members: &Members, orderers: &[SocketAddr], folder: &Path, life: &Task
     let genesis = std::fs::read(file.genesis.expect("a genesis block")).expect("a genesis block");
     let genesis = SealedBlock::from_bytes(genesis.into()).expect("a block");
     let store = Store::open(&folder.join("state.redb")).expect("a store");
-    Replica::start(client, &genesis, Rules::default(), store, life).expect("a replica")
+    Replica::start(client, &genesis, Rules::default(), store, tasks).expect("a replica")
 }
 
 async fn wait_for(replica: &Replica, holds: impl FnMut(&Position) -> bool) {
@@ -102,12 +102,12 @@ async fn forged_block_is_rejected_and_fetched_elsewhere() {
     let forged = orderer(&members, forge(&blocks, at)).await;
     let right = orderer(&members, blocks).await;
     let folders = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
-    let life = TaskGroup::default();
+    let tasks = TaskGroup::default();
 
-    let misled = follow(&members, &[forged], folders[0].path(), &life);
+    let misled = follow(&members, &[forged], folders[0].path(), &tasks);
     let is_stopped = |position: &Position| position.height == at as u64 && position.trouble.is_some();
     wait_for(&misled, is_stopped).await;
-    let led = follow(&members, &[forged, right], folders[1].path(), &life);
+    let led = follow(&members, &[forged, right], folders[1].path(), &tasks);
     wait_for(&led, |position| position.height == height).await;
     let has = |replica: &Replica| {
         let read = replica.read(|state| services::modules::asset::balance(state, north.account(), EURO));
@@ -115,7 +115,7 @@ async fn forged_block_is_rejected_and_fetched_elsewhere() {
     };
     assert_eq!(has(&led), 1000 - 15);
     assert!(has(&misled) > 1000 - 15, "it has stopped before");
-    life.end().await;
+    tasks.end().await;
 }
 
 /// A node restored from an older copy of its disk signs a different block for a number that the agents have seen.
@@ -147,8 +147,8 @@ async fn conflicting_block_raises_alarm_and_changes_nothing() {
         in_time(client.submit("something else")).await.expect("a receipt");
     }
     wait_for(north.replica(), |position| {
-        let trouble = position.trouble.as_deref().unwrap_or_default();
-        trouble.contains("the orderers have a different chain")
+        let last_error = position.trouble.as_deref().unwrap_or_default();
+        last_error.contains("the orderers have a different chain")
     })
     .await;
     assert_eq!(north.replica().position().borrow().height, height);

@@ -17,7 +17,7 @@ use super::killed::TEST;
 const ADDRESS: &str = "ORDAIN_BACK_END";
 const READY: &str = "the back end answers";
 /// Body of every response.
-pub(crate) const ANSWER: &str = "sun";
+pub(crate) const RESPONSE: &str = "sun";
 
 /// A backend process that can be killed and restarted on the same port.
 pub(crate) struct BackEnd {
@@ -69,18 +69,18 @@ pub(crate) fn serve(address: &str) {
     let listener = TcpListener::bind(address).expect("its port is free");
     eprintln!("{READY}");
     for stream in listener.incoming().map_while(Result::ok) {
-        thread::spawn(move || answer(stream)); // errors only mean that the client disconnected
+        thread::spawn(move || respond(stream)); // errors only mean that the client disconnected
     }
 }
 
 /// Requests have no body here.
-fn answer(mut stream: TcpStream) -> io::Result<()> {
+fn respond(mut stream: TcpStream) -> io::Result<()> {
     for line in BufReader::new(stream.try_clone()?).lines() {
         if line?.is_empty() {
-            let length = ANSWER.len();
+            let length = RESPONSE.len();
             write!(
                 stream,
-                "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{ANSWER}"
+                "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{RESPONSE}"
             )?;
         }
     }

@@ -62,13 +62,15 @@ impl Forger {
             service: SERVICE.to_owned(),
             address: format!("http://127.0.0.1:{}", ports::free()),
         };
-        let said = |kind| RelayMessage { kind: Some(kind) };
+        let message = |kind| RelayMessage { kind: Some(kind) };
         let bank = &self.bank;
         let codes = [
-            bank.order(SET_SERVICE, set, |order| said(Said::SetService(order)))
+            bank.order(SET_SERVICE, set, |order| message(Said::SetService(order)))
                 .await,
-            bank.order(STAKING, stake, |order| said(Said::Stake(order))).await,
-            bank.order(OFFER, offer, |order| said(Said::Offer(order))).await,
+            bank.order(STAKING, stake, |order| message(Said::Stake(order)))
+                .await,
+            bank.order(OFFER, offer, |order| message(Said::Offer(order)))
+                .await,
         ];
         for code in codes {
             assert_eq!(code.expect("the request should get a response"), Code::Ok);
@@ -108,15 +110,15 @@ impl Forger {
         };
         let message = signed(self.bank.key(), CLAIM, &self.tag, &claim);
         self.submit(b"claim", Said::Claim(message)).await;
-        let place = |leaf: smst::LeafProof| {
+        let to_leaf_proof = |leaf: smst::LeafProof| {
             let path: [u8; 32] = Sha256::digest(&leaf.key).into();
             let number = tree.number_of(&path).expect("the leaf should be in the tree");
             let proof = tree.prove(number).expect("the leaf should be in the tree");
             (number, LeafProof::from(smst::LeafProof { proof, ..leaf }))
         };
-        let mut placed: Vec<_> = forged.into_iter().map(place).collect();
-        placed.sort_by_key(|(number, _)| *number);
-        placed.into_iter().map(|(_, leaf)| leaf).collect()
+        let mut proofs: Vec<_> = forged.into_iter().map(to_leaf_proof).collect();
+        proofs.sort_by_key(|(number, _)| *number);
+        proofs.into_iter().map(|(_, leaf)| leaf).collect()
     }
 
     /// Returns the application's challenge, if any.
@@ -200,10 +202,10 @@ async fn named_challenger_challenges_while_the_buyer_is_down() {
     let [buying, guarding] = ["north", "south"].map(|name| members.settings(name).key.account());
     let (mut north, mut south) = (members.agent("north"), members.agent("south"));
     let gateway = format!("127.0.0.1:{}", ports::free());
-    north.tell(&format!(
+    north.append_settings(&format!(
         "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: {STAKE}, Challengers: ['{guarding}']}}}}\n"
     ));
-    south.tell(&format!("Relay: {{ChallengeFor: ['{buying}']}}\n"));
+    south.append_settings(&format!("Relay: {{ChallengeFor: ['{buying}']}}\n"));
     for agent in [&mut north, &mut south] {
         agent.launch();
         agent.wait_until_ready();
@@ -237,14 +239,14 @@ async fn forged_proof_forfeits_the_suppliers_bond() {
     })
     .await;
     let asked = forger.challenge(&session).expect("a challenge");
-    let place = |number: &u64| usize::try_from(*number).expect("a small number");
+    let to_index = |number: &u64| usize::try_from(*number).expect("a small number");
     let proof = Proof {
         session: session.id.clone(),
         challenger: asked.challenger,
         leaves: asked
             .numbers
             .iter()
-            .map(|number| leaves[place(number)].clone())
+            .map(|number| leaves[to_index(number)].clone())
             .collect(),
     };
     let message = signed(forger.bank.key(), PROOF, &forger.tag, &proof);

@@ -17,28 +17,28 @@ const OPEN_MAX: u64 = 2;
 
 /// Responses received by north's application.
 #[derive(Default)]
-struct Answers {
+struct Responses {
     good: u64,
     bad: u64,
 }
 
-async fn keep_asking(client: Caller, is_over: Arc<AtomicBool>) -> Answers {
-    let mut answers = Answers::default();
+async fn keep_requesting(client: Caller, is_over: Arc<AtomicBool>) -> Responses {
+    let mut responses = Responses::default();
     while !is_over.load(Ordering::Relaxed) {
         if let Ok((200, body)) = client.get("/today").await {
-            assert_eq!(body, back_end::ANSWER);
-            answers.good += 1;
+            assert_eq!(body, back_end::RESPONSE);
+            responses.good += 1;
         } else {
-            answers.bad += 1;
-            sleep(PAUSE).await;
+            responses.bad += 1;
+            sleep(POLL_INTERVAL).await;
         }
     }
-    answers
+    responses
 }
 
 impl Market {
     /// Waits until south's first session reaches this stage. Returns its current stage.
-    async fn comes_to(&self, place: usize) -> &'static str {
+    async fn wait_for_stage(&self, index: usize) -> &'static str {
         let first = async || {
             let sessions = sessions(&self.south).await?;
             let first = sessions.into_iter().max_by_key(|session| stage(&session.stage));
@@ -47,12 +47,12 @@ impl Market {
         let found = async {
             loop {
                 match first().await {
-                    Some(session) if stage(&session.stage) < place => {}
+                    Some(session) if stage(&session.stage) < index => {}
                     Some(session) => return STAGES[stage(&session.stage)],
-                    None if self.is_settled() && place > 0 => return "settled",
+                    None if self.is_settled() && index > 0 => return "settled",
                     None => {}
                 }
-                sleep(PAUSE).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         timeout(TIMEOUT, found).await.expect("the session should advance")
@@ -79,8 +79,8 @@ impl Market {
 }
 
 fn stage(name: &str) -> usize {
-    let place = STAGES.iter().position(|stage| *stage == name);
-    place.unwrap_or_else(|| panic!("there is no stage {name}"))
+    let index = STAGES.iter().position(|stage| *stage == name);
+    index.unwrap_or_else(|| panic!("there is no stage {name}"))
 }
 
 #[test]
@@ -91,16 +91,16 @@ fn sessions_are_paid_despite_kills_in_every_stage() {
     let runtime = Runtime::new().expect("the runtime should start");
     let mut market = Market::start(&runtime, NODES);
     let is_over = Arc::<AtomicBool>::default();
-    let asking = runtime.spawn(keep_asking(market.client.clone(), Arc::clone(&is_over)));
-    for place in 0..STAGES.len() {
-        let met = runtime.block_on(market.comes_to(place));
-        println!("killed while the session is {met}");
+    let asking = runtime.spawn(keep_requesting(market.client.clone(), Arc::clone(&is_over)));
+    for index in 0..STAGES.len() {
+        let reached = runtime.block_on(market.wait_for_stage(index));
+        println!("killed while the session is {reached}");
         // Another session may already be open, but no further session is opened.
-        is_over.store(place > 0, Ordering::Relaxed);
+        is_over.store(index > 0, Ordering::Relaxed);
         market.kill_and_start(&runtime);
     }
 
-    let answers = runtime.block_on(async {
+    let responses = runtime.block_on(async {
         until("all sessions are settled", async || market.is_settled()).await;
         asking.await.expect("no task should panic")
     });
@@ -116,7 +116,7 @@ fn sessions_are_paid_despite_kills_in_every_stage() {
         claimed += part.count;
         income += part.settled.map_or(0, |settled| settled.paid);
     }
-    let Answers { good, bad } = answers;
+    let Responses { good, bad } = responses;
     println!("{good} good answers, {bad} others; {claimed} requests claimed");
     assert_eq!(income, claimed * PRICE);
     assert!(claimed <= good + OPEN_MAX * bad, "a request counts twice");

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `killed` | miner, nodes and back end are killed in each stage of a session |
 //! | `forged` | a supplier claims requests that were never made and submits forged proofs |
-//! | `told` | a request is replayed, and monitoring reports the session |
+//! | `monitoring` | a request is replayed, and monitoring reports the session |
 //! | `back_end` | the backend server |
 //!
 //! Only the miner's member sends ticks, so the clock stops while its agent is down and the windows can be short.
@@ -17,7 +17,7 @@
 mod back_end;
 mod forged;
 mod killed;
-mod told;
+mod monitoring;
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ const MONEY: u64 = 1_000_000;
 const STAKE: u64 = 30_000;
 /// The amount that suppliers stake. The bond of a claim exceeds its payout.
 const SUPPLIER_STAKE: u64 = 10 * STAKE;
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Upper bound for any step of these tests.
 const TIMEOUT: Duration = Duration::from_mins(2);
 const EVENTS_MAX: usize = 1000;
@@ -72,7 +72,7 @@ fn windows() -> Windows {
 async fn until(what: &str, holds: impl AsyncFn() -> bool) {
     let held = async {
         while !holds().await {
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     let held = timeout(TIMEOUT, held).await;
@@ -93,7 +93,7 @@ async fn begin(members: &Members, bank: &Member, ticker: &str, money: &[(Account
 /// agent.
 fn buyer(members: &Members) -> (Agent, Caller) {
     let (agent, gateway) = (members.agent("north"), format!("127.0.0.1:{}", ports::free()));
-    agent.tell(&format!(
+    agent.append_settings(&format!(
         "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: {STAKE}, ChallengeAbove: 0}}}}\n"
     ));
     (
@@ -129,7 +129,7 @@ impl Market {
         back_end.start();
         let (mut north, client) = buyer(&members);
         let (mut south, miner) = (members.agent("south"), format!("127.0.0.1:{}", ports::free()));
-        south.tell(&format!(
+        south.append_settings(&format!(
             "Relay: {{ListenAddress: '{miner}', Services: ['{SERVICE}={}']}}\n",
             back_end.url()
         ));
@@ -199,8 +199,8 @@ async fn sessions(agent: &Agent) -> Option<Vec<RelaySession>> {
     };
     let connection = target.connect().await.ok()?;
     let mut api = RelayClient::new(connection.channel());
-    let answer = api.list_sessions(ChannelRequest::default()).await.ok()?;
-    Some(answer.into_inner().sessions)
+    let response = api.list_sessions(ChannelRequest::default()).await.ok()?;
+    Some(response.into_inner().sessions)
 }
 
 /// Outcome of a supplier's part in a session.
@@ -225,24 +225,24 @@ fn parts(bank: &Member) -> Vec<Part> {
             if event.module != relay::NAME {
                 continue;
             }
-            let told = RelayEvent::decode(event.data).expect("an event");
-            let Ok(supplier) = Account::from_bytes(&told.supplier) else {
+            let relay_event = RelayEvent::decode(event.data).expect("an event");
+            let Ok(supplier) = Account::from_bytes(&relay_event.supplier) else {
                 continue; // the event concerns the whole session
             };
             let known = parts
                 .iter()
-                .position(|part| part.session == told.session && part.supplier == supplier);
-            let place = known.unwrap_or_else(|| {
+                .position(|part| part.session == relay_event.session && part.supplier == supplier);
+            let index = known.unwrap_or_else(|| {
                 parts.push(Part {
-                    session: told.session.clone(),
+                    session: relay_event.session.clone(),
                     supplier,
                     count: 0,
                     settled: None,
                 });
                 parts.len() - 1
             });
-            let part = &mut parts[place];
-            match told.kind {
+            let part = &mut parts[index];
+            match relay_event.kind {
                 Some(Kind::Claimed(claimed)) => {
                     assert_eq!(part.count, 0, "a session is claimed twice");
                     part.count = Root::from_bytes(&claimed.root).expect("a root").count();

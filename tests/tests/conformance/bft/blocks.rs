@@ -53,7 +53,7 @@ struct CommitSignature {
 pub(super) fn check(cases: &Value, findings: &mut Findings) -> Result<(), String> {
     let chain: Chain = parse(cases)?;
     let genesis = Block::decode(chain.genesis.block.0).map_err(|error| error.to_string())?;
-    let decision = Decision::of_block(&genesis, ConfigSeq(0)).map_err(|error| error.to_string())?;
+    let decision = Decision::from_block(&genesis, ConfigSeq(0)).map_err(|error| error.to_string())?;
     let expected = chain.genesis.last_decision;
     same_proposal(
         "genesis",
@@ -150,7 +150,7 @@ impl Step {
         let (proposal, signatures) = (self.proposal.proposal(), self.signatures());
         let block = proposal::into_block(&proposal, &signatures).map_err(|error| error.to_string())?;
         findings.hex("block", &hex::encode(&self.block.0), block.encode_to_vec());
-        let decision = Decision::of_block(&block, ConfigSeq(self.config_sequence_after));
+        let decision = Decision::from_block(&block, ConfigSeq(self.config_sequence_after));
         let decision = decision.map_err(|error| error.to_string())?;
         same_proposal("last decision", &proposal, &decision.proposal, findings);
         findings.equal("same signatures", &true, &(decision.signatures == signatures));

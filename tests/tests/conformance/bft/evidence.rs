@@ -1,7 +1,9 @@
 //! View changes: in-flight proposals and validation of new-view evidence.
 
 use bytes::Bytes;
-use consensus::bft::core::evidence::{NewViewVerdict, ViewDataVerdict, judge_new_view, judge_view_data};
+use consensus::bft::core::evidence::{
+    NewViewVerdict, ViewDataVerdict, validate_new_view, validate_view_data,
+};
 use consensus::bft::core::in_flight::{self, InFlight};
 use consensus::bft::proposal::{self, Decision, ExpectedBlock, view_metadata};
 use consensus::bft::signature::sign_block;
@@ -92,8 +94,8 @@ pub(super) fn view_data(cases: &Value, findings: &mut Findings) -> Result<(), St
         let (mut own, mut delivered) = (decision(case.own_sequence), 0);
         let found = loop {
             let sender = ConsenterId(case.sender);
-            match judge_view_data(&signed, sender, VIEW, &own, &config, &keys) {
-                ViewDataVerdict::BringsDecision(decision) => own = decision,
+            match validate_view_data(&signed, sender, VIEW, &own, &config, &keys) {
+                ViewDataVerdict::NextDecision(decision) => own = decision,
                 ViewDataVerdict::Counts(_) => break "accepted",
                 ViewDataVerdict::Refused(_) => break "refused",
             }
@@ -123,8 +125,8 @@ pub(super) fn new_view(cases: &Value, findings: &mut Findings) -> Result<(), Str
         };
         let (mut own, mut delivered) = (decision(case.own_sequence), 0);
         let found = loop {
-            match judge_new_view(&message, VIEW, &own, &config, &keys) {
-                NewViewVerdict::BringsDecision(decision) => own = decision,
+            match validate_new_view(&message, VIEW, &own, &config, &keys) {
+                NewViewVerdict::NextDecision(decision) => own = decision,
                 NewViewVerdict::Refused(_) => break "refused".to_owned(),
                 NewViewVerdict::Sync => break "sync".to_owned(),
                 NewViewVerdict::Start(InFlight::Nothing) => break "nothing in flight".to_owned(),

@@ -126,7 +126,7 @@ impl Identity {
     fn check(&self, what: &str, entry: &Bytes, findings: &mut Findings) {
         let found = RequestInfo(entry.clone()).to_string();
         findings.equal(what, &format!("{}:{}", self.client, self.id), &found);
-        let client = RequestId::of(entry).map(|request| hex::encode(request.client));
+        let client = RequestId::from_entry(entry).map(|request| hex::encode(request.client));
         findings.equal(what, &self.client, &client.unwrap_or_default());
     }
 }

@@ -29,42 +29,42 @@ pub(crate) fn texts(expected: &[u8], got: &[u8]) -> Result<(), String> {
 
 /// Compares two JSON documents by value, and reports the differences as JSON pointers.
 pub(crate) fn values(expected: &Value, got: &Value) -> Result<(), String> {
-    let mut places = Vec::new();
-    compare("", expected, got, &mut places);
-    if places.is_empty() {
+    let mut differences = Vec::new();
+    compare("", expected, got, &mut differences);
+    if differences.is_empty() {
         return Ok(());
     }
-    let more = places.len().saturating_sub(SHOWN_MAX);
-    places.truncate(SHOWN_MAX);
+    let more = differences.len().saturating_sub(SHOWN_MAX);
+    differences.truncate(SHOWN_MAX);
     if more > 0 {
-        places.push(format!("and {more} more"));
+        differences.push(format!("and {more} more"));
     }
-    Err(places.join("; "))
+    Err(differences.join("; "))
 }
 
-fn compare(pointer: &str, expected: &Value, got: &Value, places: &mut Vec<String>) {
+fn compare(pointer: &str, expected: &Value, got: &Value, differences: &mut Vec<String>) {
     match (expected, got) {
         (Value::Object(expected), Value::Object(got)) => {
             for (key, value) in expected {
                 let below = format!("{pointer}/{key}");
                 match got.get(key) {
-                    Some(found) => compare(&below, value, found, places),
-                    None => places.push(format!("{below}: expected {}, got nothing", shown(value))),
+                    Some(found) => compare(&below, value, found, differences),
+                    None => differences.push(format!("{below}: expected {}, got nothing", shown(value))),
                 }
             }
             let surplus = got.iter().filter(|(key, _)| !expected.contains_key(*key));
-            places.extend(
+            differences.extend(
                 surplus
                     .map(|(key, value)| format!("{pointer}/{key}: expected nothing, got {}", shown(value))),
             );
         }
         (Value::Array(expected), Value::Array(got)) if expected.len() == got.len() => {
             for (index, (expected, got)) in expected.iter().zip(got).enumerate() {
-                compare(&format!("{pointer}/{index}"), expected, got, places);
+                compare(&format!("{pointer}/{index}"), expected, got, differences);
             }
         }
         _ if expected == got => {}
-        _ => places.push(format!(
+        _ => differences.push(format!(
             "{pointer}: expected {}, got {}",
             shown(expected),
             shown(got)

@@ -213,7 +213,7 @@ fn invalid_bft_migration_is_rejected_with_pinned_text() {
     type Fault = fn(&mut Step);
     let no_options: Fault = |step| step.options = Bytes::new();
     let no_consenters: Fault = |step| step.consenters.clear();
-    let strangers: Fault = |step| step.consenters[0].port += 1;
+    let unknown_consenter: Fault = |step| step.consenters[0].port += 1;
     let one_more: Fault = |step| step.consenters.push(step.consenters[0].clone());
     let other_type: Fault = |step| step.kind = "hesse";
     let leaves: Fault = |step| step.state = State::Normal;
@@ -234,7 +234,7 @@ fn invalid_bft_migration_is_rejected_with_pinned_text() {
         ),
         (&[one_more], "invalid BFT consenter mapping configuration: "),
         (
-            &[strangers],
+            &[unknown_consenter],
             "invalid BFT consenter mapping configuration: No suitable BFT consenter for Raft consenter",
         ),
     ];
@@ -251,20 +251,20 @@ fn invalid_bft_migration_is_rejected_with_pinned_text() {
     for capability in ["V2_0", "V3_0"] {
         let entered = in_maintenance(&field, capability);
         for (faults, text) in rows {
-            let told = refusal_of(&entered, faults);
+            let refusal = refusal_of(&entered, faults);
             assert!(
-                told.starts_with(&format!("{STEPPING}{text}")),
-                "{capability}: {told}, expected {text}"
+                refusal.starts_with(&format!("{STEPPING}{text}")),
+                "{capability}: {refusal}, expected {text}"
             );
         }
         let left = propose(&field, &entered, |root| set_state(root, State::Normal)).expect("left");
         assert_eq!(left.orderer().consensus_type.kind, "etcdraft");
     }
     // With V3_0, a config without organisation endpoints is already invalid, so this case uses V2_0.
-    let told = refusal_of(&in_maintenance(&field, "V2_0"), &[no_endpoints, no_consenters]);
+    let refusal = refusal_of(&in_maintenance(&field, "V2_0"), &[no_endpoints, no_consenters]);
     let text = "consensus metadata update for channel config update is invalid: illegal orderer config detected \
                 during consensus metadata validation: endpoints of org Orderers are missing";
-    assert!(told.starts_with(&format!("{APPLYING}{text}")), "{told}");
+    assert!(refusal.starts_with(&format!("{APPLYING}{text}")), "{refusal}");
 }
 
 /// Below capability `V3_0`, only Ordain nodes can verify the channel's blocks, and the nodes report this limitation.

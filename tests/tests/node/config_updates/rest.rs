@@ -64,12 +64,12 @@ async fn rejected_update_has_same_text_as_broadcast() {
     let prefix = format!("cannot update: failed update config of channel {CHANNEL}: ");
     assert_eq!((status, text), (400, format!("{prefix}{expected}")));
     // A sender without write permission also gets status 400.
-    let stranger = field.newcomer("Gamma").signer("Admin");
+    let outsider = field.newcomer("Gamma").signer("Admin");
     let update = Bytes::from(encode_config_update(&ConfigUpdate {
         channel_id: CHANNEL.to_owned(),
         ..ConfigUpdate::default()
     }));
-    let (status, text) = refused(field.admin().update(wrapped(&stranger, update)).await);
+    let (status, text) = refused(field.admin().update(wrapped(&outsider, update)).await);
     assert_eq!(status, 400);
     assert!(
         text.starts_with(&prefix) && text.ends_with(": permission denied"),
@@ -87,8 +87,11 @@ async fn update_of_unknown_channel_is_rejected_without_blocking() {
     // The channel is taken from the update, not from the header.
     let envelope = wrapped(&field.alpha.signer("Admin"), update);
     for _ in 0..3 {
-        let answer = refused(field.admin().update(envelope.clone()).await);
-        assert_eq!(answer, (405, "cannot update: channel does not exist".to_owned()));
+        let response = refused(field.admin().update(envelope.clone()).await);
+        assert_eq!(
+            response,
+            (405, "cannot update: channel does not exist".to_owned())
+        );
     }
     assert_eq!(field.admin().list().await.expect("a list").channels.len(), 1);
     field.order(&field.alpha.signer("User1")).await.expect("ordered");

@@ -20,7 +20,7 @@ const VERSION_2: &[u8] = &[0x02, 0x01, 0x01];
 pub(crate) fn list(org: &Org, revoked: &SigningIdentity) -> String {
     let folder = org.paths().root().join("ca");
     let (certificate, key) = (read(&folder, "pem"), read(&folder, "_sk"));
-    let authority = SigningIdentity::new(org.name, &certificate, &key).expect("the CA should be readable");
+    let ca = SigningIdentity::new(org.name, &certificate, &key).expect("the CA should be readable");
     let parsed = pem::parse(&certificate).expect("PEM");
     let (_, parsed) = X509Certificate::from_der(parsed.contents()).expect("a certificate");
     let serial = tlv(0x02, &integer(revoked.certificate().serial()));
@@ -42,7 +42,7 @@ pub(crate) fn list(org: &Org, revoked: &SigningIdentity) -> String {
         ]
         .concat(),
     );
-    let signature = [vec![0], authority.sign(&signed)].concat();
+    let signature = [vec![0], ca.sign(&signed)].concat();
     let der = tlv(
         SEQUENCE,
         &[signed, ED25519.to_vec(), tlv(0x03, &signature)].concat(),
@@ -58,8 +58,8 @@ fn read(folder: &Path, ending: &str) -> String {
     fs::read_to_string(found.expect("the CA file should exist")).expect("its text")
 }
 
-fn key_identifier<'a>(authority: &'a X509Certificate<'_>) -> &'a [u8] {
-    let found = authority
+fn key_identifier<'a>(ca: &'a X509Certificate<'_>) -> &'a [u8] {
+    let found = ca
         .extensions()
         .iter()
         .find_map(|extension| match extension.parsed_extension() {

@@ -59,7 +59,7 @@ fn records(file: &[u8]) -> Vec<usize> {
 }
 
 /// Changes one byte of a block's data.
-fn damage(network: &Network, block: usize) {
+fn corrupt(network: &Network, block: usize) {
     let mut bytes = fs::read(segment(network)).expect("a segment");
     let at = records(&bytes)[block] + HEAD_BYTES + 60;
     bytes[at] ^= 0x10;
@@ -112,7 +112,7 @@ async fn assert_quarantined_at(network: &Network, chain: &[SealedBlock], damaged
         .expect("the channel is listed");
     assert_eq!((info.status.as_str(), info.height), ("inactive", damaged as u64));
     assert_read_by_command(network, damaged);
-    Bystander::of(network).orders().await;
+    Bystander::existing(network).orders().await;
 }
 
 /// Asserts that `ordain deliver` reads this many blocks without waiting, and reports that there may be more.
@@ -121,9 +121,9 @@ fn assert_read_by_command(network: &Network, blocks: usize) {
     deliver.args(["deliver", "--json", "--timeout", "20s", "-c"]);
     let output = deliver.arg(network.connection_file()).output();
     let output = output.expect("ordain should run");
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{told}");
-    assert!(told.contains("there may be newer"), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
+    assert!(stderr.contains("there may be newer"), "{stderr}");
     assert_eq!(output.stdout.split(|byte| *byte == b'\n').count() - 1, blocks);
 }
 
@@ -148,13 +148,13 @@ async fn unconfirmed_torn_tail_is_truncated_and_ordering_continues() {
     network.node.wait_for("of an incomplete write from", TIMEOUT);
     assert_eq!(whole_chain(&network).await, chain[..chain.len() - 1]);
     bystander::orders(&network.connect().await, &network.signer()).await;
-    Bystander::of(&network).orders().await;
+    Bystander::existing(&network).orders().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn corruption_found_at_startup_is_reported_and_ordering_continues() {
     let (mut network, chain) = stopped().await;
-    damage(&network, 2);
+    corrupt(&network, 2);
     fs::remove_dir_all(index(&network)).expect("removed");
     network.node.start();
     let info = network
@@ -183,7 +183,7 @@ async fn corruption_found_at_startup_is_reported_and_ordering_continues() {
 #[tokio::test(flavor = "multi_thread")]
 async fn corruption_found_by_reader_fails_only_its_stream() {
     let (mut network, chain) = stopped().await;
-    damage(&network, 2);
+    corrupt(&network, 2);
     network.node.start();
     let (blocks, status) = fetch(&network, &network.signer(), best_effort(0, 3)).await;
     assert_eq!(
@@ -202,7 +202,7 @@ async fn corruption_found_by_reader_fails_only_its_stream() {
             .expect("the envelope should be ordered"),
         1
     );
-    Bystander::of(&network).orders().await;
+    Bystander::existing(&network).orders().await;
 }
 
 fn copy_folder(from: &Path, to: &Path) {
@@ -219,14 +219,14 @@ fn copy_folder(from: &Path, to: &Path) {
 }
 
 /// A fault to apply to a stopped node's index. The second argument is an earlier copy of the index.
-type Spoil = fn(&Network, &Path);
+type IndexFault = fn(&Network, &Path);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_missing_or_unreadable_index_is_rebuilt() {
     let (mut network, mut chain) = stopped().await;
     let stale = network.node.folder().join("stale");
     copy_folder(&index(&network), &stale);
-    let spoil: [(&str, Spoil, &str); 3] = [
+    let faults: [(&str, IndexFault, &str); 3] = [
         (
             "stale",
             |network, stale| {
@@ -246,22 +246,22 @@ async fn stale_missing_or_unreadable_index_is_rebuilt() {
             "the block index was rebuilt from the blocks",
         ),
     ];
-    for (what, spoil, text) in spoil {
+    for (what, faults, text) in faults {
         network.node.start();
         assert_eq!(whole_chain(&network).await, chain, "{what}");
         bystander::orders(&network.connect().await, &network.signer()).await;
         chain = whole_chain(&network).await;
         network.node.terminate();
         assert!(network.node.wait_for_end(TIMEOUT).success());
-        let told = network.node.stderr().matches(text).count();
-        spoil(&network, &stale);
+        let count = network.node.stderr().matches(text).count();
+        faults(&network, &stale);
         network.node.start();
         assert!(
-            network.node.stderr().matches(text).count() > told,
+            network.node.stderr().matches(text).count() > count,
             "{what}: no {text:?}"
         );
         assert_eq!(whole_chain(&network).await, chain, "{what}");
-        Bystander::of(&network).orders().await;
+        Bystander::existing(&network).orders().await;
         network.node.kill();
     }
 }
@@ -281,7 +281,7 @@ async fn mismatched_join_file_quarantines_channel_until_removed() {
         matches!(again, Err(AdminError::Refused { status: 405, .. })),
         "{again:?}"
     );
-    Bystander::of(&network).orders().await;
+    Bystander::existing(&network).orders().await;
     network.node.kill();
     // Both the original join file and a missing one are accepted.
     fs::write(&file, network.genesis().encode_to_vec()).expect("written");

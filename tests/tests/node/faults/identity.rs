@@ -59,15 +59,15 @@ async fn envelope_modified_after_signing_is_forbidden() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_an_unacceptable_block_signer_gets_a_warning() {
-    let says = "peers and clients will reject the blocks that this node signs as ";
+    let expected = "peers and clients will reject the blocks that this node signs as ";
     let network = running(&NetworkSpec::default()).await;
-    assert!(!network.node.log().contains(says), "{}", network.node.log());
+    assert!(!network.node.log().contains(expected), "{}", network.node.log());
     let spec = NetworkSpec {
         variables: &[("ORDERER_GENERAL_LOCALMSPID", "OtherMSP")],
         ..NetworkSpec::default()
     };
     let network = running(&spec).await;
-    network.node.wait_for(says, TIMEOUT);
+    network.node.wait_for(expected, TIMEOUT);
     network.node.wait_for(
         "Check that General.LocalMSPID and LocalMSPDir belong to an orderer",
         TIMEOUT,
@@ -211,7 +211,7 @@ async fn invalid_genesis_block_is_rejected_without_leftovers() {
 }
 
 /// Replaces every file in `folder` by `bytes`.
-fn spoil(folder: &Path, bytes: &[u8]) {
+fn overwrite_all(folder: &Path, bytes: &[u8]) {
     for entry in fs::read_dir(folder).expect("a folder") {
         fs::write(entry.expect("the folder entry should be readable").path(), bytes).expect("written");
     }
@@ -237,8 +237,8 @@ async fn wrong_signing_key_error_names_the_files() {
     ] {
         let mut network = Network::new(&NetworkSpec::default());
         let [msp, _] = network.node_folders();
-        spoil(&msp.join("keystore"), key);
-        let status = network.node.start_in_vain(TIMEOUT);
+        overwrite_all(&msp.join("keystore"), key);
+        let status = network.node.start_expecting_failure(TIMEOUT);
         let stderr = network.node.stderr();
         assert_eq!(status.code(), Some(2), "{stderr}");
         let names_both = stderr.contains("keystore") && stderr.contains("signcerts");
@@ -260,7 +260,7 @@ async fn wrong_tls_key_error_names_listener_and_file() {
         (b"", "server.key contains no private key in PEM format"),
     ] {
         fs::write(tls.join("server.key"), bytes).expect("written");
-        let status = network.node.start_in_vain(TIMEOUT);
+        let status = network.node.start_expecting_failure(TIMEOUT);
         assert_eq!(status.code(), Some(1));
         let stderr = network.node.stderr();
         assert!(

@@ -10,7 +10,7 @@ use tests::fixture::bystander::{self, Bystander};
 use tests::fixture::clients::until;
 use tests::fixture::memory;
 use tests::fixture::network::{Network, NetworkSpec};
-use tests::fixture::raw::{RawAnswer, RawConnection, RawSender, Rpc, prefix};
+use tests::fixture::raw::{RawConnection, RawResponse, RawSender, Rpc, prefix};
 use tokio::task::JoinHandle;
 use tonic::Code;
 
@@ -28,13 +28,13 @@ const SENDING: usize = 4;
 const IDLE: usize = 1000;
 /// Pieces that each stalled stream sends initially. They exceed the HTTP/2 window, which reveals the streams that were
 /// granted memory.
-const BEGINNING_PIECES: usize = 48;
+const INITIAL_PIECES: usize = 48;
 const PIECE_BYTES: usize = 64 << 10;
 
 /// A stream that stalls in the middle of a large message.
 struct Stalled {
     sent: Arc<AtomicUsize>,
-    answer: Option<RawAnswer>,
+    response: Option<RawResponse>,
     sending: JoinHandle<RawSender>,
     _connection: RawConnection,
 }
@@ -42,19 +42,19 @@ struct Stalled {
 impl Stalled {
     async fn begin(network: &Network) -> Self {
         let connection = RawConnection::open(network).await;
-        let (mut sender, answer) = connection.call(Rpc::Broadcast).await.split();
+        let (mut sender, response) = connection.call(Rpc::Broadcast).await.split();
         let sent = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&sent);
         let sending = tokio::spawn(async move {
             let piece = Bytes::from(noise(9, PIECE_BYTES));
             // The node may abort the message.
             let _ = sender.send(prefix(LARGE_BYTES)).await;
-            let _ = sender.send_counted(&piece, BEGINNING_PIECES, &counted).await;
+            let _ = sender.send_counted(&piece, INITIAL_PIECES, &counted).await;
             sender
         });
         Self {
             sent,
-            answer: Some(answer),
+            response: Some(response),
             sending,
             _connection: connection,
         }
@@ -90,7 +90,7 @@ async fn large_and_idle_streams_stay_below_one_gibibyte() {
         idle_calls.push(idle.call(Rpc::ALL[number % 2]).await);
     }
     let mut first = vec![Stalled::begin(&network).await, Stalled::begin(&network).await];
-    let all = PIECE_BYTES * BEGINNING_PIECES;
+    let all = PIECE_BYTES * INITIAL_PIECES;
     until("two messages have room", TIMEOUT, || {
         first.iter().all(|stalled| stalled.sent() == all)
     })
@@ -107,13 +107,13 @@ async fn large_and_idle_streams_stay_below_one_gibibyte() {
     bystander.orders().await;
     bystander::orders(&network.connect().await, &network.signer()).await;
     for stalled in &mut first {
-        let answer = stalled
-            .answer
+        let response = stalled
+            .response
             .take()
             .expect("the response should not have been taken yet");
-        let mut answers = answer.wait().await;
-        assert_eq!(answers.next().await, None);
-        let status = answers.status().await;
+        let mut responses = response.wait().await;
+        assert_eq!(responses.next().await, None);
+        let status = responses.status().await;
         assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
         let text = format!(
             "message of {LARGE_BYTES} bytes is arriving too slowly while other requests are waiting for memory: "
@@ -153,8 +153,8 @@ fn send_large(network: &Network) -> JoinHandle<Vec<Bytes>> {
                     acknowledge: Some(Acknowledge::Committed),
                     ..BroadcastOptions::default()
                 };
-                let answered = submit_all(&connection, options, [envelope]).await;
-                assert_eq!(answered.expect("the envelope should be ordered"), 1);
+                let responded = submit_all(&connection, options, [envelope]).await;
+                assert_eq!(responded.expect("the envelope should be ordered"), 1);
             });
         futures::future::join_all(sending).await;
         envelopes

@@ -25,7 +25,7 @@ async fn port_in_use_is_reported_with_exit_code_1() {
         (network.admin_address().clone(), "admin"),
     ] {
         let taken = TcpListener::bind((address.host(), address.port())).expect("a free port");
-        let status = network.node.start_in_vain(TIMEOUT);
+        let status = network.node.start_expecting_failure(TIMEOUT);
         let stderr = network.node.stderr();
         assert_eq!(status.code(), Some(1), "{stderr}");
         let text = format!("cannot listen on {address} ({listener}): Address already in use");
@@ -44,7 +44,7 @@ async fn second_process_on_same_folder_exits_without_harm() {
     let bystander = Bystander::join(&network).await;
     let mut twin = network.twin();
     let status = tokio::task::spawn_blocking(move || {
-        let status = twin.start_in_vain(TIMEOUT);
+        let status = twin.start_expecting_failure(TIMEOUT);
         (status, twin.stderr())
     });
     // The first process keeps ordering while the second retries the lock.
@@ -93,10 +93,10 @@ async fn shutdown_reports_not_serving_and_orders_accepted_envelopes() {
     let mut watch = connection.call_path("/grpc.health.v1.Health/Watch").await;
     watch.send(framed(b"")).await.expect("the request is sent");
     watch.finish();
-    let mut health = watch.answers().await;
+    let mut health = watch.responses().await;
     let mut next = async || {
-        let answer = health.next().await.expect("the request should get a response");
-        Health::decode(answer).expect("a health answer").status
+        let response = health.next().await.expect("the request should get a response");
+        Health::decode(response).expect("a health answer").status
     };
     assert_eq!(next().await, 1);
     let oracle = Arc::new(Oracle::default());
@@ -120,7 +120,7 @@ async fn shutdown_reports_not_serving_and_orders_accepted_envelopes() {
     }
     assert!(network.node.wait_for_end(TIMEOUT).success());
     network.node.start();
-    assert_eq!(oracle.judge(&read_chain(&network).await), Vec::<String>::new());
+    assert_eq!(oracle.check(&read_chain(&network).await), Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,8 +137,8 @@ async fn shutdown_does_not_wait_for_batch_timeout() {
         acknowledge: Some(Acknowledge::Accepted),
         ..BroadcastOptions::default()
     };
-    let answered = submit_all(&network.connect().await, options, [envelope.clone()]).await;
-    assert_eq!(answered.expect("the envelope should be accepted"), 1);
+    let responded = submit_all(&network.connect().await, options, [envelope.clone()]).await;
+    assert_eq!(responded.expect("the envelope should be accepted"), 1);
     assert_eq!(
         whole_chain(&network).await.len(),
         1,

@@ -18,7 +18,7 @@ use tests::fixture::bystander::{self, Bystander};
 use tests::fixture::clients::until;
 use tests::fixture::memory;
 use tests::fixture::network::NetworkSpec;
-use tests::fixture::raw::{RawAnswers, RawConnection, Rpc, framed};
+use tests::fixture::raw::{RawConnection, RawResponses, Rpc, framed};
 
 use super::{TIMEOUT, running, whole_chain};
 
@@ -40,22 +40,22 @@ fn follow(signer: &EnvelopeSigner, start: u64) -> Bytes {
     framed(&envelope.bytes)
 }
 
-async fn next_block(answers: &mut RawAnswers) -> SealedBlock {
-    let answer = answers.next().await.expect("the request should get a response");
-    match DeliverResponse::decode(answer).expect("a response").r#type {
+async fn next_block(responses: &mut RawResponses) -> SealedBlock {
+    let response = responses.next().await.expect("the request should get a response");
+    match DeliverResponse::decode(response).expect("a response").r#type {
         Some(deliver_response::Type::Block(block)) => SealedBlock::seal(&block).expect("a block"),
         other => panic!("no block: {other:?}"),
     }
 }
 
-async fn next_status(answers: &mut RawAnswers) -> Result<Status, i32> {
-    let answer = answers.next().await.expect("the request should get a response");
-    let status = BroadcastResponse::decode(answer).expect("a response").status;
+async fn next_status(responses: &mut RawResponses) -> Result<Status, i32> {
+    let response = responses.next().await.expect("the request should get a response");
+    let status = BroadcastResponse::decode(response).expect("a response").status;
     Status::try_from(status).map_err(|_| status)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_readers_block_nobody_and_get_every_block() {
+async fn slow_readers_get_every_block_without_blocking_others() {
     const READERS: usize = 20;
     const ENVELOPES: usize = 60;
     let network = running(&NetworkSpec::default()).await;
@@ -66,7 +66,7 @@ async fn slow_readers_block_nobody_and_get_every_block() {
     for _ in 0..READERS {
         let mut call = connection.call(Rpc::Deliver).await;
         call.send(follow(&signer, 0)).await.expect("the request is sent");
-        readers.push(call.answers().await);
+        readers.push(call.responses().await);
     }
     let data = vec![0; 200_000];
     let envelopes = (0..ENVELOPES).map(|_| signer.transaction(data.clone().into()).bytes);
@@ -106,7 +106,7 @@ async fn stalled_readers_share_bounded_memory_without_blocking_others() {
     for _ in 0..STALLED {
         let mut call = connection.call(Rpc::Deliver).await;
         call.send(follow(&signer, 0)).await.expect("the request is sent");
-        let mut reader = call.answers().await;
+        let mut reader = call.responses().await;
         assert_eq!(next_block(&mut reader).await, chain[0]);
         stalled.push(reader);
     }
@@ -135,7 +135,7 @@ async fn thousand_streams_of_one_client_are_all_served() {
             senders.push(call);
         } else {
             call.send(follow(&signer, 0)).await.expect("the request is sent");
-            followers.push(call.answers().await);
+            followers.push(call.responses().await);
         }
     }
     for follower in &mut followers {
@@ -146,9 +146,9 @@ async fn thousand_streams_of_one_client_are_all_served() {
         let envelope = signer.transaction(Bytes::from_static(b"x")).bytes;
         sender.send(framed(&envelope)).await.expect("the stream is open");
         sender.finish();
-        let mut answers = sender.answers().await;
-        assert_eq!(next_status(&mut answers).await, Ok(Status::Success));
-        assert_eq!(answers.next().await, None);
+        let mut responses = sender.responses().await;
+        assert_eq!(next_status(&mut responses).await, Ok(Status::Success));
+        assert_eq!(responses.next().await, None);
     }
     for follower in &mut followers {
         assert_eq!(next_block(follower).await.number().0, 1);
@@ -170,7 +170,7 @@ async fn client_not_reading_responses_gets_backpressure_without_loss() {
         .collect();
     // Eight responses fill the window.
     let connection = RawConnection::open_with_window(&network, 64).await;
-    let (mut sender, answer) = connection.call(Rpc::Broadcast).await.split();
+    let (mut sender, response) = connection.call(Rpc::Broadcast).await.split();
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&sent);
     let sending = tokio::spawn(async move {
@@ -189,9 +189,9 @@ async fn client_not_reading_responses_gets_backpressure_without_loss() {
     bystander::orders(&network.connect().await, &signer).await;
     let so_far = sent.load(Ordering::Relaxed);
     assert!(UNREAD_BYTES.contains(&so_far), "{so_far} bytes were taken");
-    let mut answers = answer.wait().await;
+    let mut responses = response.wait().await;
     for number in 0..ENVELOPES {
-        assert_eq!(next_status(&mut answers).await, Ok(Status::Success), "{number}");
+        assert_eq!(next_status(&mut responses).await, Ok(Status::Success), "{number}");
     }
     sending.await.expect("everything was sent");
     let peak = memory::peak_bytes(network.node.id());

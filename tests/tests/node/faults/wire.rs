@@ -22,7 +22,7 @@ const MESSAGE_BYTES_MAX: usize = 100 << 20;
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 
 /// Returns the status of a successful call's only response, and its info text for Broadcast.
-fn answer(rpc: Rpc, outcome: &Outcome) -> (Option<Status>, String) {
+fn response(rpc: Rpc, outcome: &Outcome) -> (Option<Status>, String) {
     outcome.assert(Code::Ok, "");
     let [message] = &outcome.messages[..] else {
         panic!("expected exactly one response: {outcome:?}");
@@ -71,7 +71,7 @@ async fn random_messages_are_bad_requests() {
         for seed in 0..40 {
             let bytes = usize::try_from(seed * 97 % 2000).expect("a small number");
             let outcome = connection.send(rpc, framed(&noise(seed, bytes))).await;
-            let (status, text) = answer(rpc, &outcome);
+            let (status, text) = response(rpc, &outcome);
             assert_eq!(status, Some(Status::BadRequest), "{rpc:?} {seed}: {text}");
             let begins = rpc == Rpc::Deliver || text.starts_with("could not determine channel ID: ");
             assert!(begins, "{seed}: {text}");
@@ -104,8 +104,8 @@ async fn is_closed(mut stream: impl AsyncRead + AsyncWrite + Unpin, bytes: &[u8]
     // The node may close before it has read everything.
     let _ = stream.write_all(bytes).await;
     let closed = async {
-        let mut answer = [0; 4096];
-        while stream.read(&mut answer).await.is_ok_and(|count| count > 0) {}
+        let mut response = [0; 4096];
+        while stream.read(&mut response).await.is_ok_and(|count| count > 0) {}
     };
     let in_time = tokio::time::timeout(TIMEOUT, closed).await;
     in_time.expect("the node closes the connection");
@@ -132,8 +132,8 @@ async fn non_tls_and_non_http_bytes_close_the_connection() {
             .open()
             .await
             .expect("the connection should succeed");
-        let begun = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &bytes[..]].concat();
-        is_closed(after_preface, &begun).await;
+        let with_preface = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &bytes[..]].concat();
+        is_closed(after_preface, &with_preface).await;
     }
     bystander.orders().await;
 }

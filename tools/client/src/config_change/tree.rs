@@ -39,7 +39,7 @@ impl fmt::Display for Tree<'_> {
         for change in self
             .changes
             .iter()
-            .filter(|change| self.versions || !is_version_alone(change))
+            .filter(|change| self.versions || !changes_only_version(change))
         {
             let names: Vec<_> = change.key.path.split('/').skip(1).collect();
             let Some((name, groups)) = names.split_last() else {
@@ -152,7 +152,7 @@ impl Tree<'_> {
 
 /// Whether a group changed only its version. A group's version changes whenever its members change, and the members are
 /// shown separately.
-fn is_version_alone(change: &Change) -> bool {
+fn changes_only_version(change: &Change) -> bool {
     change.key.kind == Kind::Group && change.what() == ChangeKind::Changed && change.details.is_empty()
 }
 

@@ -51,9 +51,9 @@ pub fn revoke(config: Config, name: &str, list: &Bytes) -> Result<Config, EditEr
         let issuer = issuer(list).ok_or_else(|| EditError::RevocationList {
             path: path.to_owned(),
         })?;
-        let authorities = msp.root_certs.iter().chain(&msp.intermediate_certs);
-        let authorities = authorities.filter_map(|pem| Certificate::from_pem(pem).ok());
-        let subjects: Vec<_> = authorities.map(|one| one.subject().to_owned()).collect();
+        let cas = msp.root_certs.iter().chain(&msp.intermediate_certs);
+        let cas = cas.filter_map(|pem| Certificate::from_pem(pem).ok());
+        let subjects: Vec<_> = cas.map(|one| one.subject().to_owned()).collect();
         if !subjects.contains(&issuer) {
             return Err(EditError::ForeignRevocationList {
                 path: path.to_owned(),

@@ -73,7 +73,7 @@ pub enum WaitError {
     },
 }
 
-/// Reads blocks starting at `first` until one contains `update`, for at most `time_max`.
+/// Reads blocks starting at `first` until one contains `update`, for at most `timeout`.
 ///
 /// Of several updates that were computed from the same config and change the same elements, only the first one
 /// ordered is valid; nodes drop the others silently (`docs/spec/rules.md` §4). This function reports that.
@@ -82,7 +82,7 @@ pub async fn wait_until_ordered(
     signer: &EnvelopeSigner,
     first: BlockNumber,
     update: &UpdateEnvelope,
-    time_max: Duration,
+    timeout: Duration,
 ) -> Result<OrderedUpdate, WaitError> {
     let seek = Seek {
         headers_only: true,
@@ -99,8 +99,8 @@ pub async fn wait_until_ordered(
             }
         }
     };
-    let in_time = tokio::time::timeout(time_max, search).await;
-    in_time.unwrap_or(Err(WaitError::Timeout { time_max }))
+    let in_time = tokio::time::timeout(timeout, search).await;
+    in_time.unwrap_or(Err(WaitError::Timeout { time_max: timeout }))
 }
 
 /// Checks whether the block `sealed` contains `update`. Fails if the block contains another update that invalidates

@@ -178,14 +178,14 @@ fn after(update: &UpdateEnvelope) -> Config {
 async fn wait(
     blocks: Vec<Bytes>,
     update: &UpdateEnvelope,
-    time_max: Duration,
+    timeout: Duration,
 ) -> Result<OrderedUpdate, WaitError> {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 3, None).await;
     let connection = target(address).connect().await.unwrap();
     for entry in blocks {
         orderer.append(vec![entry]);
     }
-    wait_until_ordered(&connection, &signer(), BlockNumber(3), update, time_max).await
+    wait_until_ordered(&connection, &signer(), BlockNumber(3), update, timeout).await
 }
 
 const LONG: Duration = Duration::from_mins(1);

@@ -12,7 +12,7 @@ use crate::yaml::YamlError;
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigtxError {
     /// The file was not found.
-    #[error("no configtx.yaml or configtx.yml in {}", list(searched.iter().map(|folder| shown(folder))))]
+    #[error("no configtx.yaml or configtx.yml in {}", list(searched.iter().map(|folder| display_folder(folder))))]
     NotFound {
         /// The folders searched.
         searched: Vec<PathBuf>,
@@ -90,7 +90,7 @@ fn list(names: impl ExactSizeIterator<Item: fmt::Display>) -> String {
     names.join(", ")
 }
 
-fn shown(folder: &Path) -> String {
+fn display_folder(folder: &Path) -> String {
     if folder.as_os_str().is_empty() {
         return "the current directory".to_owned();
     }

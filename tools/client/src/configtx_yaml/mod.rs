@@ -72,10 +72,10 @@ impl ConfigtxFile {
     /// # Errors
     /// Returns an error if the file is missing, empty or not YAML, or has an invalid key or value.
     pub fn read(file: &Path, variables: Variables<'_>) -> Result<Self, ConfigtxError> {
-        Self::of_document(&yaml::read(file)?, variables)
+        Self::from_document(&yaml::read(file)?, variables)
     }
 
-    fn of_document(document: &yaml::Document, variables: Variables<'_>) -> Result<Self, ConfigtxError> {
+    fn from_document(document: &yaml::Document, variables: Variables<'_>) -> Result<Self, ConfigtxError> {
         let file = document.file().to_owned();
         let Some(root) = document.root() else {
             return Err(ConfigtxError::Empty { file });

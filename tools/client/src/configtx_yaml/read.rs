@@ -50,7 +50,7 @@ impl Read for Text {
             // Only list elements can be null here.
             (Some(_), _) if setting.is_null() => String::new(),
             (Some(scalar), _) => scalar.text(),
-            (None, Some(entries)) => content_of_file(setting, entries)?,
+            (None, Some(entries)) => file_content(setting, entries)?,
             (None, None) => return Err(setting.expected("a string")),
         };
         Ok(Self {
@@ -61,7 +61,7 @@ impl Read for Text {
 }
 
 /// Reads `{File: path}`. The path is relative to the working folder, not to the containing file.
-fn content_of_file(setting: &Setting<'_>, entries: Vec<(&str, Setting<'_>)>) -> Result<String, Fault> {
+fn file_content(setting: &Setting<'_>, entries: Vec<(&str, Setting<'_>)>) -> Result<String, Fault> {
     let named = entries
         .into_iter()
         .find(|(key, _)| matches!(*key, "File" | "file"));
@@ -72,7 +72,8 @@ fn content_of_file(setting: &Setting<'_>, entries: Vec<(&str, Setting<'_>)>) -> 
         return Err(path.expected("a file path"));
     };
     let file = scalar.text();
-    yaml::pasted::read_to_string(&file).map_err(|error| path.at.wrong(format!("cannot read {file}: {error}")))
+    yaml::pasted::read_to_string(&file)
+        .map_err(|error| path.at.invalid(format!("cannot read {file}: {error}")))
 }
 
 impl Read for bool {
@@ -91,7 +92,7 @@ impl Read for GoDuration {
         })?;
         let number = scalar.and_then(|scalar| scalar.whole());
         match number {
-            Some(number @ 1..NANOSECONDS_MIN) => Err(setting.at.wrong(format!(
+            Some(number @ 1..NANOSECONDS_MIN) => Err(setting.at.invalid(format!(
                 "{number} without a unit is interpreted as {value}: use {number}s or {number}ms"
             ))),
             _ => Ok(value),
@@ -198,12 +199,12 @@ pub(super) fn known_keys<'a>(
     for (written, value) in entries {
         let known = keys.iter().copied().find(|key| key.eq_ignore_ascii_case(written));
         let Some(key) = known else {
-            return Err(value.at.wrong(unknown(written, keys)));
+            return Err(value.at.invalid(unknown(written, keys)));
         };
         let at = value.at.clone();
         if let Some(first) = found.insert(key, value) {
             let line = first.at.line;
-            return Err(at.wrong(format!(
+            return Err(at.invalid(format!(
                 "duplicate key, first used on line {line} with different capitalisation"
             )));
         }
@@ -215,7 +216,7 @@ pub(super) fn known_keys<'a>(
 fn unknown(written: &str, keys: &[&'static str]) -> String {
     let offered = offered(keys);
     match nearest(written, offered.iter().copied()) {
-        Some(meant) => format!("unknown key; did you mean {meant}?"),
+        Some(suggestion) => format!("unknown key; did you mean {suggestion}?"),
         None => format!("unknown key; expected one of {}", offered.join(", ")),
     }
 }

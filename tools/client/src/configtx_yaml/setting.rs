@@ -25,7 +25,7 @@ pub(super) struct Fault {
 }
 
 impl ValuePosition {
-    pub(super) fn wrong(&self, what: impl Into<String>) -> Fault {
+    pub(super) fn invalid(&self, what: impl Into<String>) -> Fault {
         Fault {
             at: self.clone(),
             what: what.into(),
@@ -165,6 +165,6 @@ impl<'a> Setting<'a> {
                 Value::Map(_) => "a map".to_owned(),
             },
         };
-        self.at.wrong(format!("should be {expected}, not {found}"))
+        self.at.invalid(format!("should be {expected}, not {found}"))
     }
 }

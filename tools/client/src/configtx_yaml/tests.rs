@@ -13,7 +13,7 @@ fn read(text: &str, set: Set<'_>) -> Result<ConfigtxFile, ConfigtxError> {
         let found = set.iter().find(|(variable, _)| *variable == name);
         found.map(|(_, value)| (*value).to_owned())
     };
-    ConfigtxFile::of_document(&document, &variables)
+    ConfigtxFile::from_document(&document, &variables)
 }
 
 fn refused(text: &str, set: Set<'_>) -> String {
@@ -512,10 +512,10 @@ fn first_folder_with_file_is_used() {
 #[test]
 fn folder_named_like_file_is_not_skipped() {
     let root = tempfile::tempdir().unwrap();
-    let in_place = root.path().join("configtx.yaml");
-    std::fs::create_dir(&in_place).unwrap();
+    let default_path = root.path().join("configtx.yaml");
+    std::fs::create_dir(&default_path).unwrap();
     std::fs::write(root.path().join("configtx.yml"), "").unwrap();
-    assert_eq!(find(Source::Folder(root.path())).unwrap(), in_place);
+    assert_eq!(find(Source::Folder(root.path())).unwrap(), default_path);
 }
 
 #[test]

@@ -138,16 +138,14 @@ impl RunningNode {
 impl RunningNodes {
     /// Asks the admin listeners of `nodes` for their keys.
     pub async fn ask(nodes: &[NodeAccess]) -> Self {
-        let asked = join_all(nodes.iter().map(ask)).await;
+        let asked = join_all(nodes.iter().map(query)).await;
         Self(asked.into_iter().flatten().collect())
     }
 
     /// Adds the listeners at `addresses` that present a TLS certificate which is valid in `config`.
     pub async fn dial(&mut self, addresses: &[String], config: &Bundle, tls: &ClientTls) {
-        let authorities = authorities(config);
-        let dialled = addresses
-            .iter()
-            .map(|address| presented(address, tls, &authorities));
+        let cas = authorities(config);
+        let dialled = addresses.iter().map(|address| presented(address, tls, &cas));
         let found: Vec<_> = join_all(dialled).await.into_iter().flatten().collect();
         for node in &mut self.0 {
             let has_failed =
@@ -202,7 +200,7 @@ impl RunningNodes {
     pub fn check_update(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
         let (before, mismatches) = (entries(old), self.mismatches(new));
         let is_same_type = old.orderer().consensus_type.kind == new.orderer().consensus_type.kind;
-        let lacks_quorum = mismatches.len() > 1 && entries(new).len() - mismatches.len() < quorum(new);
+        let has_no_quorum = mismatches.len() > 1 && entries(new).len() - mismatches.len() < quorum(new);
         let mut warnings = Vec::new();
         for mismatch in mismatches {
             if before.contains(&mismatch.entry) {
@@ -210,7 +208,7 @@ impl RunningNodes {
             }
             let has_address = |known: &Consenter| address(known) == address(&mismatch.entry);
             let is_rotation = is_same_type && before.iter().any(has_address) && mismatch.owner.is_none();
-            if lacks_quorum || !is_rotation {
+            if has_no_quorum || !is_rotation {
                 return Err(UpdateError::Mismatch(Box::new(mismatch)));
             }
             warnings.push(format!(
@@ -255,9 +253,9 @@ impl RunningNodes {
     fn check_renewed_tls(&self, old: &Bundle, new: &Bundle) -> Result<(), UpdateError> {
         let now = SystemTime::now();
         for fault in consenters::check_update(old, new, now).unwrap_or_default() {
-            let authorities = TlsAuthorities::new(new.msps().msp(&fault.entry.msp_id));
+            let cas = TlsAuthorities::new(new.msps().msp(&fault.entry.msp_id));
             let in_use = self.of(&fault.entry).and_then(|node| node.servers.first());
-            let is_renewed = in_use.is_some_and(|pem| authorities.check(pem, now).is_ok());
+            let is_renewed = in_use.is_some_and(|pem| cas.check(pem, now).is_ok());
             if is_bft_tls_fault(new, &fault) && !is_renewed {
                 return Err(ConsenterError::Invalid(Box::new(fault)).into());
             }
@@ -364,15 +362,15 @@ fn check_signer(config: &Bundle, enrolment: &Enrolment) -> Result<(), Problem> {
     verdict.map_err(Problem::NotWriter)
 }
 
-async fn ask(node: &NodeAccess) -> Option<RunningNode> {
+async fn query(node: &NodeAccess) -> Option<RunningNode> {
     let keys = timeout(TIMEOUT, node.admin.as_ref()?.keys()).await.ok()?.ok()?;
     Some(RunningNode::from_keys(&node.name, keys))
 }
 
 /// Returns the address with the certificate (PEM) that its listener presents, if that certificate is valid under
-/// `authorities`.
-async fn presented(address: &str, tls: &ClientTls, authorities: &[Vec<u8>]) -> Option<(String, Bytes)> {
-    let shown = dial(&address.parse().ok()?, tls, authorities).await.ok()?;
+/// `cas`.
+async fn presented(address: &str, tls: &ClientTls, cas: &[Vec<u8>]) -> Option<(String, Bytes)> {
+    let shown = dial(&address.parse().ok()?, tls, cas).await.ok()?;
     shown.verdict.ok()?;
     let pem = pem_block("CERTIFICATE", &shown.certificate);
     Some((address.to_owned(), pem.into()))

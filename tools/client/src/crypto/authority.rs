@@ -7,7 +7,7 @@ use protos::der::OBJECT_IDENTIFIER;
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate, X509Extension};
 
 use super::certificate::{
-    Attribute, Issuer, Name, Purpose, Subject, Validity, certify, extensions, issue, time_of,
+    Attribute, Issuer, Name, Purpose, Subject, Validity, certify, extensions, issue, to_system_time,
 };
 use super::key::{KeyType, PrivateKey};
 use super::{CryptoError, SubjectSpec, der};
@@ -51,7 +51,7 @@ impl Authority {
     ) -> Result<Self, CryptoError> {
         let validity = Validity::starting(now);
         let key = PrivateKey::generate(kind)?;
-        let name = place(subject)
+        let name = base_name(subject)
             .with(Attribute::Organization, &[domain])
             .with(Attribute::OrganizationalUnit, &[&subject.organizational_unit])
             .with(Attribute::CommonName, &[common_name])
@@ -115,7 +115,7 @@ impl Authority {
             identifier,
             key,
             validity: Validity::starting(now),
-            expires_at: time_of(parsed.validity().not_after),
+            expires_at: to_system_time(parsed.validity().not_after),
             certificate,
         })
     }
@@ -158,7 +158,7 @@ impl Authority {
                 .extensions()
                 .iter()
                 .find_map(|extension| match extension.parsed_extension() {
-                    ParsedExtension::AuthorityKeyIdentifier(authority) => authority.key_identifier.as_ref(),
+                    ParsedExtension::AuthorityKeyIdentifier(ca) => ca.key_identifier.as_ref(),
                     _ => None,
                 });
         certificate.issuer().as_raw() == self.name && named.is_none_or(|named| named.0 == self.identifier)
@@ -214,7 +214,7 @@ impl Authority {
             self.subject.organizational_unit.as_str(),
             role.unwrap_or_default(),
         ];
-        let subject = place(&self.subject)
+        let subject = base_name(&self.subject)
             .with(Attribute::OrganizationalUnit, &units)
             .with(Attribute::CommonName, &[common_name])
             .encode();
@@ -226,7 +226,7 @@ impl Authority {
 }
 
 /// The common part of all subjects of an organisation, in cryptogen's order.
-fn place(subject: &SubjectSpec) -> Name {
+fn base_name(subject: &SubjectSpec) -> Name {
     Name::default()
         .with(Attribute::Country, &[&subject.country])
         .with(Attribute::Province, &[&subject.province])

@@ -103,7 +103,7 @@ impl Validity {
 }
 
 /// A date in a certificate, not before 1970.
-pub(super) fn time_of(date: ASN1Time) -> SystemTime {
+pub(super) fn to_system_time(date: ASN1Time) -> SystemTime {
     let seconds = u64::try_from(date.timestamp()).unwrap_or(0);
     SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)
 }
@@ -138,7 +138,7 @@ const SERVER_AUTH: &[u32] = &[1, 3, 6, 1, 5, 5, 7, 3, 1];
 const CLIENT_AUTH: &[u32] = &[1, 3, 6, 1, 5, 5, 7, 3, 2];
 
 impl Purpose {
-    fn extensions(&self, own: &[u8], authority: &[u8]) -> Result<Vec<u8>, CryptoError> {
+    fn extensions(&self, own: &[u8], ca: &[u8]) -> Result<Vec<u8>, CryptoError> {
         let mut all = match self {
             Self::Authority => vec![
                 key_usage(DIGITAL_SIGNATURE | KEY_ENCIPHERMENT | CERT_SIGN | CRL_SIGN),
@@ -149,13 +149,13 @@ impl Purpose {
             Self::Enrolment => vec![
                 key_usage(DIGITAL_SIGNATURE),
                 basic_constraints(false),
-                authority_key(authority),
+                authority_key_identifier(ca),
             ],
             Self::Tls { .. } => vec![
                 key_usage(DIGITAL_SIGNATURE | KEY_ENCIPHERMENT),
                 extended_key_usage(&[SERVER_AUTH, CLIENT_AUTH]),
                 basic_constraints(false),
-                authority_key(authority),
+                authority_key_identifier(ca),
             ],
         };
         if let Self::Tls { names } = self
@@ -191,12 +191,12 @@ fn extended_key_usage(purposes: &[&[u32]]) -> Vec<u8> {
     extension(37, false, &der::sequence(&oids))
 }
 
-fn basic_constraints(authority: bool) -> Vec<u8> {
-    let content = if authority { vec![der::yes()] } else { vec![] };
+fn basic_constraints(ca: bool) -> Vec<u8> {
+    let content = if ca { vec![der::yes()] } else { vec![] };
     extension(19, true, &der::sequence(&content))
 }
 
-fn authority_key(identifier: &[u8]) -> Vec<u8> {
+fn authority_key_identifier(identifier: &[u8]) -> Vec<u8> {
     extension(35, false, &der::sequence(&[der::element(0x80, identifier)]))
 }
 

@@ -265,14 +265,14 @@ impl OrgSpec {
 /// Returns [`CryptoError::Exists`] if an organisation's folder already exists. See [`CryptoError`] for the other
 /// errors.
 pub fn make(root: &Path, orgs: &[OrgSpec], now: SystemTime) -> Result<Vec<OrgPaths>, CryptoError> {
-    make_beside(root, orgs, OverwritePolicy::Refuse, now)
+    generate_via_temporary(root, orgs, OverwritePolicy::Refuse, now)
 }
 
 /// Like [`make`], but first renames an existing organisation's folder to `DOMAIN.old` (`.old2` and so on).
 ///
 /// On error, the folder is renamed back.
 pub fn make_anew(root: &Path, orgs: &[OrgSpec], now: SystemTime) -> Result<Vec<OrgPaths>, CryptoError> {
-    make_beside(root, orgs, OverwritePolicy::SetAside, now)
+    generate_via_temporary(root, orgs, OverwritePolicy::SetAside, now)
 }
 
 /// How to treat existing organisations.
@@ -282,7 +282,7 @@ enum OverwritePolicy {
     SetAside,
 }
 
-fn make_beside(
+fn generate_via_temporary(
     root: &Path,
     orgs: &[OrgSpec],
     existing: OverwritePolicy,

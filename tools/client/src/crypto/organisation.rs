@@ -12,15 +12,12 @@ use super::{CryptoError, KeyType, NodeSpec, OrgKind, OrgPaths, OrgSpec};
 /// Creates all keys and certificates of `org`, with paths relative to the root folder.
 pub(super) fn make(org: &OrgSpec, now: SystemTime) -> Result<FileTree, CryptoError> {
     let ca_name = &org.ca.common_name;
-    let authority = |name: &str, key| Authority::create(name, &org.domain, &org.ca.subject, key, now);
-    let authorities = (
-        authority(ca_name, org.ca.key)?,
-        authority(&tls_name(org), TLS_KEY)?,
-    );
+    let ca = |name: &str, key| Authority::create(name, &org.domain, &org.ca.subject, key, now);
+    let cas = (ca(ca_name, org.ca.key)?, ca(&tls_name(org), TLS_KEY)?);
     let role = org.node_ous.then_some("admin");
-    let admin = authorities.0.enrol(&org.admin_name(), role, org.admin_key)?;
-    let mut maker = OrgGenerator::new(org, authorities, admin.certificate.clone());
-    maker.authorities();
+    let admin = cas.0.enrol(&org.admin_name(), role, org.admin_key)?;
+    let mut maker = OrgGenerator::new(org, cas, admin.certificate.clone());
+    maker.cas();
     maker.verifying_msp();
     maker.admin(&admin)?;
     maker.members()?;
@@ -38,8 +35,8 @@ pub(super) fn extend(org: &OrgSpec, root: &Path, now: SystemTime) -> Result<File
     let org = &rules
         .as_ref()
         .map_or_else(|| org.clone(), |rules| rules.applied_to(org, &paths));
-    let authority = |folder: &str| Authority::open(&paths.root().join(folder), &org.ca.subject, now);
-    let authorities = (authority("ca")?, authority("tlsca")?);
+    let ca = |folder: &str| Authority::open(&paths.root().join(folder), &org.ca.subject, now);
+    let cas = (ca("ca")?, ca("tlsca")?);
     let mut admin_certificate = String::new();
     if !org.node_ous && !org.nodes.is_empty() {
         let name = org.admin_name();
@@ -49,7 +46,7 @@ pub(super) fn extend(org: &OrgSpec, root: &Path, now: SystemTime) -> Result<File
             .join(format!("{name}-cert.pem"));
         admin_certificate = fs::read_to_string(&file).map_err(|source| CryptoError::read(&file, source))?;
     }
-    let mut maker = OrgGenerator::new(org, authorities, admin_certificate);
+    let mut maker = OrgGenerator::new(org, cas, admin_certificate);
     maker.existing = Some(root);
     maker.rules = rules;
     maker.members()?;
@@ -100,18 +97,18 @@ impl<'a> OrgGenerator<'a> {
     }
 
     /// Whether this node or user exists, or was just created.
-    fn is_made(&self, folder: &Path) -> bool {
+    fn exists(&self, folder: &Path) -> bool {
         self.tree.has_folder(folder) || self.existing.is_some_and(|root| root.join(folder).exists())
     }
 
     fn members(&mut self) -> Result<(), CryptoError> {
         for node in &self.org.nodes {
-            if !self.is_made(&self.paths.node(&node.common_name)) {
+            if !self.exists(&self.paths.node(&node.common_name)) {
                 self.node(node)?;
             }
         }
         for user in &self.org.users {
-            if !self.is_made(&self.paths.user(&user.common_name)) {
+            if !self.exists(&self.paths.user(&user.common_name)) {
                 self.user(&user.common_name, user.key)?;
             }
         }
@@ -136,14 +133,13 @@ impl<'a> OrgGenerator<'a> {
         }
     }
 
-    fn authorities(&mut self) {
+    fn cas(&mut self) {
         let (root, ca_name) = (self.paths.root().to_owned(), &self.org.ca.common_name);
-        for (folder, name, authority) in [("ca", ca_name, &self.ca), ("tlsca", &self.tls_name, &self.tls_ca)]
-        {
+        for (folder, name, ca) in [("ca", ca_name, &self.ca), ("tlsca", &self.tls_name, &self.tls_ca)] {
             let folder = root.join(folder);
             self.tree
-                .public(folder.join(format!("{name}-cert.pem")), authority.certificate());
-            self.tree.private(folder.join("priv_sk"), &authority.key_pem());
+                .public(folder.join(format!("{name}-cert.pem")), ca.certificate());
+            self.tree.private(folder.join("priv_sk"), &ca.key_pem());
         }
     }
 

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::authority::{Authority, TLS_KEY};
-use super::certificate::time_of;
+use super::certificate::to_system_time;
 use super::key::PrivateKey;
 use super::{CryptoError, SubjectSpec};
 
@@ -77,13 +77,13 @@ fn reissue(
     if old.is_ca() {
         return Err(RenewalError::Authority);
     }
-    let issuer = authorities(root, now).find(|authority| authority.has_issued(&old));
+    let issuer = cas(root, now).find(|ca| ca.has_issued(&old));
     let issuer = issuer.ok_or_else(|| RenewalError::NoAuthority {
         root: root.to_owned(),
     })?;
     let needed_until = match new_key {
         Some(_) => now,
-        None => time_of(old.validity().not_after),
+        None => to_system_time(old.validity().not_after),
     };
     if issuer.expires_at <= needed_until {
         let end = Timestamp::try_from(issuer.expires_at).map_err(|_| CryptoError::Clock)?;
@@ -101,7 +101,7 @@ fn reissue(
 }
 
 /// Returns the CAs below `root` whose keys are available.
-fn authorities(root: &Path, now: SystemTime) -> impl Iterator<Item = Authority> {
+fn cas(root: &Path, now: SystemTime) -> impl Iterator<Item = Authority> {
     let families = ["ordererOrganizations", "peerOrganizations"].map(|family| root.join(family));
     let organisations = families.into_iter().flat_map(fs::read_dir).flatten().flatten();
     let folders =

@@ -158,7 +158,7 @@ fn extend_adds_only_missing_members() {
         assert_eq!((outcome[0].is_new, outcome[1].is_new), (false, true));
         let after = contents(root.path());
         assert!(before.iter().all(|known| after.contains(known)));
-        let authorities = [
+        let cas = [
             &outcome[0].paths.root().join("ca"),
             &outcome[0].paths.msp().join("cacerts"),
         ]
@@ -167,7 +167,7 @@ fn extend_adds_only_missing_members() {
             .paths
             .node_msp("p1.a.test")
             .join("cacerts/ca.a.test-cert.pem");
-        assert_eq!(std::fs::read(trusted).unwrap(), authorities[0]);
+        assert_eq!(std::fs::read(trusted).unwrap(), cas[0]);
         let again = extend(root.path(), &more, now).unwrap();
         assert!(again.iter().all(|org| org.added.is_empty() && !org.is_new));
         assert!(contents(root.path()) == after);
@@ -307,8 +307,8 @@ fn renewal_keeps_key_and_names_within_ca_validity() {
         let again = renew(root.path(), &renewed.pem, now).unwrap_err();
         assert!(matches!(again, RenewalError::AuthorityExpires { .. }), "{again}");
     }
-    let authority = std::fs::read_to_string(made[0].tls_ca()).unwrap();
-    let refused = renew(root.path(), &authority, now).unwrap_err();
+    let ca = std::fs::read_to_string(made[0].tls_ca()).unwrap();
+    let refused = renew(root.path(), &ca, now).unwrap_err();
     assert!(matches!(refused, RenewalError::Authority), "{refused}");
     let elsewhere = tempfile::tempdir().unwrap();
     let server = std::fs::read_to_string(made[0].node_tls("o1.a.test").join("server.crt")).unwrap();

@@ -36,7 +36,7 @@ pub async fn findings(
     nodes: &RunningNodes,
 ) -> Vec<Finding> {
     let channel = config.channel_id();
-    let place = format!("channel {channel}");
+    let location = format!("channel {channel}");
     let (consenters, quorum, identified_by) = match consenters_of(config.orderer()) {
         Ok(Consenters::Raft(consenters)) => {
             let majority = consenters.len() / 2 + 1;
@@ -50,44 +50,36 @@ pub async fn findings(
                 IdentifiedBy::Enrolment,
             )
         }
-        Ok(Consenters::Solo) => return vec![Finding::ok(place, "ordered by a single node (solo)")],
+        Ok(Consenters::Solo) => return vec![Finding::ok(location, "ordered by a single node (solo)")],
         Err(error) => {
             return vec![Finding::problem(
                 Code::InvalidConfig,
-                place,
+                location,
                 format!("invalid channel config: {error}"),
             )];
         }
     };
-    let authorities = authorities(config);
-    let dialled = consenters.iter().map(|consenter| {
-        check_consenter(
-            channel,
-            consenter,
-            identified_by,
-            tls,
-            &authorities,
-            reported,
-            now,
-        )
-    });
+    let cas = authorities(config);
+    let dialled = consenters
+        .iter()
+        .map(|consenter| check_consenter(channel, consenter, identified_by, tls, &cas, reported, now));
     let mut dialled = join_all(dialled).await;
     for (address, what) in wrong_identities(config, nodes) {
         for report in dialled.iter_mut().filter(|report| report.address == address) {
             report.add_wrong_identity(&what);
         }
     }
-    let good = dialled.iter().filter(|looked| looked.is_good).count();
+    let good = dialled.iter().filter(|entry| entry.is_good).count();
     let can_order = good >= quorum;
     let mut findings: Vec<Finding> = dialled
         .into_iter()
-        .flat_map(|looked| looked.findings(can_order))
+        .flat_map(|entry| entry.findings(can_order))
         .collect();
     findings.extend(
         oversized_new_view(config)
-            .map(|what| Finding::new(Severity::Ok, Code::NewViewTooLarge, &place, what)),
+            .map(|what| Finding::new(Severity::Ok, Code::NewViewTooLarge, &location, what)),
     );
-    findings.push(of_quorum(place, good, quorum, consenters.len()));
+    findings.push(check_quorum(location, good, quorum, consenters.len()));
     findings
 }
 
@@ -123,21 +115,21 @@ fn with_tls(member: BftConsenter) -> Consenter {
     }
 }
 
-fn of_quorum(place: String, good: usize, quorum: usize, members: usize) -> Finding {
+fn check_quorum(location: String, good: usize, quorum: usize, members: usize) -> Finding {
     let what = format!(
         "{good} of {members} consenters are reachable with the correct certificate; a quorum requires {quorum}"
     );
     if good < quorum {
-        return Finding::problem(Code::QuorumLost, place, what);
+        return Finding::problem(Code::QuorumLost, location, what);
     }
     if good == quorum && members > 1 && good < members {
-        return Finding::warning(Code::QuorumAtRisk, place, what);
+        return Finding::warning(Code::QuorumAtRisk, location, what);
     }
-    Finding::ok(place, what)
+    Finding::ok(location, what)
 }
 
 struct ConsenterReport {
-    place: String,
+    location: String,
     address: String,
     is_good: bool,
     /// The public key differs from the one in the config.
@@ -152,7 +144,7 @@ impl ConsenterReport {
         let next = "correct the consenter's entry (ordain config replace-consenter --identity) or its organisation's \
              MSP. If the channel has stopped ordering, see docs/operating/bft.md#wrong-identities";
         self.findings
-            .push(Finding::problem(Code::ConsenterIdentityMismatch, &self.place, what).with_next(next));
+            .push(Finding::problem(Code::ConsenterIdentityMismatch, &self.location, what).with_next(next));
     }
 
     /// The advice for a different key depends on whether the channel can order a config update.
@@ -160,7 +152,7 @@ impl ConsenterReport {
         let mut findings = self.findings;
         if let Some(what) = self.other_key {
             let next = key_mismatch_advice(&self.address, can_order);
-            findings.push(Finding::problem(Code::ConsenterKeyMismatch, self.place, what).with_next(next));
+            findings.push(Finding::problem(Code::ConsenterKeyMismatch, self.location, what).with_next(next));
         }
         findings
     }
@@ -186,20 +178,20 @@ async fn check_consenter(
     consenter: &Consenter,
     identified_by: IdentifiedBy,
     tls: &ClientTls,
-    authorities: &[Vec<u8>],
+    cas: &[Vec<u8>],
     reported: &[&NodeCertificate],
     now: SystemTime,
 ) -> ConsenterReport {
     let text = host_port(&consenter.host, consenter.port);
-    let place = format!("consenter {text} of {channel}");
+    let location = format!("consenter {text} of {channel}");
     let has_pinned_key = identified_by == IdentifiedBy::TlsKey;
-    let mut looked = ConsenterReport {
+    let mut consenter_report = ConsenterReport {
         findings: if has_pinned_key {
-            in_config(&place, &text, consenter, reported, now)
+            in_config(&location, &text, consenter, reported, now)
         } else {
             Vec::new()
         },
-        place: place.clone(),
+        location: location.clone(),
         address: text.clone(),
         is_good: false,
         other_key: None,
@@ -208,32 +200,33 @@ async fn check_consenter(
         Ok(address) => address,
         Err(error) => {
             let next = format!("ordain config replace-consenter {text}");
-            let problem = Finding::problem(Code::InvalidConsenter, place, format!("{error}")).with_next(next);
-            looked.findings.push(problem);
-            return looked;
+            let problem =
+                Finding::problem(Code::InvalidConsenter, location, format!("{error}")).with_next(next);
+            consenter_report.findings.push(problem);
+            return consenter_report;
         }
     };
-    let problems = match inspect(&address, tls, authorities).await {
+    let problems = match inspect(&address, tls, cas).await {
         Ok((shown, fault)) => {
             if has_pinned_key && is_renewed(consenter, &shown, now) {
-                looked.findings.clear();
+                consenter_report.findings.clear();
             }
-            looked.other_key = has_pinned_key.then(|| other_key(consenter, &shown)).flatten();
-            of_shown(&place, &shown, fault)
+            consenter_report.other_key = has_pinned_key.then(|| other_key(consenter, &shown)).flatten();
+            check_certificate(&location, &shown, fault)
         }
-        Err(error) => vec![unreached(&place, &error)],
+        Err(error) => vec![unreached(&location, &error)],
     };
-    looked.is_good = problems.is_empty() && looked.other_key.is_none();
-    looked.findings.extend(problems);
-    if looked.is_good && looked.findings.is_empty() {
+    consenter_report.is_good = problems.is_empty() && consenter_report.other_key.is_none();
+    consenter_report.findings.extend(problems);
+    if consenter_report.is_good && consenter_report.findings.is_empty() {
         let what = if has_pinned_key {
             "reachable, with the certificate listed in the config"
         } else {
             "reachable, with a certificate that other orderers accept"
         };
-        looked.findings.push(Finding::ok(place, what));
+        consenter_report.findings.push(Finding::ok(location, what));
     }
-    looked
+    consenter_report
 }
 
 /// Whether the node presents a newer certificate for the key in the config. Orderers compare only the key.
@@ -255,7 +248,7 @@ fn has_warning(certificate: &Certificate, reported: &[&NodeCertificate]) -> bool
 
 /// Checks the certificates that the config has for a consenter.
 fn in_config(
-    place: &str,
+    location: &str,
     address: &str,
     consenter: &Consenter,
     reported: &[&NodeCertificate],
@@ -270,7 +263,7 @@ fn in_config(
     for (which, pem) in pems {
         let Ok(parsed) = Certificate::from_pem(pem) else {
             let what = format!("its {which} TLS certificate in the config is not valid");
-            findings.push(Finding::problem(Code::InvalidConsenter, place, what).with_next(&rotate));
+            findings.push(Finding::problem(Code::InvalidConsenter, location, what).with_next(&rotate));
             continue;
         };
         if has_warning(&parsed, reported) {
@@ -283,25 +276,25 @@ fn in_config(
             let next = format!(
                 "check that the node presents a newer certificate for the same key; otherwise {rotate}"
             );
-            findings.push(Finding::warning(Code::ConsenterCertificateExpiry, place, what).with_next(next));
+            findings.push(Finding::warning(Code::ConsenterCertificateExpiry, location, what).with_next(next));
         } else if end <= now + EXPIRY_TIME {
             let what = format!("its {which} TLS certificate in the config expires soon: {line}");
             let next =
                 format!("install a renewed certificate for the same key (ordain crypto renew), or {rotate}");
-            findings.push(Finding::warning(Code::ConsenterCertificateExpiry, place, what).with_next(next));
+            findings.push(Finding::warning(Code::ConsenterCertificateExpiry, location, what).with_next(next));
         }
     }
     findings
 }
 
-fn unreached(place: &str, error: &DialError) -> Finding {
+fn unreached(location: &str, error: &DialError) -> Finding {
     match error {
         DialError::Tcp(reason) => Finding::problem(
             Code::ConsenterUnreachable,
-            place,
+            location,
             format!("unreachable from this host: {reason}"),
         ),
-        DialError::Tls(_) => Finding::problem(Code::ConsenterWithoutTls, place, error.to_string()),
+        DialError::Tls(_) => Finding::problem(Code::ConsenterWithoutTls, location, error.to_string()),
     }
 }
 
@@ -319,15 +312,15 @@ fn other_key(consenter: &Consenter, shown: &Shown) -> Option<String> {
     ))
 }
 
-fn of_shown(place: &str, shown: &Shown, fault: Option<Code>) -> Vec<Finding> {
+fn check_certificate(location: &str, shown: &Shown, fault: Option<Code>) -> Vec<Finding> {
     let mut problems = Vec::new();
     if let (Err(reason), Some(code)) = (&shown.verdict, fault) {
         let what = format!("other orderers reject the node's TLS certificate: {reason}");
-        problems.push(Finding::problem(code, place, what));
+        problems.push(Finding::problem(code, location, what));
     }
     if let Err(reason) = &shown.accepted {
         let what = format!("the node rejected the client certificate: {reason}");
-        problems.push(Finding::problem(Code::ClientCertificateRejected, place, what));
+        problems.push(Finding::problem(Code::ClientCertificateRejected, location, what));
     }
     problems
 }
@@ -351,7 +344,7 @@ mod tests {
     #[test]
     fn one_failure_before_the_quorum_is_lost_is_a_warning() {
         for (good, severity) in [(4, Severity::Ok), (3, Severity::Warning), (2, Severity::Problem)] {
-            let finding = of_quorum("channel x".to_owned(), good, bft::quorum(4), 4);
+            let finding = check_quorum("channel x".to_owned(), good, bft::quorum(4), 4);
             assert_eq!(finding.severity, severity, "{finding:?}");
             assert!(finding.what.ends_with("a quorum requires 3"), "{finding:?}");
         }

@@ -50,19 +50,19 @@ pub async fn speaks_tls(address: &Address, tls: &ClientTls) -> Option<bool> {
     }
 }
 
-/// Connects to `address` with the client certificate of `tls`, and verifies the server against `authorities` (DER).
-pub async fn dial(address: &Address, tls: &ClientTls, authorities: &[Vec<u8>]) -> Result<Shown, DialError> {
-    Ok(inspect(address, tls, authorities).await?.0)
+/// Connects to `address` with the client certificate of `tls`, and verifies the server against `cas` (DER).
+pub async fn dial(address: &Address, tls: &ClientTls, cas: &[Vec<u8>]) -> Result<Shown, DialError> {
+    Ok(inspect(address, tls, cas).await?.0)
 }
 
 /// Like [`dial`], and also classifies the fault of the server's certificate.
 pub(super) async fn inspect(
     address: &Address,
     tls: &ClientTls,
-    authorities: &[Vec<u8>],
+    cas: &[Vec<u8>],
 ) -> Result<(Shown, Option<Code>), DialError> {
-    let (seen, shaken) = shake_hands(address, tls, authorities, "h2").await?;
-    let accepted = match shaken {
+    let (seen, connected) = shake_hands(address, tls, cas, "h2").await?;
+    let accepted = match connected {
         Ok(stream) => taken(stream).await,
         Err(refusal) => Err(refusal),
     };
@@ -94,7 +94,7 @@ fn fault_code(error: &Error) -> Code {
 async fn shake_hands(
     address: &Address,
     tls: &ClientTls,
-    authorities: &[Vec<u8>],
+    cas: &[Vec<u8>],
     protocol: &str,
 ) -> Result<(ServerCertificate, Result<TlsConnection, String>), DialError> {
     let no_tls = |error: &dyn std::fmt::Display| DialError::Tls(error.to_string());
@@ -104,22 +104,19 @@ async fn shake_hands(
         Err(_) => return Err(DialError::Tcp(format!("no response within {STEP_TIMEOUT:?}"))),
     };
     let name = server_name(address.host()).map_err(|error| no_tls(&error))?;
-    let trusted: Vec<_> = authorities
-        .iter()
-        .map(|der| CertificateDer::from(&der[..]))
-        .collect();
+    let trusted: Vec<_> = cas.iter().map(|der| CertificateDer::from(&der[..])).collect();
     let witness = Arc::new(Witness::default());
     let verifier = Authorities::new(&trusted).inspected_by(Arc::clone(&witness) as _);
     let mut config = tls.config_for(protocol);
     config.dangerous().set_certificate_verifier(Arc::new(verifier));
-    let shaking = TlsConnection::open(Arc::new(config), name, tcp);
-    let shaken = match tokio::time::timeout(STEP_TIMEOUT, shaking).await {
-        Ok(shaken) => shaken.map_err(|error| error.to_string()),
+    let handshake = TlsConnection::open(Arc::new(config), name, tcp);
+    let outcome = match tokio::time::timeout(STEP_TIMEOUT, handshake).await {
+        Ok(outcome) => outcome.map_err(|error| error.to_string()),
         Err(_) => Err(format!("timed out after {STEP_TIMEOUT:?}")),
     };
     match witness.0.lock().take() {
-        Some(seen) => Ok((seen, shaken)),
-        None => Err(DialError::Tls(shaken.err().unwrap_or_default())),
+        Some(seen) => Ok((seen, outcome)),
+        None => Err(DialError::Tls(outcome.err().unwrap_or_default())),
     }
 }
 

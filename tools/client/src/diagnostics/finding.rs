@@ -50,29 +50,29 @@ pub struct Finding {
 impl Finding {
     /// A finding with the [advice](Code::advice) for its code. A finding with [`Severity::Ok`] and advice is shown as a
     /// note.
-    pub fn new(severity: Severity, code: Code, place: impl Into<String>, what: impl Into<String>) -> Self {
+    pub fn new(severity: Severity, code: Code, location: impl Into<String>, what: impl Into<String>) -> Self {
         Self {
             next: code.advice().map(str::to_owned),
             code,
             severity,
-            place: place.into(),
+            place: location.into(),
             what: what.into(),
         }
     }
 
     /// A successful check.
-    pub fn ok(place: impl Into<String>, what: impl Into<String>) -> Self {
-        Self::new(Severity::Ok, Code::Ok, place, what)
+    pub fn ok(location: impl Into<String>, what: impl Into<String>) -> Self {
+        Self::new(Severity::Ok, Code::Ok, location, what)
     }
 
     /// A warning.
-    pub fn warning(code: Code, place: impl Into<String>, what: impl Into<String>) -> Self {
-        Self::new(Severity::Warning, code, place, what)
+    pub fn warning(code: Code, location: impl Into<String>, what: impl Into<String>) -> Self {
+        Self::new(Severity::Warning, code, location, what)
     }
 
     /// A problem.
-    pub fn problem(code: Code, place: impl Into<String>, what: impl Into<String>) -> Self {
-        Self::new(Severity::Problem, code, place, what)
+    pub fn problem(code: Code, location: impl Into<String>, what: impl Into<String>) -> Self {
+        Self::new(Severity::Problem, code, location, what)
     }
 
     /// Sets advice that depends on the case, such as a command with the node's address.

@@ -18,11 +18,11 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     }
     let found = channels
         .iter()
-        .filter_map(|(name, nodes)| of_channel(name, nodes));
+        .filter_map(|(name, nodes)| check_channel(name, nodes));
     found.collect()
 }
 
-fn of_channel(name: &str, nodes: &[Retention]) -> Option<Finding> {
+fn check_channel(name: &str, nodes: &[Retention]) -> Option<Finding> {
     let stays_whole =
         |node: &Retention| node.serves_from() == 0 && (node.retain.is_none() || node.archived_from.is_some());
     if nodes.iter().any(stays_whole) {
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn one_node_with_full_history_suffices() {
-        let what = |nodes: &[Retention]| of_channel("ch", nodes).map(|finding| finding.what);
+        let what = |nodes: &[Retention]| check_channel("ch", nodes).map(|finding| finding.what);
         assert_eq!(what(&[pruning(50, None), Retention::default()]), None);
         assert_eq!(what(&[pruning(50, Some(0))]), None);
         assert!(

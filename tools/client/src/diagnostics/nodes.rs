@@ -16,7 +16,7 @@ const CLOCK_MS_MANY: i64 = 5 * 60 * 1000;
 
 /// All findings about the nodes.
 pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
-    let of_nodes = status.nodes.iter().flat_map(of_node);
+    let of_nodes = status.nodes.iter().flat_map(check_node);
     of_nodes
         .chain(differences(status))
         .chain(super::history::findings(status))
@@ -29,11 +29,11 @@ pub fn differences(status: &ClusterStatus) -> Vec<Finding> {
     clocks.into_iter().chain(versions).collect()
 }
 
-fn of_node(node: &NodeStatus) -> Vec<Finding> {
-    let place = format!("node {}", node.node);
+fn check_node(node: &NodeStatus) -> Vec<Finding> {
+    let location = format!("node {}", node.node);
     let error = node.error.as_deref().unwrap_or("no response");
     if !node.answered() {
-        return vec![Finding::problem(Code::NodeUnreachable, place, error)];
+        return vec![Finding::problem(Code::NodeUnreachable, location, error)];
     }
     let mut findings = Vec::new();
     if node.state == ALIVE {
@@ -42,20 +42,20 @@ fn of_node(node: &NodeStatus) -> Vec<Finding> {
             None => "the node is alive, but its channels cannot be listed: no admin listener is specified"
                 .to_owned(),
         };
-        findings.push(Finding::warning(Code::AdminUnreachable, &place, what));
+        findings.push(Finding::warning(Code::AdminUnreachable, &location, what));
     } else if node.error.is_some() {
-        findings.push(Finding::warning(Code::OperationsUnreachable, &place, error));
+        findings.push(Finding::warning(Code::OperationsUnreachable, &location, error));
     }
-    findings.extend(node.reasons.iter().map(|reason| of_reason(&place, reason)));
+    findings.extend(node.reasons.iter().map(|reason| of_reason(&location, reason)));
     for channel in &node.channels {
-        let place = format!("channel {} at {}", channel.said.info.name, node.node);
-        findings.extend(of_channel(&place, channel));
+        let location = format!("channel {} at {}", channel.said.info.name, node.node);
+        findings.extend(of_channel(&location, channel));
     }
     if findings.is_empty() {
         let channels = node.channels.len();
         let unknown = node.note.as_ref().map(|text| format!("; {text}"));
         findings.push(Finding::ok(
-            place,
+            location,
             format!(
                 "ready, with {channels} channel{}{}",
                 if channels == 1 { "" } else { "s" },
@@ -67,9 +67,9 @@ fn of_node(node: &NodeStatus) -> Vec<Finding> {
 }
 
 /// Returns the problems of a channel on a node.
-pub fn of_channel(place: &str, channel: &ChannelStatus) -> Vec<Finding> {
+pub fn of_channel(location: &str, channel: &ChannelStatus) -> Vec<Finding> {
     let reasons = channel.said.reasons.iter();
-    reasons.map(|reason| of_reason(place, reason)).collect()
+    reasons.map(|reason| of_reason(location, reason)).collect()
 }
 
 /// Returns the certificates that the nodes already warn about.
@@ -99,14 +99,14 @@ pub fn explain(reason: &Reason) -> (&str, &str) {
 }
 
 /// Converts a reason to a finding: a problem if the reason is blocking, and a warning otherwise.
-pub fn of_reason(place: &str, reason: &Reason) -> Finding {
+pub fn of_reason(location: &str, reason: &Reason) -> Finding {
     let (what, next) = explain(reason);
     let severity = if reason.blocking {
         Severity::Problem
     } else {
         Severity::Warning
     };
-    Finding::new(severity, Code::Reported(reason.code.clone()), place, what).with_next(next)
+    Finding::new(severity, Code::Reported(reason.code.clone()), location, what).with_next(next)
 }
 
 /// Advice for a reason of `/readyz`.
@@ -170,9 +170,9 @@ fn clocks(nodes: &[NodeStatus]) -> Option<Finding> {
         clocks.iter().min_by_key(|(_, clock)| *clock)?,
         clocks.iter().max_by_key(|(_, clock)| *clock)?,
     );
-    let apart = last.1.saturating_sub(first.1);
-    let seconds = format!("{}.{} s", apart / 1000, apart % 1000 / 100);
-    if apart <= CLOCK_MS_FEW {
+    let spread = last.1.saturating_sub(first.1);
+    let seconds = format!("{}.{} s", spread / 1000, spread % 1000 / 100);
+    if spread <= CLOCK_MS_FEW {
         let ours = clocks.iter().map(|(_, clock)| clock.saturating_abs()).min()?;
         if ours > CLOCK_MS_FEW {
             let what = format!(
@@ -191,7 +191,7 @@ fn clocks(nodes: &[NodeStatus]) -> Option<Finding> {
     }
     let what = format!("{} is {seconds} ahead of {}", last.0, first.0);
 
-    Some(if apart > CLOCK_MS_MANY {
+    Some(if spread > CLOCK_MS_MANY {
         Finding::problem(Code::ClockSkew, "clocks", what)
     } else {
         Finding::warning(Code::ClockSkew, "clocks", what)

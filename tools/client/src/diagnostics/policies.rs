@@ -13,7 +13,7 @@ const UPDATE_BYTES: usize = 8 << 10;
 pub fn findings(config: &Bundle) -> Vec<Finding> {
     let unknown = config.policies().unknown_msp_ids().into_iter();
     let found = unknown.map(|(path, msp_id)| {
-        let place = format!("policy {path} of {}", config.channel_id());
+        let location = format!("policy {path} of {}", config.channel_id());
         let what =
             format!("the policy references {msp_id}, but the channel has no organisation with this MSP id");
         let next = format!(
@@ -21,9 +21,9 @@ pub fn findings(config: &Bundle) -> Vec<Finding> {
              organisation with the id {msp_id}, whose administrator can sign it; any organisation added with \
              that id gains this permission"
         );
-        Finding::warning(Code::UnknownOrganisation, place, what).with_next(next)
+        Finding::warning(Code::UnknownOrganisation, location, what).with_next(next)
     });
-    found.chain(of_size_limit(config)).collect()
+    found.chain(check_size_limit(config)).collect()
 }
 
 /// Returns the smallest `absolute_max_bytes` at which `config` can still be changed: the limit also applies to the
@@ -32,7 +32,7 @@ pub fn absolute_bytes_min(config: &Bundle) -> usize {
     config.config().encoded_len() + UPDATE_BYTES
 }
 
-fn of_size_limit(config: &Bundle) -> Option<Finding> {
+fn check_size_limit(config: &Bundle) -> Option<Finding> {
     let (limit, needed) = (
         config.orderer().batch_size.absolute_max_bytes as usize,
         absolute_bytes_min(config),

@@ -179,7 +179,7 @@ impl ConsenterSpec {
 
 impl BftConsenterSpec {
     /// Describes a node of an organisation created by `ordain crypto`.
-    pub(super) fn of_tree(org: &ManifestOrg, paths: &OrgPaths, node: &str, address: Address) -> Self {
+    pub(super) fn from_tree(org: &ManifestOrg, paths: &OrgPaths, node: &str, address: Address) -> Self {
         let enrolled = paths.node_msp(node).join("signcerts");
         Self {
             consenter: ConsenterSpec::new(address, paths.node_tls(node).join("server.crt")),

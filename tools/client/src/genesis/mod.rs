@@ -141,7 +141,7 @@ impl GenesisSpec {
         Self::of_tree_with(ConsensusKind::Etcdraft, channel, root, tree, address_of)
     }
 
-    /// Like [`of_tree`](Self::of_tree), with a different consensus type.
+    /// Like [`from_tree`](Self::from_tree), with a different consensus type.
     pub fn of_tree_with<E>(
         consensus: ConsensusKind,
         channel: ChannelId,
@@ -165,7 +165,7 @@ impl GenesisSpec {
             for node in &org.nodes {
                 let address = address_of(node)?;
                 made.endpoints.push(address.clone());
-                members.push(BftConsenterSpec::of_tree(org, &paths, node, address));
+                members.push(BftConsenterSpec::from_tree(org, &paths, node, address));
             }
             orderer_orgs.push(made);
         }

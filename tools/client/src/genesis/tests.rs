@@ -124,10 +124,10 @@ fn generated_identities_produce_valid_config() {
     }
 }
 
-/// A BFT channel of four nodes, whose certificate authority has a key of type `authority`.
-fn bft(root: &Path, authority: KeyType, nodes: KeyType) -> GenesisSpec {
+/// A BFT channel of four nodes, whose certificate authority has a key of type `ca`.
+fn bft(root: &Path, ca: KeyType, nodes: KeyType) -> GenesisSpec {
     let names = ["o1", "o2", "o3", "o4"];
-    let org = OrgSpec::new(OrgKind::Orderer, "ord.test", authority);
+    let org = OrgSpec::new(OrgKind::Orderer, "ord.test", ca);
     let mut org = names.iter().fold(org, |org, name| org.with_node(name, &[]));
     for node in &mut org.nodes {
         node.key = nodes;
@@ -210,12 +210,12 @@ fn solo_profile_with_several_endpoints_gets_a_warning() {
 
 #[test]
 fn bft_rejects_ed25519_consenter() {
-    for (authority, nodes) in [
+    for (ca, nodes) in [
         (KeyType::P256, KeyType::Ed25519),
         (KeyType::Ed25519, KeyType::P256),
     ] {
         let root = tempfile::tempdir().unwrap();
-        let error = bft(root.path(), authority, nodes).profile().unwrap_err();
+        let error = bft(root.path(), ca, nodes).profile().unwrap_err();
         assert!(
             matches!(&error, GenesisSpecError::Ed25519Consenter { address, .. } if address.host() == "o1.ord.test"),
             "{error}"

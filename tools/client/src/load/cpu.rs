@@ -37,9 +37,12 @@ mod tests {
     fn cpu_time_grows_and_missing_process_has_none() {
         let own = std::process::id();
         let before = cpu_time(own).unwrap();
-        let began = std::time::Instant::now();
+        let started_at = std::time::Instant::now();
         while cpu_time(own).unwrap() <= before {
-            assert!(began.elapsed() < Duration::from_secs(30), "no time is counted");
+            assert!(
+                started_at.elapsed() < Duration::from_secs(30),
+                "no time is counted"
+            );
         }
         assert_eq!(cpu_time(u32::MAX), None);
     }

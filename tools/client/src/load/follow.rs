@@ -79,7 +79,7 @@ pub(super) async fn starts(
 /// Returns the number of the newest block on the orderers that are ordering the channel. Waits if a leader election is
 /// in progress.
 async fn newest(orderers: &BlockSource) -> Result<BlockNumber, LoadError> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     loop {
         let error = match orderers.best_tip(RETRY_TIMEOUT, STRAGGLER_TIMEOUT).await {
             Ok((tip, _)) if tip.is_fresh => return Ok(BlockNumber(tip.height.saturating_sub(1))),
@@ -87,7 +87,7 @@ async fn newest(orderers: &BlockSource) -> Result<BlockNumber, LoadError> {
             Err(errors) => errors.into_iter().map(|(_, error)| error).max_by_key(is_awaited),
         };
         match error.ok_or(LoadError::Empty)? {
-            error if is_awaited(&error) && began.elapsed() < RETRY_TIMEOUT => {
+            error if is_awaited(&error) && started_at.elapsed() < RETRY_TIMEOUT => {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
             ReadError::Connect(error) => return Err(error.into()),

@@ -42,9 +42,9 @@ pub(super) struct Leg<'a> {
     rate: Option<u32>,
     timeout: Duration,
     sent: AtomicUsize,
-    answered: AtomicUsize,
+    acknowledged: AtomicUsize,
     /// Time of the latest response, on the tally's clock.
-    last_answer: AtomicU64,
+    last_response: AtomicU64,
 }
 
 impl<'a> Leg<'a> {
@@ -55,13 +55,13 @@ impl<'a> Leg<'a> {
             rate,
             timeout,
             sent: AtomicUsize::new(0),
-            answered: AtomicUsize::new(0),
-            last_answer: AtomicU64::new(work.tally.now()),
+            acknowledged: AtomicUsize::new(0),
+            last_response: AtomicU64::new(work.tally.now()),
         }
     }
 
-    pub(super) fn answered(&self) -> usize {
-        self.answered.load(Ordering::Acquire)
+    pub(super) fn acknowledged(&self) -> usize {
+        self.acknowledged.load(Ordering::Acquire)
     }
 
     /// The position after the last envelope sent.
@@ -70,8 +70,8 @@ impl<'a> Leg<'a> {
     }
 
     /// Envelopes sent and not acknowledged.
-    pub(super) fn unanswered(&self) -> Vec<usize> {
-        let first = self.begin + self.answered();
+    pub(super) fn unacknowledged(&self) -> Vec<usize> {
+        let first = self.begin + self.acknowledged();
         (first..self.end())
             .filter_map(|position| self.work.at(position))
             .collect()
@@ -81,12 +81,12 @@ impl<'a> Leg<'a> {
     pub(super) async fn run(
         &self,
         sender: BroadcastSender,
-        answers: BroadcastAnswers,
+        responses: BroadcastAnswers,
     ) -> Result<(), LegError> {
         let receiving = async {
             // If sending finishes first, dropping the response stream stops the other branch.
             tokio::select! {
-                outcome = self.receive(answers) => outcome,
+                outcome = self.receive(responses) => outcome,
                 silence = self.watch() => Err(silence),
             }
         };
@@ -122,13 +122,13 @@ impl<'a> Leg<'a> {
         slot.send(tally.envelope(index))
     }
 
-    async fn receive(&self, mut answers: BroadcastAnswers) -> Result<(), LegError> {
-        while answers.next().await?.is_some() {
-            let position = self.begin + self.answered.fetch_add(1, Ordering::AcqRel);
+    async fn receive(&self, mut responses: BroadcastAnswers) -> Result<(), LegError> {
+        while responses.next().await?.is_some() {
+            let position = self.begin + self.acknowledged.fetch_add(1, Ordering::AcqRel);
             if let Some(index) = self.work.at(position) {
                 self.work.tally.acknowledged(index);
             }
-            self.last_answer.store(self.work.tally.now(), Ordering::Release);
+            self.last_response.store(self.work.tally.now(), Ordering::Release);
         }
         Ok(())
     }
@@ -138,9 +138,9 @@ impl<'a> Leg<'a> {
         let tally = &self.work.tally;
         loop {
             tokio::time::sleep(POLL_INTERVAL.min(self.timeout)).await;
-            let oldest = self.work.at(self.begin + self.answered());
-            let last_answer = self.last_answer.load(Ordering::Acquire);
-            let quiet = Duration::from_nanos(tally.now().saturating_sub(last_answer));
+            let oldest = self.work.at(self.begin + self.acknowledged());
+            let last_response = self.last_response.load(Ordering::Acquire);
+            let quiet = Duration::from_nanos(tally.now().saturating_sub(last_response));
             let waited = oldest
                 .and_then(|index| tally.age(index))
                 .map(|age| age.min(quiet));

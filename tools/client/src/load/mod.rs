@@ -148,7 +148,7 @@ impl Load {
             connected = connect => connected?,
         };
         let (envelopes, signing_time) = prepare::envelopes(spec, progress).await?;
-        let channels = spec.channel_of_signers();
+        let channels = spec.signer_channels();
         let tally = Arc::new(tally::Tally::new(envelopes, channels, progress.clone()));
         let followers = follow::Followers::start(starts, &tally);
         Ok(Self {
@@ -184,7 +184,7 @@ impl Load {
         }
         let losses = &self.outcome.losses;
         let lost = losses.iter().filter(|loss| loss.target == target);
-        let lost = lost.flat_map(|loss| loss.unanswered.iter());
+        let lost = lost.flat_map(|loss| loss.unacknowledged.iter());
         let refused = losses.iter().filter_map(|loss| loss.refused.as_ref());
         let again = lost.chain(refused).copied();
         let mut again: Vec<_> = again.filter(|index| !self.tally.is_delivered(*index)).collect();

@@ -14,11 +14,11 @@ pub(super) async fn envelopes(
     spec: &LoadSpec,
     progress: &Arc<Progress>,
 ) -> Result<(Vec<Bytes>, Duration), JoinError> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let (spec, progress) = (spec.clone(), progress.clone());
     // Does not block the runtime, which handles signals.
     let signed = tokio::task::spawn_blocking(move || sign(&spec, &progress)).await?;
-    Ok((signed, began.elapsed()))
+    Ok((signed, started_at.elapsed()))
 }
 
 fn sign(spec: &LoadSpec, progress: &Progress) -> Vec<Bytes> {

@@ -125,7 +125,7 @@ impl Chain {
         let mut stream = DeliverStream::new(&self.connection, signer, seek, Resume::default());
         let mut check = Check::default();
         let mut count = Count::default();
-        let began = Instant::now();
+        let started_at = Instant::now();
         loop {
             let next = tokio::select! {
                 biased;
@@ -139,7 +139,7 @@ impl Chain {
             count.add(&block);
             progress.delivered.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(self.report(&count, began.elapsed()))
+        Ok(self.report(&count, started_at.elapsed()))
     }
 
     fn report(&self, count: &Count, time: Duration) -> ReadReport {

@@ -99,7 +99,7 @@ pub struct Latency {
 const DIGITS: u8 = 3;
 
 impl Latency {
-    pub(super) fn of(times: impl Iterator<Item = Duration>) -> Self {
+    pub(super) fn from_times(times: impl Iterator<Item = Duration>) -> Self {
         // Three digits are always valid.
         let Ok(mut histogram) = Histogram::<u64>::new(DIGITS) else {
             return Self::default();
@@ -144,18 +144,18 @@ pub(super) fn build_report(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadRepo
         followed,
     } = run;
     failures.extend(followed.failures);
-    let fates: Vec<_> = tally.fates().collect();
+    let outcomes: Vec<_> = tally.outcomes().collect();
     let count = |test: &dyn Fn(&super::tally::EnvelopeOutcome) -> bool| {
-        fates
+        outcomes
             .iter()
-            .filter(|fate| test(fate))
+            .filter(|outcome| test(outcome))
             .count()
             .try_into()
             .unwrap_or(u64::MAX)
     };
-    let missing = count(&|fate| fate.acknowledged.is_some() && fate.deliveries == 0);
-    let duplicated = count(&|fate| fate.deliveries > 1);
-    let delivered: u64 = count(&|fate| fate.deliveries > 0);
+    let missing = count(&|outcome| outcome.acknowledged.is_some() && outcome.deliveries == 0);
+    let duplicated = count(&|outcome| outcome.deliveries > 1);
+    let delivered: u64 = count(&|outcome| outcome.deliveries > 0);
     let last_delivered = tally.last_delivery();
     let interrupted = tally.progress().is_stopped();
     LoadReport {
@@ -175,8 +175,8 @@ pub(super) fn build_report(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadRepo
         one_by_one: spec.one_by_one,
         in_flight_max: spec.in_flight_max,
         sent: count(&|_| true),
-        acknowledged: count(&|fate| fate.acknowledged.is_some()),
-        unanswered: count(&|fate| fate.acknowledged.is_none()),
+        acknowledged: count(&|outcome| outcome.acknowledged.is_some()),
+        unanswered: count(&|outcome| outcome.acknowledged.is_none()),
         resent,
         delivered,
         missing,
@@ -191,8 +191,8 @@ pub(super) fn build_report(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadRepo
         node_cpu_us_each: node_cpu
             .filter(|_| delivered > 0)
             .map(|time| micros_each(time, delivered)),
-        delivery: Latency::of(fates.iter().filter_map(|fate| fate.delivered)),
-        acknowledgement: Latency::of(fates.iter().filter_map(|fate| fate.acknowledged)),
+        delivery: Latency::from_times(outcomes.iter().filter_map(|outcome| outcome.delivered)),
+        acknowledgement: Latency::from_times(outcomes.iter().filter_map(|outcome| outcome.acknowledged)),
         losses: losses.iter().map(|loss| describe_loss(spec, loss)).collect(),
         failures,
     }

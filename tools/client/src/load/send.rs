@@ -94,7 +94,7 @@ pub(super) struct Loss {
     pub(super) target: usize,
     pub(super) reason: String,
     /// Envelopes sent to this orderer without a response. They may be in a block.
-    pub(super) unanswered: Vec<usize>,
+    pub(super) unacknowledged: Vec<usize>,
     /// The rejected envelope, which was not ordered.
     pub(super) refused: Option<usize>,
 }
@@ -153,10 +153,10 @@ pub(super) struct Work {
 impl Work {
     /// Returns the envelope at `position`, or `None` if the position is past the end.
     pub(super) fn at(&self, position: usize) -> Option<usize> {
-        let place = self.first + position * self.step;
+        let index = self.first + position * self.step;
         match &self.selection {
-            None => (place < self.tally.len()).then_some(place),
-            Some(some) => some.get(place).copied(),
+            None => (index < self.tally.len()).then_some(index),
+            Some(some) => some.get(index).copied(),
         }
     }
 }
@@ -198,17 +198,17 @@ impl Stream {
 
     async fn legs(&self, (mut target, mut connection): Line, losses: &mut Vec<Loss>) -> Result<(), String> {
         let mut position = 0;
-        let mut last_answer = Instant::now();
+        let mut last_response = Instant::now();
         loop {
             let leg = Leg::new(&self.work, position, self.rate, self.timeout);
-            let (sender, answers) = open(self.group.as_ref(), &connection, self.options);
-            let Err(error) = leg.run(sender, answers).await else {
+            let (sender, responses) = open(self.group.as_ref(), &connection, self.options);
+            let Err(error) = leg.run(sender, responses).await else {
                 return Ok(());
             };
-            if leg.answered() > 0 {
-                last_answer = Instant::now();
+            if leg.acknowledged() > 0 {
+                last_response = Instant::now();
             }
-            let is_over = !self.fail_over || !error.is_passing() || last_answer.elapsed() > self.timeout;
+            let is_over = !self.fail_over || !error.is_passing() || last_response.elapsed() > self.timeout;
             if is_over {
                 return Err(error.to_string());
             }
@@ -217,7 +217,7 @@ impl Stream {
             if self.work.at(position).is_none() {
                 return Ok(());
             }
-            (target, connection) = self.next_line(target, last_answer).await?;
+            (target, connection) = self.next_line(target, last_response).await?;
         }
     }
 
@@ -237,12 +237,12 @@ impl Stream {
 }
 
 fn loss(target: usize, leg: &Leg<'_>, error: &LegError) -> Loss {
-    let mut unanswered = leg.unanswered();
-    let is_refused = !unanswered.is_empty() && !error.is_outcome_unknown();
+    let mut unacknowledged = leg.unacknowledged();
+    let is_refused = !unacknowledged.is_empty() && !error.is_outcome_unknown();
     Loss {
         target,
         reason: error.to_string(),
-        refused: is_refused.then(|| unanswered.remove(0)),
-        unanswered,
+        refused: is_refused.then(|| unacknowledged.remove(0)),
+        unacknowledged,
     }
 }

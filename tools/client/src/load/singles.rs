@@ -33,17 +33,17 @@ struct SharedCursor {
 impl SingleShotLoad {
     /// Returns the first error, if any.
     pub(super) async fn run(&self, connection: &Connection) -> Option<String> {
-        let place = SharedCursor::default();
-        let lanes = (0..self.options.in_flight_max.max(1)).map(|_| self.lane(connection, &place));
+        let cursor = SharedCursor::default();
+        let lanes = (0..self.options.in_flight_max.max(1)).map(|_| self.lane(connection, &cursor));
         join_all(lanes).await.into_iter().flatten().next()
     }
 
     /// Sends one envelope after the other. Returns the error, if any.
-    async fn lane(&self, connection: &Connection, place: &SharedCursor) -> Option<String> {
-        while !place.has_failed.load(Ordering::Relaxed) && !self.work.tally.progress().is_stopped() {
-            let index = self.work.at(place.next.fetch_add(1, Ordering::Relaxed))?;
+    async fn lane(&self, connection: &Connection, cursor: &SharedCursor) -> Option<String> {
+        while !cursor.has_failed.load(Ordering::Relaxed) && !self.work.tally.progress().is_stopped() {
+            let index = self.work.at(cursor.next.fetch_add(1, Ordering::Relaxed))?;
             if let Err(error) = self.send(connection, index).await {
-                place.has_failed.store(true, Ordering::Relaxed);
+                cursor.has_failed.store(true, Ordering::Relaxed);
                 return Some(error.to_string());
             }
         }
@@ -61,11 +61,11 @@ impl SingleShotLoad {
             ..self.options
         };
         tally.sent(index, due.unwrap_or_else(|| tally.now()));
-        let (sender, mut answers) = open(self.group.as_ref(), connection, options);
+        let (sender, mut responses) = open(self.group.as_ref(), connection, options);
         // Fails only if the stream has ended, in which case the response contains the reason.
         let _ = sender.send(tally.envelope(index)).await;
-        let answer = tokio::time::timeout(self.timeout, answers.next()).await;
-        if answer.map_err(|_| LegError::Silence(self.timeout))??.is_some() {
+        let response = tokio::time::timeout(self.timeout, responses.next()).await;
+        if response.map_err(|_| LegError::Silence(self.timeout))??.is_some() {
             tally.acknowledged(index);
         }
         Ok(())

@@ -95,7 +95,7 @@ impl LoadSpec {
     }
 
     /// The index in [`channels`](Self::channels) for each signer.
-    pub(super) fn channel_of_signers(&self) -> Vec<usize> {
+    pub(super) fn signer_channels(&self) -> Vec<usize> {
         let channels = self.channels();
         let position = |signer: &EnvelopeSigner| {
             let same = |known: &&EnvelopeSigner| known.channel() == signer.channel();

@@ -14,7 +14,7 @@ use super::Progress;
 pub(super) struct Tally {
     envelopes: Vec<Bytes>,
     /// The channel of each signer. Envelopes use the signers in turn.
-    channel_of_signers: Vec<usize>,
+    signer_channels: Vec<usize>,
     by_tail: HashMap<Tail, u32>,
     marks: Vec<Mark>,
     clock: Mutex<Instant>,
@@ -45,17 +45,13 @@ pub(super) struct EnvelopeOutcome {
 }
 
 impl Tally {
-    pub(super) fn new(
-        envelopes: Vec<Bytes>,
-        channel_of_signers: Vec<usize>,
-        progress: Arc<Progress>,
-    ) -> Self {
+    pub(super) fn new(envelopes: Vec<Bytes>, signer_channels: Vec<usize>, progress: Arc<Progress>) -> Self {
         let by_tail = (0..).zip(&envelopes).map(|(i, entry)| (tail(entry), i)).collect();
         Self {
             by_tail,
             marks: envelopes.iter().map(|_| Mark::default()).collect(),
             envelopes,
-            channel_of_signers,
+            signer_channels,
             clock: Mutex::new(Instant::now()),
             progress,
         }
@@ -75,7 +71,7 @@ impl Tally {
     }
 
     fn channel_of(&self, index: usize) -> usize {
-        self.channel_of_signers[index % self.channel_of_signers.len()]
+        self.signer_channels[index % self.signer_channels.len()]
     }
 
     /// Nanoseconds since the clock started, never 0.
@@ -149,7 +145,7 @@ impl Tally {
     }
 
     /// All sent envelopes with their latencies.
-    pub(super) fn fates(&self) -> impl Iterator<Item = EnvelopeOutcome> {
+    pub(super) fn outcomes(&self) -> impl Iterator<Item = EnvelopeOutcome> {
         let sent = |mark: &&Mark| mark.sent.load(Ordering::Acquire) > 0;
         self.marks.iter().filter(sent).map(|mark| {
             let since_sent = |time: &AtomicU64| match time.load(Ordering::Acquire) {
@@ -207,8 +203,8 @@ mod tests {
         tally.delivered(0, &tally.envelope(0), tally.now());
         assert!(tally.is_complete(0));
         tally.delivered(0, &tally.envelope(0), tally.now());
-        let fates: Vec<_> = tally.fates().collect();
-        assert_eq!((fates.len(), fates[0].deliveries), (1, 2));
-        assert!(fates[0].delivered.is_some());
+        let outcomes: Vec<_> = tally.outcomes().collect();
+        assert_eq!((outcomes.len(), outcomes[0].deliveries), (1, 2));
+        assert!(outcomes[0].delivered.is_some());
     }
 }

@@ -53,17 +53,17 @@ pub(super) async fn compare(access: &[NodeAccess], nodes: &mut [NodeStatus]) {
         .await;
     for Difference {
         channel,
-        nodes: places,
+        nodes: affected,
         message,
     } in found
     {
-        for place in places {
+        for node_name in affected {
             let reason = Reason {
                 code: TWO_HISTORIES.to_owned(),
                 message: message.clone(),
                 blocking: true,
             };
-            nodes[place].add_problem(&channel, reason);
+            nodes[node_name].add_problem(&channel, reason);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The status of a cluster: each node's own report (`ask`), and the differences between nodes in height and in blocks
+//! The status of a cluster: each node's own report (`query`), and the differences between nodes in height and in blocks
 //! (`history`). `ordain status` and the doctors show the same problems.
 
-mod ask;
 mod history;
+mod query;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::operations::{Certificate, ChannelReadiness, Disk, OperationsClient, Reason};
 use crate::participation::{AdminClient, stalled};
 
-pub use ask::missing_members;
+pub use query::missing_members;
 
 /// A node with its listeners.
 #[derive(Clone, Debug)]
@@ -176,10 +176,10 @@ impl ClusterStatus {
 /// Queries all nodes concurrently. Queries again if a node appears stalled, because the missing block may still be in
 /// flight.
 pub async fn cluster_status(nodes: &[NodeAccess]) -> ClusterStatus {
-    let mut found = join_all(nodes.iter().map(ask::query_node)).await;
+    let mut found = join_all(nodes.iter().map(query::query_node)).await;
     if compare(found.clone()).has_stalled() {
         tokio::time::sleep(ARRIVAL_TIMEOUT).await;
-        found = join_all(nodes.iter().map(ask::query_node)).await;
+        found = join_all(nodes.iter().map(query::query_node)).await;
     }
     history::compare(nodes, &mut found).await;
     compare(found)
@@ -223,10 +223,10 @@ fn add_missing_channels(nodes: &mut [NodeStatus]) {
         consenters.extend(addresses.map(|address| (info.name.clone(), address.clone())));
     }
     for (channel, address) in consenters {
-        let lacks_it = |node: &&mut NodeStatus| {
+        let is_missing_channel = |node: &&mut NodeStatus| {
             node.node == address && node.has_listed_channels() && !node.has(&channel)
         };
-        if let Some(node) = nodes.iter_mut().find(lacks_it) {
+        if let Some(node) = nodes.iter_mut().find(is_missing_channel) {
             node.reasons.push(Reason {
                 code: "channel_missing".to_owned(),
                 message: format!("the node is a consenter of {channel}, but has not joined that channel"),
@@ -256,10 +256,13 @@ fn add_stalled(node: &mut NodeStatus) {
 }
 
 fn node_verdict(node: &NodeStatus) -> Verdict {
-    let lacks_member = node.channels.iter().any(|channel| lacks_member(&channel.said));
+    let has_missing_member = node
+        .channels
+        .iter()
+        .any(|channel| is_missing_member(&channel.said));
     match (node.answered(), is_working(node)) {
         (false, _) => Verdict::Unreachable,
-        (true, true) if node.state != ALIVE && !lacks_member => Verdict::Well,
+        (true, true) if node.state != ALIVE && !has_missing_member => Verdict::Well,
         (true, _) => Verdict::NotReady,
     }
 }
@@ -270,7 +273,7 @@ fn is_working(node: &NodeStatus) -> bool {
         && node.channels.iter().all(|channel| channel.said.ready)
 }
 
-fn lacks_member(channel: &ChannelReadiness) -> bool {
+fn is_missing_member(channel: &ChannelReadiness) -> bool {
     channel.reasons.iter().any(|reason| reason.code == MEMBER_MISSING)
 }
 

@@ -5,7 +5,7 @@ use protos::{BlockNumber, SealedBlock, block};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use super::ask::{clock_ms, derive_readiness};
+use super::query::{clock_ms, derive_readiness};
 use super::*;
 use crate::participation::{Consensus, IDENTITY_REFUSED};
 
@@ -77,9 +77,13 @@ fn corrupt_block_is_warning_on_active_channel() {
     for (status, blocking) in [("active", false), ("inactive", true)] {
         let mut info = channel("x", 7, status).said.info;
         info.reason = Some("block 3 is damaged".to_owned());
-        let said = derive_readiness(info);
-        assert_eq!((said.ready, said.reasons.len()), (!blocking, 1), "{said:?}");
-        assert_eq!(said.reasons[0].blocking, blocking);
+        let readiness = derive_readiness(info);
+        assert_eq!(
+            (readiness.ready, readiness.reasons.len()),
+            (!blocking, 1),
+            "{readiness:?}"
+        );
+        assert_eq!(readiness.reasons[0].blocking, blocking);
     }
 }
 
@@ -87,9 +91,9 @@ fn corrupt_block_is_warning_on_active_channel() {
 fn rejected_node_identity_makes_channel_not_ready() {
     let mut info = channel("x", 7, "active").said.info;
     info.reason = Some(format!("{IDENTITY_REFUSED}: it is of Typo"));
-    let said = derive_readiness(info);
+    let readiness = derive_readiness(info);
     assert_eq!(
-        (said.ready, said.reasons[0].code.as_str()),
+        (readiness.ready, readiness.reasons[0].code.as_str()),
         (false, "identity_refused")
     );
 }
@@ -130,10 +134,10 @@ fn missing_channel_is_problem_only_for_consenters() {
 
 #[test]
 fn unresponsive_member_is_named_by_address() {
-    let said = without_a_member().said;
-    assert!(said.ready);
+    let readiness = without_a_member().said;
+    assert!(readiness.ready);
     assert_eq!(
-        said.reasons[0].message,
+        readiness.reasons[0].message,
         "o3:7050 (member 4) does not answer the leader; if one more node fails, the channel stops"
     );
 }
@@ -184,12 +188,12 @@ fn worst_node_determines_verdict() {
     let well = || node("a", vec![channel("x", 7, "active")]);
     let onboarding = || node("b", vec![channel("x", 7, "onboarding")]);
     let gone = || NodeStatus::unreachable("c", "refused".to_owned());
-    let lacking = || node("b", vec![without_a_member()]);
+    let incomplete = || node("b", vec![without_a_member()]);
     for (nodes, verdict, is_degraded) in [
         (vec![well(), well()], Verdict::Well, false),
-        (vec![well(), lacking()], Verdict::NotReady, true),
+        (vec![well(), incomplete()], Verdict::NotReady, true),
         (vec![well(), NodeStatus::new("b", ALIVE)], Verdict::NotReady, true),
-        (vec![lacking(), onboarding()], Verdict::NotReady, false),
+        (vec![incomplete(), onboarding()], Verdict::NotReady, false),
         (vec![onboarding(), gone()], Verdict::Unreachable, false),
     ] {
         let status = compare(nodes);

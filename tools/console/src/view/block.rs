@@ -175,7 +175,7 @@ fn signer(signature: &MetadataSignature, config: Option<&Bundle>) -> BlockSignat
     if signature.identifier_header.is_empty() {
         let header = SignatureHeader::decode(signature.signature_header.clone()).unwrap_or_default();
         return BlockSignature {
-            signer: Signer::of(&header.creator),
+            signer: Signer::from_serialized(&header.creator),
             consenter: None,
         };
     }
@@ -194,11 +194,11 @@ fn signer(signature: &MetadataSignature, config: Option<&Bundle>) -> BlockSignat
 /// The envelopes from index `from` on.
 pub(crate) fn page(app: &App, block: &Block, from: usize) -> EnvelopePage {
     let entries = block.data.as_ref().map_or(&[][..], |data| &data.data[..]);
-    let verdicts = Verdicts::of(block, app.source.service);
+    let verdicts = Verdicts::from_block(block, app.source.service);
     let items = entries.iter().enumerate().skip(from).take(ITEMS_MAX);
     EnvelopePage {
         items: items
-            .map(|(index, entry)| EnvelopeLine::of(index, entry, &verdicts))
+            .map(|(index, entry)| EnvelopeLine::from_entry(index, entry, &verdicts))
             .collect(),
         more: entries.len() > from.saturating_add(ITEMS_MAX),
     }

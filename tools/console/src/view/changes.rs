@@ -112,7 +112,7 @@ fn signers(update: &Envelope) -> Vec<String> {
     let creators =
         signatures.filter_map(|signature| SignatureHeader::decode(signature.signature_header).ok());
     creators
-        .map(|header| signer_text(&Signer::of(&header.creator)))
+        .map(|header| signer_text(&Signer::from_serialized(&header.creator)))
         .collect()
 }
 

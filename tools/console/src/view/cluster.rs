@@ -93,7 +93,7 @@ pub(crate) async fn cluster(app: &App) -> ClusterView {
         .filter(|node| has_listener(node))
         .cloned()
         .collect();
-    let (answers, status, found) = tokio::join!(
+    let (responses, status, found) = tokio::join!(
         app.source.survey(),
         cluster_status(&with_listeners),
         config_findings(app)
@@ -104,7 +104,7 @@ pub(crate) async fn cluster(app: &App) -> ClusterView {
     let channel = app.source.channel().as_str();
     let rate = app.rate.lock().per_second(Instant::now());
     ClusterView {
-        nodes: node_views(&app.source.addresses(), &answers, &status, channel),
+        nodes: node_views(&app.source.addresses(), &responses, &status, channel),
         leader: leader(&status, channel),
         rate: rate.map(|(per_second, blocks)| RateView { per_second, blocks }),
         findings,
@@ -163,7 +163,7 @@ async fn examine(app: &App) -> Result<Vec<Finding>, Refusal> {
 }
 
 /// Returns the status of the channel on a node.
-fn of_channel<'a>(node: &'a NodeStatus, channel: &str) -> Option<&'a ChannelStatus> {
+fn channel_status<'a>(node: &'a NodeStatus, channel: &str) -> Option<&'a ChannelStatus> {
     node.channels
         .iter()
         .find(|status| status.said.info.name == channel)
@@ -171,15 +171,15 @@ fn of_channel<'a>(node: &'a NodeStatus, channel: &str) -> Option<&'a ChannelStat
 
 fn node_views(
     addresses: &[String],
-    answers: &[Result<Tip, String>],
+    responses: &[Result<Tip, String>],
     status: &ClusterStatus,
     channel: &str,
 ) -> Vec<NodeView> {
-    let heights = answers.iter().flatten().map(|newest| newest.height);
+    let heights = responses.iter().flatten().map(|newest| newest.height);
     let highest = heights.max().unwrap_or_default();
-    let nodes = addresses.iter().zip(answers).map(|(address, answer)| {
+    let nodes = addresses.iter().zip(responses).map(|(address, response)| {
         let node = status.nodes.iter().find(|node| node.node == *address);
-        let reported = node.and_then(|node| of_channel(node, channel));
+        let reported = node.and_then(|node| channel_status(node, channel));
         let disks = node.iter().flat_map(|node| &node.disks).map(|disk| DiskView {
             purpose: name(&disk.purpose),
             free_bytes: disk.free_bytes,
@@ -193,17 +193,17 @@ fn node_views(
                 not_after: name(&certificate.not_after),
                 days_left: certificate.days_left,
             });
-        let height = answer.as_ref().ok().map(|newest| newest.height);
+        let height = response.as_ref().ok().map(|newest| newest.height);
         NodeView {
             address: address.clone(),
-            answers: answer.is_ok(),
+            answers: response.is_ok(),
             height,
             version: node.and_then(|node| node.version.as_deref()).map(name),
             disks: disks.collect(),
             certificates: certificates.collect(),
             role: reported.map(|status| role(&status.said.info)),
             lag: height.map(|height| highest - height),
-            text: match answer {
+            text: match response {
                 Err(error) => Some(name(error)),
                 Ok(newest) if !newest.is_fresh => Some("Not currently ordering this channel.".to_owned()),
                 Ok(_) => None,
@@ -227,9 +227,12 @@ fn role(info: &ChannelInfo) -> String {
 
 /// Returns the leader of the newest term. Fabric's orderers do not report a leader.
 fn leader(status: &ClusterStatus, channel: &str) -> Option<String> {
-    let channels = status.nodes.iter().filter_map(|node| of_channel(node, channel));
-    let told = channels.filter_map(|status| status.said.info.consensus.as_ref());
-    let newest = told
+    let channels = status
+        .nodes
+        .iter()
+        .filter_map(|node| channel_status(node, channel));
+    let reported = channels.filter_map(|status| status.said.info.consensus.as_ref());
+    let newest = reported
         .filter(|consensus| consensus.leader != 0)
         .max_by_key(|consensus| consensus.term)?;
     Some(name(&newest.name(newest.leader)))
@@ -284,19 +287,19 @@ mod tests {
     fn heights_and_lags_need_no_listener() {
         let addresses = ["a:1", "b:1", "c:1"].map(str::to_owned);
         let newest = |is_fresh, height| Ok(Tip { is_fresh, height });
-        let answers = [newest(true, 7), newest(false, 5), Err("refused".to_owned())];
+        let responses = [newest(true, 7), newest(false, 5), Err("refused".to_owned())];
         let status = ClusterStatus {
             verdict: Verdict::Well,
             nodes: Vec::new(),
             missing_channel: None,
         };
-        let views = node_views(&addresses, &answers, &status, "test");
-        let told: Vec<_> = views
+        let views = node_views(&addresses, &responses, &status, "test");
+        let reported: Vec<_> = views
             .iter()
             .map(|node| (node.answers, node.height, node.lag))
             .collect();
         assert_eq!(
-            told,
+            reported,
             [
                 (true, Some(7), Some(0)),
                 (true, Some(5), Some(2)),

@@ -92,7 +92,7 @@ fn text(time: SystemTime) -> Option<String> {
 }
 
 fn organizations(config: &Bundle) -> Vec<Organization> {
-    let end = |group: &str, org: &str| authorities_end(config, group, org).and_then(text);
+    let end = |group: &str, org: &str| earliest_ca_expiry(config, group, org).and_then(text);
     let orderers = config.orderer().organizations.values().map(|org| Organization {
         msp_id: name(&org.msp_id),
         group: "orderer",
@@ -115,7 +115,7 @@ fn organizations(config: &Bundle) -> Vec<Organization> {
 }
 
 /// Returns the earliest expiry of an organisation's CAs.
-fn authorities_end(config: &Bundle, group: &str, org: &str) -> Option<SystemTime> {
+fn earliest_ca_expiry(config: &Bundle, group: &str, org: &str) -> Option<SystemTime> {
     let root: &ConfigGroup = config.config().channel_group.as_ref()?;
     let msp = root.groups.get(group)?.groups.get(org)?.values.get(keys::MSP)?;
     let msp = MspConfig::decode(msp.value.clone()).ok()?;

@@ -53,7 +53,7 @@ pub(crate) struct Verdicts(Bytes);
 
 impl Verdicts {
     /// Orderers do not validate transactions, so this slot of their blocks is ignored.
-    pub(crate) fn of(block: &Block, service: DeliverService) -> Self {
+    pub(crate) fn from_block(block: &Block, service: DeliverService) -> Self {
         let slots = block
             .metadata
             .as_ref()
@@ -78,11 +78,11 @@ impl Verdicts {
 }
 
 impl EnvelopeLine {
-    pub(crate) fn of(index: usize, entry: &Bytes, verdicts: &Verdicts) -> Self {
+    pub(crate) fn from_entry(index: usize, entry: &Bytes, verdicts: &Verdicts) -> Self {
         let opened = Opened::open(entry.clone()).ok();
         let head = opened
             .as_ref()
-            .map_or_else(|| EnvelopeHead::read(entry), EnvelopeHead::of);
+            .map_or_else(|| EnvelopeHead::read(entry), EnvelopeHead::from_opened);
         let agent = opened.as_ref().and_then(AgentMessage::read);
         let data = opened.as_ref().map_or(entry, |opened| &opened.data);
         let fabric = Some(data)
@@ -95,7 +95,7 @@ impl EnvelopeLine {
             bytes: entry.len(),
             tx_id: head.tx_id.map(|id| id.to_string()),
             kind: head.kind,
-            creator: Signer::of(&head.creator).subject,
+            creator: Signer::from_serialized(&head.creator).subject,
             msp_id: head.msp_id.as_deref().map(name),
             time: time(head.time_ms),
             chaincode: head.chaincode.as_deref().map(name),
@@ -135,7 +135,7 @@ pub(crate) async fn envelope(app: &App, number: u64, index: usize) -> Result<Env
     let data = opened
         .as_ref()
         .filter(|opened| agent.is_none() && has_type(Some(opened), HeaderType::EndorserTransaction));
-    let line = EnvelopeLine::of(index, &entry, &Verdicts::of(&block, app.source.service));
+    let line = EnvelopeLine::from_entry(index, &entry, &Verdicts::from_block(&block, app.source.service));
     let header_tx_id = opened.as_ref().map(|opened| name(&opened.channel_header.tx_id));
     Ok(EnvelopeView {
         header_tx_id: header_tx_id.filter(|id| !id.is_empty() && Some(id) != line.tx_id.as_ref()),
@@ -146,7 +146,7 @@ pub(crate) async fn envelope(app: &App, number: u64, index: usize) -> Result<Env
         transaction: data.and_then(|opened| FabricTransaction::read(&opened.data)),
         payload: opened
             .as_ref()
-            .map_or_else(|| Payload::from_bytes(&entry), Payload::of),
+            .map_or_else(|| Payload::from_bytes(&entry), Payload::from_opened),
     })
 }
 
@@ -226,7 +226,7 @@ mod tests {
         if let Some(slots) = &mut block.metadata {
             slots.metadata[2] = Bytes::from_static(&[0, 11, 77]);
         }
-        let verdicts = Verdicts::of(&block, DeliverService::Peer);
+        let verdicts = Verdicts::from_block(&block, DeliverService::Peer);
         let invalid = |code: &str| Verdict::Invalid {
             code: code.to_owned(),
         };
@@ -238,7 +238,7 @@ mod tests {
         ];
         assert_eq!([0, 1, 2, 3].map(|index| verdicts.get(index)), expected);
         assert_eq!(
-            Verdicts::of(&block, DeliverService::Orderer).get(0),
+            Verdicts::from_block(&block, DeliverService::Orderer).get(0),
             Verdict::Ordered
         );
     }

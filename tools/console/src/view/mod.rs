@@ -98,7 +98,7 @@ pub(crate) struct Excerpt {
 }
 
 impl Excerpt {
-    pub(crate) fn of(bytes: &[u8]) -> Self {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
         Self::new(bytes, readable(bytes, TEXT_BYTES_MAX))
     }
 
@@ -187,7 +187,7 @@ pub(crate) struct Signer {
 
 impl Signer {
     /// Reads a serialized identity, as far as it can be read.
-    pub(crate) fn of(serialized: &[u8]) -> Self {
+    pub(crate) fn from_serialized(serialized: &[u8]) -> Self {
         let Ok(identity) = SerializedIdentity::decode(serialized) else {
             return Self::default();
         };
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn text_is_truncated_at_char_boundary_and_binary_is_hex() {
         let long = "ä".repeat(TEXT_BYTES_MAX);
-        let text = Excerpt::of(&[&b"x"[..], long.as_bytes()].concat());
+        let text = Excerpt::from_bytes(&[&b"x"[..], long.as_bytes()].concat());
         assert_eq!((text.kind, text.bytes), ("text", 2 * TEXT_BYTES_MAX + 1));
         assert_eq!(text.text.len(), TEXT_BYTES_MAX - 1);
         for (bytes, kind) in [
@@ -220,9 +220,9 @@ mod tests {
             (&b"\xff"[..], "hex"),
             (&b"a\xc3"[..], "hex"),
         ] {
-            assert_eq!(Excerpt::of(bytes).kind, kind, "{bytes:?}");
+            assert_eq!(Excerpt::from_bytes(bytes).kind, kind, "{bytes:?}");
         }
-        assert_eq!(Excerpt::of("a\u{202e}b".as_bytes()).kind, "hex");
+        assert_eq!(Excerpt::from_bytes("a\u{202e}b".as_bytes()).kind, "hex");
     }
 
     #[test]

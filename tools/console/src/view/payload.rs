@@ -34,7 +34,7 @@ pub(crate) enum Payload {
 }
 
 impl Payload {
-    pub(crate) fn of(opened: &Opened) -> Self {
+    pub(crate) fn from_opened(opened: &Opened) -> Self {
         Self::decoded(opened).unwrap_or_else(|| Self::from_bytes(&opened.data))
     }
 

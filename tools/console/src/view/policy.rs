@@ -2,7 +2,7 @@
 
 use configtx::Bundle;
 use configtx::keys::{CHANNEL_READERS_PATH, CHANNEL_WRITERS_PATH};
-use configtx::policy::{Asks, PolicyState};
+use configtx::policy::{PolicyState, Requirement};
 use configtx::tree::{Key, Kind};
 use serde::Serialize;
 
@@ -74,14 +74,14 @@ pub(crate) fn tasks(config: &Bundle) -> Vec<Permission> {
 }
 
 fn sentence(policy: &PolicyState) -> String {
-    visible(&Need::of(policy).phrase(), PHRASE_CHARS_MAX)
+    visible(&Need::from_policy(policy).phrase(), PHRASE_CHARS_MAX)
 }
 
 /// The signatures that are still required to satisfy all these policies.
 pub(crate) fn remaining<'a>(policies: impl Iterator<Item = &'a PolicyState>) -> String {
     let needs: Vec<Need> = policies
         .filter(|policy| !policy.satisfied)
-        .map(Need::of)
+        .map(Need::from_policy)
         .collect();
     visible(&Need::group(needs.len(), needs).phrase(), PHRASE_CHARS_MAX)
 }
@@ -101,9 +101,9 @@ enum Need {
 }
 
 impl Need {
-    fn of(policy: &PolicyState) -> Self {
-        match &policy.asks {
-            Asks::Signatures { rule, open, signed } => {
+    fn from_policy(policy: &PolicyState) -> Self {
+        match &policy.requirement {
+            Requirement::Signatures { rule, open, signed } => {
                 // The text of a rule is the only description of its structure.
                 let needed =
                     (1..=open.len()).find(|needed| *rule == format!("{needed} of [{}]", open.join(", ")));
@@ -115,8 +115,8 @@ impl Need {
                     None => Self::Rule(format!("additional signers for {rule}")),
                 }
             }
-            Asks::SubPolicies { needed: None, .. } => Self::Rule("an invalid rule".to_owned()),
-            Asks::SubPolicies {
+            Requirement::SubPolicies { needed: None, .. } => Self::Rule("an invalid rule".to_owned()),
+            Requirement::SubPolicies {
                 needed: Some(needed),
                 parts,
                 ..
@@ -124,7 +124,7 @@ impl Need {
                 let open: Vec<Self> = parts
                     .iter()
                     .filter(|part| !part.satisfied)
-                    .map(Self::of)
+                    .map(Self::from_policy)
                     .collect();
                 Self::group(needed.saturating_sub(parts.len() - open.len()), open)
             }
@@ -248,7 +248,7 @@ mod tests {
         PolicyState {
             path: String::new(),
             satisfied: false,
-            asks: Asks::Signatures {
+            requirement: Requirement::Signatures {
                 rule: format!("1 of [{principal}]"),
                 signed: Vec::new(),
                 open: vec![principal.to_owned()],
@@ -256,11 +256,11 @@ mod tests {
         }
     }
 
-    fn of(needed: usize, parts: Vec<PolicyState>) -> PolicyState {
+    fn threshold(needed: usize, parts: Vec<PolicyState>) -> PolicyState {
         PolicyState {
             path: String::new(),
             satisfied: false,
-            asks: Asks::SubPolicies {
+            requirement: Requirement::SubPolicies {
                 needed: Some(needed),
                 sub_groups: parts.len(),
                 parts,
@@ -271,28 +271,31 @@ mod tests {
     #[test]
     fn policies_read_like_english() {
         let admins = ["A.admin", "B.admin", "C.admin"].map(signatures);
-        let some = of(2, admins.to_vec());
+        let some = threshold(2, admins.to_vec());
         let two = "an administrator from each of any 2 of: A, B, C";
         assert_eq!(sentence(&some), two);
-        let both = of(2, vec![some, signatures("O.member")]);
+        let both = threshold(2, vec![some, signatures("O.member")]);
         assert_eq!(sentence(&both), format!("({two}) and any member of O"));
-        assert_eq!(sentence(&of(1, vec![])), "more signers than the channel has");
+        assert_eq!(
+            sentence(&threshold(1, vec![])),
+            "more signers than the channel has"
+        );
     }
 
     #[test]
     fn alternatives_are_grouped_by_organisation() {
         let readers = |org| {
-            of(
+            threshold(
                 1,
                 ["admin", "peer", "client"]
                     .map(|role| signatures(&format!("{org}.{role}")))
                     .to_vec(),
             )
         };
-        let any = of(
+        let any = threshold(
             1,
             vec![
-                of(1, ["A", "B", "C"].map(readers).to_vec()),
+                threshold(1, ["A", "B", "C"].map(readers).to_vec()),
                 signatures("O.member"),
             ],
         );
@@ -307,7 +310,7 @@ mod tests {
         let mut admins = ["A.admin", "B.admin", "C.admin"].map(signatures);
         admins[0].satisfied = true;
         assert_eq!(
-            remaining([of(2, admins.to_vec())].iter()),
+            remaining([threshold(2, admins.to_vec())].iter()),
             "an administrator of B or C"
         );
     }

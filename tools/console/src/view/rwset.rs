@@ -215,7 +215,7 @@ fn write((scope, entry): Part) -> Write {
         value: if is_private {
             Excerpt::hex(&value)
         } else {
-            Excerpt::of(&value)
+            Excerpt::from_bytes(&value)
         },
     }
 }
@@ -242,7 +242,7 @@ fn metadata_write(((scope, write), entry): (Part, Option<Bytes>)) -> MetadataWri
     MetadataWrite {
         key: scoped_key(scope, &write),
         name: entry.as_ref().map(|entry| name_from_bytes(&bytes(entry, 1))),
-        value: Excerpt::of(&bytes(&entry.unwrap_or_default(), 2)),
+        value: Excerpt::from_bytes(&bytes(&entry.unwrap_or_default(), 2)),
     }
 }
 

@@ -83,11 +83,11 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
         to,
         missing: 0,
     };
-    let (began, service) = (Instant::now(), app.source.service);
+    let (started_at, service) = (Instant::now(), app.source.service);
     let mut blocks = app.source.range(to).await;
     let mut first = query.envelope;
     for number in query.from..=to {
-        if number > query.from && began.elapsed() >= TIME_SLICE {
+        if number > query.from && started_at.elapsed() >= TIME_SLICE {
             page.next = Some(Position {
                 from: number,
                 envelope: 0,
@@ -158,7 +158,7 @@ impl Needle {
         service: DeliverService,
     ) -> Result<Vec<Hit>, Refusal> {
         let block = sealed.decode().map_err(Refusal::unreadable)?;
-        let verdicts = Verdicts::of(&block, service);
+        let verdicts = Verdicts::from_block(&block, service);
         let entries = block
             .data
             .iter()
@@ -169,7 +169,7 @@ impl Needle {
             Some(Hit {
                 excerpt: self.in_envelope(entry)?,
                 block: sealed.number().0,
-                envelope: EnvelopeLine::of(index, entry, &verdicts),
+                envelope: EnvelopeLine::from_entry(index, entry, &verdicts),
             })
         });
         Ok(hits.take(limit).collect())

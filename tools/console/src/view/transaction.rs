@@ -132,20 +132,20 @@ impl FabricTransaction {
             version: chaincode(3),
             function: function_of(&call),
             arguments: not_shown.first("arguments", arguments(&call).skip(1), |argument| {
-                Excerpt::of(&argument)
+                Excerpt::from_bytes(&argument)
             }),
             endorsers: not_shown.first("endorsers", all(&endorsed, 2), |endorsement| {
-                Signer::of(&bytes(&endorsement, 1))
+                Signer::from_serialized(&bytes(&endorsement, 1))
             }),
             set: ReadWriteSet::read(&bytes(&effects, 1), &mut not_shown),
             response: Response {
                 status: number(&response, 1).cast_signed(),
                 message: name_from_bytes(&bytes(&response, 2)),
-                payload: Excerpt::of(&bytes(&response, 3)),
+                payload: Excerpt::from_bytes(&bytes(&response, 3)),
             },
             event: (!event.is_empty()).then(|| Event {
                 name: name_from_bytes(&bytes(&event, 3)),
-                payload: Excerpt::of(&bytes(&event, 4)),
+                payload: Excerpt::from_bytes(&bytes(&event, 4)),
             }),
             not_shown,
         })
@@ -231,7 +231,7 @@ mod tests {
     fn transaction_call_and_writes_are_parsed() {
         let read = FabricTransaction::read(&transaction(&["Transfer", "car1"], 1000)).unwrap();
         assert_eq!((&*read.chaincode, &*read.function), ("basic", "Transfer"));
-        assert_eq!(read.arguments, [Excerpt::of(b"car1")]);
+        assert_eq!(read.arguments, [Excerpt::from_bytes(b"car1")]);
         assert_eq!(serde_json::json!(read)["writes"].as_array().unwrap().len(), 200);
         assert_eq!(read.not_shown.0, ["800 writes"]);
     }

@@ -79,24 +79,24 @@ pub fn with_agent(mut org: Organisation) -> Organisation {
 pub fn make_agents(folder: &Path, spec: &NetworkSpec, agents: &[AgentSpec]) -> Result<PathBuf, NetworkError> {
     let maker = AgentMaker { folder, spec, agents };
     maker.members()?;
-    for (place, agent) in agents.iter().enumerate() {
+    for (index, agent) in agents.iter().enumerate() {
         maker.account(agent)?;
-        let connection = if place == 0 {
+        let connection = if index == 0 {
             "connection.json".to_owned()
         } else {
             let file = format!("{}.json", agent.name);
             connection_of(folder, spec, &agent.msp_id)?.write(&folder.join(&file))?;
             file
         };
-        maker.write(&settings_file(place, agent), &maker.settings(agent, &connection))?;
+        maker.write(&settings_file(index, agent), &maker.settings(agent, &connection))?;
     }
     maker.write(SETUP, &maker.setup())?;
     maker.start().map_err(write_error(&folder.join(START)))?;
     Ok(folder.join(SETUP))
 }
 
-fn settings_file(place: usize, agent: &AgentSpec) -> String {
-    match place {
+fn settings_file(index: usize, agent: &AgentSpec) -> String {
+    match index {
         // The default file name, which commands find automatically.
         0 => "agent.yaml".to_owned(),
         _ => format!("{}.yaml", agent.name),
@@ -116,12 +116,12 @@ impl AgentMaker<'_> {
     }
 
     fn members(&self) -> Result<(), NetworkError> {
-        let mut authorities = String::new();
+        let mut cas = String::new();
         for org in &self.spec.clients {
             let file = listed(org).paths(&self.folder.join(CRYPTO)).tls_ca();
-            authorities += &fs::read_to_string(&file).map_err(write_error(&file))?;
+            cas += &fs::read_to_string(&file).map_err(write_error(&file))?;
         }
-        self.write(MEMBERS, &authorities)
+        self.write(MEMBERS, &cas)
     }
 
     /// Writes the account key: 32 random bytes in hex, readable only by the owner.
@@ -203,8 +203,8 @@ Channel:
             let _ = writeln!(script, "start {} {folder} orderer", node.name);
         }
         script.push_str("[ -e .joined ] || ordain channel join\ntouch .joined\n");
-        for (place, agent) in self.agents.iter().enumerate() {
-            let file = settings_file(place, agent);
+        for (index, agent) in self.agents.iter().enumerate() {
+            let file = settings_file(index, agent);
             let (name, file) = (shell::word(agent.name.as_ref()), shell::word(file.as_ref()));
             let _ = writeln!(script, "start {name} . ordain-agent --config {file}");
         }

@@ -170,7 +170,7 @@ pub(super) fn addresses(node: &NodeSpec) -> OrdererAddresses {
 
 /// Moves the key folder `made` into `node`, which is relative to `folder`, and replaces it with a symlink.
 fn move_and_link(made: &Path, folder: &Path, node: &Path) -> io::Result<()> {
-    let place = node.join(made.file_name().unwrap_or_default());
-    fs::rename(made, folder.join(&place))?;
-    symlink(Path::new(UP).join(place), made)
+    let destination = node.join(made.file_name().unwrap_or_default());
+    fs::rename(made, folder.join(&destination))?;
+    symlink(Path::new(UP).join(destination), made)
 }

@@ -102,12 +102,12 @@ impl LoadTest<'_> {
 
     /// Checks that every envelope was acknowledged, except those in flight when a node was killed.
     fn check(&self, report: &LoadReport, failover: Option<&FailoverReport>) -> Result<(), QuickstartError> {
-        let may_be_unanswered = if report.losses.is_empty() {
+        let may_be_pending = if report.losses.is_empty() {
             0
         } else {
             report.unanswered
         };
-        if !report.ok || report.acknowledged + may_be_unanswered != u64::from(self.count) {
+        if !report.ok || report.acknowledged + may_be_pending != u64::from(self.count) {
             return Err(QuickstartError::Broken(Box::new(report.clone())));
         }
         if self.failover.is_some() && failover.is_none() {

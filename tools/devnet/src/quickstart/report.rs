@@ -136,9 +136,9 @@ mod tests {
             reason: "it ended".into(),
             log: Some(&log()),
         });
-        let told = "down      orderer1 will not be restarted: it ended. The other nodes continue.\nLast lines of d/orderer.log:\n  \
+        let expected = "down      orderer1 will not be restarted: it ended. The other nodes continue.\nLast lines of d/orderer.log:\n  \
                     one\n  two\n";
-        assert_eq!(text, told);
+        assert_eq!(text, expected);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 /// Interval between requests to a node.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A node that does not respond within this time is considered down.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NodeStatus {
@@ -188,7 +188,7 @@ impl Drop for StatusPoller {
 }
 
 async fn poll(admin: &AdminClient, channel: &ChannelId) -> State {
-    match timeout(ANSWER_TIMEOUT, admin.info(channel)).await {
+    match timeout(RESPONSE_TIMEOUT, admin.info(channel)).await {
         Ok(Ok(info)) => state(&info),
         Ok(Err(_)) | Err(_) => State::Down,
     }
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn role_is_derived_from_node_json() {
-        let told = |consensus: &str| {
+        let report = |consensus: &str| {
             let text = format!(
                 r#"{{"name":"a","url":"/u","consensusRelation":"consenter","status":"active","height":7{consensus}}}"#
             );
@@ -271,8 +271,8 @@ mod tests {
             let consensus = format!(
                 r#","consensus":{{"type":"etcdraft","id":2,"leader":{leader},"term":3,"members":[1,2],"active":[]}}"#
             );
-            assert_eq!(told(&consensus), up(7, 3, role));
+            assert_eq!(report(&consensus), up(7, 3, role));
         }
-        assert_eq!(told(""), up(7, 0, Role::Leaderless));
+        assert_eq!(report(""), up(7, 0, Role::Leaderless));
     }
 }

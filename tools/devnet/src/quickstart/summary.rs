@@ -125,7 +125,7 @@ impl Summary {
         }
     }
 
-    fn places(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_locations(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\nAddresses and files\n")?;
         if let [
             Endpoint {
@@ -242,7 +242,7 @@ fn measured(load: &LoadReport, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.result(f)?;
-        self.places(f)?;
+        self.write_locations(f)?;
         self.next(f)
     }
 }

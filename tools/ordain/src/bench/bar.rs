@@ -10,7 +10,7 @@ use indicatif::ProgressBar;
 const REDRAW: Duration = Duration::from_millis(100);
 
 /// Shows the number of signed envelopes, then the number of delivered ones.
-pub(super) fn of_load(progress: &Arc<Progress>, envelopes: usize) -> ProgressBar {
+pub(super) fn for_load(progress: &Arc<Progress>, envelopes: usize) -> ProgressBar {
     let envelopes = envelopes as u64;
     show(progress, envelopes, move |progress| {
         let signed = progress.signed.load(Ordering::Relaxed);
@@ -22,7 +22,7 @@ pub(super) fn of_load(progress: &Arc<Progress>, envelopes: usize) -> ProgressBar
 }
 
 /// Shows the progress of reading one chain. Blocks of previously read chains are not counted.
-pub(super) fn of_reading(progress: &Arc<Progress>, blocks: u64) -> ProgressBar {
+pub(super) fn for_reading(progress: &Arc<Progress>, blocks: u64) -> ProgressBar {
     let before = progress.delivered.load(Ordering::Relaxed);
     show(progress, blocks, move |progress| {
         let read = progress.delivered.load(Ordering::Relaxed);

@@ -79,13 +79,13 @@ fn chosen(connection: &ConnectionFile, keys: &[KeyArg]) -> Result<Vec<Arc<Signin
 }
 
 fn no_such_key(key: KeyArg, listed: &[ListedIdentity<'_>]) -> Failure {
-    let at_hand = listed.iter().map(|listed| {
+    let available = listed.iter().map(|listed| {
         let IdentityFiles { msp_id, msp } = listed.files;
         format!("{:?} of {msp_id} in {}", listed.algorithm(), msp.display())
     });
-    let at_hand = at_hand.collect::<Vec<_>>().join(", ");
+    let available = available.collect::<Vec<_>>().join(", ");
     Failure::usage(format!(
-        "no identity has a key of type {:?}; available: {at_hand}",
+        "no identity has a key of type {:?}; available: {available}",
         key.algorithm()
     ))
     .hint(

@@ -154,7 +154,7 @@ impl Args {
         }
         self.check_pid()?;
         let spec = self.spec(&connection, signers).await?;
-        let bar = bar::of_load(&progress, spec.envelopes);
+        let bar = bar::for_load(&progress, spec.envelopes);
         let run = async { Ok(load::run(&spec, &progress).await?) };
         let report = stop::on_signal(run, &progress).await;
         bar.finish_and_clear();
@@ -212,7 +212,7 @@ impl Args {
             return Err(Failure::usage("no channel specified"));
         };
         let reached = connect_to_read(&targets, signer).await?;
-        let target = targets.swap_remove(reached.place);
+        let target = targets.swap_remove(reached.index);
         let mut reports: Option<ReadReport> = None;
         let mut known = Vec::new();
         for signer in signers {
@@ -221,7 +221,7 @@ impl Args {
             }
             known.push(signer.channel());
             let chain = Chain::open(self.read_spec(connection, signer, target.clone())?).await?;
-            let bar = bar::of_reading(progress, chain.blocks());
+            let bar = bar::for_reading(progress, chain.blocks());
             let report = chain.read(progress).await;
             bar.finish_and_clear();
             let report = report?;

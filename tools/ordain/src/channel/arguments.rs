@@ -108,7 +108,7 @@ impl AdminArgs {
     async fn resolve(self) -> Result<(Option<ConnectionFile>, Option<String>, Option<TlsFiles>), Failure> {
         let file = self.file()?;
         let from_file = match &file {
-            Some(file) => admin_tls::of(file, self.admin.as_deref()).await?,
+            Some(file) => admin_tls::resolve(file, self.admin.as_deref()).await?,
             None => None,
         };
         let tls = self.tls.over(from_file)?;
@@ -156,8 +156,8 @@ impl AdminArgs {
         let mut errors = Vec::new();
         for client in clients {
             let what = format!("a response from {}", client.url());
-            let answer = Wait::default().until(what, client.list()).await?;
-            if let Err(error @ AdminError::Transport { .. }) = answer {
+            let response = Wait::default().until(what, client.list()).await?;
+            if let Err(error @ AdminError::Transport { .. }) = response {
                 errors.push(error);
                 continue;
             }

@@ -91,7 +91,7 @@ fn select(
 }
 
 async fn admins(file: ConnectionFile) -> Option<Vec<AdminClient>> {
-    let admin_tls = admin_tls::of(&file, None).await.ok()?;
+    let admin_tls = admin_tls::resolve(&file, None).await.ok()?;
     ConnectionFile { admin_tls, ..file }.admins().ok()
 }
 

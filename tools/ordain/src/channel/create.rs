@@ -15,7 +15,7 @@ use protos::{ChannelId, SealedBlock};
 use serde_json::json;
 
 use super::arguments::ChannelArgs;
-use super::{answer, join_checks};
+use super::{await_response, join_checks};
 use crate::connect::connection_file;
 use crate::deliver::read_block;
 use crate::{Failure, admin_tls, membership, output};
@@ -115,7 +115,7 @@ async fn survey(
                     response => response.map(Some),
                 }
             };
-            let response = answer(&admin, response).await;
+            let response = await_response(&admin, response).await;
             response.map_err(|failure| failure.append("; all nodes in the connection file must be running"))
         };
         let (existing, new) = (info(source).await?, info(channel).await?);
@@ -174,7 +174,7 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) ->
 async fn config_blocks(nodes: &[Node], source: &ChannelId) -> Result<Vec<SealedBlock>, Failure> {
     let mut blocks = Vec::new();
     for node in nodes.iter().filter(|node| node.is_consenter) {
-        blocks.push(answer(&node.admin, node.admin.block(source, BlockChoice::Config)).await?);
+        blocks.push(await_response(&node.admin, node.admin.block(source, BlockChoice::Config)).await?);
     }
     Ok(blocks)
 }
@@ -210,7 +210,7 @@ async fn interrupted_genesis(
     if is_complete || !holder.is_consenter {
         return Err(exists());
     }
-    let block = answer(&holder.admin, holder.admin.block(channel, BlockChoice::Config)).await?;
+    let block = await_response(&holder.admin, holder.admin.block(channel, BlockChoice::Config)).await?;
     let expected = verified_config(&new_genesis(config, channel)?)?;
     if block.number().0 != 0 || verified_config(&block)?.config() != expected.config() {
         return Err(exists());
@@ -234,7 +234,7 @@ fn save(path: &Path, genesis: &SealedBlock, channel: &ChannelId) -> Result<(), F
 /// Nodes are joined in order and the first rejection stops the command, so two concurrent runs cannot mix their genesis
 /// blocks.
 async fn join(node: &Node, genesis: &SealedBlock) -> Result<(), Failure> {
-    let joined = answer(&node.admin, node.admin.join(genesis.bytes().clone())).await;
+    let joined = await_response(&node.admin, node.admin.join(genesis.bytes().clone())).await;
     joined.map(drop).map_err(|failure| {
         let message = format!("{} cannot join: {failure}", node.address);
         failure

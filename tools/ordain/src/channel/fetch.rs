@@ -11,8 +11,8 @@ use serde::Serialize;
 use super::super::connect::unreachable;
 use super::super::files::Output;
 use super::super::{Failure, output};
-use super::answer;
 use super::arguments::AdminArgs;
+use super::await_response;
 
 /// Fetch one block of a channel from a node.
 ///
@@ -94,7 +94,7 @@ async fn from_any(
 ) -> Result<SealedBlock, Failure> {
     let (mut found, mut errors) = (Vec::new(), Vec::new());
     for node in nodes {
-        match answer(&node, async { Ok(node.info(channel).await) }).await? {
+        match await_response(&node, async { Ok(node.info(channel).await) }).await? {
             Ok(info) => {
                 let is_ordering = info.is_ordering();
                 found.push((info, node));
@@ -107,7 +107,7 @@ async fn from_any(
     }
     found.sort_by_key(|(info, _)| (!info.is_ordering(), Reverse(info.height)));
     for (info, node) in found {
-        match answer(&node, async { Ok(node.block(channel, choice).await) }).await? {
+        match await_response(&node, async { Ok(node.block(channel, choice).await) }).await? {
             Ok(block) => {
                 for error in errors {
                     eprintln!("{error}; using {}", node.url());

@@ -77,16 +77,16 @@ impl Args {
         let clients = self.admin.clients().await?;
         join_checks::check(&content, &clients, known.as_ref()).await?;
         for client in clients {
-            let answer = if self.recent || self.at.is_some() {
+            let response = if self.recent || self.at.is_some() {
                 join_recent(&client, content.clone(), self.at).await?
             } else {
                 client.join(content.clone()).await
             };
-            match answer {
+            match response {
                 // This node has the channel, but it may have been removed from other nodes.
                 Err(error @ AdminError::Refused { status: 405, .. }) => had = Some(error),
-                answer => {
-                    print_joined(answer?, &client, json)?;
+                response => {
+                    print_joined(response?, &client, json)?;
                     joined += 1;
                 }
             }
@@ -116,9 +116,9 @@ async fn join_recent(
     at: Option<TrustedBlock>,
 ) -> Result<Result<ChannelInfo, AdminError>, Failure> {
     let what = format!("{} to fetch and verify the config blocks", client.url());
-    let answer = Wait::default().until(what, client.join_recent(block, at)).await?;
-    let Err(AdminError::Refused { status, reason }) = &answer else {
-        return Ok(answer);
+    let response = Wait::default().until(what, client.join_recent(block, at)).await?;
+    let Err(AdminError::Refused { status, reason }) = &response else {
+        return Ok(response);
     };
     if *status == 404 {
         let text = format!(
@@ -129,7 +129,7 @@ async fn join_recent(
     }
     match reason.split_once("; next: ") {
         Some((what, next)) => Err(Failure::new(what).hint(next)),
-        None => Ok(answer),
+        None => Ok(response),
     }
 }
 
@@ -138,9 +138,9 @@ fn no_block() -> Failure {
         .hint("specify the block file with --block, or use -c with a connection file that has a genesis key")
 }
 
-/// Waits up to `time_max` until all `addresses` accept connections. The subsequent request reports any error.
-pub(crate) async fn wait_for_listeners(addresses: &[Address], time_max: Duration) {
-    let mut wait = Wait::at_most(Some(time_max));
+/// Waits up to `timeout` until all `addresses` accept connections. The subsequent request reports any error.
+pub(crate) async fn wait_for_listeners(addresses: &[Address], timeout: Duration) {
+    let mut wait = Wait::at_most(Some(timeout));
     let all = async {
         for address in addresses {
             while is_refused(address).await {

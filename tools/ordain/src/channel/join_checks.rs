@@ -100,8 +100,8 @@ fn check_identities(config: &Bundle) -> Result<(), Failure> {
 /// Checks the consenters' keys against the running nodes. Applies only to a new channel, because the nodes of an
 /// existing channel may have rotated their keys since the genesis block.
 async fn check_keys(config: &Bundle, file: &ConnectionFile) -> Result<(), Failure> {
-    let nodes = consenters::ask_admin_listeners(file).await;
-    warn_of_other_addresses(config, file, &nodes);
+    let nodes = consenters::query_admin_listeners(file).await;
+    warn_about_other_addresses(config, file, &nodes);
     let mismatches = nodes.mismatches(config);
     if mismatches.is_empty() || listed_holder(file, config.channel_id()).await.is_some() {
         return Ok(());
@@ -116,7 +116,7 @@ async fn check_keys(config: &Bundle, file: &ConnectionFile) -> Result<(), Failur
 
 /// Warns if the consenters' addresses differ from those in the connection file. This is not an error, because the nodes
 /// may reach each other at different addresses than this host uses, for example in a container network.
-fn warn_of_other_addresses(config: &Bundle, file: &ConnectionFile, nodes: &RunningNodes) {
+fn warn_about_other_addresses(config: &Bundle, file: &ConnectionFile, nodes: &RunningNodes) {
     let entries = entries(config);
     let running = entries.iter().filter(|entry| nodes.of(entry).is_some());
     let unlisted: Vec<_> = running

@@ -157,8 +157,8 @@ impl Args {
                 let (channel, json) = (channel.id_or_default(&admin)?, admin.json);
                 let update = update::check(read(&envelope)?, &channel, &envelope)?;
                 let file = admin.file()?;
-                let answer = update::submit(&admin.any().await?, &channel, update, file.as_ref()).await?;
-                print_info(&answer, json)
+                let response = update::submit(&admin.any().await?, &channel, update, file.as_ref()).await?;
+                print_info(&response, json)
             }
         }
     }
@@ -167,16 +167,16 @@ impl Args {
 async fn info(channel: &ChannelId, admin: AdminArgs) -> Result<(), Failure> {
     let json = admin.json;
     let client = admin.any().await?;
-    print_info(&answer(&client, client.info(channel)).await?, json)
+    print_info(&await_response(&client, client.info(channel)).await?, json)
 }
 
 /// Awaits a response from `client`, and prints a notice if it is slow.
-async fn answer<T>(
+async fn await_response<T>(
     client: &AdminClient,
-    answer: impl Future<Output = Result<T, AdminError>>,
+    response: impl Future<Output = Result<T, AdminError>>,
 ) -> Result<T, Failure> {
     let what = format!("a response from {}", client.url());
-    Ok(Wait::default().until(what, answer).await??)
+    Ok(Wait::default().until(what, response).await??)
 }
 
 fn read(path: &Path) -> Result<Bytes, Failure> {
@@ -187,7 +187,7 @@ fn read(path: &Path) -> Result<Bytes, Failure> {
 async fn list(admin: AdminArgs) -> Result<(), Failure> {
     let json = admin.json;
     let client = admin.any().await?;
-    let list = answer(&client, client.list()).await?;
+    let list = await_response(&client, client.list()).await?;
     if json {
         return output::json(&list);
     }
@@ -217,7 +217,7 @@ async fn remove(channel: &ChannelId, yes: bool, admin: AdminArgs) -> Result<(), 
     let client = admin.first().await?;
     prompt::require_terminal(yes, "remove it", "pass --yes to remove it without confirmation")?;
     if !yes {
-        let info = answer(&client, client.info(channel)).await;
+        let info = await_response(&client, client.info(channel)).await;
         let newest = info.ok().and_then(|info| info.height.checked_sub(1));
         let range = newest
             .map(|newest| format!(", up to block {newest},"))
@@ -228,7 +228,7 @@ async fn remove(channel: &ChannelId, yes: bool, admin: AdminArgs) -> Result<(), 
         );
         prompt::confirm(&wants, "not removed")?;
     }
-    answer(&client, client.remove(channel)).await?;
+    await_response(&client, client.remove(channel)).await?;
     if json {
         return output::json(&RemovalResult {
             removed: channel.as_str(),
@@ -253,13 +253,13 @@ fn print_info(info: &ChannelInfo, json: bool) -> Result<(), Failure> {
     } = info;
     output::line(format!("{name:<24} {relation:<10} {status:<10} height {height}"))?;
     let cluster = consensus.as_ref().map(describe);
-    let trouble = consensus
+    let problem = consensus
         .as_ref()
         .and_then(|consensus| consensus.trouble.as_ref());
     let missing = consensus.as_ref().and_then(missing_members);
     let missing = missing.as_ref().map(|missing| &missing.message);
     let retention = Retention::of(info).map(prune::describe).unwrap_or_default();
-    let details = cluster.iter().chain(missing).chain(trouble).chain(reason);
+    let details = cluster.iter().chain(missing).chain(problem).chain(reason);
     details
         .chain(&retention)
         .try_for_each(|what| output::line(format!("  {what}")))

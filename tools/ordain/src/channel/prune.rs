@@ -60,10 +60,12 @@ impl Args {
             dry_run: self.dry_run,
             last_copy: self.last_copy,
         };
-        let (began, cut_off) = (Instant::now(), cut_off(self.older_than, Timestamp::now()));
+        let (started_at, cut_off) = (Instant::now(), cut_off(self.older_than, Timestamp::now()));
         let ask = async |dry_run| {
             // Keep the cut-off fixed while waiting for the user or the node.
-            let older_than = request.older_than.map(|age| age.saturating_add(began.elapsed()));
+            let older_than = request
+                .older_than
+                .map(|age| age.saturating_add(started_at.elapsed()));
             let response = client.prune(
                 &channel,
                 PruneRequest {

@@ -40,9 +40,9 @@ pub(super) fn check(envelope: Bytes, channel: &ChannelId, file: &Path) -> Result
         Ok(update) => update,
         Err(error) => return refuse(format!("does not contain a valid config update: {error}")),
     };
-    for (place, named) in [("header", &header.channel_id), ("update", &update.channel_id)] {
+    for (location, named) in [("header", &header.channel_id), ("update", &update.channel_id)] {
         if named != channel.as_str() {
-            return refuse(format!("its {place} is for channel {named:?}, not {channel}"));
+            return refuse(format!("its {location} is for channel {named:?}, not {channel}"));
         }
     }
     Ok(envelope)

@@ -1,8 +1,8 @@
 //! The policies that an update must satisfy, and its signatures, as text or JSON.
 
 use client::config_change::facts::plain;
-use configtx::explain::{AskedPolicy, ChangedElement, ElementChange, Explanation};
-use configtx::policy::{Asks, PolicyState};
+use configtx::explain::{ChangedElement, ElementChange, Explanation, GoverningPolicy};
+use configtx::policy::{PolicyState, Requirement};
 use serde_json::{Value, json};
 
 const STEP: &str = "  ";
@@ -20,13 +20,13 @@ pub(super) fn policies(explanation: &Explanation) -> Vec<String> {
 fn unsatisfiable(element: &ChangedElement) -> Option<String> {
     let key = &element.key;
     match &element.policy {
-        AskedPolicy::Missing(path) => Some(format!(
+        GoverningPolicy::Missing(path) => Some(format!(
             "{STEP}{path}, which does not exist: {key} cannot be changed"
         )),
-        _ if element.fate == ElementChange::Lost => {
+        _ if element.change == ElementChange::Lost => {
             Some(format!("{STEP}warning: {key} is in no group and would be lost"))
         }
-        AskedPolicy::None | AskedPolicy::Known(_) => None,
+        GoverningPolicy::None | GoverningPolicy::Known(_) => None,
     }
 }
 
@@ -38,8 +38,8 @@ fn describe(policy: &PolicyState, depth: usize, lines: &mut Vec<String>) {
     } else {
         "not satisfied"
     };
-    match &policy.asks {
-        Asks::Signatures { rule, signed, .. } => {
+    match &policy.requirement {
+        Requirement::Signatures { rule, signed, .. } => {
             let names: Vec<_> = signed.iter().map(|one| plain(&one.subject)).collect();
             let by = if names.is_empty() {
                 String::new()
@@ -48,7 +48,7 @@ fn describe(policy: &PolicyState, depth: usize, lines: &mut Vec<String>) {
             };
             lines.push(format!("{indent}{path}: {}: {state}{by}", plain(rule)));
         }
-        Asks::SubPolicies {
+        Requirement::SubPolicies {
             needed,
             sub_groups,
             parts,
@@ -84,9 +84,9 @@ pub(super) fn signatures(explanation: &Explanation) -> Vec<String> {
 
 /// Converts a policy and its sub-policies to JSON.
 pub(super) fn policy_json(policy: &PolicyState) -> Value {
-    let asks = match &policy.asks {
-        Asks::Signatures { rule, .. } => json!({ "rule": rule }),
-        Asks::SubPolicies {
+    let asks = match &policy.requirement {
+        Requirement::Signatures { rule, .. } => json!({ "rule": rule }),
+        Requirement::SubPolicies {
             needed,
             sub_groups,
             parts,

@@ -40,17 +40,17 @@ pub(crate) struct AddOptions {
     /// File to write the update to instead of submitting it.
     pub(crate) output: Option<PathBuf>,
     /// Timeout for fetching the blocks.
-    pub(crate) time_max: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl NewNode {
     /// Joins the node to the channel, waits until it has caught up, and adds it to the consenters.
     pub(crate) async fn add(&self, how: AddOptions) -> Result<(), Failure> {
-        let session = Session::open(ConnectionArgs::of_file(how.connection)).await?;
+        let session = Session::open(ConnectionArgs::from_file(how.connection)).await?;
         self.join(&session).await?;
         let (address, channel) = (&self.address, session.signer.channel());
         let what = format!("the blocks of {channel} on {address}");
-        Wait::at_most(Some(how.time_max))
+        Wait::at_most(Some(how.timeout))
             .until(what, self.follow(&session))
             .await??;
         let (certificates, enrolment) = self.certificates(&session).await?;
@@ -82,10 +82,10 @@ impl NewNode {
 
     /// Waits until the node has caught up, and prints the reason for any delay.
     async fn follow(&self, session: &Session) -> Result<(), Failure> {
-        let (began, mut reported) = (Instant::now(), None);
+        let (started_at, mut reported) = (Instant::now(), None);
         while let Progress::Behind(_) = session.progress(&self.address, None).await {
             let reason = self.admin.info(session.signer.channel()).await?.reason;
-            if began.elapsed() > NOTICE_DELAY && reason != reported {
+            if started_at.elapsed() > NOTICE_DELAY && reason != reported {
                 if let Some(reason) = &reason {
                     eprintln!("{}: {reason}", self.address);
                 }

@@ -18,7 +18,7 @@ use super::session::Session;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Rejection reasons returned for a second or two after a consenter joins or the leader changes.
-const NOBODY_KNOWN_ALIVE: [&str; 2] = ["not known yet which consenters are alive", " 0 out of "];
+const LIVENESS_UNKNOWN: [&str; 2] = ["not known yet which consenters are alive", " 0 out of "];
 
 /// Prefix of a rejection that is permanent despite its `SERVICE_UNAVAILABLE` status.
 const REFUSED_BY_CONSENSUS: &str = "consensus refuses the config";
@@ -134,28 +134,28 @@ impl From<Failure> for Refusal {
     }
 }
 
-/// Retries while the refusal is temporary, for at most `time_max`.
+/// Retries while the refusal is temporary, for at most `timeout`.
 async fn submit_with_retries(
-    time_max: Duration,
+    timeout: Duration,
     submit: impl AsyncFn() -> Result<(), Refusal>,
 ) -> Result<(), Failure> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut is_reported = false;
     while let Err(refusal) = submit().await {
-        let has_time = began.elapsed() + RETRY_DELAY <= time_max;
+        let has_time = started_at.elapsed() + RETRY_DELAY <= timeout;
         let Some(reason) = refusal.temporary.filter(|_| has_time) else {
             return Err(refusal.failure);
         };
         if !std::mem::replace(&mut is_reported, true) {
-            eprintln!("the node cannot accept the update yet, retrying for up to {time_max:?}: {reason}");
+            eprintln!("the node cannot accept the update yet, retrying for up to {timeout:?}: {reason}");
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
     Ok(())
 }
 
-fn nobody_is_known_alive(reason: &str) -> bool {
-    NOBODY_KNOWN_ALIVE.iter().any(|text| reason.contains(text))
+fn is_liveness_unknown(reason: &str) -> bool {
+    LIVENESS_UNKNOWN.iter().any(|text| reason.contains(text))
 }
 
 /// Explains a refusal if another update has changed the config meanwhile.
@@ -180,7 +180,7 @@ async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
         return Err(Failure::from(error).into());
     };
     let may_pass = error.is_passing() && !error.is_outcome_unknown() && !info.contains(REFUSED_BY_CONSENSUS);
-    let is_temporary = may_pass || nobody_is_known_alive(info);
+    let is_temporary = may_pass || is_liveness_unknown(info);
     let name = broadcast::status_name(*status);
     let failure = if error.is_outcome_unknown() {
         Failure::new(format!("the update is not confirmed: {name} {info}")).hint(
@@ -229,7 +229,7 @@ async fn by_rest(session: &Session, address: &str, sealed: Bytes) -> Result<(), 
             operations: None,
         }];
     }
-    file.admin_tls = admin_tls::of(&file, None).await?;
+    file.admin_tls = admin_tls::resolve(&file, None).await?;
     let clients: Vec<AdminClient> = file.admins().map_err(Failure::from)?;
     let first = clients.into_iter().next();
     let client = first.ok_or_else(|| Failure::usage("no node with an admin listener was specified"))?;
@@ -237,7 +237,7 @@ async fn by_rest(session: &Session, address: &str, sealed: Bytes) -> Result<(), 
         return Ok(());
     };
     let temporary = match &error {
-        AdminError::Refused { reason, .. } if nobody_is_known_alive(reason) => Some(reason.clone()),
+        AdminError::Refused { reason, .. } if is_liveness_unknown(reason) => Some(reason.clone()),
         _ => None,
     };
     Err(Refusal {
@@ -264,14 +264,15 @@ mod tests {
         assert!(advice(400, consenter).contains("TLS CA"));
         let alive =
             |count| format!("is invalid: {count} out of 13 nodes are alive, configuration will result in");
-        assert!(nobody_is_known_alive(&alive(0)));
-        assert!(!nobody_is_known_alive(&alive(10)));
-        let untold = "it is not known yet which consenters are alive: the leader has not told this node";
-        assert!(nobody_is_known_alive(untold));
+        assert!(is_liveness_unknown(&alive(0)));
+        assert!(!is_liveness_unknown(&alive(10)));
+        let not_yet_known =
+            "it is not known yet which consenters are alive: the leader has not told this node";
+        assert!(is_liveness_unknown(not_yet_known));
     }
 
     /// Returns the number of attempts, and the result, for an update that is rejected `refusals` times.
-    async fn tries(refusals: u32, passes: bool, time_max: Duration) -> (u32, bool) {
+    async fn tries(refusals: u32, passes: bool, timeout: Duration) -> (u32, bool) {
         let count = Cell::new(0);
         let submit = async || {
             count.set(count.get() + 1);
@@ -283,7 +284,7 @@ mod tests {
                 temporary: passes.then(|| "not yet".to_owned()),
             })
         };
-        let is_taken = submit_with_retries(time_max, submit).await.is_ok();
+        let is_taken = submit_with_retries(timeout, submit).await.is_ok();
         (count.get(), is_taken)
     }
 

@@ -30,7 +30,7 @@ pub(super) enum Progress {
 }
 
 impl Progress {
-    fn of(info: &ChannelInfo, newest: u64) -> Self {
+    fn from_info(info: &ChannelInfo, newest: u64) -> Self {
         let is_near = info.height.saturating_add(LAG_TOLERANCE) > newest;
         if is_near && info.status == "active" {
             return Self::Follows;
@@ -98,7 +98,7 @@ impl Session {
         let identity = Arc::new(file.signing_identity()?);
         let signer = EnvelopeSigner::new(identity.clone(), file.channel_id()?);
         let reached = connect_to_read(&file.targets()?, &signer).await?;
-        file.orderers.rotate_left(reached.place);
+        file.orderers.rotate_left(reached.index);
         Ok(Self {
             connection: reached.connection,
             file,
@@ -147,7 +147,7 @@ impl Session {
                     "the node has not joined the channel and has 0 of {} blocks",
                     newest.saturating_add(1)
                 )),
-                info => Progress::of(&info?, newest),
+                info => Progress::from_info(&info?, newest),
             })
         };
         match timeout(NEW_NODE_TIMEOUT, asked).await {
@@ -179,7 +179,7 @@ impl Session {
             }],
             ..self.file.clone()
         };
-        file.admin_tls = admin_tls::of(&file, None).await?;
+        file.admin_tls = admin_tls::resolve(&file, None).await?;
         Ok(Some(file.admins()?.remove(0)))
     }
 

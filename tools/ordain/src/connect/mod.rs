@@ -30,7 +30,7 @@ pub(super) struct ConnectionArgs {
 
 impl ConnectionArgs {
     /// Returns arguments that specify only a connection file.
-    pub(super) fn of_file(path: PathBuf) -> Self {
+    pub(super) fn from_file(path: PathBuf) -> Self {
         let node = NodeArgs {
             connection: Some(path),
             ..NodeArgs::default()

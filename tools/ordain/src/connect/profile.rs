@@ -14,7 +14,7 @@ impl NodeArgs {
             return Ok(file);
         };
         let file = profile.connection_file(channel)?;
-        let lacks = |part: &str, hint: &str| {
+        let missing = |part: &str, hint: &str| {
             Err(Failure::usage(format!(
                 "the connection profile {} {part}",
                 profile.path().display()
@@ -23,21 +23,21 @@ impl NodeArgs {
         };
         if file.channel.is_empty() {
             return match profile.channels()[..] {
-                [] => lacks("has no channel", "specify the channel with --channel"),
-                ref channels => lacks(
+                [] => missing("has no channel", "specify the channel with --channel"),
+                ref channels => missing(
                     &format!("lists multiple channels: {}", channels.join(", ")),
                     "choose one with --channel",
                 ),
             };
         }
         if file.identity.msp_id.is_empty() && self.msp_id.is_none() {
-            return lacks(
+            return missing(
                 "has no mspid for client.organization",
                 "specify the MSP ID with --msp-id",
             );
         }
         if file.orderers.is_empty() && self.orderer.is_none() {
-            return lacks(
+            return missing(
                 "has no orderers",
                 "specify an orderer with --orderer, and its TLS CA with --ca",
             );

@@ -12,7 +12,7 @@ use crate::Failure;
 
 pub(crate) struct ConnectedOrderer {
     /// Index in the connection file.
-    pub(crate) place: usize,
+    pub(crate) index: usize,
     pub(crate) address: Address,
     pub(crate) connection: Connection,
     /// Whether no node, including this one, is currently ordering the channel.
@@ -24,20 +24,20 @@ pub(crate) async fn connect(targets: &[Target]) -> Result<ConnectedOrderer, Fail
     let names: Vec<String> = targets.iter().map(|target| target.address.to_string()).collect();
     let what = format!("a response from {}", names.join(" or "));
     let connecting = connection::connect_first(targets);
-    let (place, connection) = Wait::default()
+    let (index, connection) = Wait::default()
         .until(what, connecting)
         .await?
         .map_err(unreachable)?;
-    if place > 0 {
+    if index > 0 {
         eprintln!(
             "cannot reach {}; using {}",
-            names[..place].join(", "),
-            names[place]
+            names[..index].join(", "),
+            names[index]
         );
     }
     Ok(ConnectedOrderer {
-        place,
-        address: targets[place].address.clone(),
+        index,
+        address: targets[index].address.clone(),
         connection,
         is_stale: false,
     })
@@ -88,9 +88,9 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
     };
     let what = format!("a response from {}", names.join(" or "));
     let best = Wait::default().until(what, survey).await?;
-    let (tip, place, connection) = best.ok_or_else(|| unreachable(errors))?;
-    source.prefer(place);
-    let (address, channel) = (source.address(place), source.channel());
+    let (tip, index, connection) = best.ok_or_else(|| unreachable(errors))?;
+    source.prefer(index);
+    let (address, channel) = (source.address(index), source.channel());
     if !skipped.is_empty() {
         eprintln!("cannot reach {}; using {address}", skipped.join(", "));
     }
@@ -102,7 +102,7 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
         );
     }
     Ok(ConnectedOrderer {
-        place,
+        index,
         address: address.clone(),
         connection,
         is_stale: stale.is_some(),

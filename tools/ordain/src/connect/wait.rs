@@ -13,38 +13,38 @@ pub(crate) const NOTICE_DELAY: Duration = Duration::from_secs(3);
 #[derive(Debug, Default)]
 pub(crate) struct Wait {
     /// Timeout for each response; `None` for no limit.
-    time_max: Option<Duration>,
+    timeout: Option<Duration>,
     /// Whether the notice has been printed.
     is_reported: bool,
 }
 
 impl Wait {
-    pub(crate) fn at_most(time_max: Option<Duration>) -> Self {
+    pub(crate) fn at_most(timeout: Option<Duration>) -> Self {
         Self {
-            time_max,
+            timeout,
             is_reported: false,
         }
     }
 
-    /// Awaits `answer`. If it is slow, prints "waiting for `what`" once.
+    /// Awaits `response`. If it is slow, prints "waiting for `what`" once.
     pub(crate) async fn until<T>(
         &mut self,
         what: impl Display,
-        answer: impl Future<Output = T>,
+        response: impl Future<Output = T>,
     ) -> Result<T, Failure> {
-        let time_max = self.time_max.unwrap_or(Duration::MAX);
-        let mut answer = std::pin::pin!(timeout(time_max, answer));
-        let answered = tokio::select! {
+        let time_limit = self.timeout.unwrap_or(Duration::MAX);
+        let mut response = std::pin::pin!(timeout(time_limit, response));
+        let responded = tokio::select! {
             biased;
-            answered = &mut answer => answered,
+            responded = &mut response => responded,
             () = sleep(NOTICE_DELAY), if !self.is_reported => {
                 eprintln!("waiting for {what}");
                 self.is_reported = true;
-                answer.await
+                response.await
             }
         };
-        answered.map_err(|_| {
-            Failure::new(format!("timed out after {time_max:?} waiting for {what}"))
+        responded.map_err(|_| {
+            Failure::new(format!("timed out after {time_limit:?} waiting for {what}"))
                 .hint("run ordain status to check the health of the nodes, or increase --timeout")
         })
     }
@@ -67,8 +67,8 @@ mod tests {
         wait.until("an answer", pending::<()>()).await.unwrap_err();
     }
 
-    async fn late(answer: u8) -> u8 {
+    async fn late(response: u8) -> u8 {
         sleep(NOTICE_DELAY + Duration::from_secs(1)).await;
-        answer
+        response
     }
 }

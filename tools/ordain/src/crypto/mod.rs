@@ -125,7 +125,7 @@ impl Args {
                 config::TEMPLATE.trim_end(),
                 &json!({"template": config::TEMPLATE}),
             ),
-            None if self.generate.asks_for_nothing() => Err(Failure::usage("no organisation specified")
+            None if self.generate.is_empty_request() => Err(Failure::usage("no organisation specified")
                 .hint(
                     "pass --orderer-org MSPID:DOMAIN, --org MSPID:DOMAIN or --config FILE; run ordain crypto \
                  template for an example config file",
@@ -136,7 +136,7 @@ impl Args {
 }
 
 impl Generate {
-    fn asks_for_nothing(&self) -> bool {
+    fn is_empty_request(&self) -> bool {
         self.config.is_none() && self.flags.is_empty()
     }
 
@@ -229,10 +229,10 @@ fn members(org: &OrgSpec) -> String {
     format!("{nodes}, {users}, 1 administrator")
 }
 
-fn explain(error: CryptoError, way_out: &str) -> Failure {
+fn explain(error: CryptoError, remedy: &str) -> Failure {
     match error {
         CryptoError::Exists { .. } => Failure::new(error).hint(format!(
-            "use ordain crypto extend --config FILE to add to it; {way_out} to replace it and keep the old one"
+            "use ordain crypto extend --config FILE to add to it; {remedy} to replace it and keep the old one"
         )),
         other => other.into(),
     }

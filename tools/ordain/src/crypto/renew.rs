@@ -19,7 +19,7 @@ const KEY_MODE: u32 = 0o600;
 const TLS: [&str; 2] = ["tls/server.crt", "tls/client.crt"];
 const ENROLMENT: &str = "msp/signcerts";
 /// A CA that expires sooner than this should be replaced, which requires updating all channels.
-const AUTHORITY_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
+const CA_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
 
 /// Renew certificates for ten years, keeping their names and optionally replacing the TLS keys.
 ///
@@ -92,8 +92,8 @@ fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, F
     }
     let mut renewals = Vec::new();
     for (file, key_file, (certificate, key)) in issued.into_values() {
-        keep_copy(&key_file)?;
-        keep_copy(file)?;
+        save_backup(&key_file)?;
+        save_backup(file)?;
         files::replace(&key_file, key.as_bytes(), KEY_MODE)?;
         files::replace(file, certificate.pem.as_bytes(), FILE_MODE)?;
         let end = Timestamp::try_from(certificate.expires_at).map_err(Failure::new)?;
@@ -124,7 +124,7 @@ fn key_file(certificate: &Path) -> Result<PathBuf, Failure> {
 }
 
 /// Saves a backup copy of `file`. An earlier copy is never overwritten, because a channel may still list that key.
-fn keep_copy(file: &Path) -> Result<(), Failure> {
+fn save_backup(file: &Path) -> Result<(), Failure> {
     let mut copy = file.with_added_extension("old");
     for number in 2_u32.. {
         if copy.symlink_metadata().is_err() {
@@ -180,7 +180,7 @@ fn renew(crypto: &Path, file: &Path) -> Result<Renewal, Failure> {
 
 fn is_far_away(end: &str) -> bool {
     let end = end.parse::<Timestamp>();
-    end.is_ok_and(|end| SystemTime::from(end) > SystemTime::now() + AUTHORITY_WARNING_TIME)
+    end.is_ok_and(|end| SystemTime::from(end) > SystemTime::now() + CA_WARNING_TIME)
 }
 
 fn explain(file: &Path, error: &RenewalError) -> Failure {

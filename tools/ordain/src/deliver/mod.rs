@@ -153,8 +153,8 @@ impl Args {
             };
             Ok::<_, Failure>((first, last, check))
         };
-        let answer = format!("a response from {}", reached.address);
-        let (first, last, mut check) = wait.until(answer, begin).await??;
+        let response = format!("a response from {}", reached.address);
+        let (first, last, mut check) = wait.until(response, begin).await??;
         let mut printer = Printer {
             format,
             save: self.save,

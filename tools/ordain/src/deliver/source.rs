@@ -32,7 +32,7 @@ impl Source {
         mut wait: Wait,
     ) -> Result<Self, Failure> {
         let mut file = file.clone();
-        file.orderers.rotate_left(reached.place);
+        file.orderers.rotate_left(reached.index);
         let open = async {
             if uses_genesis && file.genesis.is_some() {
                 let client = Client::new(&file, Options::default())?;

@@ -167,8 +167,8 @@ impl FlagArgs {
     /// Describes the channel.
     fn spec(&self, channel: ChannelId) -> Result<GenesisSpec, Failure> {
         let mut spec = match &self.crypto {
-            Some(root) => self.spec_of_tree(channel, &Manifest::read(root)?, root)?,
-            None => self.spec_of_folders(channel)?,
+            Some(root) => self.spec_from_tree(channel, &Manifest::read(root)?, root)?,
+            None => self.spec_from_folders(channel)?,
         };
         if spec.orderer_orgs.is_empty() {
             return Err(Failure::usage("a channel needs an orderer organisation").hint(
@@ -185,7 +185,7 @@ impl FlagArgs {
         Ok(spec)
     }
 
-    fn spec_of_tree(
+    fn spec_from_tree(
         &self,
         channel: ChannelId,
         manifest: &Manifest,
@@ -202,7 +202,7 @@ impl FlagArgs {
         let address_of = |node: &str| self.address_of(node);
         let mut spec = GenesisSpec::of_tree_with(consensus.into(), channel, root, manifest, address_of)?;
         if consensus != ConsensusArg::Solo {
-            self.warn_of_default_addresses(root, &nodes);
+            self.warn_about_default_addresses(root, &nodes);
         } else if nodes.len() > 1 {
             let endpoint = self.solo_endpoint(&nodes)?;
             for org in &mut spec.orderer_orgs {
@@ -227,7 +227,7 @@ impl FlagArgs {
     }
 
     /// Warns of default addresses that the network in the folder above `root` does not use.
-    fn warn_of_default_addresses(&self, root: &Path, nodes: &[&str]) {
+    fn warn_about_default_addresses(&self, root: &Path, nodes: &[&str]) {
         let Ok(file) = ConnectionFile::read(&connection_file(&root.join(".."))) else {
             return;
         };
@@ -251,7 +251,7 @@ impl FlagArgs {
         given.map_or_else(default, |KeyValue(_, address)| Ok(address.clone()))
     }
 
-    fn spec_of_folders(&self, channel: ChannelId) -> Result<GenesisSpec, Failure> {
+    fn spec_from_folders(&self, channel: ChannelId) -> Result<GenesisSpec, Failure> {
         let org = |KeyValue(msp_id, folder): &KeyValue<String, PathBuf>, endpoints: &[Address]| GenesisOrg {
             name: msp_id.clone(),
             msp_id: msp_id.clone(),
@@ -263,12 +263,12 @@ impl FlagArgs {
             channel,
             orderer_orgs: orderer_orgs.collect(),
             application_orgs: self.org.iter().map(|pair| org(pair, &[])).collect(),
-            consensus: self.consensus_of_flags()?,
+            consensus: self.consensus_from_flags()?,
             batch: BatchSpec::default(),
         })
     }
 
-    fn consensus_of_flags(&self) -> Result<ConsensusSpec, Failure> {
+    fn consensus_from_flags(&self) -> Result<ConsensusSpec, Failure> {
         let members = self.consenter.iter();
         let members =
             members.map(|KeyValue(address, file)| ConsenterSpec::new(address.clone(), file.clone()));

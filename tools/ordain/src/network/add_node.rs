@@ -90,7 +90,7 @@ impl Args {
             connection: connection_file(&self.folder),
             sign_as: self.signers(&node.organisation),
             output: self.output,
-            time_max: self.timeout,
+            timeout: self.timeout,
         };
         node.add(options).await?;
         if node.organisation.nodes.len() == 2 {

@@ -117,7 +117,7 @@ impl Init {
             org.check_name().map_err(Failure::usage)?;
         }
         let consensus = self.consensus.into();
-        let keys = NetworkKeys::new(consensus, self.key_asked()?);
+        let keys = NetworkKeys::new(consensus, self.requested_key()?);
         let clients = self.clients(keys.clients)?;
         let mut batch = BatchSpec::default();
         if self.agents.is_some() {
@@ -127,7 +127,7 @@ impl Init {
             channel: self.channel,
             orderers: self.orderer_org.without_nodes(keys.orderers)?,
             clients,
-            nodes: self.nodes.specs(ports_beside(&self.folder))?,
+            nodes: self.nodes.specs(sibling_ports(&self.folder))?,
             consensus,
             capability: self.capability,
             batch,
@@ -183,7 +183,7 @@ impl Init {
     }
 
     /// Returns the requested key type, restricted by the capability.
-    fn key_asked(&self) -> Result<Option<KeyArg>, Failure> {
+    fn requested_key(&self) -> Result<Option<KeyArg>, Failure> {
         if self.capability == ChannelCapability::V3_0 {
             return Ok(self.key);
         }
@@ -238,10 +238,10 @@ fn refuse_unless_empty(folder: &Path) -> Result<(), Failure> {
 }
 
 /// Returns the ports of sibling networks, which may not be running yet.
-fn ports_beside(folder: &Path) -> Ports {
+fn sibling_ports(folder: &Path) -> Ports {
     let folder = std::path::absolute(folder);
     let parent = folder.as_deref().ok().and_then(Path::parent);
-    parent.map(Ports::of_networks_in).unwrap_or_default()
+    parent.map(Ports::from_networks_in).unwrap_or_default()
 }
 
 /// A channel identifies organisations by their MSP ids.

@@ -106,7 +106,7 @@ pub(super) struct Ports(BTreeSet<(String, u16)>);
 
 impl Ports {
     /// Returns the ports of the networks under `parent`, whose nodes may not be running yet.
-    pub(super) fn of_networks_in(parent: &Path) -> Self {
+    pub(super) fn from_networks_in(parent: &Path) -> Self {
         let entries = fs::read_dir(parent).into_iter().flatten().flatten();
         let files = entries.filter_map(|entry| ConnectionFile::read(&connection_file(&entry.path())).ok());
         let mut ports = Self::default();
@@ -208,7 +208,7 @@ mod tests {
         )
         .unwrap();
         let second = "1".parse::<Nodes>().unwrap();
-        let second = second.specs(Ports::of_networks_in(parent.path())).unwrap();
+        let second = second.specs(Ports::from_networks_in(parent.path())).unwrap();
         assert_ne!(second[0].address.port(), port);
     }
 

@@ -40,20 +40,24 @@ pub(super) struct Problem<'a> {
 impl Problem<'_> {
     pub(super) fn text(&self, colors: bool) -> String {
         let nodes = self.nodes.join(", ");
-        let place = match self.channel {
+        let location = match self.channel {
             Some(channel) => format!("{channel} at {nodes}"),
             None => nodes,
         };
         let next = self.next.as_ref().map(|next| format!("   next: {next}\n"));
         let word = self.kind.word(colors);
-        format!("{word} {place}: {}\n{}", self.message, next.unwrap_or_default())
+        format!(
+            "{word} {location}: {}\n{}",
+            self.message,
+            next.unwrap_or_default()
+        )
     }
 }
 
 /// All problems, notes last. The same problem of a channel on several nodes is listed once.
 pub(super) fn problems(status: &ClusterStatus) -> Vec<Problem<'_>> {
     let mut found: Vec<Problem<'_>> = Vec::new();
-    for problem in status.nodes.iter().flat_map(of_node) {
+    for problem in status.nodes.iter().flat_map(node_problems) {
         let same = |other: &&mut Problem<'_>| {
             (other.kind, other.channel, &other.message) == (problem.kind, problem.channel, &problem.message)
         };
@@ -75,7 +79,7 @@ pub(super) fn problems(status: &ClusterStatus) -> Vec<Problem<'_>> {
     found
 }
 
-fn of_node(node: &NodeStatus) -> Vec<Problem<'_>> {
+fn node_problems(node: &NodeStatus) -> Vec<Problem<'_>> {
     let problem = |kind, channel, message| Problem {
         kind,
         channel,

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::channel::{Channel, NodeError, Rotation, StaleReads};
 use crate::connection::{Address, Connection};
 use crate::consensus::{CONFIG_TTL, Trust, first_agreed};
-use crate::cursor::Place;
+use crate::cursor::CursorPosition;
 use crate::deliver::{DeliverStream, Position, Resume, Seek};
 use crate::{Backoff, Error};
 use check::BlockVerifier;
@@ -31,7 +31,7 @@ pub use source::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, T
 const AHEAD_MAX: usize = 4;
 /// Maximum wait for a block after a quorum has acknowledged one of its envelopes.
 const BLOCK_TIMEOUT: Duration = Duration::from_millis(500);
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The first block to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub(crate) enum FirstBlock {
     /// The given block. The preceding block must exist.
     Number(BlockNumber),
     /// The block that contains this cursor position.
-    Place(Place),
+    Cursor(CursorPosition),
     /// The next new block.
     Next,
 }
@@ -78,7 +78,7 @@ impl Blocks {
         let mut rotation = Rotation::new(&channel, stale_reads);
         let (connection, next, trust, check) = loop {
             match begin(&channel, &rotation, &first).await {
-                Ok(begun) => break begun,
+                Ok(started) => break started,
                 Err(error) => rotation.failed(&channel, error).await?,
             }
         };
@@ -88,8 +88,8 @@ impl Blocks {
         let mut connections = vec![None; channel.targets.len()];
         connections[rotation.node()] = Some(connection);
         let reader = Reader {
-            place: match first {
-                FirstBlock::Place(place) => Some(place),
+            position: match first {
+                FirstBlock::Cursor(position) => Some(position),
                 FirstBlock::Number(_) | FirstBlock::Next => None,
             },
             channel: channel.clone(),
@@ -150,7 +150,7 @@ async fn begin(
     let connection = channel.connect(rotation.node()).await?;
     let number = match first {
         FirstBlock::Number(number) => *number,
-        FirstBlock::Place(place) => BlockNumber(place.block),
+        FirstBlock::Cursor(position) => BlockNumber(position.block),
         FirstBlock::Next => {
             let newest = channel.newest(&connection, rotation.best_effort()).await?;
             newest.number().next()
@@ -160,13 +160,13 @@ async fn begin(
     // Apply a timeout, because a Byzantine orderer can claim any height and a config in every block. A correct orderer
     // has only a few config blocks after the latest known config.
     let is_claimed = *first == FirstBlock::Next && trust.is_bft();
-    let time_max = if is_claimed {
+    let time_limit = if is_claimed {
         channel.options.silence
     } else {
         Duration::MAX
     };
     let check = timeout(
-        time_max,
+        time_limit,
         BlockVerifier::before(number, &trust, channel, &connection),
     )
     .await;
@@ -193,9 +193,9 @@ async fn other_source(channel: &Arc<Channel>, own: usize, next: BlockNumber) -> 
             (newest.number() >= next).then_some(())
         }
     };
-    let mut pauses = Backoff::new(BLOCK_TIMEOUT, channel.options.silence);
+    let mut backoff = Backoff::new(BLOCK_TIMEOUT, channel.options.silence);
     loop {
-        pauses.wait().await;
+        backoff.wait().await;
         let others = (1..count).map(|step| (own + step) % count);
         if let Some((node, ())) = first_agreed(others, 0, has_next).await {
             return node;
@@ -218,7 +218,7 @@ struct Reader {
     connections: Vec<Option<Connection>>,
     next: BlockNumber,
     /// The position where an earlier run stopped. Cleared once that block is verified.
-    place: Option<Place>,
+    position: Option<CursorPosition>,
     check: Option<BlockVerifier>,
     /// Header hash of the last delivered block.
     previous: Option<Hash>,
@@ -239,7 +239,7 @@ impl Reader {
                 Ok(StreamEvent::Block(block)) => Ok(block),
                 Ok(StreamEvent::OtherSource) => continue,
                 Ok(StreamEvent::Silence) => {
-                    self.look_elsewhere().await;
+                    self.try_other_orderer().await;
                     match self.overdue() {
                         Some(error) => Err(error),
                         None => continue,
@@ -259,7 +259,7 @@ impl Reader {
                 return;
             }
             if has_failed {
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -275,9 +275,9 @@ impl Reader {
         let Some(stream) = &mut self.stream else {
             return Ok(StreamEvent::Silence);
         };
-        let answer = tokio::select! {
+        let response = tokio::select! {
             biased;
-            answer = timeout(wait_max, stream.next()) => answer,
+            response = timeout(wait_max, stream.next()) => response,
             node = other_source(&self.channel, self.rotation.node(), self.next) => {
                 self.leave();
                 self.rotation.switch_to(node, false);
@@ -285,7 +285,7 @@ impl Reader {
             }
         };
         let ended = || NodeError::Temporary("the orderer closed the deliver stream".to_owned());
-        let block = answer
+        let block = response
             .ok()
             .transpose()?
             .map(|block| block.ok_or_else(ended))
@@ -296,9 +296,9 @@ impl Reader {
         };
         let channel = self.channel.signer.channel();
         if self
-            .place
+            .position
             .as_ref()
-            .is_some_and(|place| !place.is_in(channel, &block))
+            .is_some_and(|position| !position.is_in(channel, &block))
         {
             let reason = format!(
                 "block {} does not match the block recorded in the cursor",
@@ -308,7 +308,7 @@ impl Reader {
         }
         self.verify(&block).await?;
         self.previous = Some(*block.hash());
-        self.place = None;
+        self.position = None;
         self.next = block.number().next();
         self.rotation.succeeded(&self.channel);
         Ok(StreamEvent::Block(block))
@@ -396,7 +396,7 @@ impl Reader {
     /// Switches to another orderer that has the next block, in case the current orderer has stalled. If the stream is
     /// best-effort, first looks for an orderer that is ordering the channel, which may be the current orderer if it has
     /// recovered.
-    async fn look_elsewhere(&mut self) {
+    async fn try_other_orderer(&mut self) {
         let (own, count) = (self.rotation.node(), self.channel.targets.len());
         let nodes = |first: usize| (first..count).map(move |step| (own + step) % count);
         let best_effort = self.rotation.best_effort();

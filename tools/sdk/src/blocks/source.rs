@@ -267,7 +267,7 @@ mod tests {
     async fn source(faults: &[Faults]) -> BlockSource {
         let (chain, mut targets) = (FakeOrderer::start(Faults::default(), 8, None).await.0, Vec::new());
         for faults in faults {
-            targets.push(target(chain.start_beside(*faults).await.1));
+            targets.push(target(chain.start_replica(*faults).await.1));
         }
         BlockSource::new(&targets, signer(), DeliverService::Orderer)
     }

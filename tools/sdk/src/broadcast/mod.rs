@@ -33,7 +33,7 @@ pub use group::BroadcastGroup;
 pub(crate) use group::TOO_FEW;
 #[doc(hidden)]
 pub use {
-    crate::submit::link::{Answer, Verdicts},
+    crate::submit::link::{SendOutcome, Verdicts},
     group::Tally,
 };
 
@@ -183,20 +183,20 @@ pub struct BroadcastSender {
 /// The receiving half of a stream. The sender blocks unless the responses are read.
 #[derive(Debug)]
 pub struct BroadcastAnswers {
-    stream: Answers,
+    stream: Responses,
     window: Arc<Semaphore>,
     sent: Arc<AtomicU64>,
-    answered: u64,
+    responded: u64,
 }
 
 /// A server may delay its headers until its first response, so envelopes are sent before the stream is open.
 #[derive(Debug)]
-enum Answers {
+enum Responses {
     Opening(JoinHandle<Result<Streaming<Bytes>, Status>>),
     Open(Box<Streaming<Bytes>>),
     /// Responses decided by a quorum of orderers.
     Group {
-        answers: mpsc::Receiver<Bytes>,
+        responses: mpsc::Receiver<Bytes>,
         _task: JoinSet<()>,
     },
     Ended,
@@ -214,7 +214,7 @@ pub fn open(connection: &Connection, options: BroadcastOptions) -> (BroadcastSen
     }
     let connection = connection.clone();
     let opening = tokio::spawn(async move { connection.stream(PATH, request).await });
-    halves(messages, Answers::Opening(opening))
+    split(messages, Responses::Opening(opening))
 }
 
 /// Opens a stream to a local task, which receives the envelopes and sends a serialized response to each.
@@ -226,30 +226,42 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let (messages, envelopes) = mpsc::channel(options.window());
-    let (answering, answers) = mpsc::channel(options.window());
+    let (responding, responses) = mpsc::channel(options.window());
     let mut task = JoinSet::new();
-    task.spawn(run(envelopes, answering));
-    halves(messages, Answers::Group { answers, _task: task })
+    task.spawn(run(envelopes, responding));
+    split(
+        messages,
+        Responses::Group {
+            responses,
+            _task: task,
+        },
+    )
 }
 
 /// Opens a stream over two queues, which needs no runtime. Not part of the API: exported for the simulation.
 #[doc(hidden)]
 pub fn over_queues(
     envelopes: mpsc::Sender<Bytes>,
-    answers: mpsc::Receiver<Bytes>,
+    responses: mpsc::Receiver<Bytes>,
 ) -> (BroadcastSender, BroadcastAnswers) {
     let task = JoinSet::new();
-    halves(envelopes, Answers::Group { answers, _task: task })
+    split(
+        envelopes,
+        Responses::Group {
+            responses,
+            _task: task,
+        },
+    )
 }
 
-fn halves(messages: mpsc::Sender<Bytes>, stream: Answers) -> (BroadcastSender, BroadcastAnswers) {
+fn split(messages: mpsc::Sender<Bytes>, stream: Responses) -> (BroadcastSender, BroadcastAnswers) {
     let window = Arc::new(Semaphore::new(messages.max_capacity()));
     let sent = Arc::new(AtomicU64::new(0));
-    let answers = BroadcastAnswers {
+    let responses = BroadcastAnswers {
         stream,
         window: window.clone(),
         sent: sent.clone(),
-        answered: 0,
+        responded: 0,
     };
     (
         BroadcastSender {
@@ -257,7 +269,7 @@ fn halves(messages: mpsc::Sender<Bytes>, stream: Answers) -> (BroadcastSender, B
             window,
             sent,
         },
-        answers,
+        responses,
     )
 }
 
@@ -267,7 +279,7 @@ pub async fn submit_all(
     options: BroadcastOptions,
     envelopes: impl IntoIterator<Item = Bytes>,
 ) -> Result<u64, BroadcastError> {
-    let (sender, mut answers) = open(connection, options);
+    let (sender, mut responses) = open(connection, options);
     let send = async {
         for envelope in envelopes {
             if sender.send(envelope).await.is_err() {
@@ -277,8 +289,8 @@ pub async fn submit_all(
         drop(sender);
     };
     let receive = async {
-        while answers.next().await?.is_some() {}
-        Ok(answers.acknowledged())
+        while responses.next().await?.is_some() {}
+        Ok(responses.acknowledged())
     };
     tokio::join!(send, receive).1
 }
@@ -328,7 +340,7 @@ impl Drop for BroadcastAnswers {
 impl BroadcastAnswers {
     /// Acknowledged envelopes so far.
     pub fn acknowledged(&self) -> u64 {
-        self.answered
+        self.responded
     }
 
     /// Waits for the next acknowledgement and returns the zero-based index of its envelope on this stream. Returns
@@ -336,22 +348,22 @@ impl BroadcastAnswers {
     pub async fn next(&mut self) -> Result<Option<u64>, BroadcastError> {
         let outcome = self.receive().await;
         if !matches!(outcome, Ok(Some(_))) {
-            self.stream = Answers::Ended;
+            self.stream = Responses::Ended;
             self.window.close();
         }
         outcome
     }
 
     async fn receive(&mut self) -> Result<Option<u64>, BroadcastError> {
-        if matches!(self.stream, Answers::Ended) {
+        if matches!(self.stream, Responses::Ended) {
             return Ok(None);
         }
-        let Some(answer) = self.message().await.map_err(|source| self.broken(source))? else {
+        let Some(reply) = self.message().await.map_err(|source| self.broken(source))? else {
             return self.ended();
         };
-        let index = self.answered;
-        if answer[..] != PLAIN_SUCCESS {
-            let response = BroadcastResponse::decode(answer)
+        let index = self.responded;
+        if reply[..] != PLAIN_SUCCESS {
+            let response = BroadcastResponse::decode(reply)
                 .map_err(|source| BroadcastError::Malformed { index, source })?;
             if response.status != common::Status::Success as i32 {
                 return Err(BroadcastError::Refused {
@@ -361,46 +373,46 @@ impl BroadcastAnswers {
                 });
             }
         }
-        if self.unanswered() == 0 {
+        if self.in_flight() == 0 {
             return Err(BroadcastError::Unasked { index });
         }
-        self.answered += 1;
+        self.responded += 1;
         self.window.add_permits(1);
         Ok(Some(index))
     }
 
     async fn message(&mut self) -> Result<Option<Bytes>, Status> {
-        if let Answers::Opening(opening) = &mut self.stream {
+        if let Responses::Opening(opening) = &mut self.stream {
             let opened = opening
                 .await
                 .map_err(|_| Status::cancelled("the runtime is shutting down"))??;
-            self.stream = Answers::Open(Box::new(opened));
+            self.stream = Responses::Open(Box::new(opened));
         }
         match &mut self.stream {
-            Answers::Open(stream) => stream.message().await,
-            Answers::Group { answers, .. } => Ok(answers.recv().await),
-            Answers::Opening(_) | Answers::Ended => Ok(None),
+            Responses::Open(stream) => stream.message().await,
+            Responses::Group { responses, .. } => Ok(responses.recv().await),
+            Responses::Opening(_) | Responses::Ended => Ok(None),
         }
     }
 
-    fn unanswered(&self) -> u64 {
-        self.sent.load(Ordering::Acquire).saturating_sub(self.answered)
+    fn in_flight(&self) -> u64 {
+        self.sent.load(Ordering::Acquire).saturating_sub(self.responded)
     }
 
     fn broken(&self, source: Status) -> BroadcastError {
         BroadcastError::Broken {
-            acknowledged: self.answered,
-            unanswered: self.unanswered(),
+            acknowledged: self.responded,
+            unanswered: self.in_flight(),
             source: Box::new(source),
         }
     }
 
     fn ended(&self) -> Result<Option<u64>, BroadcastError> {
-        match self.unanswered() {
+        match self.in_flight() {
             0 => Ok(None),
-            unanswered => Err(BroadcastError::Ended {
-                acknowledged: self.answered,
-                unanswered,
+            in_flight => Err(BroadcastError::Ended {
+                acknowledged: self.responded,
+                unanswered: in_flight,
             }),
         }
     }

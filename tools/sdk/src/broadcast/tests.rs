@@ -83,12 +83,12 @@ async fn sending_waits_while_the_window_is_full() {
         in_flight_max: 3,
         ..BroadcastOptions::default()
     };
-    let (sender, mut answers) = open(&connection, options);
+    let (sender, mut responses) = open(&connection, options);
     for envelope in envelopes(3) {
         sender.send(envelope).await.unwrap();
     }
-    assert_eq!(answers.next().await.unwrap(), Some(0));
-    assert_eq!(answers.next().await.unwrap(), Some(1));
+    assert_eq!(responses.next().await.unwrap(), Some(0));
+    assert_eq!(responses.next().await.unwrap(), Some(1));
     for envelope in envelopes(2) {
         sender.send(envelope).await.unwrap();
     }
@@ -104,9 +104,9 @@ async fn send_fails_after_stream_ends() {
     };
     let (_orderer, address) = FakeOrderer::start(faults, 1, None).await;
     let connection = target(address).connect().await.unwrap();
-    let (sender, mut answers) = open(&connection, BroadcastOptions::default());
+    let (sender, mut responses) = open(&connection, BroadcastOptions::default());
     sender.send(Bytes::from_static(b"\x0a\x01x")).await.unwrap();
-    answers.next().await.unwrap_err();
+    responses.next().await.unwrap_err();
     assert_eq!(sender.send(Bytes::new()).await, Err(StreamEnded));
-    assert_eq!(answers.next().await.unwrap(), None);
+    assert_eq!(responses.next().await.unwrap(), None);
 }

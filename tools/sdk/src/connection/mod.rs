@@ -193,9 +193,9 @@ pub struct Target {
 /// Returns the error of each target, or an empty list if there are no targets.
 pub async fn connect_first(targets: &[Target]) -> Result<(usize, Connection), Vec<ConnectError>> {
     let mut errors = Vec::new();
-    for (place, target) in targets.iter().enumerate() {
+    for (index, target) in targets.iter().enumerate() {
         match target.connect().await {
-            Ok(connection) => return Ok((place, connection)),
+            Ok(connection) => return Ok((index, connection)),
             Err(error) => errors.push(error),
         }
     }
@@ -221,10 +221,10 @@ impl Target {
         }
         let mut first = self.dial_in_time().await?;
         let server_certificate = first.inner().server_certificate();
-        let answer = first.inner_mut().first_answer();
+        let response = first.inner_mut().first_byte();
         let channel = self.channel(first).await;
         // Check the server's first byte before the HTTP/2 result, because this check gives a more specific error.
-        self.check(answer).await?;
+        self.check(response).await?;
         Ok(Connection {
             channel: channel?,
             server_certificate,
@@ -236,10 +236,10 @@ impl Target {
 
     /// Detects servers that use another protocol or reject this client's certificate, whose connections would fail
     /// repeatedly. A server that does not respond in time is accepted.
-    async fn check(&self, first_answer: oneshot::Receiver<io::Result<u8>>) -> Result<(), ConnectError> {
-        let answer = tokio::time::timeout(FIRST_BYTE_TIMEOUT, first_answer).await;
+    async fn check(&self, first_response: oneshot::Receiver<io::Result<u8>>) -> Result<(), ConnectError> {
+        let response = tokio::time::timeout(FIRST_BYTE_TIMEOUT, first_response).await;
         let address = self.address.clone();
-        match answer {
+        match response {
             Ok(Ok(Ok(byte))) => transport::fault(byte).map_or(Ok(()), |fault| {
                 Err(ConnectError::Http {
                     address,
@@ -444,16 +444,16 @@ mod tests {
         assert!(error.to_string().contains(&address.to_string()), "{error}");
     }
 
-    /// Connects to a server that responds to any input with `answer` and keeps the connection open.
-    async fn connect_to(answer: &[u8]) -> Result<Connection, ConnectError> {
+    /// Connects to a server that responds to any input with `response` and keeps the connection open.
+    async fn connect_to(response: &[u8]) -> Result<Connection, ConnectError> {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address: Address = listener.local_addr().unwrap().to_string().parse().unwrap();
-        let answer = answer.to_vec();
+        let response = response.to_vec();
         tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut preface = [0; 24];
             stream.read_exact(&mut preface).await.unwrap();
-            stream.write_all(&answer).await.unwrap();
+            stream.write_all(&response).await.unwrap();
             std::future::pending::<()>().await;
         });
         Target { address, tls: None }.connect().await
@@ -462,11 +462,11 @@ mod tests {
     #[tokio::test]
     async fn tls_and_http1_servers_are_detected_immediately() {
         let (alert, line): (&[u8], &[u8]) = (&[0x15, 3, 3, 0, 2, 2, 70], b"HTTP/1.1 400 Bad Request\r\n\r\n");
-        for (answer, expected) in [
+        for (response, expected) in [
             (alert, "the server requires TLS"),
             (line, "the server uses HTTP/1"),
         ] {
-            let error = connect_to(answer).await.unwrap_err().to_string();
+            let error = connect_to(response).await.unwrap_err().to_string();
             assert!(
                 error.starts_with("cannot establish an HTTP/2 connection to 127.0.0.1:")
                     && error.ends_with(expected),

@@ -79,7 +79,7 @@ impl Transport {
     }
 
     /// Returns a receiver for the server's first byte, or for the read error.
-    pub(super) fn first_answer(&mut self) -> oneshot::Receiver<io::Result<u8>> {
+    pub(super) fn first_byte(&mut self) -> oneshot::Receiver<io::Result<u8>> {
         let (sender, receiver) = oneshot::channel();
         self.first = Some(sender);
         receiver
@@ -110,14 +110,14 @@ impl AsyncRead for Transport {
     ) -> Poll<io::Result<()>> {
         let before = into.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(context, into);
-        let answer = match &polled {
+        let response = match &polled {
             Poll::Ready(Err(error)) => Some(Err(io::Error::new(error.kind(), error.to_string()))),
             _ => into.filled().get(before).map(|byte| Ok(*byte)),
         };
-        if let Some(answer) = answer
+        if let Some(response) = response
             && let Some(first) = self.first.take()
         {
-            let _ = first.send(answer); // the receiver may have been dropped
+            let _ = first.send(response); // the receiver may have been dropped
         }
         polled
     }
@@ -203,9 +203,9 @@ mod tests {
             server_certificate: None,
             first: None,
         };
-        let answer = transport.first_answer();
+        let response = transport.first_byte();
         let written = poll_fn(|context| Pin::new(&mut transport).poll_write(context, b"PRI")).await;
         assert_eq!(written.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
-        assert_eq!(answer.await.unwrap().unwrap_err().to_string(), "the reason");
+        assert_eq!(response.await.unwrap().unwrap_err().to_string(), "the reason");
     }
 }

@@ -150,11 +150,11 @@ impl ConnectionProfile {
     /// Resolves a relative path against the profile's directory, or against the working directory if it exists only
     /// there.
     fn locate(&self, path: &Path) -> PathBuf {
-        let beside = self.path.parent().unwrap_or(Path::new("")).join(path);
-        if !beside.exists() && path.exists() {
+        let resolved = self.path.parent().unwrap_or(Path::new("")).join(path);
+        if !resolved.exists() && path.exists() {
             path.to_owned()
         } else {
-            beside
+            resolved
         }
     }
 }

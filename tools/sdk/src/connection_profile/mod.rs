@@ -197,12 +197,12 @@ impl ConnectionProfile {
     }
 
     fn nodes(&self) -> impl Iterator<Item = Node<'_>> {
-        let of_section = move |section| {
+        let section_names = move |section| {
             names(&self.root[section])
                 .into_iter()
                 .map(move |name| self.node(section, name))
         };
-        ["orderers", "peers"].into_iter().flat_map(of_section)
+        ["orderers", "peers"].into_iter().flat_map(section_names)
     }
 }
 

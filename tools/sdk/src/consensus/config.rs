@@ -147,7 +147,7 @@ impl Channel {
     }
 
     pub(super) fn verifier_after(&self, genesis: &SealedBlock) -> Result<ChainVerifier, NodeError> {
-        let mut chain = ChainVerifier::of(Some(self.signer.channel().clone()));
+        let mut chain = ChainVerifier::for_channel(Some(self.signer.channel().clone()));
         chain.check(genesis)?;
         Ok(chain)
     }

@@ -177,14 +177,14 @@ impl Channel {
     pub(crate) async fn honest_height(self: &Arc<Self>, consenters: usize, trust: &Trust) -> Option<u64> {
         // If too few orderers are listed to outvote the faulty ones, each orderer must prove its height.
         let trust = (self.faulty_max() < bft::faulty_max(consenters)).then_some(trust);
-        let mut asked = JoinSet::new();
+        let mut requests = JoinSet::new();
         for node in 0..self.targets.len() {
             let (channel, trust) = (Arc::clone(self), trust.cloned());
-            asked.spawn(async move { channel.height(node, false, trust.as_ref()).await });
+            requests.spawn(async move { channel.height(node, false, trust.as_ref()).await });
         }
         let (mut heights, faulty) = (Vec::new(), self.faulty_max());
         while heights.len() < self.targets.len() - faulty {
-            if let Ok(Ok(height)) = asked.join_next().await? {
+            if let Ok(Ok(height)) = requests.join_next().await? {
                 heights.push(height);
             }
         }
@@ -219,25 +219,25 @@ where
     T: PartialEq + Send + 'static,
     F: Future<Output = Option<T>> + Send + 'static,
 {
-    let (mut asked, mut answers) = (JoinSet::new(), Vec::new());
+    let (mut requests, mut responses) = (JoinSet::new(), Vec::new());
     loop {
         let next = nodes.next();
         match next {
             Some(node) => {
-                let answer = ask(node);
-                asked.spawn(async move { (node, answer.await) });
+                let response = ask(node);
+                requests.spawn(async move { (node, response.await) });
             }
-            None if asked.is_empty() => return None,
+            None if requests.is_empty() => return None,
             None => {}
         }
-        let time_max = next.map_or(Duration::MAX, |_| HEDGE_DELAY);
-        let Ok(Some(Ok((node, Some(answer))))) = timeout(time_max, asked.join_next()).await else {
+        let time_limit = next.map_or(Duration::MAX, |_| HEDGE_DELAY);
+        let Ok(Some(Ok((node, Some(response))))) = timeout(time_limit, requests.join_next()).await else {
             continue;
         };
-        if answers.iter().filter(|other| **other == answer).count() >= faulty {
-            return Some((node, answer));
+        if responses.iter().filter(|other| **other == response).count() >= faulty {
+            return Some((node, response));
         }
-        answers.push(answer);
+        responses.push(response);
     }
 }
 
@@ -248,16 +248,16 @@ mod tests {
     use super::*;
 
     /// Returns the value that orderers with these responses agree on. `None` represents an orderer that never responds.
-    async fn agreed(faulty: usize, answers: [Option<&'static str>; 4]) -> Option<&'static str> {
+    async fn agreed(faulty: usize, responses: [Option<&'static str>; 4]) -> Option<&'static str> {
         let ask = |node: usize| async move {
-            match answers[node] {
+            match responses[node] {
                 Some("") => None,
-                Some(answer) => Some(answer),
+                Some(response) => Some(response),
                 None => pending().await,
             }
         };
         let agreed = timeout(Duration::from_secs(10), first_agreed(0..4, faulty, ask)).await;
-        agreed.ok().flatten().map(|(_, answer)| answer)
+        agreed.ok().flatten().map(|(_, response)| response)
     }
 
     #[tokio::test(start_paused = true)]

@@ -30,8 +30,8 @@ impl Survey {
     /// Returns the number of listed orderers that may serve the channel. Orderers that deny reads are included, because
     /// all correct members do so during a migration.
     fn members(&self) -> usize {
-        let lacks_channel = |error: &&NodeError| matches!(error, NodeError::Refused { status, .. } if *status == Status::NotFound as i32);
-        self.listed - self.errors.iter().filter(lacks_channel).count()
+        let is_missing_channel = |error: &&NodeError| matches!(error, NodeError::Refused { status, .. } if *status == Status::NotFound as i32);
+        self.listed - self.errors.iter().filter(is_missing_channel).count()
     }
 
     /// Returns the number of responses still needed for a majority. While the channel is ordering, a majority includes
@@ -43,7 +43,7 @@ impl Survey {
     /// Returns the latest config that can be trusted.
     fn choice(&self) -> Option<&(usize, ChannelConfig)> {
         let has_bft = self.configs.iter().any(|(_, config)| config.trust.is_bft());
-        let is_believed = |config: &ChannelConfig| match config.consensus {
+        let is_trusted = |config: &ChannelConfig| match config.consensus {
             Consensus::CrashTolerant => !has_bft && self.configs.len() > bft::faulty_max(self.members()),
             Consensus::Bft { .. } if config.unlinked_migration.is_none() => true,
             Consensus::Bft { consenters } => {
@@ -54,20 +54,20 @@ impl Survey {
                 equal.count() > bft::faulty_max(consenters).min(self.members() - 1)
             }
         };
-        let believed = self.configs.iter().filter(|(_, config)| is_believed(config));
-        believed.max_by_key(|(turn, config)| (config.rank(), Reverse(*turn)))
+        let trusted = self.configs.iter().filter(|(_, config)| is_trusted(config));
+        trusted.max_by_key(|(turn, config)| (config.rank(), Reverse(*turn)))
     }
 
     /// Returns the reason why no config was chosen: a permanent error from more than f orderers, or too few responses.
     fn failure(self) -> NodeError {
-        let (mut lasting, temporary): (Vec<_>, Vec<_>) = self
+        let (mut permanent, temporary): (Vec<_>, Vec<_>) = self
             .errors
             .into_iter()
             .partition(|error| matches!(error, NodeError::Refused { .. } | NodeError::Untrusted(_)));
-        if lasting.len() > bft::faulty_max(self.listed) {
-            return lasting.swap_remove(0);
+        if permanent.len() > bft::faulty_max(self.listed) {
+            return permanent.swap_remove(0);
         }
-        match temporary.last().or(lasting.last()) {
+        match temporary.last().or(permanent.last()) {
             Some(error) => NodeError::Temporary(format!("{}: {error}", too_few())),
             None => too_few(),
         }
@@ -88,7 +88,7 @@ impl Channel {
             configs: Vec::new(),
             errors: Vec::new(),
         };
-        let (mut asked, mut turns, mut late) = (JoinSet::new(), 0..listed, 0);
+        let (mut requests, mut turns, mut late) = (JoinSet::new(), 0..listed, 0);
         let (start, mut deadline) = (Instant::now(), None);
         loop {
             let choice = survey.choice().map(|(_, config)| config);
@@ -108,16 +108,16 @@ impl Channel {
             }
             // Stop waiting eventually; otherwise a faulty orderer could delay its response indefinitely and prevent the
             // failed orderers from being retried.
-            let may_all_be_faulty = turns.is_empty() && asked.len() <= self.faulty_max();
+            let may_all_be_faulty = turns.is_empty() && requests.len() <= self.faulty_max();
             if may_all_be_faulty && start.elapsed() >= self.options.silence {
                 break;
             }
-            let wanted = (survey.missing().max(1) + late).saturating_sub(asked.len());
+            let wanted = (survey.missing().max(1) + late).saturating_sub(requests.len());
             for turn in turns.by_ref().take(wanted) {
                 let (channel, known) = (Arc::clone(self), known.cloned());
-                asked.spawn(async move { (turn, channel.config_at(node(turn), known).await) });
+                requests.spawn(async move { (turn, channel.config_at(node(turn), known).await) });
             }
-            match timeout_at(Instant::now() + HEDGE_DELAY, asked.join_next()).await {
+            match timeout_at(Instant::now() + HEDGE_DELAY, requests.join_next()).await {
                 Ok(Some(Ok((turn, Ok(config))))) => survey.configs.push((turn, config)),
                 Ok(Some(Ok((_, Err(error))))) => survey.errors.push(error),
                 Ok(Some(Err(_))) => {} // the runtime is shutting down

@@ -47,7 +47,7 @@ impl Resume {
         pause_max: Duration::ZERO,
     };
 
-    fn pause(&self, tries: u32) -> Duration {
+    fn delay(&self, tries: u32) -> Duration {
         Backoff::new(self.pause_first, self.pause_max).pause_after(tries)
     }
 }
@@ -137,7 +137,7 @@ struct OpenStream {
 }
 
 /// The content of a message.
-enum Answer {
+enum ResponseContent {
     Block(Bytes),
     Status(i32),
 }
@@ -177,15 +177,17 @@ impl DeliverStream {
                 return Ok(None);
             }
             match self.receive().await {
-                Ok(Answer::Block(bytes)) => return self.accept(bytes).map(Some),
-                Ok(Answer::Status(status)) if status == common::Status::Success as i32 => {
+                Ok(ResponseContent::Block(bytes)) => return self.accept(bytes).map(Some),
+                Ok(ResponseContent::Status(status)) if status == common::Status::Success as i32 => {
                     self.ended = true;
                     return Ok(None);
                 }
-                Ok(Answer::Status(status)) if status == common::Status::ServiceUnavailable as i32 => {
+                Ok(ResponseContent::Status(status))
+                    if status == common::Status::ServiceUnavailable as i32 =>
+                {
                     self.resume_or_fail(Interruption::Unavailable).await?;
                 }
-                Ok(Answer::Status(status)) => {
+                Ok(ResponseContent::Status(status)) => {
                     self.ended = true;
                     return Err(DeliverError::Refused { status });
                 }
@@ -236,7 +238,7 @@ impl DeliverStream {
         self.next.is_none() || matches!(self.seek.stop, None | Some(Position::Number(_)))
     }
 
-    async fn receive(&mut self) -> Result<Answer, Failure> {
+    async fn receive(&mut self) -> Result<ResponseContent, Failure> {
         if self.stream.is_none() {
             self.stream = Some(self.request().await?);
         }
@@ -291,7 +293,7 @@ impl DeliverStream {
             });
         }
         self.tries += 1;
-        tokio::time::sleep(self.resume.pause(self.tries)).await;
+        tokio::time::sleep(self.resume.delay(self.tries)).await;
         Ok(())
     }
 }
@@ -308,23 +310,23 @@ impl From<Status> for Failure {
 }
 
 /// Parses an `orderer.DeliverResponse` without decoding its block. As in protobuf, the last field wins.
-fn parse(message: Bytes) -> Result<Answer, prost::DecodeError> {
+fn parse(message: Bytes) -> Result<ResponseContent, prost::DecodeError> {
     let mut rest = message;
-    let mut answer = Answer::Status(common::Status::Unknown as i32);
+    let mut response = ResponseContent::Status(common::Status::Unknown as i32);
     while !rest.is_empty() {
         match decode_key(&mut rest)? {
             (1, WireType::Varint) => {
                 let status = decode_varint(&mut rest)?;
-                answer = Answer::Status(i32::try_from(status).unwrap_or(i32::MAX));
+                response = ResponseContent::Status(i32::try_from(status).unwrap_or(i32::MAX));
             }
             (2, WireType::LengthDelimited) => {
                 let mut block = Bytes::new();
                 let context = DecodeContext::default();
                 prost::encoding::bytes::merge(WireType::LengthDelimited, &mut block, &mut rest, context)?;
-                answer = Answer::Block(block);
+                response = ResponseContent::Block(block);
             }
             (number, wire_type) => skip_field(wire_type, number, &mut rest, DecodeContext::default())?,
         }
     }
-    Ok(answer)
+    Ok(response)
 }

@@ -60,21 +60,21 @@ impl BlockReader {
     /// The first block of `seek`.
     ///
     /// # Errors
-    /// Also returns [`DeliverError::Broken`] if no block arrives within `time_max`.
-    pub async fn one(&self, seek: Seek, time_max: Duration) -> Result<SealedBlock, DeliverError> {
-        self.stream(seek, Resume::NEVER).next_within(time_max).await
+    /// Also returns [`DeliverError::Broken`] if no block arrives within `timeout`.
+    pub async fn one(&self, seek: Seek, timeout: Duration) -> Result<SealedBlock, DeliverError> {
+        self.stream(seek, Resume::NEVER).next_within(timeout).await
     }
 }
 
 impl DeliverStream {
-    /// The next block, which must exist and arrive within `time_max`.
-    pub(crate) async fn next_within(&mut self, time_max: Duration) -> Result<SealedBlock, DeliverError> {
+    /// The next block, which must exist and arrive within `time_limit`.
+    pub(crate) async fn next_within(&mut self, time_limit: Duration) -> Result<SealedBlock, DeliverError> {
         let late = |_| DeliverError::Broken {
             source: Box::new(Status::deadline_exceeded(format!(
-                "no block received within {time_max:?}"
+                "no block received within {time_limit:?}"
             ))),
         };
-        let block = timeout(time_max, self.next()).await.map_err(late)??;
+        let block = timeout(time_limit, self.next()).await.map_err(late)??;
         block.ok_or_else(|| DeliverError::Malformed {
             reason: "the node sent no block".to_owned(),
         })

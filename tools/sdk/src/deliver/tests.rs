@@ -8,7 +8,7 @@ use crate::fake_orderer::{FORBIDDEN, FakeOrderer, Faults, signer, target};
 fn response_is_parsed_without_decoding_block() {
     let block = SealedBlock::seal(&protos::block::next(BlockNumber(3), &[1; 32], vec![])).unwrap();
     let message = [&block.deliver_frame_head()[..], block.bytes()].concat();
-    let Ok(Answer::Block(bytes)) = parse(message.into()) else {
+    let Ok(ResponseContent::Block(bytes)) = parse(message.into()) else {
         panic!("no block")
     };
     assert_eq!(&bytes, block.bytes());
@@ -17,7 +17,7 @@ fn response_is_parsed_without_decoding_block() {
     };
     assert!(matches!(
         parse(status.encode_to_vec().into()),
-        Ok(Answer::Status(404))
+        Ok(ResponseContent::Status(404))
     ));
     assert!(parse(Bytes::from_static(&[0x12, 5, 1])).is_err());
 }
@@ -25,10 +25,10 @@ fn response_is_parsed_without_decoding_block() {
 #[test]
 fn delay_doubles_up_to_maximum() {
     let resume = Resume::default();
-    let pauses: Vec<_> = [1, 2, 6, 7, 30]
-        .map(|tries| resume.pause(tries).as_millis())
+    let delays: Vec<_> = [1, 2, 6, 7, 30]
+        .map(|tries| resume.delay(tries).as_millis())
         .into();
-    assert_eq!(pauses, [100, 200, 3200, 5000, 5000]);
+    assert_eq!(delays, [100, 200, 3200, 5000, 5000]);
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn follow_requests_up_to_maximum_number() {
     assert_eq!(wire.behavior, SeekBehavior::FailIfNotReady as i32);
 }
 
-fn impatient() -> Resume {
+fn quick_resume() -> Resume {
     Resume {
         tries_max: 3,
         pause_first: Duration::from_millis(1),
@@ -55,7 +55,7 @@ fn impatient() -> Resume {
 async fn collect(faults: Faults, blocks: u64, seek: Seek) -> (Vec<SealedBlock>, Result<(), DeliverError>) {
     let (orderer, address) = FakeOrderer::start(faults, blocks, None).await;
     let connection = target(address).connect().await.unwrap();
-    let mut stream = DeliverStream::new(&connection, signer(), seek, impatient());
+    let mut stream = DeliverStream::new(&connection, signer(), seek, quick_resume());
     let mut got = Vec::new();
     let outcome = loop {
         match stream.next().await {

@@ -16,14 +16,14 @@ pub fn stalled(missing: u64, since_block: Duration) -> Option<String> {
         } else {
             ("blocks", "are")
         };
-        let time = in_words(since_block);
+        let time = format_duration(since_block);
         format!(
             "{missing} {blocks} that other nodes have {are} missing on this node, and no block has arrived for {time}"
         )
     })
 }
 
-fn in_words(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     match time.as_secs() / 60 {
         minutes @ 0..120 => format!("{minutes} min"),
         minutes => format!("{} h", minutes / 60),
@@ -39,12 +39,12 @@ mod tests {
         let minutes = Duration::from_mins;
         assert_eq!(stalled(0, minutes(500)), None);
         assert_eq!(stalled(900, Duration::from_secs(59)), None);
-        let told = |missing, time| stalled(missing, time).unwrap();
+        let message = |missing, time| stalled(missing, time).unwrap();
         assert_eq!(
-            told(1, minutes(1)),
+            message(1, minutes(1)),
             "1 block that other nodes have is missing on this node, and no block has arrived for 1 min"
         );
-        assert!(told(62, minutes(119)).ends_with("for 119 min"));
-        assert!(told(62, minutes(180)).ends_with("for 3 h"));
+        assert!(message(62, minutes(119)).ends_with("for 119 min"));
+        assert!(message(62, minutes(180)).ends_with("for 3 h"));
     }
 }

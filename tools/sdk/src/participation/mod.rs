@@ -76,10 +76,10 @@ pub struct ChannelInfo {
 impl ChannelInfo {
     /// Whether the node is currently ordering the channel. If not, it may lack the newest blocks.
     pub fn is_ordering(&self) -> bool {
-        let has_trouble = |consensus: &Consensus| consensus.trouble.is_some();
+        let has_problem = |consensus: &Consensus| consensus.trouble.is_some();
         self.consensus_relation == "consenter"
             && self.status == "active"
-            && !self.consensus.as_ref().is_some_and(has_trouble)
+            && !self.consensus.as_ref().is_some_and(has_problem)
     }
 }
 
@@ -132,8 +132,8 @@ impl Consensus {
 
     /// Returns a display name for member `id`, with its address if known.
     pub fn name(&self, id: u64) -> String {
-        let place = self.members.iter().position(|member| *member == id);
-        match place.and_then(|place| self.addresses.get(place)) {
+        let index = self.members.iter().position(|member| *member == id);
+        match index.and_then(|index| self.addresses.get(index)) {
             Some(address) => format!("{address} (member {id})"),
             None => format!("member {id}"),
         }
@@ -297,8 +297,8 @@ impl AdminClient {
         let malformed = |reason: String| AdminError::Malformed { reason };
         let block = SealedBlock::from_bytes(body).map_err(|error| malformed(error.to_string()))?;
         match choice {
-            BlockChoice::Number(asked) if asked != block.number().0 => Err(malformed(format!(
-                "received block {} instead of block {asked}",
+            BlockChoice::Number(requested) if requested != block.number().0 => Err(malformed(format!(
+                "received block {} instead of block {requested}",
                 block.number()
             ))),
             _ => Ok(block),
@@ -326,16 +326,16 @@ impl AdminClient {
     }
 }
 
-/// Creates an HTTP client for `address` with the timeout `time_max`, and returns it with the base URL.
+/// Creates an HTTP client for `address` with the timeout `timeout`, and returns it with the base URL.
 pub fn http(
     address: &Address,
     tls: Option<&ClientTls>,
-    time_max: Duration,
+    timeout: Duration,
 ) -> Result<(reqwest::Client, String), AdminError> {
     let setup = |error: &(dyn std::error::Error + 'static)| AdminError::Setup {
         reason: innermost(error),
     };
-    let mut builder = reqwest::Client::builder().no_proxy().timeout(time_max);
+    let mut builder = reqwest::Client::builder().no_proxy().timeout(timeout);
     let mut base = format!("http://{address}");
     if let Some(tls) = tls {
         let name = tls.name_for(address.host())?.to_str().into_owned();

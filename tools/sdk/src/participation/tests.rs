@@ -23,19 +23,19 @@ fn unknown_response_fields_are_kept() {
     assert_eq!(serde_json::to_string(&info).unwrap(), text);
 }
 
-/// Responds to one request with `answer` and returns the request.
-async fn serve_once(answer: &str) -> (AdminClient, tokio::task::JoinHandle<String>) {
+/// Responds to one request with `response` and returns the request.
+async fn serve_once(response: &str) -> (AdminClient, tokio::task::JoinHandle<String>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string().parse().unwrap();
-    let answer = answer.to_owned();
+    let response = response.to_owned();
     let served = tokio::spawn(async move {
         let (mut socket, _) = listener.accept().await.unwrap();
-        let mut asked = Vec::new();
-        while !is_whole(&asked) {
-            assert_ne!(socket.read_buf(&mut asked).await.unwrap(), 0);
+        let mut request = Vec::new();
+        while !is_whole(&request) {
+            assert_ne!(socket.read_buf(&mut request).await.unwrap(), 0);
         }
-        socket.write_all(answer.as_bytes()).await.unwrap();
-        String::from_utf8(asked).unwrap()
+        socket.write_all(response.as_bytes()).await.unwrap();
+        String::from_utf8(request).unwrap()
     });
     (AdminClient::new(&address, None).unwrap(), served)
 }
@@ -66,16 +66,16 @@ async fn join_posts_block_as_multipart_file() {
         (joined.consensus_relation.as_str(), joined.height),
         ("consenter", 1)
     );
-    let asked = served.await.unwrap();
+    let request = served.await.unwrap();
     assert!(
-        asked.starts_with("POST /participation/v1/channels HTTP/1.1"),
-        "{asked}"
+        request.starts_with("POST /participation/v1/channels HTTP/1.1"),
+        "{request}"
     );
     assert!(
-        asked.contains(r#"name="config-block"; filename="config.block""#),
-        "{asked}"
+        request.contains(r#"name="config-block"; filename="config.block""#),
+        "{request}"
     );
-    assert!(asked.contains("\r\n\r\nthe-block\r\n"), "{asked}");
+    assert!(request.contains("\r\n\r\nthe-block\r\n"), "{request}");
 }
 
 #[tokio::test]
@@ -83,26 +83,26 @@ async fn update_puts_envelope_as_multipart_file() {
     let info = r#"{"name":"a","url":"/u","consensusRelation":"consenter","status":"active","height":1}"#;
     let (client, served) = serve_once(&http("201 Created", info)).await;
     client.update(Bytes::from_static(b"the-envelope")).await.unwrap();
-    let asked = served.await.unwrap();
+    let request = served.await.unwrap();
     assert!(
-        asked.starts_with("PUT /participation/v1/channels HTTP/1.1"),
-        "{asked}"
+        request.starts_with("PUT /participation/v1/channels HTTP/1.1"),
+        "{request}"
     );
     assert!(
-        asked.contains(r#"name="config-update-envelope"; filename="config-update.envelope""#),
-        "{asked}"
+        request.contains(r#"name="config-update-envelope"; filename="config-update.envelope""#),
+        "{request}"
     );
-    assert!(asked.contains("\r\n\r\nthe-envelope\r\n"), "{asked}");
+    assert!(request.contains("\r\n\r\nthe-envelope\r\n"), "{request}");
 }
 
 #[tokio::test]
 async fn remove_accepts_empty_response() {
     let (client, served) = serve_once(&http("204 No Content", "")).await;
     client.remove(&ChannelId::parse("ch1").unwrap()).await.unwrap();
-    let asked = served.await.unwrap();
+    let request = served.await.unwrap();
     assert!(
-        asked.starts_with("DELETE /participation/v1/channels/ch1 "),
-        "{asked}"
+        request.starts_with("DELETE /participation/v1/channels/ch1 "),
+        "{request}"
     );
 }
 
@@ -155,27 +155,27 @@ async fn fetched_block_must_match_requested_number() {
     let entries = vec![Bytes::from_static(b"\x0a\x01p")];
     let block = protos::block::next(protos::BlockNumber(3), &[7; 32], entries);
     let sealed = SealedBlock::seal(&block).unwrap();
-    for (asked, good) in [(3, true), (4, false)] {
+    for (requested, good) in [(3, true), (4, false)] {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string().parse().unwrap();
         let body = sealed.bytes().clone();
         let served = tokio::spawn(async move {
             let (mut socket, _) = listener.accept().await.unwrap();
-            let mut asked = Vec::new();
-            while !is_whole(&asked) {
-                assert_ne!(socket.read_buf(&mut asked).await.unwrap(), 0);
+            let mut requested = Vec::new();
+            while !is_whole(&requested) {
+                assert_ne!(socket.read_buf(&mut requested).await.unwrap(), 0);
             }
             let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
             socket.write_all(head.as_bytes()).await.unwrap();
             socket.write_all(&body).await.unwrap();
-            String::from_utf8(asked).unwrap()
+            String::from_utf8(requested).unwrap()
         });
         let client = AdminClient::new(&address, None).unwrap();
         let channel = ChannelId::parse("ch1").unwrap();
-        let fetched = client.block(&channel, BlockChoice::Number(asked)).await;
+        let fetched = client.block(&channel, BlockChoice::Number(requested)).await;
         assert_eq!(fetched.is_ok(), good, "{fetched:?}");
         let request = served.await.unwrap();
-        let path = format!("GET /participation/v1/channels/ch1/blocks/{asked} ");
+        let path = format!("GET /participation/v1/channels/ch1/blocks/{requested} ");
         assert!(request.starts_with(&path), "{request}");
     }
 }

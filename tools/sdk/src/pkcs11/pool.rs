@@ -19,10 +19,10 @@ use super::token::Token;
 
 /// Timeout for one signature, including connection and login.
 const SIGN_TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The delay increases after this many retries, because a cloud library consumes quota each time it is initialised.
 const QUICK_RETRIES: u32 = 30;
-const LATE_RETRY_PAUSE: Duration = Duration::from_secs(10);
+const LATE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Timeout for the threads to close their sessions. A library can crash if the process exits during a call.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The message signed to probe the token. Not a valid message in any protocol.
@@ -73,7 +73,7 @@ struct State {
 struct Job {
     index: usize,
     input: Vec<u8>,
-    answer: mpsc::Sender<(usize, Result<Vec<u8>, Pkcs11Error>)>,
+    reply: mpsc::Sender<(usize, Result<Vec<u8>, Pkcs11Error>)>,
 }
 
 impl SessionPool {
@@ -90,7 +90,7 @@ impl SessionPool {
         blocking(|| {
             pool.0
                 .sign(&[PROBE])
-                .map_err(|error| pool.0.token.blame_label(error))
+                .map_err(|error| pool.0.token.explain_label_conflict(error))
         })?;
         Ok(pool)
     }
@@ -143,17 +143,17 @@ impl fmt::Debug for SessionPool {
 
 impl Shared {
     fn sign(self: &Arc<Self>, messages: &[&[u8]]) -> Result<Vec<Vec<u8>>, Pkcs11Error> {
-        let (answer, answers) = mpsc::channel();
+        let (response, responses) = mpsc::channel();
         let jobs = messages.iter().enumerate().map(|(index, message)| Job {
             index,
             input: self.token.input(message),
-            answer: answer.clone(),
+            reply: response.clone(),
         });
         let (mut taken, all_taken) = self.enqueue(jobs.collect())?;
         let mut signatures = vec![Vec::new(); messages.len()];
         let mut missing = messages.len();
         while missing > 0 {
-            if let Ok((index, signed)) = answers.recv_timeout(SIGN_TIMEOUT) {
+            if let Ok((index, signed)) = responses.recv_timeout(SIGN_TIMEOUT) {
                 signatures[index] = self.token.verified(messages[index], signed?)?;
                 missing -= 1;
                 continue;
@@ -173,8 +173,8 @@ impl Shared {
     /// Returns the current number of dequeued jobs, and the number after the last of `jobs` is dequeued.
     fn enqueue(self: &Arc<Self>, jobs: Vec<Job>) -> Result<(usize, usize), Pkcs11Error> {
         let mut state = self.state.lock();
-        let lacking = (state.jobs.len() + jobs.len()).saturating_sub(state.idle);
-        for _ in 0..lacking.min(self.token.sessions_max() - state.workers) {
+        let missing = (state.jobs.len() + jobs.len()).saturating_sub(state.idle);
+        for _ in 0..missing.min(self.token.sessions_max() - state.workers) {
             match self.spawn("pkcs11-sign", |shared| shared.serve()) {
                 Ok(()) => state.workers += 1,
                 Err(error) if state.workers == 0 => return Err(error),
@@ -204,13 +204,13 @@ impl Shared {
     fn serve(&self) {
         let mut session = None;
         while let Some(job) = self.next_job() {
-            let began = Instant::now();
+            let started_at = Instant::now();
             let signed = self.token.sign(&mut session, &job.input);
             if signed.is_ok() {
-                (self.on_signature)(began.elapsed());
+                (self.on_signature)(started_at.elapsed());
             }
             // Fails if the caller has given up.
-            let _ = job.answer.send((job.index, signed));
+            let _ = job.reply.send((job.index, signed));
         }
         if let Some(session) = session {
             self.token.close(session);
@@ -235,7 +235,7 @@ impl Shared {
         let mut state = self.state.lock();
         state.taken += state.jobs.len();
         for job in state.jobs.drain(..) {
-            let _ = job.answer.send((job.index, Err(error.clone())));
+            let _ = job.reply.send((job.index, Err(error.clone())));
         }
         // Only the recovery thread clears a fault. If it cannot start, each caller tries the token itself.
         state.is_recovering = state.is_recovering || self.spawn("pkcs11-recover", Self::recover).is_ok();
@@ -248,10 +248,10 @@ impl Shared {
 
     fn recover(self: &Arc<Self>) {
         let mut tries = 0_u32;
-        while self.pause(if tries < QUICK_RETRIES {
-            RETRY_PAUSE
+        while self.sleep(if tries < QUICK_RETRIES {
+            RETRY_DELAY
         } else {
-            LATE_RETRY_PAUSE
+            LATE_RETRY_DELAY
         }) {
             tries = tries.saturating_add(1);
             self.token.restart_library();
@@ -272,7 +272,7 @@ impl Shared {
     }
 
     /// Waits for `time`. Returns false if the pool is closed.
-    fn pause(&self, time: Duration) -> bool {
+    fn sleep(&self, time: Duration) -> bool {
         let mut state = self.state.lock();
         self.changed
             .wait_while_for(&mut state, |state| !state.is_closed, time);

@@ -68,7 +68,7 @@ impl Token {
     }
 
     /// Replaces an error about the key if the cause may be that another token has the same label.
-    pub(super) fn blame_label(&self, error: Pkcs11Error) -> Pkcs11Error {
+    pub(super) fn explain_label_conflict(&self, error: Pkcs11Error) -> Pkcs11Error {
         match error {
             Pkcs11Error::NoKey { .. } | Pkcs11Error::WrongKey { .. } => {
                 check_label(&self.config).err().unwrap_or(error)
@@ -114,7 +114,7 @@ impl Token {
         let mechanism = self.mechanism();
         let sign = |open: &KeySession| open.session.sign(&mechanism, open.key, input);
         let generation = self.library.generation();
-        if let Some(session) = kept.take().and_then(|session| session.if_of(*generation))
+        if let Some(session) = kept.take().and_then(|session| session.if_generation(*generation))
             && let Ok(signature) = sign(&session)
         {
             *kept = Some(session);
@@ -128,7 +128,7 @@ impl Token {
 
     pub(super) fn close(&self, session: KeySession) {
         let generation = self.library.generation();
-        drop(session.if_of(*generation));
+        drop(session.if_generation(*generation));
     }
 
     fn mechanism(&self) -> Mechanism<'static> {
@@ -206,7 +206,7 @@ impl Token {
                 return Ok(keys);
             }
         }
-        self.id_of_public_key(session)?.map_or(Ok(Vec::new()), with_id)
+        self.public_key_id(session)?.map_or(Ok(Vec::new()), with_id)
     }
 
     /// Selects the key that belongs to the certificate. Ids need not be unique and are often empty, so a test signature
@@ -237,7 +237,7 @@ impl Token {
 
     /// Returns the id of the matching public key. Cloud services assign ids themselves, and use the same id for the
     /// public and the private key.
-    fn id_of_public_key(&self, session: &Session) -> Result<Option<Vec<u8>>, Error> {
+    fn public_key_id(&self, session: &Session) -> Result<Option<Vec<u8>>, Error> {
         let bare = self.public_key.as_bytes();
         // The standard specifies this encoding, but some tokens return the bare point.
         let wrapped = der::encode(der::OCTET_STRING, &[bare]);
@@ -282,7 +282,7 @@ impl Token {
 impl KeySession {
     /// Returns the session if it belongs to `generation`. An older session is not closed, because its handle may have
     /// been reused.
-    fn if_of(self, generation: u64) -> Option<Self> {
+    fn if_generation(self, generation: u64) -> Option<Self> {
         if self.generation == generation {
             return Some(self);
         }

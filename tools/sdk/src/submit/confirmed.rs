@@ -25,8 +25,8 @@ pub(crate) async fn open(
     let watch = Watch::open(Arc::clone(channel)).await?;
     let (sender, mut accepted) = channel.group.open_unconfirmed(consenters, options);
     let channel = Arc::clone(channel);
-    Ok(broadcast::relay(options, |mut envelopes, answers| async move {
-        let (expecting, mut expected) = mpsc::channel(answers.max_capacity());
+    Ok(broadcast::relay(options, |mut envelopes, responses| async move {
+        let (expecting, mut expected) = mpsc::channel(responses.max_capacity());
         let watch = &watch;
         let send = async move {
             while let Some(envelope) = envelopes.recv().await {
@@ -40,18 +40,23 @@ pub(crate) async fn open(
             // The task exits after the last response.
             std::future::pending::<()>().await;
         };
-        let answer = async {
+        let response = async {
             while let Some(guard) = expected.recv().await {
-                let answer = confirm(&channel, &mut accepted, guard).await;
-                let is_refusal = answer.status() != Status::Success;
-                if answers.send(Bytes::from(answer.encode_to_vec())).await.is_err() || is_refusal {
+                let response = confirm(&channel, &mut accepted, guard).await;
+                let is_refusal = response.status() != Status::Success;
+                if responses
+                    .send(Bytes::from(response.encode_to_vec()))
+                    .await
+                    .is_err()
+                    || is_refusal
+                {
                     return;
                 }
             }
         };
         tokio::select! {
             () = send => {}
-            () = answer => {}
+            () = response => {}
         }
     }))
 }
@@ -67,14 +72,14 @@ async fn confirm(
         Err(BroadcastError::Refused { status, info, .. }) => return BroadcastResponse { status, info },
         Err(error) => return unknown(&error.to_string()),
     }
-    let patience = channel.options.patience;
-    match timeout(patience, expected.location()).await {
+    let timeouts = channel.options.patience;
+    match timeout(timeouts, expected.location()).await {
         Ok(Some(_)) => BroadcastResponse {
             status: Status::Success as i32,
             info: String::new(),
         },
         Ok(None) | Err(_) => unknown(&format!(
-            "the envelope was acknowledged, but did not appear in a block signed by a quorum within {patience:?}"
+            "the envelope was acknowledged, but did not appear in a block signed by a quorum within {timeouts:?}"
         )),
     }
 }

@@ -35,7 +35,7 @@ const NO_CHANNEL: &str = "channel does not exist";
 
 /// The outcome of sending an envelope on a stream. `P` identifies an orderer process.
 #[derive(Clone, Debug)]
-pub enum Answer<P> {
+pub enum SendOutcome<P> {
     /// The envelope was acknowledged at the level of the stream.
     Success,
     /// The envelope was not committed, and all orderers would reject it.
@@ -148,14 +148,14 @@ pub(super) struct Link {
 /// In-flight envelopes, in send order.
 #[derive(Debug, Default)]
 struct Queue {
-    unanswered: VecDeque<PendingAnswer>,
+    in_flight: VecDeque<PendingResponse>,
     has_ended: bool,
 }
 
 #[derive(Debug)]
-struct PendingAnswer {
+struct PendingResponse {
     sent: Instant,
-    answer: oneshot::Sender<Answer<Process>>,
+    reply: oneshot::Sender<SendOutcome<Process>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -167,13 +167,13 @@ impl Link {
     fn new(
         channel: Arc<Channel>,
         node: Option<usize>,
-        (sender, answers): (BroadcastSender, BroadcastAnswers),
+        (sender, responses): (BroadcastSender, BroadcastAnswers),
     ) -> Self {
         let queue = Arc::new(Mutex::default());
         let reader = Reader {
             channel,
             node,
-            answers,
+            responses,
             queue: Arc::clone(&queue),
         };
         let mut task = JoinSet::new();
@@ -191,27 +191,27 @@ impl Link {
     }
 
     /// Sends an envelope once the window has capacity, sets `is_sent`, and returns the outcome.
-    pub(super) async fn send(&self, envelope: Bytes, is_sent: &AtomicBool) -> Answer<Process> {
-        let ended = || Answer::NotTaken("the stream has ended".to_owned());
+    pub(super) async fn send(&self, envelope: Bytes, is_sent: &AtomicBool) -> SendOutcome<Process> {
+        let ended = || SendOutcome::NotTaken("the stream has ended".to_owned());
         let Ok(slot) = self.sender.ready().await else {
             return ended();
         };
-        let answer = {
+        let response = {
             // Responses arrive in send order, so sending and queueing happen under one lock.
             let mut queue = self.queue();
             if queue.has_ended || slot.send(envelope).is_err() {
                 return ended();
             }
             is_sent.store(true, Ordering::Relaxed);
-            let (sender, answer) = oneshot::channel();
-            queue.unanswered.push_back(PendingAnswer {
+            let (sender, response) = oneshot::channel();
+            queue.in_flight.push_back(PendingResponse {
                 sent: Instant::now(),
-                answer: sender,
+                reply: sender,
             });
-            answer
+            response
         };
-        let shutting_down = || Answer::MayBeCommitted("the runtime is shutting down".to_owned());
-        answer.await.unwrap_or_else(|_| shutting_down())
+        let shutting_down = || SendOutcome::MayBeCommitted("the runtime is shutting down".to_owned());
+        response.await.unwrap_or_else(|_| shutting_down())
     }
 }
 
@@ -219,7 +219,7 @@ impl Link {
 struct Reader {
     channel: Arc<Channel>,
     node: Option<usize>,
-    answers: BroadcastAnswers,
+    responses: BroadcastAnswers,
     queue: Arc<Mutex<Queue>>,
 }
 
@@ -229,15 +229,15 @@ impl Reader {
         let rest = {
             let mut queue = lock(&self.queue);
             queue.has_ended = true;
-            std::mem::take(&mut queue.unanswered)
+            std::mem::take(&mut queue.in_flight)
         };
-        if end.as_ref().is_none_or(may_work_elsewhere) {
+        if end.as_ref().is_none_or(may_succeed_elsewhere) {
             self.prefer_next_orderer();
         }
-        let verdicts = Verdicts::of(end, &Process::of(self.channel, self.node));
+        let verdicts = Verdicts::from_stream_end(end, &Process::new(self.channel, self.node));
         let mut verdict = verdicts.first;
-        for unanswered in rest {
-            let _ = unanswered.answer.send(verdict); // the receiver may have been dropped
+        for in_flight in rest {
+            let _ = in_flight.reply.send(verdict); // the receiver may have been dropped
             verdict = verdicts.rest.clone();
         }
     }
@@ -245,14 +245,14 @@ impl Reader {
     /// Reads until the stream fails. Returns `None` if a response is overdue or the stream is no longer used.
     async fn read(&mut self) -> Option<BroadcastError> {
         loop {
-            match timeout(POLL_INTERVAL, self.answers.next()).await {
+            match timeout(POLL_INTERVAL, self.responses.next()).await {
                 Ok(Ok(Some(_))) => {
                     if self.node.is_none() {
                         self.channel.acknowledged.send_replace(());
                     }
-                    let answered = lock(&self.queue).unanswered.pop_front();
-                    if let Some(answered) = answered {
-                        let _ = answered.answer.send(Answer::Success);
+                    let responded = lock(&self.queue).in_flight.pop_front();
+                    if let Some(responded) = responded {
+                        let _ = responded.reply.send(SendOutcome::Success);
                     }
                 }
                 Ok(Ok(None)) => return None,
@@ -265,7 +265,7 @@ impl Reader {
 
     fn is_overdue(&self) -> bool {
         let queue = lock(&self.queue);
-        let oldest = queue.unanswered.front();
+        let oldest = queue.in_flight.front();
         oldest.is_some_and(|oldest| oldest.sent.elapsed() >= self.channel.options.silence)
     }
 
@@ -280,7 +280,7 @@ impl Reader {
 }
 
 /// Whether another orderer may succeed after this stream error.
-fn may_work_elsewhere(error: &BroadcastError) -> bool {
+fn may_succeed_elsewhere(error: &BroadcastError) -> bool {
     match error {
         BroadcastError::Refused { info, .. } => error.is_passing() || concerns_orderer(info),
         _ => true,
@@ -291,15 +291,15 @@ fn may_work_elsewhere(error: &BroadcastError) -> bool {
 #[derive(Debug)]
 pub struct Verdicts<P> {
     /// The outcome of the oldest envelope.
-    pub first: Answer<P>,
+    pub first: SendOutcome<P>,
     /// The outcome of all subsequent envelopes.
-    pub rest: Answer<P>,
+    pub rest: SendOutcome<P>,
 }
 
 impl<P: Clone> Verdicts<P> {
     /// Classifies the error that ended a stream. `None` is a timeout.
-    pub fn of(end: Option<BroadcastError>, process: &P) -> Self {
-        let lost = |reason: String| Answer::Lost {
+    pub fn from_stream_end(end: Option<BroadcastError>, process: &P) -> Self {
+        let lost = |reason: String| SendOutcome::Lost {
             reason,
             process: process.clone(),
         };
@@ -315,20 +315,20 @@ impl<P: Clone> Verdicts<P> {
         let skipped = "the stream ended because another envelope was rejected";
         if status != Status::ServiceUnavailable as i32 {
             return Self {
-                first: Answer::Refused { status, reason: info },
-                rest: Answer::NotTaken(skipped.to_owned()),
+                first: SendOutcome::Refused { status, reason: info },
+                rest: SendOutcome::NotTaken(skipped.to_owned()),
             };
         }
         if NOT_TAKEN.iter().any(|words| info.starts_with(words)) {
             return Self {
-                first: Answer::NotTaken(info.clone()),
-                rest: Answer::NotTaken(info),
+                first: SendOutcome::NotTaken(info.clone()),
+                rest: SendOutcome::NotTaken(info),
             };
         }
         if info.starts_with(broadcast::OUTCOME_UNKNOWN) {
             return Self {
-                first: Answer::MayBeCommitted(info.clone()),
-                rest: Answer::MayBeCommitted(info),
+                first: SendOutcome::MayBeCommitted(info.clone()),
+                rest: SendOutcome::MayBeCommitted(info),
             };
         }
         Self {

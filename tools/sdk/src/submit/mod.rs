@@ -28,7 +28,7 @@ use crate::Error;
 use crate::broadcast::{Acknowledge, status_name};
 use crate::channel::Channel;
 use crate::envelope::{Nonce, SignedEnvelope};
-use link::{Answer, Links};
+use link::{Links, SendOutcome};
 use process::Process;
 use watch::{Watch, WatchGuard};
 
@@ -36,7 +36,7 @@ use watch::{Watch, WatchGuard};
 /// exited: one election and one block, with typical settings.
 const SETTLE_WHEN_ENDED: Duration = Duration::from_secs(10);
 /// Delay before sending an unaccepted envelope to the next orderer.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Part of the rejection from a channel that has migrated to BFT since its config was read.
 const ONLY_TRANSACTIONS: &str = "order endorser transactions";
@@ -144,10 +144,10 @@ impl Submissions {
             // Opening a stream determines the channel's consensus type.
             drop(self.accepted.current().await);
             let first = draft.sign(&self.channel, self.channel.data_type())?;
-            match self.hand_over(&self.accepted, &first, &mut progress).await {
+            match self.send_to_any(&self.accepted, &first, &mut progress).await {
                 Err(Error::Refused { reason, .. }) if reason.contains(ONLY_TRANSACTIONS) => {
                     let again = draft.sign(&self.channel, HeaderType::EndorserTransaction)?;
-                    self.hand_over(&self.accepted, &again, &mut progress).await
+                    self.send_to_any(&self.accepted, &again, &mut progress).await
                 }
                 handed_over => handed_over,
             }
@@ -167,7 +167,7 @@ impl Submissions {
             may_be_ordered,
             reason: None,
         };
-        let work = self.hand_over(&self.accepted, signed, &mut progress);
+        let work = self.send_to_any(&self.accepted, signed, &mut progress);
         let outcome = timeout(self.channel.options.patience, work).await;
         self.check_accepted(outcome.ok(), progress, signed.tx_id)
     }
@@ -210,7 +210,7 @@ impl Submissions {
             let outcome = tokio::select! {
                 biased;
                 receipt = expected.found(signed.tx_id) => return receipt,
-                outcome = self.hand_over(&self.committed, signed, progress) => outcome?,
+                outcome = self.send_to_any(&self.committed, signed, progress) => outcome?,
             };
             let Outcome::Lost(process) = outcome else {
                 return expected.found(signed.tx_id).await;
@@ -229,7 +229,7 @@ impl Submissions {
     }
 
     /// Sends an envelope to each orderer in turn, until one may have accepted it.
-    async fn hand_over(
+    async fn send_to_any(
         &self,
         links: &Links,
         signed: &SignedEnvelope,
@@ -238,21 +238,21 @@ impl Submissions {
         let mut refusals = 0;
         loop {
             let link = links.current().await;
-            let answer = link.send(signed.bytes.clone(), &progress.may_be_ordered);
-            let (outcome, reason) = match answer.await {
-                Answer::Success => (
+            let response = link.send(signed.bytes.clone(), &progress.may_be_ordered);
+            let (outcome, reason) = match response.await {
+                SendOutcome::Success => (
                     Outcome::Success,
                     "acknowledged, but not yet seen in a block".to_owned(),
                 ),
-                Answer::MayBeCommitted(reason) => (Outcome::MayBeCommitted, reason),
-                Answer::Lost { reason, process } => (Outcome::Lost(process), reason),
-                Answer::NotTaken(reason) => {
+                SendOutcome::MayBeCommitted(reason) => (Outcome::MayBeCommitted, reason),
+                SendOutcome::Lost { reason, process } => (Outcome::Lost(process), reason),
+                SendOutcome::NotTaken(reason) => {
                     progress.may_be_ordered.store(false, Ordering::Relaxed);
                     progress.reason = Some(reason);
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                     continue;
                 }
-                Answer::Refused { status, reason } => {
+                SendOutcome::Refused { status, reason } => {
                     progress.may_be_ordered.store(false, Ordering::Relaxed);
                     refusals += 1;
                     if link::concerns_orderer(&reason) && refusals < self.channel.targets.len() {

@@ -12,7 +12,7 @@ use crate::connection::{ConnectError, Target};
 
 /// Delays between probes of an address that still accepts connections. The OS closes the listener of an exited process
 /// a few milliseconds after its connections, and an orderer cannot restart that quickly.
-const PAUSES: [Duration; 3] = [
+const PROBE_DELAYS: [Duration; 3] = [
     Duration::from_millis(10),
     Duration::from_millis(100),
     Duration::from_secs(1),
@@ -31,7 +31,7 @@ struct Inner {
 }
 
 impl Process {
-    pub(super) fn of(channel: Arc<Channel>, node: Option<usize>) -> Self {
+    pub(super) fn new(channel: Arc<Channel>, node: Option<usize>) -> Self {
         Self(Arc::new(Inner {
             channel,
             node,
@@ -49,16 +49,16 @@ impl Process {
         let Some(node) = *node else {
             return false;
         };
-        let probe = || nobody_listens(&channel.targets[node], channel.options.connect);
+        let probe = || refuses_connections(&channel.targets[node], channel.options.connect);
         *has_ended.get_or_init(probe).await
     }
 }
 
 /// Whether the address refuses connections, now or shortly afterwards.
-async fn nobody_listens(target: &Target, time_max: Duration) -> bool {
-    let mut pauses = PAUSES.into_iter();
+async fn refuses_connections(target: &Target, time_limit: Duration) -> bool {
+    let mut delays = PROBE_DELAYS.into_iter();
     loop {
-        let Ok(connected) = timeout(time_max, target.connect()).await else {
+        let Ok(connected) = timeout(time_limit, target.connect()).await else {
             return false;
         };
         // A closing listener resets the connections that it has not accepted.
@@ -67,8 +67,8 @@ async fn nobody_listens(target: &Target, time_max: Duration) -> bool {
         {
             return source.kind() == ErrorKind::ConnectionRefused;
         }
-        match pauses.next() {
-            Some(pause) => sleep(pause).await,
+        match delays.next() {
+            Some(delay) => sleep(delay).await,
             None => return false,
         }
     }
@@ -83,7 +83,7 @@ mod tests {
 
     use super::*;
 
-    const TIME_MAX: Duration = Duration::from_secs(5);
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
     async fn listen() -> (TcpListener, Target) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -95,13 +95,13 @@ mod tests {
     async fn exit_is_detected_after_last_accepted_connection() {
         let (listener, target) = listen().await;
         tokio::spawn(async move { drop(listener.accept().await) });
-        assert!(nobody_listens(&target, TIME_MAX).await);
+        assert!(refuses_connections(&target, TIMEOUT).await);
     }
 
     #[tokio::test]
     async fn exit_is_detected_after_connection_reset() {
         let (listener, target) = listen().await;
-        let mut has_ended = pin!(nobody_listens(&target, TIME_MAX));
+        let mut has_ended = pin!(refuses_connections(&target, TIMEOUT));
         // The OS connects during the first poll, and the result is read in the next one.
         assert_eq!(has_ended.as_mut().now_or_never(), None);
         drop(listener);
@@ -112,6 +112,6 @@ mod tests {
     async fn process_accepting_connections_has_not_exited() {
         let (listener, target) = listen().await;
         tokio::spawn(async move { while listener.accept().await.is_ok() {} });
-        assert!(!nobody_listens(&target, TIME_MAX).await);
+        assert!(!refuses_connections(&target, TIMEOUT).await);
     }
 }

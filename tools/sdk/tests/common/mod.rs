@@ -11,7 +11,7 @@ use sdk::connection_file::{ConnectionFile, IdentityFiles, OrdererAddresses};
 /// Creates a connection file and the identity that it references.
 pub(crate) fn file(folder: &Path, orderers: &[SocketAddr]) -> ConnectionFile {
     let org = OrgSpec::new(OrgKind::Peer, "org1.test", KeyType::Ed25519).with_users(1);
-    let made = crypto::make(&folder.join("crypto"), &[org], SystemTime::now()).unwrap();
+    let generated = crypto::make(&folder.join("crypto"), &[org], SystemTime::now()).unwrap();
     let address = |address: &SocketAddr| OrdererAddresses {
         address: address.to_string(),
         ..OrdererAddresses::default()
@@ -21,7 +21,7 @@ pub(crate) fn file(folder: &Path, orderers: &[SocketAddr]) -> ConnectionFile {
         genesis: None,
         identity: IdentityFiles {
             msp_id: "Org1MSP".to_owned(),
-            msp: made[0].user_msp("User1@org1.test"),
+            msp: generated[0].user_msp("User1@org1.test"),
         },
         identities: Vec::new(),
         tls: None,

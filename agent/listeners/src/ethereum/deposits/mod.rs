@@ -108,7 +108,7 @@ pub(crate) struct Deposits<C> {
     reader: Reader,
     health: ProvidersHealth,
     /// Events of removed blocks, or of a group that was not completed before a restart.
-    doubtful: StoredEvents,
+    unconfirmed_events: StoredEvents,
     seen: watch::Sender<ContractState>,
     progress: Progress,
     first_block: u64,
@@ -127,13 +127,13 @@ async fn read<M: Message + Default>(store: &dyn EventStore, key: &[u8]) -> Resul
 }
 
 /// Whether an earlier run has read any block.
-pub(crate) async fn has_begun(store: &dyn EventStore) -> Result<bool, EventError> {
+pub(crate) async fn has_started(store: &dyn EventStore) -> Result<bool, EventError> {
     let cursor: Option<super::reader::Cursor> = read(store, CURSOR).await?;
     Ok(cursor.is_some_and(|cursor| cursor.next > 0))
 }
 
 impl StoredEvents {
-    fn of(blocks: &Blocks) -> Self {
+    fn from_blocks(blocks: &Blocks) -> Self {
         let mut kept = Self {
             last: blocks.last,
             ..Self::default()
@@ -141,7 +141,7 @@ impl StoredEvents {
         for event in &blocks.events {
             match event {
                 ChainEvent::Released(number) => kept.released.push(*number),
-                ChainEvent::Deposited(deposit) => kept.deposits.push(KeptDeposit::of(deposit)),
+                ChainEvent::Deposited(deposit) => kept.deposits.push(KeptDeposit::from_deposit(deposit)),
             }
         }
         kept
@@ -159,7 +159,7 @@ impl StoredEvents {
 }
 
 impl KeptDeposit {
-    fn of(deposit: &Deposit) -> Self {
+    fn from_deposit(deposit: &Deposit) -> Self {
         let bytes = |hash: &B256| Bytes::copy_from_slice(hash.as_slice());
         Self {
             transaction: bytes(&deposit.transaction),
@@ -182,19 +182,19 @@ impl<C: Chain> Deposits<C> {
     ) -> Result<Self, EventError> {
         progress.note(false);
         let cursor = start.cursor(&*store).await?;
-        let mut doubtful = StoredEvents::default();
+        let mut unconfirmed = StoredEvents::default();
         for first in cursor.taken_back.iter().chain([&cursor.next]) {
             if let Some(kept) = read::<StoredEvents>(&*store, &blocks_key(*first)).await? {
-                doubtful.add(kept);
+                unconfirmed.add(kept);
             }
         }
         let mut reader = Reader::new(cursor);
         // Events that are not found again are retracted.
-        reader.reach(doubtful.last);
+        reader.reach(unconfirmed.last);
         let released: ReleasedRanges = read(&*store, RELEASED).await?.unwrap_or_default();
         let ranges = released.bounds.chunks_exact(2).map(|range| (range[0], range[1]));
         let seen = ContractState {
-            released: RangeSet::of(ranges),
+            released: RangeSet::from_ranges(ranges),
             is_current: false,
         };
         Ok(Self {
@@ -203,7 +203,7 @@ impl<C: Chain> Deposits<C> {
             store,
             reader,
             health: ProvidersHealth::new(names),
-            doubtful,
+            unconfirmed_events: unconfirmed,
             seen: watch::Sender::new(seen),
             progress,
             first_block: start.first_block,
@@ -224,10 +224,11 @@ impl<C: Chain> Deposits<C> {
         self.warn();
         let mut is_agreed = reached.is_some();
         while is_agreed && let Some(asked) = reached.and_then(|reached| self.reader.next(reached)) {
-            let answers = self.chain.blocks(asked.0, asked.1).await;
-            self.health.note_answers(asked, &answers, majority(&answers));
+            let responses = self.chain.blocks(asked.0, asked.1).await;
+            self.health
+                .record_responses(asked, &responses, majority(&responses));
             self.warn();
-            match self.reader.evaluate(asked, &answers) {
+            match self.reader.evaluate(asked, &responses) {
                 Verdict::Read(blocks) => self.take(&blocks).await?,
                 Verdict::TakeBack => self.take_back().await?,
                 Verdict::Again => {}
@@ -246,8 +247,8 @@ impl<C: Chain> Deposits<C> {
     }
 
     async fn take(&mut self, blocks: &Blocks) -> Result<(), EventError> {
-        let kept = StoredEvents::of(blocks);
-        let is_empty = kept.is_empty() && self.doubtful.is_empty();
+        let kept = StoredEvents::from_blocks(blocks);
+        let is_empty = kept.is_empty() && self.unconfirmed_events.is_empty();
         self.retract_others(&kept).await?;
         if !is_empty {
             let record = kept.encode_to_vec();
@@ -265,7 +266,7 @@ impl<C: Chain> Deposits<C> {
         for first in self.reader.add(blocks) {
             self.store.delete(&blocks_key(first)).await?;
         }
-        self.keep_trail().await
+        self.save_trail().await
     }
 
     /// Handles a reorganisation. Events of the removed blocks are kept as doubtful, since the new blocks may contain
@@ -281,21 +282,21 @@ impl<C: Chain> Deposits<C> {
                  roll back; compare the contract's balance with the amount in circulation"
             );
         }
-        self.keep_trail().await?;
+        self.save_trail().await?;
         if let Some(kept) = read::<StoredEvents>(&*self.store, &blocks_key(first)).await? {
-            self.doubtful.add(kept);
+            self.unconfirmed_events.add(kept);
         }
         Ok(())
     }
 
     /// Retracts the doubtful events, except those that reappear in the new blocks.
     async fn retract_others(&mut self, kept: &StoredEvents) -> Result<(), EventError> {
-        if self.doubtful.is_empty() {
+        if self.unconfirmed_events.is_empty() {
             return Ok(());
         }
-        let doubtful = std::mem::take(&mut self.doubtful);
+        let unconfirmed = std::mem::take(&mut self.unconfirmed_events);
         let again: BTreeSet<_> = kept.deposits.iter().collect();
-        let gone = doubtful
+        let gone = unconfirmed
             .deposits
             .iter()
             .filter(|deposit| !again.contains(deposit));
@@ -308,7 +309,7 @@ impl<C: Chain> Deposits<C> {
             );
             self.store.retract(CREDIT_ACCOUNT, &self.body(deposit)).await?;
         }
-        self.note_released(&doubtful.released, &kept.released).await
+        self.note_released(&unconfirmed.released, &kept.released).await
     }
 
     async fn note_released(&self, gone: &[u64], new: &[u64]) -> Result<(), EventError> {
@@ -329,7 +330,7 @@ impl<C: Chain> Deposits<C> {
         Ok(())
     }
 
-    async fn keep_trail(&self) -> Result<(), EventError> {
+    async fn save_trail(&self) -> Result<(), EventError> {
         let record = self.reader.cursor().encode_to_vec();
         self.store.set(CURSOR, &record).await
     }
@@ -352,8 +353,8 @@ impl<C: Chain> Deposits<C> {
 
     /// Logs new provider faults immediately.
     fn warn(&mut self) {
-        for fault in self.health.news() {
-            warn_of(&fault);
+        for fault in self.health.new_warnings() {
+            warn_about(&fault);
         }
         self.progress.warn(self.health.faults());
     }
@@ -363,7 +364,7 @@ impl<C: Chain> Deposits<C> {
         for line in self.health.report() {
             match line {
                 Ok(good) => tracing::info!("{good}"),
-                Err(bad) => warn_of(&bad),
+                Err(bad) => warn_about(&bad),
             }
         }
         if !self.waiting.note((!has_all).then_some(())) {
@@ -381,7 +382,7 @@ impl<C: Chain> Deposits<C> {
     }
 }
 
-fn warn_of(fault: &str) {
+fn warn_about(fault: &str) {
     if fault.contains(NEXT) {
         tracing::warn!("{fault}");
     } else {

@@ -13,15 +13,15 @@ type Block = (u8, Vec<u8>);
 
 /// A chain as seen by one honest provider and several faulty ones.
 #[derive(Clone, Default)]
-struct World(Arc<Mutex<Sight>>);
+struct World(Arc<Mutex<ProviderView>>);
 
 #[derive(Default)]
-struct Sight {
+struct ProviderView {
     blocks: Vec<Block>,
     /// Maximum number of blocks per query; larger queries are refused.
     limit: u64,
     /// The first provider adds a fake deposit to every response.
-    has_liar: bool,
+    has_byzantine_provider: bool,
     /// The second provider is offline.
     has_silent: bool,
     /// Number of blocks by which all providers but the first lag.
@@ -38,7 +38,7 @@ fn deposit(number: u8) -> ChainEvent {
     })
 }
 
-impl Sight {
+impl ProviderView {
     /// Returns a hash that depends on all preceding blocks.
     fn hash(&self, end: usize) -> B256 {
         let forks: Vec<u8> = self.blocks[..end].iter().map(|(fork, _)| *fork).collect();
@@ -66,21 +66,25 @@ impl Sight {
 
 impl Chain for World {
     async fn heads(&self) -> Vec<Result<u64, ProviderError>> {
-        let sight = self.0.lock();
-        let newest = sight.blocks.len() as u64 - 1;
-        let others = newest - sight.lag;
-        vec![Ok(newest + 5 * u64::from(sight.has_liar)), Ok(others), Ok(others)]
+        let view = self.0.lock();
+        let newest = view.blocks.len() as u64 - 1;
+        let others = newest - view.lag;
+        vec![
+            Ok(newest + 5 * u64::from(view.has_byzantine_provider)),
+            Ok(others),
+            Ok(others),
+        ]
     }
 
     async fn blocks(&self, first: u64, last: u64) -> Vec<Result<Blocks, ProviderError>> {
-        let mut sight = self.0.lock();
-        sight.questions += 1;
-        let good = sight.show(first, last);
+        let mut view = self.0.lock();
+        view.questions += 1;
+        let good = view.show(first, last);
         let mut first_one = good.clone();
-        if let (true, Ok(blocks)) = (sight.has_liar, &mut first_one) {
+        if let (true, Ok(blocks)) = (view.has_byzantine_provider, &mut first_one) {
             blocks.events.push(deposit(0xff));
         }
-        let second_one = if sight.has_silent {
+        let second_one = if view.has_silent {
             Err(ProviderError::Silent("off".to_owned()))
         } else {
             good.clone()
@@ -91,23 +95,23 @@ impl Chain for World {
 
 impl World {
     /// Creates blocks on fork 0 with one deposit each, numbered from 1.
-    fn of(count: u8) -> Self {
+    fn with_blocks(count: u8) -> Self {
         let world = Self::default();
         {
-            let mut sight = world.0.lock();
-            sight.blocks = (0..count).map(|number| (0, vec![number + 1])).collect();
-            sight.limit = u64::MAX;
+            let mut view = world.0.lock();
+            view.blocks = (0..count).map(|number| (0, vec![number + 1])).collect();
+            view.limit = u64::MAX;
         }
         world
     }
 
     /// Replaces the last `depth` blocks with blocks of another fork.
     fn reorganise(&self, depth: usize, fork: u8, blocks: &[&[u8]]) {
-        let mut sight = self.0.lock();
-        let kept = sight.blocks.len() - depth;
-        sight.blocks.truncate(kept);
+        let mut view = self.0.lock();
+        let kept = view.blocks.len() - depth;
+        view.blocks.truncate(kept);
         let new = blocks.iter().map(|deposits| (fork, deposits.to_vec()));
-        sight.blocks.extend(new);
+        view.blocks.extend(new);
     }
 
     async fn listener(&self, disk: &Arc<Disk>) -> Result<Deposits<Self>, EventError> {
@@ -144,7 +148,7 @@ fn wanted(disk: &Disk) -> Vec<u64> {
 
 #[tokio::test]
 async fn each_deposit_is_reported_once_across_restarts() {
-    let (world, disk) = (World::of(5), Arc::<Disk>::default());
+    let (world, disk) = (World::with_blocks(5), Arc::<Disk>::default());
     for count in [5, 8] {
         let mut listener = world.listener(&disk).await.unwrap();
         listener.catch_up().await.unwrap();
@@ -158,7 +162,7 @@ async fn each_deposit_is_reported_once_across_restarts() {
 
 #[tokio::test]
 async fn deposits_removed_by_reorganisation_are_retracted() {
-    let (world, disk) = (World::of(0), Arc::<Disk>::default());
+    let (world, disk) = (World::with_blocks(0), Arc::<Disk>::default());
     let mut listener = world.listener(&disk).await.unwrap();
     for number in 1..=6 {
         world.reorganise(0, 0, &[&[number]]);
@@ -175,9 +179,9 @@ async fn deposits_removed_by_reorganisation_are_retracted() {
 
 #[tokio::test]
 async fn one_faulty_provider_is_tolerated_but_two_stall() {
-    let (world, disk) = (World::of(5), Arc::<Disk>::default());
+    let (world, disk) = (World::with_blocks(5), Arc::<Disk>::default());
     let mut listener = world.listener(&disk).await.unwrap();
-    world.0.lock().has_liar = true;
+    world.0.lock().has_byzantine_provider = true;
     listener.catch_up().await.unwrap();
     assert_eq!(wanted(&disk), [1, 2, 3, 4, 5]);
     world.0.lock().has_silent = true;
@@ -185,7 +189,7 @@ async fn one_faulty_provider_is_tolerated_but_two_stall() {
     listener.catch_up().await.unwrap();
     assert_eq!(wanted(&disk), [1, 2, 3, 4, 5]);
     assert!(!listener.seen().borrow().is_current);
-    world.0.lock().has_liar = false;
+    world.0.lock().has_byzantine_provider = false;
     listener.catch_up().await.unwrap();
     assert_eq!(wanted(&disk), [1, 2, 3, 4, 5, 6]);
     assert!(listener.seen().borrow().is_current);
@@ -194,7 +198,7 @@ async fn one_faulty_provider_is_tolerated_but_two_stall() {
 /// The blocks cannot be verified, so they wait and a warning is raised.
 #[tokio::test]
 async fn blocks_from_a_single_provider_are_not_read() {
-    let (world, disk) = (World::of(60), Arc::<Disk>::default());
+    let (world, disk) = (World::with_blocks(60), Arc::<Disk>::default());
     world.0.lock().lag = 50;
     let mut listener = world.listener(&disk).await.unwrap();
     let opened = Instant::now();
@@ -216,7 +220,7 @@ async fn blocks_from_a_single_provider_are_not_read() {
 /// Needed, for example, after all providers have omitted some deposits.
 #[tokio::test]
 async fn read_again_setting_rereads_blocks_once() {
-    let (world, disk) = (World::of(0), Arc::<Disk>::default());
+    let (world, disk) = (World::with_blocks(0), Arc::<Disk>::default());
     world.reorganise(0, 0, &[&[1], &[], &[], &[4]]);
     world.listener(&disk).await.unwrap().catch_up().await.unwrap();
     assert_eq!(wanted(&disk), [1, 4]);
@@ -239,7 +243,7 @@ async fn read_again_setting_rereads_blocks_once() {
 
 #[tokio::test]
 async fn blocks_before_configured_first_block_are_skipped() {
-    let (world, disk) = (World::of(5), Arc::<Disk>::default());
+    let (world, disk) = (World::with_blocks(5), Arc::<Disk>::default());
     let start = Start {
         first_block: 3,
         ..Start::default()
@@ -251,7 +255,7 @@ async fn blocks_before_configured_first_block_are_skipped() {
 
 #[tokio::test]
 async fn ranges_shrink_to_provider_limit_and_grow_again() {
-    let (world, disk) = (World::of(200), Arc::<Disk>::default());
+    let (world, disk) = (World::with_blocks(200), Arc::<Disk>::default());
     world.0.lock().limit = 7;
     let mut listener = world.listener(&disk).await.unwrap();
     listener.catch_up().await.unwrap();
@@ -263,7 +267,7 @@ async fn ranges_shrink_to_provider_limit_and_grow_again() {
 /// An agent that is catching up requests longer ranges than one that has just started.
 #[tokio::test]
 async fn crash_in_a_long_range_retracts_no_deposit() {
-    let (world, disk) = (World::of(0), Arc::<Disk>::default());
+    let (world, disk) = (World::with_blocks(0), Arc::<Disk>::default());
     // The first query covers 1,000 blocks, and the second covers the rest.
     let mut blocks = vec![(0, Vec::new()); 2032];
     for (number, deposit) in [(5, 1), (1005, 2), (2020, 3)] {
@@ -287,7 +291,7 @@ async fn crash_in_a_long_range_retracts_no_deposit() {
 #[tokio::test]
 async fn crash_at_any_write_gives_the_same_result() {
     for last in 0.. {
-        let (world, disk) = (World::of(4), Arc::<Disk>::default());
+        let (world, disk) = (World::with_blocks(4), Arc::<Disk>::default());
         disk.crash_after(Some(last));
         let run = async {
             let mut listener = world.listener(&disk).await?;

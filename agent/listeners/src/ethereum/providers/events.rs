@@ -95,7 +95,7 @@ async fn logs(
                 provider.span.store((to - next).div_ceil(2), Relaxed);
                 continue;
             }
-            answer => answer?,
+            response => response?,
         };
         let is_asked_for = |log: &Log| {
             let block = log.block_number.saturating_to::<u64>();
@@ -146,7 +146,7 @@ async fn receipt(provider: &Provider, transaction: B256, block: U64) -> Result<R
         .await
     {
         Err(ProviderError::Refused(_)) => None,
-        answer => answer?,
+        response => response?,
     };
     let mut all = all.into_iter().flatten();
     all.find(|receipt| receipt.transaction_hash == transaction)
@@ -170,7 +170,7 @@ async fn position(provider: &Provider, log: &Log) -> Result<u32, ProviderError> 
         Err(ProviderError::Pruned) => return Err(ProviderError::Behind),
         receipt => receipt?.logs,
     };
-    let place = logs.iter().position(|other| other == log);
-    let place = place.and_then(|place| u32::try_from(place).ok());
-    place.ok_or_else(|| wrong("a log is missing from its transaction receipt"))
+    let index = logs.iter().position(|other| other == log);
+    let index = index.and_then(|index| u32::try_from(index).ok());
+    index.ok_or_else(|| wrong("a log is missing from its transaction receipt"))
 }

@@ -24,10 +24,10 @@ const QUERY_TIMEOUT: Duration = Duration::from_mins(5);
 pub(super) type FailedProviders = BTreeMap<usize, ProviderError>;
 
 /// Returns the providers that did not respond.
-pub(super) fn late<T>(answers: &[Result<T, ProviderError>]) -> FailedProviders {
-    let answers = answers.iter().enumerate();
-    let silences = answers.filter_map(|(index, answer)| {
-        let failure = answer.as_ref().err()?;
+pub(super) fn late<T>(responses: &[Result<T, ProviderError>]) -> FailedProviders {
+    let responses = responses.iter().enumerate();
+    let silences = responses.filter_map(|(index, response)| {
+        let failure = response.as_ref().err()?;
         failure.is_silence().then(|| (index, failure.clone()))
     });
     silences.collect()
@@ -43,7 +43,7 @@ pub(super) async fn gather<T, F: Future<Output = Result<T, ProviderError>>>(
 ) -> Vec<Result<T, ProviderError>> {
     let begin = Instant::now();
     let mut missing: BTreeSet<usize> = (0..questions.len()).collect();
-    let mut answers: Vec<_> = questions
+    let mut responses: Vec<_> = questions
         .iter()
         .map(|_| Err(nothing_within(Duration::ZERO)))
         .collect();
@@ -51,10 +51,10 @@ pub(super) async fn gather<T, F: Future<Output = Result<T, ProviderError>>>(
     let asked = asked.map(|(index, question)| async move { (index, question.await) });
     let mut asked: FuturesUnordered<_> = asked.collect();
     let mut end = begin + QUERY_TIMEOUT;
-    while let Ok(Some((index, answer))) = timeout_at(end, asked.next()).await {
-        answers[index] = answer;
+    while let Ok(Some((index, response))) = timeout_at(end, asked.next()).await {
+        responses[index] = response;
         missing.remove(&index);
-        if is_settled(&answers, missing.len()) {
+        if is_settled(&responses, missing.len()) {
             let has_punctual = missing.iter().any(|index| !known.contains_key(index));
             let more = if has_punctual {
                 begin.elapsed().max(GRACE)
@@ -66,9 +66,9 @@ pub(super) async fn gather<T, F: Future<Output = Result<T, ProviderError>>>(
     }
     for index in missing {
         let failure = known.get(&index).cloned();
-        answers[index] = Err(failure.unwrap_or_else(|| nothing_within(begin.elapsed())));
+        responses[index] = Err(failure.unwrap_or_else(|| nothing_within(begin.elapsed())));
     }
-    answers
+    responses
 }
 
 fn nothing_within(time: Duration) -> ProviderError {
@@ -83,18 +83,18 @@ mod tests {
     use crate::ethereum::reader::agreement::{is_settled, majority};
 
     /// Simulates one provider per pair of delay in seconds and response.
-    async fn ask(
-        answers: &[(u64, u64)],
+    async fn query(
+        responses: &[(u64, u64)],
         known: &FailedProviders,
     ) -> (Vec<Result<u64, ProviderError>>, Duration) {
         let begin = Instant::now();
-        let answer = |(seconds, answer): (u64, u64)| async move {
+        let response = |(seconds, response): (u64, u64)| async move {
             sleep(Duration::from_secs(seconds)).await;
-            Ok::<u64, ProviderError>(answer)
+            Ok::<u64, ProviderError>(response)
         };
-        let questions: Vec<_> = answers.iter().copied().map(answer).collect();
-        let answers = gather(questions, known, is_settled).await;
-        (answers, begin.elapsed())
+        let questions: Vec<_> = responses.iter().copied().map(response).collect();
+        let responses = gather(questions, known, is_settled).await;
+        (responses, begin.elapsed())
     }
 
     fn seconds(seconds: u64) -> std::ops::Range<Duration> {
@@ -103,45 +103,45 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn slow_provider_is_skipped_once_majority_agrees() {
-        let (answers, time) = ask(&[(1, 7), (100, 7), (2, 7)], &FailedProviders::new()).await;
+        let (responses, time) = query(&[(1, 7), (100, 7), (2, 7)], &FailedProviders::new()).await;
         assert!(seconds(7).contains(&time), "{time:?}");
-        assert_eq!(answers, [Ok(7), Err(nothing_within(time)), Ok(7)]);
-        let known = late(&answers);
+        assert_eq!(responses, [Ok(7), Err(nothing_within(time)), Ok(7)]);
+        let known = late(&responses);
         assert_eq!(known.keys().collect::<Vec<_>>(), [&1]);
         // The next query does not wait for it, and its earlier error is still reported.
-        let (again, time) = ask(&[(1, 7), (100, 7), (2, 7)], &known).await;
+        let (again, time) = query(&[(1, 7), (100, 7), (2, 7)], &known).await;
         assert!(seconds(2).contains(&time), "{time:?}");
-        assert_eq!(again, answers);
+        assert_eq!(again, responses);
     }
 
     #[tokio::test(start_paused = true)]
     async fn grace_period_matches_the_time_to_decide() {
-        let (answers, time) = ask(&[(20, 7), (20, 7), (39, 8)], &FailedProviders::new()).await;
+        let (responses, time) = query(&[(20, 7), (20, 7), (39, 8)], &FailedProviders::new()).await;
         assert!(seconds(39).contains(&time), "{time:?}");
-        assert_eq!(answers, [Ok(7), Ok(7), Ok(8)]);
+        assert_eq!(responses, [Ok(7), Ok(7), Ok(8)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn slow_provider_is_awaited_when_it_is_decisive() {
         let known = FailedProviders::from([(1, nothing_within(GRACE))]);
-        let (answers, time) = ask(&[(1, 7), (100, 7), (2, 8)], &known).await;
+        let (responses, time) = query(&[(1, 7), (100, 7), (2, 8)], &known).await;
         assert!(seconds(100).contains(&time), "{time:?}");
-        assert_eq!(answers, [Ok(7), Ok(7), Ok(8)]);
+        assert_eq!(responses, [Ok(7), Ok(7), Ok(8)]);
     }
 
     /// Happens, for example, when the others refuse the query and it has to be retried differently.
     #[tokio::test(start_paused = true)]
     async fn slow_provider_is_skipped_when_no_majority_is_possible() {
-        let answers = [(1, 7), (1, 8), (2, 9), (100, 7)];
-        let (answers, time) = ask(&answers, &FailedProviders::new()).await;
+        let responses = [(1, 7), (1, 8), (2, 9), (100, 7)];
+        let (responses, time) = query(&responses, &FailedProviders::new()).await;
         assert!(seconds(7).contains(&time), "{time:?}");
-        assert_eq!(answers, [Ok(7), Ok(8), Ok(9), Err(nothing_within(time))]);
+        assert_eq!(responses, [Ok(7), Ok(8), Ok(9), Err(nothing_within(time))]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn query_times_out_without_trusting_a_single_provider() {
-        let (answers, time) = ask(&[(1, 7), (9999, 7), (9999, 7)], &FailedProviders::new()).await;
+        let (responses, time) = query(&[(1, 7), (9999, 7), (9999, 7)], &FailedProviders::new()).await;
         assert!(seconds(QUERY_TIMEOUT.as_secs()).contains(&time), "{time:?}");
-        assert_eq!((majority(&answers), late(&answers).len()), (None, 2));
+        assert_eq!((majority(&responses), late(&responses).len()), (None, 2));
     }
 }

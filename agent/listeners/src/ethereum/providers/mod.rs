@@ -65,9 +65,9 @@ async fn result(provider: &Provider, question: Value) -> Result<Bytes, ProviderE
 }
 
 /// Returns the reason why the providers do not agree. A refusal is more specific than other errors.
-fn trouble<T>(answers: Vec<Result<T, ProviderError>>) -> ProviderError {
-    let mut errors: Vec<_> = answers.into_iter().filter_map(Result::err).collect();
-    errors.sort_by_key(|trouble| !matches!(trouble, ProviderError::Refused(_)));
+fn disagreement_error<T>(responses: Vec<Result<T, ProviderError>>) -> ProviderError {
+    let mut errors: Vec<_> = responses.into_iter().filter_map(Result::err).collect();
+    errors.sort_by_key(|error| !matches!(error, ProviderError::Refused(_)));
     let first = errors.into_iter().next();
     first.unwrap_or_else(|| wrong("the response differs from those of the other providers"))
 }
@@ -115,25 +115,25 @@ impl Providers {
 
     /// Tries the providers one by one until one responds, starting at `turn` and trying late ones last. Use only for
     /// queries where a false response is harmless.
-    pub(crate) async fn ask_one<R: RpcRecv>(
+    pub(crate) async fn query_one<R: RpcRecv>(
         &self,
         turn: usize,
         method: &'static str,
         params: Value,
     ) -> Result<R, ProviderError> {
         let (count, late) = (self.all.len(), self.recently_late());
-        let mut places: Vec<_> = (0..count).map(|place| (turn + place) % count).collect();
-        places.sort_by_key(|place| late.contains_key(place));
-        let mut trouble = wrong("no provider is configured");
-        for place in places {
-            match self.all[place].call(method, params.clone()).await {
-                Ok(answer) => return Ok(answer),
+        let mut indexes: Vec<_> = (0..count).map(|index| (turn + index) % count).collect();
+        indexes.sort_by_key(|index| late.contains_key(index));
+        let mut error = wrong("no provider is configured");
+        for index in indexes {
+            match self.all[index].call(method, params.clone()).await {
+                Ok(response) => return Ok(response),
                 // A refusal is more specific than other errors.
-                Err(_) if matches!(trouble, ProviderError::Refused(_)) => {}
-                Err(other) => trouble = other,
+                Err(_) if matches!(error, ProviderError::Refused(_)) => {}
+                Err(other) => error = other,
             }
         }
-        Err(trouble)
+        Err(error)
     }
 
     /// Returns the highest number that more than half of all providers report or exceed, which is the median if all
@@ -146,7 +146,7 @@ impl Providers {
         let ask = |provider| number(provider, method, params.clone());
         let questions: Vec<_> = self.all.iter().map(ask).collect();
         let numbers = gather(questions, &self.recently_late(), has_most).await;
-        reached(&numbers).ok_or_else(|| trouble(numbers))
+        reached(&numbers).ok_or_else(|| disagreement_error(numbers))
     }
 
     /// Returns the result of a read-only contract call, if more than half of all providers agree.
@@ -154,8 +154,10 @@ impl Providers {
         let question = json!([{"to": self.contract, "data": Bytes::copy_from_slice(data)}, "latest"]);
         let ask = |provider| result(provider, question.clone());
         let questions: Vec<_> = self.all.iter().map(ask).collect();
-        let answers = gather(questions, &self.recently_late(), is_settled).await;
-        majority(&answers).cloned().ok_or_else(|| trouble(answers))
+        let responses = gather(questions, &self.recently_late(), is_settled).await;
+        majority(&responses)
+            .cloned()
+            .ok_or_else(|| disagreement_error(responses))
     }
 
     /// Returns the contract's balance after a block, in channel units, if more than half of all providers agree.
@@ -172,8 +174,8 @@ impl Providers {
         let question = json!([self.contract, U64::from(block)]);
         let ask = |provider| has_code(provider, question.clone());
         let questions: Vec<_> = self.all.iter().map(ask).collect();
-        let answers = gather(questions, &self.recently_late(), is_settled).await;
-        majority(&answers).copied()
+        let responses = gather(questions, &self.recently_late(), is_settled).await;
+        majority(&responses).copied()
     }
 
     /// Verifies that the contract belongs to this channel. Deposits to another channel's contract are credited there.
@@ -183,10 +185,10 @@ impl Providers {
         }
         let call = json!({"to": self.contract, "data": Bytes::from(abi::channelCall.abi_encode())});
         let made_for = match provider.call::<Bytes>("eth_call", json!([call, "latest"])).await {
-            Ok(answer) => B256::try_from(&answer[..]).unwrap_or_default(),
+            Ok(response) => B256::try_from(&response[..]).unwrap_or_default(),
             // The first version of the contract had no channel tag.
             Err(ProviderError::Refused(_)) => B256::ZERO,
-            Err(trouble) => return Err(trouble),
+            Err(error) => return Err(error),
         };
         if made_for != self.channel {
             return Err(wrong(&format!(

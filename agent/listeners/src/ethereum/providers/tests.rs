@@ -107,7 +107,7 @@ fn is_narrow(filter: &Value) -> bool {
     block("toBlock") - block("fromBlock") < 5
 }
 
-async fn answer(health: Health, request: Bytes) -> (StatusCode, String) {
+async fn respond(health: Health, request: Bytes) -> (StatusCode, String) {
     match health {
         Health::Good | Health::Pruned | Health::Narrow | Health::Greedy | Health::Denying => {
             let request: Value = serde_json::from_slice(&request).unwrap();
@@ -120,21 +120,21 @@ async fn answer(health: Health, request: Bytes) -> (StatusCode, String) {
                 (Health::Denying, "eth_call") => json!("0x01"),
                 (Health::Narrow, "eth_getLogs") if !is_narrow(&params[0]) => {
                     let error = json!({"code": -32602, "message": "eth_getLogs is limited to a 5 range"});
-                    let answer = json!({"jsonrpc": "2.0", "id": request["id"], "error": error});
-                    return (StatusCode::OK, answer.to_string());
+                    let response = json!({"jsonrpc": "2.0", "id": request["id"], "error": error});
+                    return (StatusCode::OK, response.to_string());
                 }
                 _ => result(method, params),
             };
-            let answer = json!({"jsonrpc": "2.0", "id": request["id"], "result": result});
-            (StatusCode::OK, answer.to_string())
+            let response = json!({"jsonrpc": "2.0", "id": request["id"], "result": result});
+            (StatusCode::OK, response.to_string())
         }
         Health::Silent => std::future::pending().await,
         Health::Off => (StatusCode::BAD_GATEWAY, String::new()),
         Health::Broken => (StatusCode::OK, "<html>".to_owned()),
         Health::Refusing => {
             let error = json!({"code": 3, "message": "execution reverted"});
-            let answer = json!({"jsonrpc": "2.0", "id": 0, "error": error});
-            (StatusCode::OK, answer.to_string())
+            let response = json!({"jsonrpc": "2.0", "id": 0, "error": error});
+            (StatusCode::OK, response.to_string())
         }
     }
 }
@@ -142,7 +142,7 @@ async fn answer(health: Health, request: Bytes) -> (StatusCode, String) {
 async fn provider(health: Health) -> Provider {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let node = Router::new().fallback(move |request: Bytes| answer(health, request));
+    let node = Router::new().fallback(move |request: Bytes| respond(health, request));
     tokio::spawn(async move { axum::serve(listener, node).await });
     Provider::new(&url).unwrap()
 }
@@ -282,18 +282,21 @@ async fn late_provider_is_retried_during_long_catch_up() {
 async fn single_provider_queries_try_silent_provider_last() {
     let providers = providers([Health::Silent, Health::Good, Health::Good]).await;
     providers.heads().await;
-    let asked = providers.ask_one::<U64>(0, "eth_chainId", json!([]));
-    let answer = timeout(TIMEOUT, asked).await;
-    assert_eq!(answer.expect("another provider is tried first"), Ok(U64::from(1)));
+    let asked = providers.query_one::<U64>(0, "eth_chainId", json!([]));
+    let response = timeout(TIMEOUT, asked).await;
+    assert_eq!(
+        response.expect("another provider is tried first"),
+        Ok(U64::from(1))
+    );
 }
 
 #[tokio::test]
 async fn refusal_is_reported_although_other_providers_fail() {
     for last in [Health::Off, Health::Broken] {
         let providers = providers([Health::Off, Health::Refusing, last]).await;
-        let answer = providers.ask_one::<U64>(0, "eth_estimateGas", json!([])).await;
+        let response = providers.query_one::<U64>(0, "eth_estimateGas", json!([])).await;
         assert_eq!(
-            answer,
+            response,
             Err(ProviderError::Refused("execution reverted".to_owned()))
         );
     }

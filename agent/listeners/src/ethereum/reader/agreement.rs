@@ -8,23 +8,23 @@ use crate::ethereum::rpc::ProviderError;
 pub(super) const LAG_MAX: u64 = 32;
 
 /// Returns the response shared by more than half of all providers.
-pub(crate) fn majority<T: PartialEq>(answers: &[Result<T, ProviderError>]) -> Option<&T> {
-    let good = || answers.iter().filter_map(|answer| answer.as_ref().ok());
+pub(crate) fn majority<T: PartialEq>(responses: &[Result<T, ProviderError>]) -> Option<&T> {
+    let good = || responses.iter().filter_map(|response| response.as_ref().ok());
     let votes = |one: &T| good().filter(|other| *other == one).count();
-    good().find(|one| 2 * votes(one) > answers.len())
+    good().find(|one| 2 * votes(one) > responses.len())
 }
 
 /// Returns whether missing responses can no longer change the majority.
-pub(crate) fn is_settled<T: PartialEq>(answers: &[Result<T, ProviderError>], missing: usize) -> bool {
-    let good = || answers.iter().filter_map(|answer| answer.as_ref().ok());
+pub(crate) fn is_settled<T: PartialEq>(responses: &[Result<T, ProviderError>], missing: usize) -> bool {
+    let good = || responses.iter().filter_map(|response| response.as_ref().ok());
     let votes = good().map(|one| good().filter(|other| *other == one).count());
     let most = votes.max().unwrap_or_default();
-    2 * most > answers.len() || 2 * (most + missing) <= answers.len()
+    2 * most > responses.len() || 2 * (most + missing) <= responses.len()
 }
 
 /// Returns whether more than half of all providers have responded.
-pub(crate) fn has_most<T>(answers: &[Result<T, ProviderError>], _missing: usize) -> bool {
-    2 * answers.iter().flatten().count() > answers.len()
+pub(crate) fn has_most<T>(responses: &[Result<T, ProviderError>], _missing: usize) -> bool {
+    2 * responses.iter().flatten().count() > responses.len()
 }
 
 /// The newest block that more than half of all providers have.

@@ -119,23 +119,25 @@ impl ProvidersHealth {
     }
 
     /// Records which providers refused a query for these blocks, or differ from `agreed`.
-    pub(crate) fn note_answers<T: PartialEq>(
+    pub(crate) fn record_responses<T: PartialEq>(
         &mut self,
         (first, last): (u64, u64),
-        answers: &[Result<T, ProviderError>],
+        responses: &[Result<T, ProviderError>],
         agreed: Option<&T>,
     ) {
-        for (provider, answer) in self.0.iter_mut().zip(answers) {
+        for (provider, response) in self.0.iter_mut().zip(responses) {
             if matches!(provider.head, Some(Fault::ProviderError(_))) {
                 continue;
             }
-            provider.blocks = match (answer, agreed) {
+            provider.blocks = match (response, agreed) {
                 // Lag was already reported, a reorganisation is not a fault, and without a majority there is nothing to
                 // compare with.
                 (Err(ProviderError::Behind), _) | (Ok(_), None) => continue,
                 (Err(ProviderError::Pruned), _) => Some(Fault::Pruned { first }),
                 (Err(failure), _) => Some(Fault::ProviderError(failure.clone())),
-                (Ok(answer), Some(agreed)) => (answer != agreed).then_some(Fault::Differs { first, last }),
+                (Ok(response), Some(agreed)) => {
+                    (response != agreed).then_some(Fault::Differs { first, last })
+                }
             };
         }
     }
@@ -147,12 +149,12 @@ impl ProvidersHealth {
     }
 
     /// Returns the warnings that have arisen so far in the current round. A round may take hours.
-    pub(crate) fn news(&mut self) -> Vec<String> {
-        let news = self.0.iter_mut().filter_map(|provider| {
+    pub(crate) fn new_warnings(&mut self) -> Vec<String> {
+        let warnings = self.0.iter_mut().filter_map(|provider| {
             let (kind, text) = provider.fault()?;
             provider.reported.note(Some(kind)).then_some(text)
         });
-        news.collect()
+        warnings.collect()
     }
 
     /// Ends a round. Returns the lines to log: warnings and resolved faults.
@@ -202,7 +204,7 @@ mod tests {
         let mut health = ProvidersHealth::new(names);
         for round in 0..2 {
             health.note_heads(&[Ok(100), Ok(60), silent()]);
-            health.note_answers((90, 100), &[Ok("lie"), Ok("truth"), silent()], Some(&"truth"));
+            health.record_responses((90, 100), &[Ok("lie"), Ok("truth"), silent()], Some(&"truth"));
             let lines = health.report();
             if round == 1 {
                 assert!(lines.is_empty(), "{lines:?}");
@@ -217,7 +219,7 @@ mod tests {
             assert_eq!(lines[2], "provider c is not responding: connection refused");
         }
         health.note_heads(&[Ok(101), Ok(101), Ok(99)]);
-        health.note_answers(
+        health.record_responses(
             (101, 101),
             &[Ok("truth"), Ok("truth"), Ok("truth")],
             Some(&"truth"),
@@ -237,16 +239,16 @@ mod tests {
         let mut health = ProvidersHealth::new(["a", "b"].map(str::to_owned).into());
         health.note_heads(&[Ok(100), silent()]);
         let faults = ["provider b is not responding: connection refused"];
-        assert_eq!(health.news(), faults);
+        assert_eq!(health.new_warnings(), faults);
         assert_eq!(health.faults(), faults);
-        assert!(health.news().is_empty() && health.report().is_empty());
+        assert!(health.new_warnings().is_empty() && health.report().is_empty());
     }
 
     #[test]
     fn pruned_provider_warning_includes_advice() {
         let mut health = ProvidersHealth::new(["a", "b"].map(str::to_owned).into());
         health.note_heads(&[Ok(100), Ok(100)]);
-        health.note_answers((7, 100), &[Err(ProviderError::Pruned), Ok(7)], None);
+        health.record_responses((7, 100), &[Err(ProviderError::Pruned), Ok(7)], None);
         let faults = health.faults();
         assert_eq!(faults.len(), 1);
         let reported = "provider a has pruned the history of block 7, and is ignored; next: if the contract";
@@ -259,16 +261,16 @@ mod tests {
     fn disagreeing_provider_stays_flagged_until_it_agrees() {
         let mut health = ProvidersHealth::new(["a", "b", "c"].map(str::to_owned).into());
         health.note_heads(&[Ok(100), Ok(100), Ok(100)]);
-        health.note_answers((1, 100), &[Ok(7), Ok(8), Ok(8)], Some(&8));
+        health.record_responses((1, 100), &[Ok(7), Ok(8), Ok(8)], Some(&8));
         let faults = health.faults();
         assert_eq!(faults.len(), 1);
         assert_eq!(health.report().len(), 1);
         for _ in 0..2 * GOOD_ROUNDS {
             health.note_heads(&[Ok(100), Ok(100), Ok(100)]);
             assert_eq!(health.faults(), faults);
-            assert!(health.news().is_empty() && health.report().is_empty());
+            assert!(health.new_warnings().is_empty() && health.report().is_empty());
         }
-        health.note_answers((101, 132), &[Ok(9), Ok(9), Ok(9)], Some(&9));
+        health.record_responses((101, 132), &[Ok(9), Ok(9), Ok(9)], Some(&9));
         assert!(health.faults().is_empty());
     }
 
@@ -283,7 +285,7 @@ mod tests {
                 _ => Ok(100),
             };
             health.note_heads(&[Ok(100), head]);
-            lines.extend(health.news().into_iter().map(Err));
+            lines.extend(health.new_warnings().into_iter().map(Err));
             lines.extend(health.report());
         }
         let expected = [

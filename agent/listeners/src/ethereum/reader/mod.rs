@@ -74,16 +74,17 @@ impl Reader {
     pub(crate) fn evaluate(
         &mut self,
         (first, last): (u64, u64),
-        answers: &[Result<Blocks, ProviderError>],
+        responses: &[Result<Blocks, ProviderError>],
     ) -> Verdict {
-        let agreed = majority(answers);
+        let agreed = majority(responses);
         let is_refused =
-            |answer: &Result<Blocks, ProviderError>| matches!(answer, Err(ProviderError::Refused(_)));
-        let is_silent =
-            |answer: &Result<Blocks, ProviderError>| answer.as_ref().is_err_and(ProviderError::is_silence);
+            |response: &Result<Blocks, ProviderError>| matches!(response, Err(ProviderError::Refused(_)));
+        let is_silent = |response: &Result<Blocks, ProviderError>| {
+            response.as_ref().is_err_and(ProviderError::is_silence)
+        };
         let is_too_much = match agreed {
             Some(blocks) => blocks.events.len() > EVENTS_MAX,
-            None => answers.iter().any(is_refused),
+            None => responses.iter().any(is_refused),
         };
         if is_too_much && last > first {
             self.span = (last - first).div_ceil(2);
@@ -91,7 +92,7 @@ impl Reader {
         }
         let Some(blocks) = agreed else {
             // Some providers do not respond to queries that are too large.
-            if answers.iter().any(is_silent) {
+            if responses.iter().any(is_silent) {
                 self.span = (last - first).div_ceil(2).max(1);
             }
             return Verdict::Later;

@@ -85,8 +85,8 @@ fn a_refusal_does_not_count_against_a_majority() {
     let mut reader = reader(0);
     let asked = reader.next(5).unwrap();
     let good = blocks(asked, 3);
-    let answers = [refused(), Ok(good.clone()), Ok(good.clone())];
-    assert_eq!(reader.evaluate(asked, &answers), Verdict::Read(good));
+    let responses = [refused(), Ok(good.clone()), Ok(good.clone())];
+    assert_eq!(reader.evaluate(asked, &responses), Verdict::Read(good));
 }
 
 #[test]

@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn reorganised_payment_is_signed_again() {
         let mut backlog = Backlog::default();
-        let mut released = RangeSet::of([(0, 5)]);
+        let mut released = RangeSet::from_ranges([(0, 5)]);
         assert_eq!(backlog.take(&released, 7, 256), [5, 6]);
         released.remove(3);
         assert_eq!(backlog.take(&released, 7, 256), [3, 5, 6]);

@@ -36,13 +36,13 @@ mod tests {
 
     fn voters(count: u8) -> Vec<(Address, u64)> {
         (1..=count)
-            .map(|number| (Key::of(number).address().0.0, 1))
+            .map(|number| (Key::from_number(number).address().0.0, 1))
             .collect()
     }
 
     fn signatures(by: &[u8], digest: Digest) -> Signatures {
         let sign = |number: &u8| {
-            let signed = Key::of(*number).sign(&B256::from(digest)).unwrap();
+            let signed = Key::from_number(*number).sign(&B256::from(digest)).unwrap();
             (number.to_string(), signed.to_bytes().into())
         };
         Signatures {

@@ -30,7 +30,7 @@ pub(super) struct PendingTransactions {
 
 impl Fees {
     /// Returns fees for the current prices, allowing the base fee to double before inclusion.
-    pub(super) fn of(tip: u64, price: u64, highest: u64) -> Self {
+    pub(super) fn from_prices(tip: u64, price: u64, highest: u64) -> Self {
         let total = price.saturating_mul(2).max(1);
         Self { tip, total }.up_to(highest)
     }
@@ -100,9 +100,9 @@ mod tests {
     #[test]
     fn replacement_fee_rises_up_to_the_maximum() {
         for (tip, price) in [(GWEI, 20 * GWEI), (1, 7), (0, 0), (3 * GWEI, GWEI)] {
-            let mut sent = Fees::of(tip, price, 200 * GWEI);
+            let mut sent = Fees::from_prices(tip, price, 200 * GWEI);
             // Market prices have fallen in the meantime.
-            let today = Fees::of(0, 1, 200 * GWEI);
+            let today = Fees::from_prices(0, 1, 200 * GWEI);
             while !sent.is_highest(200 * GWEI) {
                 let next = today.replacing(sent, 200 * GWEI);
                 assert!(replaces(next, sent), "{next:?} in place of {sent:?}");
@@ -115,10 +115,10 @@ mod tests {
 
     #[test]
     fn higher_market_price_applies_immediately() {
-        let sent = Fees::of(GWEI, GWEI, 200 * GWEI);
-        let today = Fees::of(5 * GWEI, 50 * GWEI, 200 * GWEI);
+        let sent = Fees::from_prices(GWEI, GWEI, 200 * GWEI);
+        let today = Fees::from_prices(5 * GWEI, 50 * GWEI, 200 * GWEI);
         assert_eq!(today.replacing(sent, 200 * GWEI), today);
-        assert_eq!(Fees::of(GWEI, 500 * GWEI, 200 * GWEI).total, 200 * GWEI);
+        assert_eq!(Fees::from_prices(GWEI, 500 * GWEI, 200 * GWEI).total, 200 * GWEI);
     }
 
     /// The encoding is stored on agents' disks.

@@ -24,9 +24,9 @@ const RETRY_DELAY: Duration = Duration::from_mins(1);
 pub(crate) async fn sign_all(service: &Service, escrow: &Escrow, keys: &[Key]) -> Result<(), ListenError> {
     let (mut position, mut embargo) = (service.replica.position(), Embargo::default());
     loop {
-        let is_sure = position.borrow_and_update().difference.is_none();
+        let is_confirmed = position.borrow_and_update().difference.is_none();
         let may_sign = service.replica.read(|state| embargo.allows_signing(state));
-        let missing = if may_sign.map_err(failed)? && is_sure {
+        let missing = if may_sign.map_err(failed)? && is_confirmed {
             missing(service, escrow, keys)?
         } else {
             Vec::new()

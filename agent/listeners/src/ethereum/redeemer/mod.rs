@@ -127,10 +127,10 @@ impl Redeemer {
         loop {
             let now = seen.borrow_and_update().clone();
             // Sign nothing if this replica differs from the replicas of other agents.
-            let is_sure = position.borrow_and_update().difference.is_none();
+            let is_confirmed = position.borrow_and_update().difference.is_none();
             let mut has_more = false;
             let may_sign = self.service.replica.read(|state| embargo.allows_signing(state));
-            if now.is_current && is_sure {
+            if now.is_current && is_confirmed {
                 if may_sign.map_err(failed)? {
                     has_more = self.sign(&now.released).await?;
                 }
@@ -209,7 +209,7 @@ impl Redeemer {
             self.backlog.add(open.number, open.amount);
         }
         let Some(own) = own else {
-            self.warn_of_key(!open.is_empty());
+            self.warn_about_key(!open.is_empty());
             return Ok(has_more);
         };
         let (organisation, address) = (&self.service.organisation, own.address().0.0);
@@ -251,7 +251,7 @@ impl Redeemer {
         Ok(())
     }
 
-    fn warn_of_key(&mut self, is_needed: bool) {
+    fn warn_about_key(&mut self, is_needed: bool) {
         if is_needed && !self.has_warned {
             self.has_warned = true;
             tracing::warn!(
@@ -306,19 +306,19 @@ impl Redeemer {
             let open = self.read(largest)?.into_iter();
             open.filter_map(|open| release_call(&open, contract)).collect()
         };
-        self.schedule.keep(|job| match job {
+        self.schedule.retain(|job| match job {
             Job::Release(number) => !released.has(number),
             Job::Voters(number) => number > contract.number,
         });
         let own: Vec<_> = self.keys.iter().map(|key| key.address().0.0).collect();
-        let place = contract
+        let index = contract
             .voters
             .iter()
             .position(|(address, _)| own.contains(address));
         let (count, now) = (contract.voters.len(), Instant::now());
         let mut due = Vec::new();
         for (job, data) in calls {
-            if due.len() < BATCH_MAX && self.schedule.has_come(job, place, count, now) {
+            if due.len() < BATCH_MAX && self.schedule.is_due(job, index, count, now) {
                 self.schedule.tried(job, now);
                 due.push((job, data));
             }
@@ -402,6 +402,6 @@ async fn is_released(providers: &Providers, number: u64) -> bool {
     let call = abi::isReleasedCall {
         number: U256::from(number),
     };
-    let answer = providers.view(&call.abi_encode()).await;
-    answer.is_ok_and(|answer| abi::isReleasedCall::abi_decode_returns(&answer).unwrap_or_default())
+    let response = providers.view(&call.abi_encode()).await;
+    response.is_ok_and(|response| abi::isReleasedCall::abi_decode_returns(&response).unwrap_or_default())
 }

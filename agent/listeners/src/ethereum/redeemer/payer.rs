@@ -155,11 +155,11 @@ impl Payer {
     ) -> Result<(), PayError> {
         let (before, fees) = (self.sent.clone(), sent.fees());
         // Persist first, so that a crash cannot lose the fee that was offered.
-        self.keep(Some(sent)).await?;
+        self.save(Some(sent)).await?;
         self.replaces_from = Instant::now() + self.wait_max;
         let params = json!([Bytes::from(signed)]);
-        let answer = providers.ask_one::<B256>(self.turn, "eth_sendRawTransaction", params);
-        match answer.await {
+        let response = providers.query_one::<B256>(self.turn, "eth_sendRawTransaction", params);
+        match response.await {
             Err(ProviderError::Refused(why)) if KNOWN.iter().any(|known| why.contains(known)) => Ok(()),
             Err(ProviderError::Refused(why)) if why.contains(UNDERPRICED) => {
                 if fees.is_highest(self.fee_max) {
@@ -170,14 +170,14 @@ impl Payer {
                 Err(ProviderError::Refused(why).into())
             }
             Err(ProviderError::Refused(why)) => {
-                self.keep(before).await?;
+                self.save(before).await?;
                 Err(ProviderError::Refused(why).into())
             }
-            answer => Ok(answer.map(drop)?),
+            response => Ok(response.map(drop)?),
         }
     }
 
-    async fn keep(&mut self, sent: Option<PendingTransactions>) -> Result<(), EventError> {
+    async fn save(&mut self, sent: Option<PendingTransactions>) -> Result<(), EventError> {
         if self.sent != sent {
             let record = sent
                 .as_ref()
@@ -207,7 +207,7 @@ impl Payer {
         let tip = providers
             .agreed_number("eth_maxPriorityFeePerGas", json!([]))
             .await?;
-        let today = Fees::of(tip, price, self.fee_max);
+        let today = Fees::from_prices(tip, price, self.fee_max);
         let Some(sent) = sent else {
             return Ok(today);
         };
@@ -280,7 +280,7 @@ mod tests {
             Ok(json!(B256::ZERO))
         }
 
-        fn answer(&mut self, request: &Value) -> Value {
+        fn respond(&mut self, request: &Value) -> Value {
             let result = match request["method"].as_str().unwrap() {
                 "eth_getTransactionCount" => Ok(json!(U64::from(self.nonce))),
                 "eth_gasPrice" => Ok(json!(U64::from(self.price))),
@@ -314,8 +314,8 @@ mod tests {
         let shared = Arc::clone(pool);
         let node = Router::new().fallback(move |request: axum::body::Bytes| {
             let request = serde_json::from_slice(&request).unwrap();
-            let answer = shared.lock().answer(&request).to_string();
-            async move { answer }
+            let response = shared.lock().respond(&request).to_string();
+            async move { response }
         });
         tokio::spawn(async move { axum::serve(listener, node).await });
         provider.unwrap()
@@ -339,7 +339,7 @@ mod tests {
     /// Returns a payer that replaces transactions immediately.
     async fn payer(disk: &Arc<Disk>) -> Payer {
         let disk: Arc<dyn EventStore> = Arc::<Disk>::clone(disk);
-        let opened = Payer::open(Key::of(1), disk, Duration::ZERO, 200 * GWEI);
+        let opened = Payer::open(Key::from_number(1), disk, Duration::ZERO, 200 * GWEI);
         opened.await.unwrap()
     }
 
@@ -359,9 +359,9 @@ mod tests {
     /// Transactions with a nonce far in the future stay pending, and their replacements would pay ever higher fees.
     #[tokio::test]
     async fn single_provider_cannot_set_the_next_nonce() {
-        let (good, liar) = (pool(GWEI, 5), pool(GWEI, 1 << 40));
+        let (good, byzantine) = (pool(GWEI, 5), pool(GWEI, 1 << 40));
         let all = vec![
-            provider(&liar).await,
+            provider(&byzantine).await,
             provider(&good).await,
             provider(&good).await,
         ];
@@ -372,7 +372,7 @@ mod tests {
             payer.send(&providers, &[vec![1]]).await.unwrap();
         }
         let mut sent = good.lock().pending.clone();
-        sent.append(&mut liar.lock().pending);
+        sent.append(&mut byzantine.lock().pending);
         assert!(sent.keys().copied().eq(5..9), "{sent:?}");
         assert!(sent.values().all(|fees| fees.total == 2 * GWEI), "{sent:?}");
     }

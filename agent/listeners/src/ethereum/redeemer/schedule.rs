@@ -40,7 +40,7 @@ impl Schedule {
     }
 
     /// Returns whether it is this agent's turn. `index` is its index among the voters, if it is a voter.
-    pub(super) fn has_come(&mut self, job: Job, index: Option<usize>, voters: usize, now: Instant) -> bool {
+    pub(super) fn is_due(&mut self, job: Job, index: Option<usize>, voters: usize, now: Instant) -> bool {
         let length = self.length;
         let due = self.due.entry(job).or_insert_with(|| {
             let before = index.map_or(voters, |index| before(job.number(), index, voters));
@@ -55,7 +55,7 @@ impl Schedule {
     }
 
     /// Forgets all jobs that are not open.
-    pub(super) fn keep(&mut self, is_open: impl Fn(Job) -> bool) {
+    pub(super) fn retain(&mut self, is_open: impl Fn(Job) -> bool) {
         self.due.retain(|job, _| is_open(*job));
     }
 }
@@ -77,23 +77,23 @@ mod tests {
         assert_eq!([0, 1, 2, 3].map(|index| before(4, index, 4)), [0, 1, 2, 3]);
         assert_eq!([0, 1, 2, 3].map(|index| before(7, index, 4)), [1, 2, 3, 0]);
         let (mut schedule, now) = (Schedule::new(LENGTH), Instant::now());
-        assert!(schedule.has_come(Job::Release(7), Some(3), 4, now));
-        assert!(!schedule.has_come(Job::Release(8), Some(3), 4, now));
-        assert!(!schedule.has_come(Job::Release(8), Some(3), 4, now + 2 * LENGTH));
-        assert!(schedule.has_come(Job::Release(8), Some(3), 4, now + 3 * LENGTH));
-        assert!(!schedule.has_come(Job::Release(0), None, 4, now + 3 * LENGTH));
-        assert!(schedule.has_come(Job::Release(0), None, 4, now + 7 * LENGTH));
+        assert!(schedule.is_due(Job::Release(7), Some(3), 4, now));
+        assert!(!schedule.is_due(Job::Release(8), Some(3), 4, now));
+        assert!(!schedule.is_due(Job::Release(8), Some(3), 4, now + 2 * LENGTH));
+        assert!(schedule.is_due(Job::Release(8), Some(3), 4, now + 3 * LENGTH));
+        assert!(!schedule.is_due(Job::Release(0), None, 4, now + 3 * LENGTH));
+        assert!(schedule.is_due(Job::Release(0), None, 4, now + 7 * LENGTH));
     }
 
     #[test]
     fn tried_job_backs_off_and_finished_job_is_dropped() {
         let (mut schedule, now) = (Schedule::new(LENGTH), Instant::now());
         let job = Job::Voters(4);
-        assert!(schedule.has_come(job, Some(0), 4, now));
+        assert!(schedule.is_due(job, Some(0), 4, now));
         schedule.tried(job, now);
-        assert!(!schedule.has_come(job, Some(0), 4, now));
-        assert!(schedule.has_come(job, Some(0), 4, now + LENGTH));
-        schedule.keep(|job| job == Job::Release(4));
+        assert!(!schedule.is_due(job, Some(0), 4, now));
+        assert!(schedule.is_due(job, Some(0), 4, now + LENGTH));
+        schedule.retain(|job| job == Job::Release(4));
         assert!(schedule.due.is_empty());
     }
 }

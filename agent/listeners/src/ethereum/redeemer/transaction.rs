@@ -25,7 +25,7 @@ impl Transaction<'_> {
     pub(super) fn sign(&self, key: &Key) -> Option<Vec<u8>> {
         let none: Vec<u64> = Vec::new();
         let address = self.to.as_slice();
-        let (amount, places) = (0u64, &none);
+        let (amount, indexes) = (0u64, &none);
         let fields: [&dyn Encodable; 9] = [
             &self.chain_id,
             &self.nonce,
@@ -35,7 +35,7 @@ impl Transaction<'_> {
             &address,
             &amount,
             &self.data,
-            places,
+            indexes,
         ];
         let signed = key.sign(&hash(&fields))?;
         let (r, s) = signed.r_and_s.split_at(32);
@@ -96,7 +96,10 @@ mod tests {
              1ad91849a0959cc7c970dbe33df23d",
         ];
         for (transaction, expected) in [small, large].iter().zip(expected) {
-            assert_eq!(hex::encode(transaction.sign(&Key::of(7)).unwrap()), expected);
+            assert_eq!(
+                hex::encode(transaction.sign(&Key::from_number(7)).unwrap()),
+                expected
+            );
         }
     }
 

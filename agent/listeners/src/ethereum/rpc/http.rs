@@ -12,7 +12,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
 use tower::Service;
 
-use super::ANSWER_BYTES_MAX;
+use super::RESPONSE_BYTES_MAX;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const TOO_MANY_REQUESTS: u16 = 429;
@@ -42,7 +42,7 @@ impl Http {
         Ok(Self { client, url })
     }
 
-    async fn ask(self, request: RequestPacket) -> Result<ResponsePacket, TransportError> {
+    async fn send(self, request: RequestPacket) -> Result<ResponsePacket, TransportError> {
         let body = serde_json::to_vec(&request).map_err(TransportError::ser_err)?;
         let request = self
             .client
@@ -52,17 +52,17 @@ impl Http {
         let mut response = request.send().await.map_err(|error| failed(&error))?;
         let status = response.status().as_u16();
         let rest = retry_after(&response);
-        let mut answer = Vec::new();
+        let mut reply = Vec::new();
         while let Some(part) = response.chunk().await.map_err(|error| failed(&error))? {
-            if answer.len() + part.len() > ANSWER_BYTES_MAX {
-                let text = format!("the response exceeds {} MB", ANSWER_BYTES_MAX >> 20);
+            if reply.len() + part.len() > RESPONSE_BYTES_MAX {
+                let text = format!("the response exceeds {} MB", RESPONSE_BYTES_MAX >> 20);
                 return Err(TransportErrorKind::custom_str(&text));
             }
-            answer.extend_from_slice(&part);
+            reply.extend_from_slice(&part);
         }
         let is_good = (200..300).contains(&status);
         // Some JSON-RPC errors have an HTTP error status.
-        match serde_json::from_slice(&answer) {
+        match serde_json::from_slice(&reply) {
             Ok(packet) if status != TOO_MANY_REQUESTS => Ok(packet),
             Err(error) if is_good => Err(TransportError::deser_err(error, "")),
             _ => Err(TransportErrorKind::http_error_with_retry_after(
@@ -117,6 +117,6 @@ impl Service<RequestPacket> for Http {
     }
 
     fn call(&mut self, request: RequestPacket) -> Self::Future {
-        Box::pin(self.clone().ask(request))
+        Box::pin(self.clone().send(request))
     }
 }

@@ -29,7 +29,7 @@ use http::{Http, TOO_MANY_REQUESTS, cause};
 use websocket::Websocket;
 
 /// Maximum response size, enough for the logs of about ten thousand deposits.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Timeout of a call, including a new connection.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Minimum backoff after a rate limit.
@@ -100,13 +100,13 @@ pub struct Provider {
 /// connection may be dead.
 struct ReconnectGuard<'a> {
     client: &'a Mutex<Option<RpcClient>>,
-    is_answered: bool,
+    has_response: bool,
 }
 
 impl Drop for ReconnectGuard<'_> {
     fn drop(&mut self) {
         // If the lock is held, another call is already opening a new connection.
-        if !self.is_answered
+        if !self.has_response
             && let Ok(mut client) = self.client.try_lock()
         {
             *client = None;
@@ -147,9 +147,9 @@ impl Provider {
             return Err(ProviderError::Busy(rest));
         }
         let late = |_| ProviderError::Silent(format!("timed out after {CALL_TIMEOUT:?}"));
-        let answer = timeout(CALL_TIMEOUT, self.ask(method, params)).await;
-        let failure = match answer.map_err(late)? {
-            Ok(answer) => return Ok(answer),
+        let response = timeout(CALL_TIMEOUT, self.request(method, params)).await;
+        let failure = match response.map_err(late)? {
+            Ok(response) => return Ok(response),
             Err(error) => read(&error),
         };
         if let ProviderError::Busy(rest) = failure {
@@ -169,7 +169,7 @@ impl Provider {
         loop {
             match self.call(method, params.clone()).await {
                 Err(ProviderError::Busy(rest)) if Instant::now() + rest < end => sleep(rest).await,
-                answer => return answer,
+                response => return response,
             }
         }
     }
@@ -181,18 +181,18 @@ impl Provider {
         rest.filter(|rest| !rest.is_zero())
     }
 
-    async fn ask<R: RpcRecv>(&self, method: &'static str, params: Value) -> Result<R, TransportError> {
+    async fn request<R: RpcRecv>(&self, method: &'static str, params: Value) -> Result<R, TransportError> {
         let client = self.connect().await?;
         let mut guard = ReconnectGuard {
             client: &self.client,
-            is_answered: false,
+            has_response: false,
         };
-        let answer = client.request::<Value, R>(method, params).await;
-        guard.is_answered = match &answer {
+        let response = client.request::<Value, R>(method, params).await;
+        guard.has_response = match &response {
             Err(RpcError::Transport(kind)) => kind.is_http_error(),
             _ => true,
         };
-        answer
+        response
     }
 
     async fn connect(&self) -> Result<RpcClient, TransportError> {

@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const GOOD: &str = r#"{"jsonrpc":"2.0","id":0,"result":"0x1"}"#;
 
 /// Builds a raw HTTP response. `more` contains additional header lines.
-fn http_answer(status: u16, more: &str, body: &str) -> String {
+fn http_response(status: u16, more: &str, body: &str) -> String {
     let length = body.len();
     format!(
         "HTTP/1.1 {status} Something\r\ncontent-length: {length}\r\nconnection: close\r\n{more}\r\n{body}"
@@ -24,15 +24,15 @@ fn http_answer(status: u16, more: &str, body: &str) -> String {
 }
 
 /// Serves these responses to successive requests, each on its own connection.
-async fn answering(answers: Vec<String>) -> SocketAddr {
+async fn serve_responses(responses: Vec<String>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
-        for answer in answers {
+        for response in responses {
             let (mut stream, _) = listener.accept().await.unwrap();
             read_request(&mut stream).await;
             // The client may disconnect before reading everything.
-            let _ = stream.write_all(answer.as_bytes()).await;
+            let _ = stream.write_all(response.as_bytes()).await;
         }
     });
     address
@@ -49,21 +49,21 @@ async fn read_request(stream: &mut TcpStream) {
     }
 }
 
-async fn ask(status: u16, body: &str) -> Result<String, ProviderError> {
-    let address = answering(vec![http_answer(status, "", body)]).await;
+async fn request(status: u16, body: &str) -> Result<String, ProviderError> {
+    let address = serve_responses(vec![http_response(status, "", body)]).await;
     let provider = Provider::new(&format!("http://{address}/v3/secret")).unwrap();
     provider.call("eth_chainId", json!([])).await
 }
 
 #[tokio::test]
 async fn responses_are_parsed_and_errors_classified() {
-    assert_eq!(ask(200, GOOD).await, Ok("0x1".to_owned()));
+    assert_eq!(request(200, GOOD).await, Ok("0x1".to_owned()));
     let refusal = r#"{"jsonrpc":"2.0","id":0,"error":{"code":-32005,"message":"more than\n10000 results"}}"#;
     let refused = Err(ProviderError::Refused("more than 10000 results".to_owned()));
-    assert_eq!(ask(200, refusal).await, refused);
-    assert_eq!(ask(400, refusal).await, refused);
+    assert_eq!(request(200, refusal).await, refused);
+    assert_eq!(request(400, refusal).await, refused);
     let status = |status| format!("HTTP status {status}");
-    assert_eq!(ask(429, refusal).await, Err(ProviderError::Busy(BACKOFF_MIN)));
+    assert_eq!(request(429, refusal).await, Err(ProviderError::Busy(BACKOFF_MIN)));
     // These errors use the same code as the rejection above.
     for message in [
         "request rate exceeded",
@@ -72,24 +72,30 @@ async fn responses_are_parsed_and_errors_classified() {
     ] {
         let limit = json!({"jsonrpc": "2.0", "id": 0, "error": {"code": -32005, "message": message}});
         let busy = Err(ProviderError::Busy(BACKOFF_MIN));
-        assert_eq!(ask(200, &limit.to_string()).await, busy, "{message}");
+        assert_eq!(request(200, &limit.to_string()).await, busy, "{message}");
     }
     let pruned = r#"{"jsonrpc":"2.0","id":0,"error":{"code":4444,"message":"pruned history unavailable"}}"#;
-    assert_eq!(ask(200, pruned).await, Err(ProviderError::Pruned));
+    assert_eq!(request(200, pruned).await, Err(ProviderError::Pruned));
     assert_eq!(
-        ask(413, "too large").await,
+        request(413, "too large").await,
         Err(ProviderError::Refused(status(413)))
     );
-    assert_eq!(ask(502, "<html>").await, Err(ProviderError::Silent(status(502))));
-    assert!(matches!(ask(200, "<html>").await, Err(ProviderError::Wrong(_))));
+    assert_eq!(
+        request(502, "<html>").await,
+        Err(ProviderError::Silent(status(502)))
+    );
+    assert!(matches!(
+        request(200, "<html>").await,
+        Err(ProviderError::Wrong(_))
+    ));
     let number = r#"{"jsonrpc":"2.0","id":0,"result":7}"#;
-    assert!(matches!(ask(200, number).await, Err(ProviderError::Wrong(_))));
+    assert!(matches!(request(200, number).await, Err(ProviderError::Wrong(_))));
 }
 
 #[tokio::test]
 async fn rate_limited_provider_is_not_called_during_backoff() {
-    let limit = http_answer(429, "retry-after: 100\r\n", "");
-    let address = answering(vec![limit, http_answer(200, "", GOOD)]).await;
+    let limit = http_response(429, "retry-after: 100\r\n", "");
+    let address = serve_responses(vec![limit, http_response(200, "", GOOD)]).await;
     let provider = Provider::new(&format!("http://{address}")).unwrap();
     for _ in 0..2 {
         let failure = provider.call_with_retry::<String>("eth_chainId", json!([])).await;
@@ -103,11 +109,11 @@ async fn rate_limited_provider_is_not_called_during_backoff() {
 
 #[tokio::test]
 async fn short_backoff_is_awaited_within_a_query() {
-    let limit = http_answer(429, "retry-after: 1\r\n", "");
-    let address = answering(vec![limit.clone(), limit, http_answer(200, "", GOOD)]).await;
+    let limit = http_response(429, "retry-after: 1\r\n", "");
+    let address = serve_responses(vec![limit.clone(), limit, http_response(200, "", GOOD)]).await;
     let provider = Provider::new(&format!("http://{address}")).unwrap();
-    let answer = provider.call_with_retry::<String>("eth_chainId", json!([])).await;
-    assert_eq!(answer, Ok("0x1".to_owned()));
+    let response = provider.call_with_retry::<String>("eth_chainId", json!([])).await;
+    assert_eq!(response, Ok("0x1".to_owned()));
 }
 
 /// Accepts the next websocket connection, and returns it once a request has arrived.
@@ -125,11 +131,11 @@ async fn websocket(listener: &TcpListener) -> TcpStream {
     // This GUID is defined by the websocket protocol.
     let accepted = format!("{key}258EAFA5-E914-47DA-95CA-C5AB0DC85B11");
     let accepted = STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, accepted.as_bytes()));
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
          sec-websocket-accept: {accepted}\r\n\r\n"
     );
-    stream.write_all(answer.as_bytes()).await.unwrap();
+    stream.write_all(response.as_bytes()).await.unwrap();
     assert!(stream.read(&mut part).await.unwrap() > 0, "no request has come");
     stream
 }
@@ -141,9 +147,9 @@ async fn silent_websocket_is_reopened_after_abandoned_call() {
     let provider = Provider::new(&format!("ws://{address}")).unwrap();
     let _silent = tokio::select! {
         stream = websocket(&listener) => stream,
-        answer = provider.call::<String>("eth_chainId", json!([])) => panic!("{answer:?}"),
+        response = provider.call::<String>("eth_chainId", json!([])) => panic!("{response:?}"),
     };
-    let answering = async {
+    let responding = async {
         let mut stream = websocket(&listener).await;
         // A text frame of this length.
         let frame = [&[0x81, u8::try_from(GOOD.len()).unwrap()][..], GOOD.as_bytes()].concat();
@@ -151,9 +157,9 @@ async fn silent_websocket_is_reopened_after_abandoned_call() {
         stream
     };
     let asking = provider.call::<String>("eth_chainId", json!([]));
-    let both = timeout(TIMEOUT, Box::pin(async { tokio::join!(asking, answering) })).await;
-    let (answer, _) = both.expect("a new connection is opened");
-    assert_eq!(answer, Ok("0x1".to_owned()));
+    let both = timeout(TIMEOUT, Box::pin(async { tokio::join!(asking, responding) })).await;
+    let (response, _) = both.expect("a new connection is opened");
+    assert_eq!(response, Ok("0x1".to_owned()));
 }
 
 /// The connection must be closed even if the caller is gone; otherwise connections would accumulate.
@@ -170,14 +176,14 @@ async fn websocket_that_hangs_on_reconnect_is_closed() {
     };
     let asking = provider.call::<String>("eth_chainId", json!([]));
     let both = timeout(TIMEOUT, Box::pin(async { tokio::join!(asking, losing) })).await;
-    let (answer, ()) = both.expect("it is closed");
-    assert!(matches!(answer, Err(ProviderError::Silent(_))), "{answer:?}");
+    let (response, ()) = both.expect("it is closed");
+    assert!(matches!(response, Err(ProviderError::Silent(_))), "{response:?}");
 }
 
 #[tokio::test]
 async fn oversized_response_is_rejected() {
-    let long = "x".repeat(ANSWER_BYTES_MAX + 1);
-    let cut = ask(200, &long).await;
+    let long = "x".repeat(RESPONSE_BYTES_MAX + 1);
+    let cut = request(200, &long).await;
     assert_eq!(
         cut,
         Err(ProviderError::Silent("the response exceeds 16 MB".to_owned()))

@@ -8,7 +8,7 @@ use alloy_transport::{TransportErrorKind, TransportResult};
 use reqwest::Url;
 use tokio::time::timeout;
 
-use super::ANSWER_BYTES_MAX;
+use super::RESPONSE_BYTES_MAX;
 
 /// Timeout for reconnecting. The caller may be gone by then, so nothing else would cancel the attempt, and a provider
 /// that accepts connections but stays silent would leak one each time.
@@ -19,7 +19,7 @@ pub(super) struct Websocket(WsConnect);
 
 impl Websocket {
     pub(super) fn new(url: &Url) -> Self {
-        let config = WebSocketConfig::default().max_message_size(Some(ANSWER_BYTES_MAX));
+        let config = WebSocketConfig::default().max_message_size(Some(RESPONSE_BYTES_MAX));
         let connect = WsConnect::new(url.as_str())
             .with_config(config)
             .with_max_retries(1);

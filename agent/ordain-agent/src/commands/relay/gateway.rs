@@ -66,8 +66,8 @@ impl Args {
                 .insert(ASSET_METADATA, asset.parse().map_err(unknown)?);
         }
         let mut running = api.run_gateway(request).await?.into_inner();
-        if let Some(answer) = running.message().await? {
-            output::result(&answer.url, &serde_json::json!({"url": answer.url}))?;
+        if let Some(response) = running.message().await? {
+            output::result(&response.url, &serde_json::json!({"url": response.url}))?;
             eprintln!("serving {} at this URL until Ctrl-C", self.service);
         }
         while running.message().await?.is_some() {}

@@ -24,8 +24,8 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) async fn run(self, api: &mut Relay, channel: String) -> Result<(), Failure> {
-        let answer = api.list_sessions(ChannelRequest { channel }).await?.into_inner();
-        let (sessions, stakes) = (answer.sessions, answer.stakes);
+        let response = api.list_sessions(ChannelRequest { channel }).await?.into_inner();
+        let (sessions, stakes) = (response.sessions, response.stakes);
         if self.json {
             let sessions: Vec<_> = sessions.iter().map(to_json).collect();
             let stakes: Vec<_> = stakes.iter().map(shown_stake).collect();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cli::Failure;
 use listeners::ethereum::parse_address;
-pub(super) use listeners::webhook::bytes_of;
+pub(super) use listeners::webhook::text_to_bytes;
 use prost::Message;
 use serde_json::{Value, json};
 use services::modules::resolution::{
@@ -18,7 +18,7 @@ use crate::messages;
 
 pub(super) fn text_of(bytes: &[u8]) -> String {
     let text = std::str::from_utf8(bytes).unwrap_or_default();
-    if bytes_of(text) == bytes && !text.contains(char::is_control) {
+    if text_to_bytes(text) == bytes && !text.contains(char::is_control) {
         text.to_owned()
     } else {
         format!("0x{}", hex::encode(bytes))
@@ -58,13 +58,13 @@ pub(super) async fn body(
     match kind {
         KV_SET => {
             let [key, value] = fields(words, ["key", "value"])?;
-            let key = Bytes::from(bytes_of(required("key", key)?));
+            let key = Bytes::from(text_to_bytes(required("key", key)?));
             let request = GetValueRequest {
                 channel: channel.to_owned(),
                 key: key.clone(),
             };
             let number = api.get_value(request).await?.into_inner().changes + 1;
-            let value = bytes_of(required("value", value)?).into();
+            let value = text_to_bytes(required("value", value)?).into();
             Ok(KvSet { key, value, number }.encode_to_vec())
         }
         VALIDATOR_JOIN => {
@@ -116,7 +116,7 @@ pub(super) async fn body(
             Ok(paid.encode_to_vec())
         }
         _ => match words {
-            [text] => Ok(bytes_of(text)),
+            [text] => Ok(text_to_bytes(text)),
             _ => Err(Failure::usage(format!(
                 "the body of {kind} must be a single argument; enclose it in quotes"
             ))),
@@ -154,15 +154,15 @@ fn fields<'a, const N: usize>(
     let mut found = [None; N];
     for word in words {
         let field = word.split_once('=');
-        let place = field.and_then(|(name, _)| names.iter().position(|known| *known == name));
-        let (Some(place), Some((_, value))) = (place, field) else {
+        let index = field.and_then(|(name, _)| names.iter().position(|known| *known == name));
+        let (Some(index), Some((_, value))) = (index, field) else {
             let message = format!(
                 "invalid argument '{word}': expected one of {}=VALUE",
                 names.join("=VALUE, ")
             );
             return Err(Failure::usage(message));
         };
-        found[place] = Some(value);
+        found[index] = Some(value);
     }
     Ok(found)
 }
@@ -184,7 +184,7 @@ mod tests {
             ("", &[][..]),
             ("0xno", &b"0xno"[..]),
         ] {
-            assert_eq!((text_of(bytes).as_str(), &bytes_of(text)[..]), (text, bytes));
+            assert_eq!((text_of(bytes).as_str(), &text_to_bytes(text)[..]), (text, bytes));
         }
         assert_eq!(text_of(b"0x12"), "0x30783132");
     }

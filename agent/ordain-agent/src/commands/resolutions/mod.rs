@@ -128,7 +128,7 @@ impl Args {
             Action::Value { key, json } => {
                 let request = GetValueRequest {
                     channel,
-                    key: ballot::bytes_of(&key).into(),
+                    key: ballot::text_to_bytes(&key).into(),
                 };
                 let found = api.get_value(request).await?.into_inner();
                 if json {

@@ -95,7 +95,7 @@ impl Anvil {
 
     async fn wait(&self) -> Result<(), Failure> {
         let deadline = Instant::now() + STARTUP_TIMEOUT;
-        while let Err(failure) = self.ask("eth_chainId", json!([])).await {
+        while let Err(failure) = self.request("eth_chainId", json!([])).await {
             if Instant::now() > deadline || !matches!(self.process.ended(), Ok(None)) {
                 let lines = self.process.log().last_lines(5).join("\n");
                 return Err(Failure::new(format!("{failure}\n{lines}")));
@@ -105,14 +105,14 @@ impl Anvil {
         Ok(())
     }
 
-    async fn ask(&self, method: &'static str, params: Value) -> Result<Value, Failure> {
-        let answer = self.provider.call(method, params).await;
-        answer.map_err(|cause| Failure::new(format!("{PROGRAM} {cause}")))
+    async fn request(&self, method: &'static str, params: Value) -> Result<Value, Failure> {
+        let response = self.provider.call(method, params).await;
+        response.map_err(|cause| Failure::new(format!("{PROGRAM} {cause}")))
     }
 
     /// Returns the receipt of a transaction once it is in a block.
     async fn send(&self, transaction: Value) -> Result<Value, Failure> {
-        let hash = self.ask("eth_sendTransaction", json!([transaction])).await?;
+        let hash = self.request("eth_sendTransaction", json!([transaction])).await?;
         let receipt = timeout(TIMEOUT, self.receipt(&hash)).await;
         let receipt = receipt.map_err(Failure::new)??;
         if receipt["status"] != "0x1" {
@@ -125,7 +125,7 @@ impl Anvil {
 
     async fn receipt(&self, hash: &Value) -> Result<Value, Failure> {
         loop {
-            let receipt = self.ask("eth_getTransactionReceipt", json!([hash])).await?;
+            let receipt = self.request("eth_getTransactionReceipt", json!([hash])).await?;
             if !receipt.is_null() {
                 return Ok(receipt);
             }
@@ -168,7 +168,7 @@ impl Anvil {
 
     /// Returns the balance in units of the asset.
     pub(super) async fn balance(&self, address: &str) -> Result<u64, Failure> {
-        let wei = self.ask("eth_getBalance", json!([address, "latest"])).await?;
+        let wei = self.request("eth_getBalance", json!([address, "latest"])).await?;
         let digits = wei.as_str().unwrap_or_default().trim_start_matches("0x");
         let wei = u128::from_str_radix(digits, 16).map_err(Failure::new)?;
         u64::try_from(wei / UNIT).map_err(Failure::new)

@@ -45,7 +45,7 @@ struct ServiceStatus {
 }
 
 impl Snapshot {
-    pub(crate) fn of(relay: &Relay) -> Result<Self, ChannelError> {
+    pub(crate) fn from_relay(relay: &Relay) -> Result<Self, ChannelError> {
         let account = relay.member.account();
         let served = relay.member.replica().read(|state| {
             let served = relay.config.services.iter().map(|(name, settings)| {
@@ -81,20 +81,20 @@ impl Snapshot {
         })
     }
 
-    pub(crate) fn findings(&self, place: &str) -> Vec<Finding> {
+    pub(crate) fn findings(&self, location: &str) -> Vec<Finding> {
         let errors = self.errors.iter();
         let errors =
-            errors.map(|error| Finding::problem(place, error, "fix the cause, then restart the agent"));
+            errors.map(|error| Finding::problem(location, error, "fix the cause, then restart the agent"));
         let late = self.sessions.iter().filter(|session| session.is_late);
-        let late = late.map(|session| late_step(place, session));
-        let served = self.served.iter().filter_map(|served| served.findings(place));
-        let refused = self.refused.iter().map(|refused| refused.finding(place));
+        let late = late.map(|session| late_step(location, session));
+        let served = self.served.iter().filter_map(|served| served.findings(location));
+        let refused = self.refused.iter().map(|refused| refused.finding(location));
         errors.chain(late).chain(served).chain(refused).collect()
     }
 }
 
 impl RefusedService {
-    fn finding(&self, place: &str) -> Finding {
+    fn finding(&self, location: &str) -> Finding {
         let Self { name, asset, chosen } = self;
         let what = format!(
             "the service {name} is priced in {asset}, but its gateway pays only in {chosen}, so it will not \
@@ -102,12 +102,12 @@ impl RefusedService {
         );
         let next =
             format!("to pay in {asset}, specify the gateway's stake and maximum price as {asset}=AMOUNT");
-        Finding::warning(place, what, next)
+        Finding::warning(location, what, next)
     }
 }
 
 /// Returns a warning for a late message, well before its window closes.
-fn late_step(place: &str, session: &Session) -> Finding {
+fn late_step(location: &str, session: &Session) -> Finding {
     let (header, left) = (&session.header, session.left.as_millis());
     let what = format!(
         "session {} of {} is worth {} {}: {}, but that message has not been included in a block yet; time left: {}",
@@ -120,18 +120,18 @@ fn late_step(place: &str, session: &Session) -> Finding {
     );
     let next = "keep the agent running, and check that the orderers are responding and the stake is sufficient; the \
          agent retries automatically";
-    Finding::warning(place, what, next)
+    Finding::warning(location, what, next)
 }
 
 impl ServiceStatus {
     /// Returns the first problem that prevents applications from using the service.
-    fn findings(&self, place: &str) -> Option<Finding> {
+    fn findings(&self, location: &str) -> Option<Finding> {
         let name = &self.name;
         let Some(service) = &self.service else {
             let what = format!("Relay.Services lists {name}, but the channel has no such service");
             let next = "define the service with ordain-agent relay service set, or run ordain-agent relay service list \
                  to see the existing services";
-            return Some(Finding::warning(place, what, next));
+            return Some(Finding::warning(location, what, next));
         };
         let Service {
             asset, price, bond, ..
@@ -171,7 +171,7 @@ impl ServiceStatus {
         } else {
             return None;
         };
-        Some(Finding::warning(place, what, next))
+        Some(Finding::warning(location, what, next))
     }
 }
 

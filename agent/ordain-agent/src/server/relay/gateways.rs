@@ -104,8 +104,8 @@ impl Gateways {
         let mut sessions = sessions.unwrap_or_default(); // retried at the next beat
         sessions.retain(|session| session.application == account.0[..]);
         for session in sessions {
-            let is_there = self.running.lock().contains_key(&session.service);
-            if is_there {
+            let exists = self.running.lock().contains_key(&session.service);
+            if exists {
                 continue;
             }
             match self.start(GatewaySettings::new(&session.service), 0, None) {

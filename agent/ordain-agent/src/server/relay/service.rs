@@ -37,7 +37,7 @@ const LISTED_MAX: usize = 1000;
 /// Default listener of a gateway.
 const FREE_PORT: &str = "127.0.0.1:0";
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 pub(crate) struct Service {
     pub(crate) channels: Arc<Channels>,
@@ -53,7 +53,7 @@ impl Service {
         purpose: Purpose,
         body: impl FnOnce(u64) -> B + Send,
         kind: fn(Order) -> Kind,
-    ) -> Answer<Done> {
+    ) -> RpcResult<Done> {
         let member = &self.channels.get(channel)?.member;
         let message = |order| RelayMessage {
             kind: Some(kind(order)),
@@ -68,7 +68,7 @@ impl Service {
 impl Relay for Service {
     type RunGatewayStream = BoxStream<'static, Result<RunGatewayResponse, Status>>;
 
-    async fn set_service(&self, request: Request<SetServiceRequest>) -> Answer<Done> {
+    async fn set_service(&self, request: Request<SetServiceRequest>) -> RpcResult<Done> {
         let member = &self.channels.get(&request.get_ref().channel)?.member;
         let rules = member.replica().position().borrow().rules;
         let service = &request.get_ref().service;
@@ -93,7 +93,7 @@ impl Relay for Service {
         Ok(response)
     }
 
-    async fn list_services(&self, request: Request<ChannelRequest>) -> Answer<ListServicesResponse> {
+    async fn list_services(&self, request: Request<ChannelRequest>) -> RpcResult<ListServicesResponse> {
         let member = &self.channels.get(&request.get_ref().channel)?.member;
         let services = member.replica().read(|state| {
             let services = module::services(state, LISTED_MAX).into_iter();
@@ -108,7 +108,7 @@ impl Relay for Service {
         }))
     }
 
-    async fn offer(&self, request: Request<OfferRequest>) -> Answer<Done> {
+    async fn offer(&self, request: Request<OfferRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let address = request.address;
         let services = &self.channels.get(&request.channel)?.relay.config.services;
@@ -135,7 +135,7 @@ impl Relay for Service {
         self.order(&request.channel, OFFER, offer, Kind::Offer).await
     }
 
-    async fn stake(&self, request: Request<StakeRequest>) -> Answer<Done> {
+    async fn stake(&self, request: Request<StakeRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let stake = |number| wire::Stake {
             number,
@@ -145,7 +145,7 @@ impl Relay for Service {
         self.order(&request.channel, STAKE, stake, Kind::Stake).await
     }
 
-    async fn unstake(&self, request: Request<StakeRequest>) -> Answer<Done> {
+    async fn unstake(&self, request: Request<StakeRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let unstake = |number| wire::Unstake {
             number,
@@ -156,7 +156,7 @@ impl Relay for Service {
             .await
     }
 
-    async fn list_sessions(&self, request: Request<ChannelRequest>) -> Answer<ListSessionsResponse> {
+    async fn list_sessions(&self, request: Request<ChannelRequest>) -> RpcResult<ListSessionsResponse> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         let sessions = channel.relay.sessions().map_err(failed)?.into_iter();
         let account = channel.member.account();
@@ -178,7 +178,7 @@ impl Relay for Service {
         }))
     }
 
-    async fn run_gateway(&self, request: Request<RunGatewayRequest>) -> Answer<Self::RunGatewayStream> {
+    async fn run_gateway(&self, request: Request<RunGatewayRequest>) -> RpcResult<Self::RunGatewayStream> {
         let asset = request
             .metadata()
             .get(ASSET_METADATA)
@@ -202,9 +202,9 @@ impl Relay for Service {
             let _guard = guard;
             pending::<Result<RunGatewayResponse, Status>>().await
         };
-        let answer = stream::iter([Ok(running)]).chain(stream::once(holding));
+        let response = stream::iter([Ok(running)]).chain(stream::once(holding));
         let stop = self.stop.clone().cancelled_owned();
-        Ok(Response::new(answer.take_until(stop).boxed()))
+        Ok(Response::new(response.take_until(stop).boxed()))
     }
 }
 

@@ -189,13 +189,13 @@ pub(super) mod tests {
         }
     }
 
-    fn claimed(answered: &[bool]) -> Claimed {
-        let challenge = |is_answered: &bool| Challenged {
-            is_answered: *is_answered,
+    fn claimed(responded: &[bool]) -> Claimed {
+        let challenge = |has_response: &bool| Challenged {
+            is_answered: *has_response,
             ..Challenged::default()
         };
         Claimed {
-            challenges: answered.iter().map(challenge).collect(),
+            challenges: responded.iter().map(challenge).collect(),
             ..Claimed::default()
         }
     }
@@ -206,7 +206,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_supplier_sees_until_when_it_has_to_act() {
+    fn supplier_sees_its_next_deadline() {
         let seen = |beat, claimed: Option<&Claimed>| {
             let session = SessionStatus {
                 header: header(),
@@ -240,7 +240,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_application_sees_until_when_it_can_doubt_a_claim() {
+    fn application_sees_challenge_deadline() {
         let seen = |beat, signed, is_doubted| {
             let session = ApplicationSession {
                 header: header(),

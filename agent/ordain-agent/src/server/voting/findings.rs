@@ -14,23 +14,26 @@ use crate::server::contracts::millis;
 const BEHIND_MAX: Duration = Duration::from_mins(10);
 
 impl VotingStatus {
-    pub(in crate::server) fn findings(&self, place: &str) -> Vec<Finding> {
-        let listeners = self.listeners.iter().filter_map(|info| listener(place, info));
-        let warnings = self.listeners.iter().flat_map(|info| warnings(place, info));
+    pub(in crate::server) fn findings(&self, location: &str) -> Vec<Finding> {
+        let listeners = self.listeners.iter().filter_map(|info| listener(location, info));
+        let warnings = self.listeners.iter().flat_map(|info| warnings(location, info));
         let late = self
             .late
             .iter()
-            .map(|(organisation, count)| self.late_votes(place, organisation, *count));
-        let hand_overs = self.hand_overs.iter();
-        let hand_overs = hand_overs.map(|(asset, list)| hand_over(place, asset, list));
-        let any_amount = self.any_amount.iter().map(|asset| any_amount(place, asset));
-        let others = late.chain(hand_overs).chain(any_amount).chain(self.gone(place));
+            .map(|(organisation, count)| self.late_votes(location, organisation, *count));
+        let hand_overs = self.handovers.iter();
+        let hand_overs = hand_overs.map(|(asset, list)| handover_finding(location, asset, list));
+        let any_amount = self.any_amount.iter().map(|asset| any_amount(location, asset));
+        let others = late
+            .chain(hand_overs)
+            .chain(any_amount)
+            .chain(self.gone(location));
         listeners.chain(warnings).chain(others).collect()
     }
 
     /// Warns about voters that have left. Once more than a third of the voting power is gone, no funds can be withdrawn
     /// to the other chain.
-    fn gone(&self, place: &str) -> Option<Finding> {
+    fn gone(&self, location: &str) -> Option<Finding> {
         let gone = self.gone.join(", ");
         let (what, next) = if self.is_payable {
             (
@@ -50,10 +53,10 @@ impl VotingStatus {
                  (ordain-agent escrow show ASSET, escrow sign)",
             )
         };
-        (!self.gone.is_empty()).then(|| Finding::warning(place, what, next))
+        (!self.gone.is_empty()).then(|| Finding::warning(location, what, next))
     }
 
-    fn late_votes(&self, place: &str, organisation: &str, count: usize) -> Finding {
+    fn late_votes(&self, location: &str, organisation: &str, count: usize) -> Finding {
         let resolutions = match count {
             1 => "a resolution".to_owned(),
             count => format!("{count} resolutions"),
@@ -64,40 +67,40 @@ impl VotingStatus {
             );
             let next = "review the resolutions with ordain-agent resolutions list, and vote for the events that \
                  occurred. Run ordain-agent listeners to check whether a listener missed them";
-            return Finding::warning(place, what, next);
+            return Finding::warning(location, what, next);
         }
         let what = format!(
             "{organisation} has not voted for {resolutions} opened more than 10 minutes ago that this \
              organisation has voted for"
         );
         let next = "ask that organisation's operators to run ordain-agent doctor";
-        Finding::warning(place, what, next)
+        Finding::warning(location, what, next)
     }
 }
 
-fn any_amount(place: &str, asset: &str) -> Finding {
+fn any_amount(location: &str, asset: &str) -> Finding {
     let what =
         format!("any amount of {asset} can be redeemed, even less than the members' cost of paying it out");
     let next = "set smallest_redemption for this asset in the next setup";
-    Finding::warning(place, what, next)
+    Finding::warning(location, what, next)
 }
 
-fn hand_over(place: &str, asset: &str, list: &HandOver) -> Finding {
+fn handover_finding(location: &str, asset: &str, list: &HandOver) -> Finding {
     let what = format!(
         "the contract of {asset} cannot be updated to the latest voters: list {} needs signatures from {}",
         list.number,
         list.missing.join(", ")
     );
     let next = "keep these organisations in the channel, and keep their agents running until enough of them have signed";
-    Finding::warning(place, what, next)
+    Finding::warning(location, what, next)
 }
 
-fn listener(place: &str, info: &ListenerInfo) -> Option<Finding> {
+fn listener(location: &str, info: &ListenerInfo) -> Option<Finding> {
     let name = &info.name;
     if let ListenerState::Failed { reason, .. } = &info.state {
         let what = format!("the listener {name} has failed: {reason}");
         let next = "fix the cause; the agent restarts the listener automatically. Changed settings require an agent restart";
-        return Some(Finding::warning(place, what, next));
+        return Some(Finding::warning(location, what, next));
     }
     let behind = info.behind.filter(|behind| *behind > BEHIND_MAX)?;
     let what = format!(
@@ -106,11 +109,11 @@ fn listener(place: &str, info: &ListenerInfo) -> Option<Finding> {
     );
     let next =
         "check the agent's log for the cause; after its first start, a listener may have a large backlog";
-    Some(Finding::warning(place, what, next))
+    Some(Finding::warning(location, what, next))
 }
 
 /// Warnings from the listener itself.
-fn warnings(place: &str, info: &ListenerInfo) -> Vec<Finding> {
+fn warnings(location: &str, info: &ListenerInfo) -> Vec<Finding> {
     let warning = |warning: &String| {
         let usual = "no action is needed as long as the listener keeps up; if the warning persists, fix or replace the \
              component mentioned in it";
@@ -118,7 +121,7 @@ fn warnings(place: &str, info: &ListenerInfo) -> Vec<Finding> {
             .split_once("; next: ")
             .unwrap_or((warning.as_str(), usual));
         let what = format!("the listener {} reported a warning: {warning}", info.name);
-        Finding::warning(place, what, next)
+        Finding::warning(location, what, next)
     };
     info.warnings.iter().map(warning).collect()
 }
@@ -166,7 +169,7 @@ mod tests {
             missing: vec!["south".to_owned()],
         };
         let mut voting = VotingStatus {
-            hand_overs: vec![("eth".to_owned(), list)],
+            handovers: vec![("eth".to_owned(), list)],
             any_amount: vec!["eth".to_owned()],
             gone: vec!["north".to_owned()],
             is_payable: true,

@@ -47,7 +47,7 @@ pub(crate) struct VotingStatus {
     waiting: usize,
     listeners: Vec<ListenerInfo>,
     /// Voter lists that cannot be submitted to their contracts yet, by asset.
-    hand_overs: Vec<(String, HandOver)>,
+    handovers: Vec<(String, HandOver)>,
     /// Escrowed assets that have no minimum redemption.
     any_amount: Vec<String>,
     /// Voters that sign releases and have left the channel.
@@ -57,7 +57,7 @@ pub(crate) struct VotingStatus {
 }
 
 impl VotingStatus {
-    pub(super) fn of(member: &Member) -> Result<Self, StoreError> {
+    pub(super) fn from_member(member: &Member) -> Result<Self, StoreError> {
         let listeners = member.listeners();
         let voters = member.replica().read(resolution::voters)?;
         let mut voting = Self {
@@ -82,7 +82,7 @@ impl VotingStatus {
                 let newest = release::hand_overs(state, &contract, &asset.name)
                     .into_iter()
                     .next();
-                self.hand_overs
+                self.handovers
                     .extend(newest.map(|newest| (asset.name.clone(), newest)));
                 (self.gone, self.is_payable) = release::gone(state);
                 let has_limits = RulesVersion::of(&setup) > RulesVersion::V1;

@@ -36,17 +36,17 @@ use state::wire::settlement::settlement_message::Kind;
 /// A command for the task.
 pub(super) enum Command {
     Close,
-    Look,
+    Check,
     /// Replaces the source of state updates.
     Signals(watch::Receiver<Arc<Family>>),
     Resolve,
 }
 
 /// Receives the response once the direct effects of a command are durable.
-type Answer = oneshot::Sender<Result<(), ArbError>>;
+type ReplySender = oneshot::Sender<Result<(), ArbError>>;
 
 /// A command and its response sender. Boxed, because even an empty queue allocates dozens of slots.
-pub(super) type QueuedCommand = Box<(Command, Answer)>;
+pub(super) type QueuedCommand = Box<(Command, ReplySender)>;
 
 pub(super) struct ChannelArbitrator {
     id: Id,
@@ -75,7 +75,7 @@ pub(super) struct ChannelArbitrator {
     deadlines: Deadlines,
     /// Locks for which a warning was already logged.
     warned: BTreeSet<Hash>,
-    answers: Vec<Answer>,
+    replies: Vec<ReplySender>,
 }
 
 /// Wake-up conditions in addition to events and commands.
@@ -96,7 +96,7 @@ struct Stakes {
 }
 
 impl Stakes {
-    fn of(family: &Family) -> Self {
+    fn from_family(family: &Family) -> Self {
         let newest = newest(family);
         Self {
             locks: newest.locks,
@@ -136,7 +136,7 @@ impl ChannelArbitrator {
             over: Ct::new(),
             deadlines: Deadlines::default(),
             warned: BTreeSet::new(),
-            answers: Vec::new(),
+            replies: Vec::new(),
         }
     }
 
@@ -165,8 +165,8 @@ impl ChannelArbitrator {
                 }
             };
             backoff.reset();
-            for answer in self.answers.drain(..) {
-                let _ = answer.send(Ok(())); // the caller may have stopped waiting
+            for response in self.replies.drain(..) {
+                let _ = response.send(Ok(())); // the caller may have stopped waiting
             }
             match rest {
                 Some(rest) => self.wait(alarm, rest).await,
@@ -197,18 +197,18 @@ impl ChannelArbitrator {
         }
     }
 
-    fn take(&mut self, (order, answer): (Command, Answer)) {
+    fn take(&mut self, (order, response): (Command, ReplySender)) {
         match order {
             Command::Close if self.state != ArbitratorState::Default => {
-                let _ = answer.send(Err(ArbError::AlreadyClosed));
+                let _ = response.send(Err(ArbError::AlreadyClosed));
                 return;
             }
             Command::Close => self.must_close = true,
-            Command::Look => {}
+            Command::Check => {}
             Command::Signals(signals) => self.signals = Some(signals),
             Command::Resolve => self.is_resolved = true,
         }
-        self.answers.push(answer);
+        self.replies.push(response);
     }
 
     /// Runs the state machine until it is stable. Returns `None` if the payment channel is resolved.
@@ -254,7 +254,7 @@ impl ChannelArbitrator {
             Some(swap) => swap.status().findings(&self.shared.parts.replica)?,
             None => self
                 .watcher
-                .look(self.family().map(|family| family.params.open_until))?,
+                .check(self.family().map(|family| family.params.open_until))?,
         })
     }
 
@@ -270,7 +270,7 @@ impl ChannelArbitrator {
             beat: Some(beat),
             stakes: self
                 .family()
-                .map(|family| Stakes::of(&family))
+                .map(|family| Stakes::from_family(&family))
                 .unwrap_or_default(),
             ..WaitFor::default()
         }
@@ -315,7 +315,7 @@ impl ChannelArbitrator {
             return Ok(WaitFor::default());
         };
         let mut rest = WaitFor {
-            stakes: Stakes::of(&family),
+            stakes: Stakes::from_family(&family),
             ..WaitFor::default()
         };
         if seen.stage != Stage::Open {
@@ -341,7 +341,7 @@ impl ChannelArbitrator {
             let last = register(&family, self.id.clone());
             self.submissions.send(Kind::Register(last));
         }
-        self.warn_of(decisions.urgent);
+        self.warn_about(decisions.urgent);
         let now = Instant::now();
         let overdue = self.deadlines.note(&decisions.owed, now);
         if self.state == ArbitratorState::Default {
@@ -355,12 +355,12 @@ impl ChannelArbitrator {
             self.must_close |= is_overdue || is_forgotten || family.is_over;
             rest.until = overdue;
         }
-        (rest.beat, rest.preimages) = (decisions.look_at, decisions.wanted);
+        (rest.beat, rest.preimages) = (decisions.check_at, decisions.wanted);
         Ok(rest)
     }
 
     /// Logs a warning once for each lock.
-    fn warn_of(&mut self, urgent: Vec<Hash>) {
+    fn warn_about(&mut self, urgent: Vec<Hash>) {
         for hash in &urgent {
             if !self.warned.contains(hash) {
                 tracing::warn!(
@@ -393,7 +393,7 @@ async fn other_stakes(signals: Option<&mut watch::Receiver<Arc<Family>>>, known:
     let Some(signals) = signals else {
         return std::future::pending().await;
     };
-    let is_other = |family: &Arc<Family>| Stakes::of(family) != *known;
+    let is_other = |family: &Arc<Family>| Stakes::from_family(family) != *known;
     let changed = signals.wait_for(is_other).await.map(drop);
     if changed.is_err() {
         std::future::pending::<()>().await;

@@ -89,8 +89,8 @@ fn results(state: &StateTx<'_>, seen: &Findings, params: &Params, part: Part) ->
     let (amounts, outcome) = if seen.is_paid() {
         (seen.paid.of(part).clone(), ContractOutcome::PaidOut)
     } else {
-        let standing = seen.dispute.as_ref().and_then(|dispute| shares(dispute, part));
-        (standing.unwrap_or_default(), ContractOutcome::Pending)
+        let registered = seen.dispute.as_ref().and_then(|dispute| shares(dispute, part));
+        (registered.unwrap_or_default(), ContractOutcome::Pending)
     };
     let balances = zip(&params.assets, amounts).map(|(asset, amount)| ContractResult {
         asset: asset.clone(),

@@ -21,8 +21,8 @@ struct Case {
 
 fn view(chain: &Chain, id: &Id) -> View {
     let mut view = chain.read(|state| View::read(state, id));
-    if view.standing == ChannelStatus::Unopened {
-        view.standing = ChannelStatus::Over; // every channel in these tests was once open
+    if view.status == ChannelStatus::Unopened {
+        view.status = ChannelStatus::Over; // every channel in these tests was once open
     }
     view
 }
@@ -30,12 +30,12 @@ fn view(chain: &Chain, id: &Id) -> View {
 impl Case {
     /// Builds the contracts of the registered state. `others` are the locks of other states.
     fn new(chain: &Chain, pair: &Pair, part: Part, others: &[Lock]) -> Self {
-        let ChannelStatus::Disputed(dispute) = view(chain, &pair.id()).standing else {
+        let ChannelStatus::Disputed(dispute) = view(chain, &pair.id()).status else {
             panic!("expected a dispute");
         };
-        let standing = dispute.ledger.unwrap();
+        let registered = dispute.ledger.unwrap();
         Self {
-            contracts: contracts(&pair.id(), part, &standing, others, None),
+            contracts: contracts(&pair.id(), part, &registered, others, None),
             ..Self::default()
         }
     }
@@ -151,13 +151,13 @@ fn lock_expiring_within_window_is_revealed_before_expiry() {
 
 #[test]
 fn contested_lock_is_paid_only_if_preimage_is_learnt() {
-    for is_learnt in [true, false] {
+    for is_known in [true, false] {
         let (mut chain, pair) = closed();
         let [mut alice, mut bob] =
             [Part::Leader, Part::Follower].map(|part| Case::new(&chain, &pair, part, &[]));
         assert_eq!(bob.run(&mut chain, 38), None);
         assert_eq!(bob.kinds(), [ContractKind::IncomingContest]);
-        let expected = if is_learnt {
+        let expected = if is_known {
             bob.preimages.push([7; 32]);
             (Some(38), [46, 54])
         } else {
@@ -167,7 +167,7 @@ fn contested_lock_is_paid_only_if_preimage_is_learnt() {
         assert_eq!((ended, balances(&chain)), expected);
         // Alice is responsible for collecting the refund.
         assert_eq!(alice.run(&mut chain, 40), Some(chain.beat()));
-        let all = if is_learnt { [46, 54] } else { [50, 50] };
+        let all = if is_known { [46, 54] } else { [50, 50] };
         assert_eq!(balances(&chain), all);
     }
 }

@@ -203,7 +203,7 @@ fn lost_reveal_is_retried_without_closing_channel() {
 fn channel_is_closed_if_partner_misses_grace_period() {
     let (mut chain, pair) = opened();
     let ledger = locked(&pair);
-    let look = |chain: &Chain, revealed: Option<u64>| {
+    let check = |chain: &Chain, revealed: Option<u64>| {
         let times = chain.read(|state| Times::read(state, W));
         let known = |wanted: &Hash| HashFacts {
             revealed: revealed.filter(|_| *wanted == hash(&[7; 32])),
@@ -211,13 +211,13 @@ fn channel_is_closed_if_partner_misses_grace_period() {
         };
         Decisions::new(&ledger, Part::Follower, &times, known).owed
     };
-    assert!(look(&chain, None).is_empty(), "nothing is over");
-    let owed = look(&chain, Some(0));
+    assert!(check(&chain, None).is_empty(), "nothing is over");
+    let owed = check(&chain, Some(0));
     // With one-second beats the window is shorter than ten minutes, so it limits the grace period.
     let time = Duration::from_secs(W);
     assert_eq!(owed, BTreeMap::from([(hash(&[7; 32]), time)]), "revealed");
     chain.wait_until(24);
-    let expired = look(&chain, None);
+    let expired = check(&chain, None);
     assert_eq!(
         expired,
         BTreeMap::from([(hash(&[8; 32]), time)]),

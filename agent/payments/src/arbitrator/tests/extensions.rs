@@ -7,7 +7,7 @@ use state::modules::settlement::testing::W;
 /// Runs step 0, checkpoints it, and fails. Step 1 hands over to step 2, which waits for the test.
 #[derive(Clone, Default)]
 struct Steps {
-    begun: Arc<Mutex<Vec<u8>>>,
+    started: Arc<Mutex<Vec<u8>>>,
     may_end: Ct,
 }
 
@@ -43,7 +43,7 @@ impl ContractResolver for Step {
     }
 
     async fn resolve(&mut self, _: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
-        self.1.begun.lock().push(self.0);
+        self.1.started.lock().push(self.0);
         match self.0 {
             0 => {
                 self.0 = 1;
@@ -115,7 +115,7 @@ async fn custom_resolver_resumes_and_does_not_block_payout() {
     let extensions = Extensions::default().with_resolvers(Panics);
     let extensions = extensions.with_resolvers(steps.clone());
     let mut agent = closed(&world, &extensions).await;
-    until(|| steps.begun.lock().len() == 3).await;
+    until(|| steps.started.lock().len() == 3).await;
     assert_eq!(open(&agent), ["balance", "custom"]);
 
     restart_with(&mut agent, &Extensions::default()).await;
@@ -131,23 +131,23 @@ async fn custom_resolver_resumes_and_does_not_block_payout() {
     steps.may_end.cancel();
     restart_with(&mut agent, &extensions).await;
     until(|| agent.is_resolved(&world.pair)).await;
-    assert_eq!(*steps.begun.lock(), [0, 1, 2, 2]);
+    assert_eq!(*steps.started.lock(), [0, 1, 2, 2]);
 }
 
 #[tokio::test]
 async fn log_stays_in_its_original_storage() {
-    for is_begun_elsewhere in [true, false] {
+    for is_started_elsewhere in [true, false] {
         let (world, other) = (World::new().await, crash::open(&Disk::default()));
         let elsewhere = Extensions::default().with_logs(OtherStore(other.clone()));
-        let first = Some(elsewhere.clone()).filter(|_| is_begun_elsewhere);
+        let first = Some(elsewhere.clone()).filter(|_| is_started_elsewhere);
         let mut agent = closed(&world, &first.unwrap_or_default()).await;
         // The log is the only remaining record of this payment channel.
         agent.books = Books::default();
         restart_with(&mut agent, &elsewhere).await;
         until(|| agent.beat() == 1).await;
         let has_log = |store: &Store| !log::on_record(store).unwrap().is_empty();
-        let places = (has_log(&other), has_log(&agent.parts.store));
-        assert_eq!(places, (is_begun_elsewhere, !is_begun_elsewhere));
+        let logs = (has_log(&other), has_log(&agent.parts.store));
+        assert_eq!(logs, (is_started_elsewhere, !is_started_elsewhere));
         assert_eq!(open(&agent), ["balance"]);
         world.wait_until(&mut agent, W + 2).await;
         until(|| agent.is_resolved(&world.pair)).await;

@@ -39,7 +39,7 @@ use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{LedgerState, Part, Register, SettlementMessage};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// State 3: Alice has locked 4 for Bob until beat 20 with preimage 7, and Bob has locked 3 for Alice until beat 24 with
 /// preimage 8.
@@ -195,12 +195,12 @@ impl Agent {
     }
 
     async fn start_with(address: SocketAddr, disk: Disk, books: &Books, extensions: Extensions) -> Self {
-        let (life, client, store) = (TaskGroup::default(), client(&[address]), crash::open(&disk));
+        let (tasks, client, store) = (TaskGroup::default(), client(&[address]), crash::open(&disk));
         let (state, rules) = (crash::open(&Disk::default()), Rules::default());
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
-        let submitter = Submitter::start(client, replica.clone(), store.clone(), life.clone()).unwrap();
+        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &tasks).unwrap();
+        let submitter = Submitter::start(client, replica.clone(), store.clone(), tasks.clone()).unwrap();
         let parts = Parts {
-            life,
+            life: tasks,
             key: bob(),
             replica,
             submitter,
@@ -230,7 +230,7 @@ impl Agent {
                 if holds(self) {
                     return;
                 }
-                sleep(PAUSE).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         assert!(
@@ -276,7 +276,7 @@ impl Agent {
                 let locks = log.fetch_commit_set().ok().flatten();
                 locks.is_some_and(|locks| locks.version == version)
             }
-            standing => standing.is_ok(),
+            status => status.is_ok(),
         }
     }
 

@@ -56,12 +56,12 @@ async fn play(cut: Option<u64>) -> u64 {
 #[tokio::test]
 async fn power_cut_at_any_write_preserves_final_balances() {
     let steps = play(None).await;
-    let stories = cuts(steps, CUTS_MAX).map(|cut| async move {
+    let runs = cuts(steps, CUTS_MAX).map(|cut| async move {
         let played = timeout(2 * TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "cut {cut}: the scenario timed out");
     });
-    let stories = stream::iter(stories).buffer_unordered(MAX_BATCH_SIZE);
-    stories.collect::<Vec<()>>().await;
+    let runs = stream::iter(runs).buffer_unordered(MAX_BATCH_SIZE);
+    runs.collect::<Vec<()>>().await;
 }
 
 /// Writes the log of an earlier run that entered all states up to `last`.
@@ -149,16 +149,16 @@ async fn log_records_round_trip() {
         log: Arc::new(agent.log(&world.pair)),
         payments: Arc::new(agent.books.clone()),
     };
-    let standing = locked(&world.pair);
-    let contracts = contract::contracts(&world.pair.id(), Part::Follower, &standing, &[], None);
+    let registered = locked(&world.pair);
+    let contracts = contract::contracts(&world.pair.id(), Part::Follower, &registered, &[], None);
     let encoded: Vec<_> = contracts.iter().map(prost::Message::encode_to_vec).collect();
     let resolvers: Vec<_> = encoded
         .iter()
         .map(|bytes| decode_resolver(bytes, kit.clone()).unwrap())
         .collect();
     let locks = CommitSet {
-        version: standing.version,
-        locks: standing.locks,
+        version: registered.version,
+        locks: registered.locks,
     };
     let [first, second] = [[1; 32], [2; 32]].map(|id| StoreLog::new(store.clone(), Id::copy_from_slice(&id)));
     first.log_close(&locks, &resolvers).await.unwrap();

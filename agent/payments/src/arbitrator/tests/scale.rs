@@ -23,18 +23,18 @@ fn left(pair: &Pair, number: usize) -> (Id, PaymentChannel) {
         first: each(LOCKS as u64, 0),
         ..pair.params.clone()
     };
-    let preimage = |place: usize| {
+    let preimage = |index: usize| {
         let mut preimage = [0; 32];
-        preimage[..8].copy_from_slice(&(number * LOCKS + place).to_be_bytes());
+        preimage[..8].copy_from_slice(&(number * LOCKS + index).to_be_bytes());
         preimage
     };
     let locks: Vec<Lock> = (0..LOCKS)
-        .map(|place| {
-            let is_early = number == 0 && place == 0;
+        .map(|index| {
+            let is_early = number == 0 && index == 0;
             lock(
                 Part::Leader,
                 1,
-                preimage(place),
+                preimage(index),
                 if is_early { EARLY } else { LATE },
             )
         })
@@ -100,15 +100,15 @@ async fn write(parts: &Parts, state: &Store, channels: &[(Id, PaymentChannel)]) 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_contracts_are_checked_only_at_startup() {
     let world = World::new().await;
-    let (life, client) = (TaskGroup::default(), client(&[world.address]));
+    let (tasks, client) = (TaskGroup::default(), client(&[world.address]));
     let (state, store) = (crash::open(&Disk::default()), crash::open(&Disk::default()));
     let rules = Rules::default();
-    let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state.clone(), &life).unwrap();
-    let submitter = Submitter::start(client, replica.clone(), store.clone(), life.clone()).unwrap();
+    let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state.clone(), &tasks).unwrap();
+    let submitter = Submitter::start(client, replica.clone(), store.clone(), tasks.clone()).unwrap();
     let height = world.orderer.blocks().len() as u64;
     until(|| replica.position().borrow().height == height).await;
     let parts = Parts {
-        life,
+        life: tasks,
         key: bob(),
         replica: replica.clone(),
         submitter,

@@ -98,12 +98,12 @@ impl Series {
     ) -> Result<(), Verdict> {
         // Reject this even if the same state removes the old lock: a hash may be used only once across all enforceable
         // states.
-        let stands = self
+        let is_present = self
             .complete
             .locks
             .iter()
-            .any(|standing| standing.hash == lock.hash);
-        if stands || about.is_known || about.revealed.is_some() {
+            .any(|existing| existing.hash == lock.hash);
+        if is_present || about.is_known || about.revealed.is_some() {
             return Err(Verdict::Used);
         }
         let is_near = lock.expiry <= outside.now.saturating_add(outside.lock_max);

@@ -9,26 +9,26 @@ use state::wire::settlement::{LedgerState, Part, Signed};
 
 impl Series {
     /// Sends the requests that the leader does not have yet, up to the number that the leader accepts at a time.
-    pub(super) fn ask(&mut self) -> Step {
+    pub(super) fn send_requests(&mut self) -> Step {
         let last = self.complete.follower_done + MAX_BATCH_SIZE as u64;
         let open = &self.record.open;
-        let from = open.partition_point(|request| request.number <= self.asked_until);
+        let from = open.partition_point(|request| request.number <= self.last_sent_request);
         let new = open[from..].iter().take_while(|request| request.number <= last);
         let requests: Vec<_> = new.cloned().collect();
         let Some(newest) = requests.last() else {
             return Step::default();
         };
-        self.asked_until = newest.number;
+        self.last_sent_request = newest.number;
         Step {
             is_changed: true,
-            ..say(Some(Kind::Ask(Ask { requests })))
+            ..send_step(Some(Kind::Ask(Ask { requests })))
         }
     }
 
     pub(super) fn proposed(&mut self, propose: Propose, outside: &PairContext) -> Step {
         let complete = self.record.complete.as_ref();
         if complete.is_some_and(|complete| complete.body == propose.state) {
-            return say(self.signature());
+            return send_step(self.signature());
         }
         if self.complete.r#final {
             return Step::default(); // a final state pays out immediately, so later states are worthless
@@ -48,7 +48,7 @@ impl Series {
             self.expected(&propose.changes, outside)
         };
         if version == self.record.refused {
-            return say(Some(refuse(version, expected.err().unwrap_or_default())));
+            return send_step(Some(refuse(version, expected.err().unwrap_or_default())));
         }
         let expected = expected.and_then(|expected| {
             let is_it = self.body(&expected) == propose.state;
@@ -63,7 +63,7 @@ impl Series {
                 self.record.refused = version;
                 return Step {
                     is_changed: true,
-                    ..say(Some(refuse(version, refused)))
+                    ..send_step(Some(refuse(version, refused)))
                 };
             }
         };
@@ -78,9 +78,9 @@ impl Series {
         };
         let decided = self.complete_with(state, signed, propose.changes);
         if propose.is_void {
-            self.asked_until = 0; // resend the requests of the refused state
+            self.last_sent_request = 0; // resend the requests of the refused state
         }
-        let ask = self.ask().send;
+        let ask = self.send_requests().send;
         Step {
             is_changed: true,
             is_newer: true,
@@ -106,7 +106,7 @@ impl Series {
         let is_possible = |request: &Request| {
             let change = request.change.as_ref();
             change.is_some_and(|change| self.is_possible(change))
-                && (request.part() == Part::Leader || self.has_asked(request))
+                && (request.part() == Part::Leader || self.has_requested(request))
         };
         if changes.is_empty() || !changes.iter().all(is_possible) {
             return Err(Vec::new());
@@ -130,7 +130,7 @@ impl Series {
     }
 
     /// Returns whether this member really made a request that the proposal attributes to it.
-    fn has_asked(&self, request: &Request) -> bool {
+    fn has_requested(&self, request: &Request) -> bool {
         let open = &self.record.open;
         let first = open.first().map_or(0, |first| first.number);
         let index = request
@@ -153,7 +153,7 @@ impl Series {
     }
 }
 
-fn say(kind: Option<Kind>) -> Step {
+fn send_step(kind: Option<Kind>) -> Step {
     Step {
         send: kind.into_iter().collect(),
         ..Step::default()

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{MAX_BATCH_SIZE, PairContext, Series, Step};
-use crate::pair::changes::{apply, count, hash_of, is_alone};
+use crate::pair::changes::{apply, count, hash_of, is_exclusive};
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{Ask, Half, Propose, Refuse, Request, SettleSub, Sign, Verdict};
@@ -21,7 +21,7 @@ struct Proposal {
 impl Series {
     /// Proposes the next state, unless a proposed state is awaiting a signature or the latest state is final.
     pub(super) fn propose(&mut self, outside: &PairContext) -> Step {
-        let is_idle = self.record.open.is_empty() && self.asked.is_empty();
+        let is_idle = self.record.open.is_empty() && self.follower_requests.is_empty();
         if self.record.half.is_some() || self.is_over() || is_idle || outside.is_settling {
             return Step::default();
         }
@@ -40,7 +40,7 @@ impl Series {
 
     /// Applies the pending requests in order. A request to close is last.
     fn next(&self, outside: &PairContext) -> Proposal {
-        let count = self.record.open.len() + self.asked.len();
+        let count = self.record.open.len() + self.follower_requests.len();
         let mut next = Proposal {
             state: LedgerState {
                 version: self.complete.version + 1,
@@ -48,13 +48,18 @@ impl Series {
             },
             changes: Vec::with_capacity(count.min(MAX_BATCH_SIZE)),
         };
-        let mut firsts = self.record.open.first().into_iter().chain(self.asked.front());
+        let mut firsts = self
+            .record
+            .open
+            .first()
+            .into_iter()
+            .chain(self.follower_requests.front());
         if let Some(settling) = firsts.find_map(|request| to_settle(request, outside)) {
             self.add(settling, &mut next, outside);
             return next;
         }
         let own = self.gather(self.record.open.iter(), &mut next, outside);
-        let theirs = self.gather(self.asked.iter(), &mut next, outside);
+        let theirs = self.gather(self.follower_requests.iter(), &mut next, outside);
         if next.changes.is_empty()
             && let Some(end) = own.or(theirs)
         {
@@ -130,15 +135,15 @@ impl Series {
         }))
     }
 
-    pub(super) fn asked(&mut self, ask: Ask, outside: &PairContext) -> Step {
+    pub(super) fn on_request(&mut self, ask: Ask, outside: &PairContext) -> Step {
         let in_half = self.half.as_ref().map_or(0, |half| half.follower_done);
-        let waiting = self.asked.back().map_or(0, |request| request.number);
+        let waiting = self.follower_requests.back().map_or(0, |request| request.number);
         let mut last = in_half.max(waiting).max(self.complete.follower_done);
         for request in ask.requests {
             let is_next = request.number == last + 1 && request.part() == Part::Follower;
-            if is_next && self.asked.len() < MAX_BATCH_SIZE && self.can_wait(&request) {
+            if is_next && self.follower_requests.len() < MAX_BATCH_SIZE && self.can_wait(&request) {
                 last = request.number;
-                self.asked.push_back(Request {
+                self.follower_requests.push_back(Request {
                     verdict: Verdict::Good.into(),
                     ..request
                 });
@@ -153,7 +158,9 @@ impl Series {
             return false;
         };
         let is_over = matches!(
-            self.asked.back().and_then(|last| last.change.as_ref()),
+            self.follower_requests
+                .back()
+                .and_then(|last| last.change.as_ref()),
             Some(Change::Finish(_))
         );
         if is_over || !self.is_possible(change) {
@@ -163,7 +170,7 @@ impl Series {
             self.wants_locks = true;
             // Locks above the limit would be refused anyway, and make the proposal too large.
             let about_locks = self
-                .asked
+                .follower_requests
                 .iter()
                 .filter_map(|request| hash_of(request.change.as_ref()?));
             return about_locks.count() < 2 * LOCKS_MAX;
@@ -177,9 +184,9 @@ impl Series {
         let of_follower = changes
             .into_iter()
             .filter(|request| request.part() == Part::Follower);
-        let all = of_follower.chain(std::mem::take(&mut self.asked));
+        let all = of_follower.chain(std::mem::take(&mut self.follower_requests));
         let by_number: BTreeMap<_, _> = all.map(|request| (request.number, request)).collect();
-        self.asked = by_number.into_values().collect();
+        self.follower_requests = by_number.into_values().collect();
     }
 
     pub(super) fn signed(&mut self, sign: &Sign, outside: &PairContext) -> Step {
@@ -235,7 +242,7 @@ impl Series {
             return Step::default();
         }
         let mut changes = self.record.half.iter().flat_map(|half| &half.changes);
-        if changes.any(is_alone) {
+        if changes.any(is_exclusive) {
             return Step {
                 must_close: true,
                 ..Step::default()
@@ -257,7 +264,12 @@ impl Series {
     /// Marks requests that the follower has refused.
     fn skip_refused(&mut self, refused: &[Request]) {
         let in_half = self.record.half.iter_mut().flat_map(|half| &mut half.changes);
-        let all = self.record.open.iter_mut().chain(&mut self.asked).chain(in_half);
+        let all = self
+            .record
+            .open
+            .iter_mut()
+            .chain(&mut self.follower_requests)
+            .chain(in_half);
         for request in all {
             let is_it = |other: &&Request| other.part == request.part && other.number == request.number;
             match refused.iter().find(is_it).map(Request::verdict) {

@@ -42,9 +42,9 @@ pub(super) struct Series {
     /// Leader: the state that the follower has not signed yet. It may be enforced even after a refusal.
     pub(super) half: Option<LedgerState>,
     /// Leader: pending requests of the follower.
-    asked: VecDeque<Request>,
+    follower_requests: VecDeque<Request>,
     /// Follower: number of the last request sent on this connection.
-    asked_until: u64,
+    last_sent_request: u64,
     /// Set if lock requests are pending.
     wants_locks: bool,
 }
@@ -69,8 +69,8 @@ impl Series {
             channel: ChannelTag(params.channel.as_ref().try_into().unwrap_or_default()),
             record,
             key,
-            asked: VecDeque::new(),
-            asked_until: 0,
+            follower_requests: VecDeque::new(),
+            last_sent_request: 0,
             wants_locks: false,
         };
         let wants_locks = series.wanted_hashes().next().is_some();
@@ -145,7 +145,7 @@ impl Series {
         }
         match self.part() {
             Part::Leader => self.propose(outside),
-            Part::Follower => self.ask(),
+            Part::Follower => self.send_requests(),
         }
     }
 
@@ -153,7 +153,7 @@ impl Series {
     /// resent.
     pub(super) fn received(&mut self, kind: Kind, outside: &PairContext) -> Step {
         match (self.part(), kind) {
-            (Part::Leader, Kind::Ask(ask)) => self.asked(ask, outside),
+            (Part::Leader, Kind::Ask(ask)) => self.on_request(ask, outside),
             (Part::Leader, Kind::Sign(sign)) => self.signed(&sign, outside),
             (Part::Leader, Kind::Refuse(refuse)) => self.refused(&refuse),
             (Part::Follower, Kind::Propose(propose)) => self.proposed(propose, outside),
@@ -166,8 +166,8 @@ impl Series {
         let (again, asked) = match self.part() {
             Part::Leader => (self.proposal(), Step::default()),
             Part::Follower => {
-                self.asked_until = 0;
-                (self.signature(), self.ask())
+                self.last_sent_request = 0;
+                (self.signature(), self.send_requests())
             }
         };
         Step {
@@ -183,7 +183,7 @@ impl Series {
 
     /// Whether there is a request to settle this sub-channel.
     pub(super) fn wants_to_settle(&self, nonce: &Bytes) -> bool {
-        let mut wanted = self.record.open.iter().chain(&self.asked);
+        let mut wanted = self.record.open.iter().chain(&self.follower_requests);
         wanted.any(|request| {
             let change = request.change.as_ref().filter(|_| !request.is_refused());
             matches!(change, Some(Change::SettleSub(settle)) if settle.nonce == *nonce)
@@ -193,7 +193,7 @@ impl Series {
     /// Hashes of the locks in pending requests.
     fn wanted_hashes(&self) -> impl Iterator<Item = Hash> {
         let half = self.record.half.iter().flat_map(|half| &half.changes);
-        let wanted = self.record.open.iter().chain(&self.asked).chain(half);
+        let wanted = self.record.open.iter().chain(&self.follower_requests).chain(half);
         wanted.filter_map(|request| hash_of(request.change.as_ref()?))
     }
 
@@ -259,11 +259,11 @@ impl Series {
             .partition_point(|request| request.number <= own_done);
         self.record.open.drain(..decided);
         while self
-            .asked
+            .follower_requests
             .front()
             .is_some_and(|request| request.number <= state.follower_done)
         {
-            self.asked.pop_front();
+            self.follower_requests.pop_front();
         }
         self.note_routes(&state, &changes);
         if self.record.sub.is_some() {
@@ -327,8 +327,8 @@ impl Series {
                 });
             }
         }
-        let stands = |onward: &Onward| state.locks.iter().any(|lock| lock.hash == onward.hash);
-        self.record.onward.retain(stands);
+        let is_present = |onward: &Onward| state.locks.iter().any(|lock| lock.hash == onward.hash);
+        self.record.onward.retain(is_present);
     }
 }
 

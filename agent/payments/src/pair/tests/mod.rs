@@ -122,8 +122,8 @@ impl Line {
                 self.wire.extend(std::iter::repeat_n(message, copies));
             }
             for request in step.decided {
-                let place = (sub.clone(), request.part, request.number);
-                let old = self.reported[who].insert(place, request);
+                let key = (sub.clone(), request.part, request.number);
+                let old = self.reported[who].insert(key, request);
                 assert_eq!(old, None, "result reported twice");
             }
         }
@@ -144,7 +144,7 @@ impl Line {
         let (who, sub, kind) = self.wire.remove(at);
         if let Kind::Propose(propose) = &kind
             && !propose.is_void
-            && !propose.changes.iter().any(changes::is_alone)
+            && !propose.changes.iter().any(changes::is_exclusive)
             && std::mem::take(&mut self.refuses)
         {
             let follower = &mut self.members[1];
@@ -162,7 +162,10 @@ impl Line {
 
     /// Checks that neither member is mistaken for one running on an old copy of its records.
     fn compare(&mut self) {
-        let newest = self.members.each_ref().map(|member| Family::of(member).newest());
+        let newest = self
+            .members
+            .each_ref()
+            .map(|member| Family::from_pair(member).newest());
         for (member, newest) in self.members.iter_mut().zip(newest.into_iter().rev()) {
             let is_restored = member.record().is_restored;
             member.compare(newest);

@@ -40,7 +40,7 @@ fn restored_member_recovers_states_and_stops_signing() {
         assert!(line.members[who].is_unchecked());
         let asked = line.members[who].resume();
         assert!(matches!(&asked.ledger.send[..], [Kind::Recall(_)]));
-        let newest = Family::of(&line.members[1 - who]).newest();
+        let newest = Family::from_pair(&line.members[1 - who]).newest();
         let steps = line.members[who].compare(newest);
         line.take(who, steps, 1);
         let (restored, other) = (&line.members[who], &line.members[1 - who]);
@@ -98,7 +98,7 @@ fn unknown_state_with_own_signature_marks_record_restored() {
             ..line.members[who].record().clone()
         };
         let mut member = Pair::new(record, Vec::new(), keys()[who].clone());
-        let newest = Family::of(&line.members[1 - who]).newest();
+        let newest = Family::from_pair(&line.members[1 - who]).newest();
         let steps = member.compare(newest);
         assert!(steps.ledger.must_close && steps.ledger.is_changed);
         assert!(member.is_over() && !member.is_unchecked());
@@ -116,7 +116,10 @@ fn member_with_intact_records_ignores_received_states() {
     line.settle();
     line.want(0, pay(2), 1);
     line.deliver(0, 1);
-    let newest = line.members.each_ref().map(|member| Family::of(member).newest());
+    let newest = line
+        .members
+        .each_ref()
+        .map(|member| Family::from_pair(member).newest());
     assert_ne!(newest[0], newest[1], "the signature should be in flight");
     for (member, newest) in line.members.iter_mut().zip(newest.into_iter().rev()) {
         let steps = member.compare(newest);

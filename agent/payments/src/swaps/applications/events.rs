@@ -101,12 +101,12 @@ fn derive(agreement: &Agreement, watched: &Watched, views: &Views) -> Vec<MultiL
     }
     if View::are_closed(views) {
         let mut paid = Balances::default();
-        for (place, state) in states.iter().enumerate() {
-            let balances = state.balances.as_ref().filter(|_| was_funded[place]);
+        for (ledger_index, state) in states.iter().enumerate() {
+            let balances = state.balances.as_ref().filter(|_| was_funded[ledger_index]);
             paid.leader
-                .push(balances.map_or(0, |balances| balances.leader[place]));
+                .push(balances.map_or(0, |balances| balances.leader[ledger_index]));
             paid.follower
-                .push(balances.map_or(0, |balances| balances.follower[place]));
+                .push(balances.map_or(0, |balances| balances.follower[ledger_index]));
         }
         let published = agreement.state_or_first(watched.newest.as_ref()).version;
         events.push(MultiLedgerEvent {

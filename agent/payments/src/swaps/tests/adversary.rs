@@ -24,7 +24,7 @@ pub(super) struct Adversary {
     /// The adversary's own permit if it leads, otherwise the member's permit once that is known.
     pub(super) permit: Bytes,
     /// The probability of responding to a signature.
-    answers: f64,
+    response_rate: f64,
     /// The first step at which it attacks each ledger. It may ignore one ledger until the other has paid out.
     attacks_at: [u64; 2],
 }
@@ -35,7 +35,7 @@ impl Adversary {
         let permit = (part == Part::Leader).then(|| agreement.sign(&key, PERMIT, agreement.id()));
         Self {
             permit: permit.unwrap_or_default(),
-            answers: [0.0, 0.0, 0.3, 0.9][random.random_range(0..4)],
+            response_rate: [0.0, 0.0, 0.3, 0.9][random.random_range(0..4)],
             attacks_at: [(); 2].map(|()| random.random_range(0..16) + [0, 0, 45][random.random_range(0..3)]),
             states: Vec::new(),
             agreement,
@@ -54,7 +54,7 @@ impl Adversary {
     }
 
     /// Builds the adversary's update. The adversary knows everything about the member except its key.
-    pub(super) fn say(&self, member: &Channel, random: &mut StdRng) -> Update {
+    pub(super) fn build_update(&self, member: &Channel, random: &mut StdRng) -> Update {
         let state = member.state();
         let wanted = member.record.offer.and_then(|offer| member.after(&offer));
         let next = match random.random_range(0..20) {
@@ -80,7 +80,7 @@ impl Adversary {
             newest: self
                 .states
                 .last()
-                .filter(|_| random.random_bool(self.answers))
+                .filter(|_| random.random_bool(self.response_rate))
                 .cloned(),
             pending: next.map(|next| self.agreement.sign_state(&self.key, &next)),
             offer: member.record.offer,
@@ -98,9 +98,15 @@ impl Adversary {
     }
 
     /// Returns the message that the adversary submits to a ledger in this step. It is ordered immediately.
-    pub(super) fn act(&self, step: u64, place: usize, view: &View, random: &mut StdRng) -> Option<Kind> {
+    pub(super) fn act(
+        &self,
+        step: u64,
+        ledger_index: usize,
+        view: &View,
+        random: &mut StdRng,
+    ) -> Option<Kind> {
         let chance = match view.dispute() {
-            _ if step < self.attacks_at[place] || view.is_closed() => 0.0,
+            _ if step < self.attacks_at[ledger_index] || view.is_closed() => 0.0,
             Some(dispute) if [dispute.end, dispute.late_end, dispute.last].contains(&view.beat) => 0.5,
             Some(_) => 0.02,
             None => 0.2,

@@ -113,7 +113,7 @@ impl Episode {
     }
 
     pub(super) fn play(mut self) -> Result<(), String> {
-        let guard_looks = self.random.random_range(0..2);
+        let guard_checks = self.random.random_range(0..2);
         // The member signs based on its view from the previous step.
         let mut seen = self.views();
         for step in 0..STEPS_MAX {
@@ -128,8 +128,8 @@ impl Episode {
             if step < self.off_at || (step >= CLOSES_AT && !is_disputed) {
                 self.member_acts(step, &seen, &views);
             }
-            if step % 2 == guard_looks {
-                let duties = duties::of_watcher(&self.member.agreement, &self.guard, &self.blurred(&views));
+            if step % 2 == guard_checks {
+                let duties = duties::for_watcher(&self.member.agreement, &self.guard, &self.blurred(&views));
                 self.send(step, duties);
             }
             self.adversary_acts(step);
@@ -181,20 +181,20 @@ impl Episode {
         if self.has(Fault::SignsBeforeTheGuardHasIt) {
             self.guard = self.member.watched();
         }
-        let partner_update = self.adversary.say(&self.member, &mut self.random);
+        let partner_update = self.adversary.build_update(&self.member, &mut self.random);
         self.member.advance(&key, Some(&partner_update), &seen, true);
         if !self.has(Fault::SignsBeforeTheGuardHasIt) {
             self.guard = self.member.watched();
         }
         self.adversary.receive(&self.member.update());
         let (member, views) = (&self.member, self.blurred(views));
-        let mut duties = duties::of_member(member, &views);
+        let mut duties = duties::for_member(member, &views);
         // The messages of the member's two arbitrators.
-        for place in 0..2 {
-            let close = duties::close_request(member, &key, &views, place);
-            let close = close.filter(|_| duties::must_close(member, &views, place));
-            let waiver = duties::waiver(member, &key, &views, place);
-            duties.extend(close.into_iter().chain(waiver).map(|kind| (place, kind)));
+        for ledger_index in 0..2 {
+            let close = duties::close_request(member, &key, &views, ledger_index);
+            let close = close.filter(|_| duties::must_close(member, &views, ledger_index));
+            let waiver = duties::waiver(member, &key, &views, ledger_index);
+            duties.extend(close.into_iter().chain(waiver).map(|kind| (ledger_index, kind)));
         }
         if self.has(Fault::WaivesAtOnce) && self.member.record.is_closing {
             let id = self.member.agreement.id().clone();
@@ -231,7 +231,7 @@ impl Episode {
     }
 
     fn send(&mut self, step: u64, duties: Duties) {
-        for (place, mut kind) in duties {
+        for (ledger_index, mut kind) in duties {
             if let Kind::Register(register) = &mut kind {
                 if self.has(Fault::NoPermit) {
                     register.permit = Bytes::new();
@@ -240,7 +240,7 @@ impl Episode {
                     self.adversary.permit = register.permit.clone();
                 }
             }
-            let ledger = &mut self.ledgers[place];
+            let ledger = &mut self.ledgers[ledger_index];
             let is_refused = ledger.refuses_to_open && matches!(kind, Kind::Open(_));
             if !is_refused && ledger.in_flight.iter().all(|(_, other)| *other != kind) {
                 ledger
@@ -256,10 +256,10 @@ impl Episode {
             ledger.order(step);
         }
         let views = self.views();
-        for (place, view) in views.iter().flatten().enumerate() {
-            let ledger = &mut self.ledgers[place];
+        for (ledger_index, view) in views.iter().flatten().enumerate() {
+            let ledger = &mut self.ledgers[ledger_index];
             if !ledger.stalled.contains(&step)
-                && let Some(kind) = self.adversary.act(step, place, view, &mut self.random)
+                && let Some(kind) = self.adversary.act(step, ledger_index, view, &mut self.random)
             {
                 say(&mut ledger.chain, kind);
             }
@@ -292,7 +292,7 @@ impl Episode {
         let is_kept = match self.world {
             World::Timely => ended[0] == ended[1] && own.iter().any(|own| own[..] == has),
             World::Stalled if part == Part::Leader => {
-                (0..2).all(|place| own.iter().any(|own| own[place] <= has[place]))
+                (0..2).all(|ledger_index| own.iter().any(|own| own[ledger_index] <= has[ledger_index]))
             }
             _ => own.iter().any(|own| own[0] <= has[0] && own[1] <= has[1]),
         };

@@ -81,7 +81,7 @@ async fn close_succeeds_while_other_channels_guard_is_offline() {
     let id = to_carol.id();
     let stopped = timeout(TIMEOUT, bob.payments.stop_signing(&id)).await;
     stopped.expect("signing should stop").unwrap();
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Bob must refund the payment, and loses nothing by waiting until Alice is back online.
@@ -100,11 +100,11 @@ async fn channel_stays_open_for_refund_to_offline_partner() {
     let mut wanted = wanted(&bob);
     let hash = crate::preimages::hash(&[7; 32]);
     tokio::time::pause();
-    bob.payments.look_at(&hash).unwrap();
+    bob.payments.advance_route(&hash).unwrap();
     tokio::time::advance(Duration::from_hours(1)).await;
-    bob.payments.look_at(&hash).unwrap();
+    bob.payments.advance_route(&hash).unwrap();
     assert!(is_quiet(&mut wanted).await);
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Bob leads and Alice refuses to sign the final state, so he can only close unilaterally.
@@ -118,7 +118,7 @@ async fn repeated_refusals_trigger_one_close_request() {
     let (id, payments, mut wanted) = (pair.id(), bob.payments.clone(), wanted(&bob));
     let states = payments.family(&id).unwrap();
     let ending = id.clone();
-    bob.life
+    bob.tasks
         .spawn(async move { drop(payments.finish(&ending).await) });
     until(|| states.borrow().half.is_some()).await;
     let refuse = Refuse {
@@ -138,7 +138,7 @@ async fn repeated_refusals_trigger_one_close_request() {
     tokio::time::pause();
     bob.receive(&alice(), message).await;
     assert!(is_quiet(&mut wanted).await);
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Bob's payment channels, one of which hangs in `stop_signing`.
@@ -181,7 +181,7 @@ async fn stuck_close_does_not_block_other_channels() {
     let bob = Bob::start(address, chain.sealed(), &known).await;
     let (payments, parts) = (&bob.payments, &bob.payments.0);
     let arbitrator = ChainArbitrator::new(arbitrator::Parts {
-        life: bob.life.clone(),
+        life: bob.tasks.clone(),
         key: parts.key.clone(),
         replica: parts.replica.clone(),
         submitter: parts.submitter.clone(),
@@ -190,15 +190,15 @@ async fn stuck_close_does_not_block_other_channels() {
         payments: Arc::new(Stuck(payments.clone(), stuck.id())),
     });
     arbitrator.start(Ct::new()).await.unwrap();
-    bob.life.spawn(payments.clone().serve_closes(arbitrator));
+    bob.tasks.spawn(payments.clone().serve_closes(arbitrator));
     let (first, second) = (stuck.id(), other.id());
     tokio::select! {
         biased;
-        _ = payments.ask_to_close(&first) => panic!("the stuck close should never complete"),
-        closed = payments.ask_to_close(&second) => closed.unwrap(),
+        _ = payments.request_close(&first) => panic!("the stuck close should never complete"),
+        closed = payments.request_close(&second) => closed.unwrap(),
         () = sleep(TIMEOUT) => panic!("the second close is blocked by the first"),
     }
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 #[tokio::test]
@@ -242,5 +242,5 @@ async fn shared_guard_record_is_deleted_only_after_the_payout() {
     until(|| bob.payments.0.replica.position().borrow().height >= chain.height).await;
     client.stop_watching(Ct::new(), pair.id()).await.unwrap();
     assert_eq!(shared.count(), 0);
-    bob.life.end().await;
+    bob.tasks.end().await;
 }

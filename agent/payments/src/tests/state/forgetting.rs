@@ -19,8 +19,11 @@ async fn preimage_is_retained_while_lock_exists() {
     let (orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, record)]).await;
     bob.payments.ready().await;
-    assert!(bob.goes_on(&pair.id()).await, "the task should still be running");
-    bob.payments.keep_preimage(SECRET).await.unwrap();
+    assert!(
+        bob.is_running(&pair.id()).await,
+        "the task should still be running"
+    );
+    bob.payments.store_preimage(SECRET).await.unwrap();
     let hash = hash(&SECRET);
     bob.payments.forget_until(u64::MAX).await.unwrap();
     assert_eq!(bob.payments.preimages().get(&hash), Some(SECRET));
@@ -35,17 +38,17 @@ async fn preimage_is_retained_while_lock_exists() {
     until(|| !bob.payments.has_incoming(&hash)).await;
     bob.payments.forget_until(u64::MAX).await.unwrap();
     assert_eq!(bob.payments.preimages().get(&hash), None);
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Returns Bob's response at beat 1 to a payment for an invoice that expires at beat `until_beat`.
-async fn answer(until_beat: u64) -> Change {
+async fn response(until_beat: u64) -> Change {
     let (mut chain, pair) = opened();
     chain.wait_until(1);
     let (_orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
     let (id, store) = (pair.id(), &bob.payments.0.store);
-    bob.keep_invoice(until_beat).await;
+    bob.store_invoice(until_beat).await;
     let lock = AddLock {
         amount: 5,
         hash: Bytes::copy_from_slice(&hash(&SECRET)),
@@ -61,14 +64,14 @@ async fn answer(until_beat: u64) -> Change {
     };
     until(|| wanted().is_some()).await;
     let wanted = wanted();
-    bob.life.end().await;
+    bob.tasks.end().await;
     wanted.unwrap()
 }
 
 #[tokio::test]
 async fn invoice_is_payable_until_it_expires() {
-    assert!(matches!(answer(2).await, Change::SettleLock(_)));
-    let Change::CancelLock(cancel) = answer(1).await else {
+    assert!(matches!(response(2).await, Change::SettleLock(_)));
+    let Change::CancelLock(cancel) = response(1).await else {
         panic!("the payment should be refunded");
     };
     assert!(cancel.reason.contains("or has expired"), "{}", cancel.reason);
@@ -97,7 +100,7 @@ async fn unpaid_invoice_is_eventually_deleted() {
     assert!(receivable().is_some());
     orderer.append(vec![tick("orderers", 38)]);
     until(|| receivable().is_none()).await;
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 #[tokio::test]
@@ -116,7 +119,7 @@ async fn new_and_old_receipts_expire_after_two_years() {
         let kept = [SECRET, old].map(|receipt| payments.preimages().get(&hash(&receipt)).is_some());
         assert_eq!(kept, [is_kept; 2], "day {day}");
     }
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 #[tokio::test]
@@ -138,5 +141,5 @@ async fn receipt_stored_during_rebuild_is_kept_two_years() {
             "day {day}"
         );
     }
-    bob.life.end().await;
+    bob.tasks.end().await;
 }

@@ -15,7 +15,7 @@ async fn lagging(orderer: &FakeOrderer, height: usize) -> SocketAddr {
         height_max: Some(height),
         ..Faults::default()
     };
-    orderer.start_beside(faults).await.1
+    orderer.start_replica(faults).await.1
 }
 
 /// Appends the last block of the test's chain to the orderer's chain.
@@ -24,7 +24,7 @@ fn order_last(orderer: &FakeOrderer, chain: &Chain) {
 }
 
 async fn assert_nothing_received(bob: &Bob, id: &Id) {
-    assert!(bob.goes_on(id).await);
+    assert!(bob.is_running(id).await);
     assert_eq!(bob.payments.received_from(0, 9).unwrap(), []);
 }
 
@@ -55,7 +55,7 @@ async fn payment_after_an_outage_waits_for_the_probe() {
         .expect("the payment should not be lost");
     assert_eq!(payment.unwrap().amount, 5);
     assert!(position.borrow().height > height, "the probe's block came first");
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn payment_in_a_channel_closed_during_an_outage_is_rejected() {
     until(|| family.borrow().is_over).await;
     assert_eq!(family.borrow().ledger, None);
     assert_nothing_received(&bob, &pair.id()).await;
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// This happens after a state rebuild.
@@ -96,8 +96,8 @@ async fn record_is_kept_while_the_orderer_lags_behind_the_opening() {
     until(|| position.borrow().height == before_opening as u64).await;
     assert_eq!(bob.payments.gate_closed(), Some(Closed::Unconfirmed));
     bob.payments.send_command(&pair.id(), Command::Gone).await;
-    assert!(bob.goes_on(&pair.id()).await);
-    bob.life.end().await;
+    assert!(bob.is_running(&pair.id()).await);
+    bob.tasks.end().await;
 }
 
 #[tokio::test]
@@ -112,8 +112,8 @@ async fn record_with_a_signed_state_is_never_a_failed_offer() {
     let bob = Bob::start(address, chain.sealed(), &[(&pair, record)]).await;
     bob.payments.ready().await;
     bob.payments.send_command(&pair.id(), Command::Gone).await;
-    assert!(bob.goes_on(&pair.id()).await);
-    bob.life.end().await;
+    assert!(bob.is_running(&pair.id()).await);
+    bob.tasks.end().await;
 }
 
 #[tokio::test]
@@ -129,7 +129,7 @@ async fn old_copy_signs_nothing_and_adopts_the_guards_state() {
     until(|| family.borrow().is_over).await;
     assert_eq!(family.borrow().ledger, Some(newest));
     assert_nothing_received(&bob, &id).await;
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 #[tokio::test]
@@ -142,7 +142,7 @@ async fn nothing_is_signed_before_a_guard_has_responded() {
     pay(&bob, &pair, 5).await;
     assert_nothing_received(&bob, &pair.id()).await;
     assert_eq!(bob.payments.newest(&pair.id()).unwrap(), None);
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Simulates the rollback of a running machine without a restart.
@@ -162,7 +162,7 @@ async fn stale_or_conflicting_state_is_not_reported_as_received() {
         let family = bob.payments.family(&id).unwrap();
         until(|| family.borrow().is_over).await;
         assert_nothing_received(&bob, &id).await;
-        bob.life.end().await;
+        bob.tasks.end().await;
     });
     futures::future::join_all(cases).await;
 }
@@ -181,7 +181,7 @@ async fn payment_is_reported_after_the_guard_has_confirmed_it() {
         .expect("the payment should be reported")
         .unwrap();
     assert!(guard.kept(&pair.id()).await.unwrap().ledger.is_some());
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Returns the agent's watcher for applications, which confirms states by the same rules as its guard for other
@@ -228,7 +228,7 @@ async fn stuck_guard_stores_a_state_but_refuses_to_confirm_it() {
     let published = watcher.publish(Ct::new(), id.clone(), newer.clone()).await;
     assert_refused(&published, "cannot read the next block");
     assert_eq!(watcher.kept(&id).await.unwrap().ledger, Some(newer));
-    agent.life.end().await;
+    agent.tasks.end().await;
 }
 
 #[tokio::test]
@@ -248,7 +248,7 @@ async fn publishing_fails_once_the_dispute_window_has_ended() {
         let watcher = watching(&agent, &pair).await;
         let published = watcher.publish(Ct::new(), pair.id(), state(&pair, 1, 11)).await;
         assert_refused(&published, "dispute window has ended");
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 }
 
@@ -265,7 +265,7 @@ async fn publishing_fails_in_the_last_beat_of_the_window() {
     let watcher = watching(&agent, &pair).await;
     let published = watcher.publish(Ct::new(), pair.id(), state(&pair, 1, 11)).await;
     assert_refused(&published, "dispute window has ended");
-    agent.life.end().await;
+    agent.tasks.end().await;
 }
 
 /// Bob's record with an incoming lock.
@@ -291,9 +291,9 @@ async fn lock_of_an_old_or_unguarded_record_is_not_forwarded() {
         let (_orderer, address) = orderer(&chain).await;
         let bob = Bob::start_with(address, chain.sealed(), &[(&pair, with_lock(&pair))], vec![guard]).await;
         bob.payments.ready().await;
-        assert!(bob.goes_on(&pair.id()).await);
+        assert!(bob.is_running(&pair.id()).await);
         assert!(!can_forward(&bob));
-        bob.life.end().await;
+        bob.tasks.end().await;
     }
 }
 
@@ -309,7 +309,7 @@ async fn lock_can_be_forwarded_once_a_guard_has_confirmed_it() {
         guard.kept(&pair.id()).await.unwrap().ledger,
         with_lock(&pair).complete
     );
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 async fn until_kept(guard: &local::Watcher, id: &Id, has_it: impl Fn(Watched) -> bool) {
@@ -323,11 +323,11 @@ async fn state_is_defended_while_a_full_disk_delays_its_write() {
     let (_orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
     bob.payments.ready().await;
-    assert!(bob.goes_on(&pair.id()).await);
+    assert!(bob.is_running(&pair.id()).await);
     bob.own_file.fill();
     pay(&bob, &pair, 5).await;
     until_kept(&bob.guard, &pair.id(), |kept| kept.ledger.is_some()).await;
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 #[tokio::test]
@@ -339,7 +339,7 @@ async fn sub_channel_state_is_defended_while_the_disk_is_full() {
         own: local::Watcher::open(file.open(), tag, "bank", events, registerer).unwrap(),
         ..guards(&pair, Vec::new())
     };
-    let guarded = guards.of(&record(&pair), Vec::new(), Ct::new(), &NoMember);
+    let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
     guarded.begin(None, &[]).await.unwrap();
     let sub = Sub {
         nonce: vec![1].into(),
@@ -355,7 +355,7 @@ async fn sub_channel_state_is_defended_while_the_disk_is_full() {
         tokio::task::yield_now().await;
         for version in [1, 2] {
             let subs = [pair.sub_state(&sub, version, 4, 6)];
-            guarded.publish_here(Some(&ledger), &subs).await.unwrap();
+            guarded.publish_locally(Some(&ledger), &subs).await.unwrap();
             assert_eq!(guards.own.kept(&id).await.unwrap().subs, subs);
         }
         file.free();
@@ -391,7 +391,7 @@ async fn guard_that_refuses_to_confirm_still_gets_the_preimage() {
     let (guards, record) = (guards(&pair, vec![connect_to(guard.clone())]), with_lock(&pair));
     let closing = Ct::new();
     closing.cancel();
-    let guarded = guards.of(&record, Vec::new(), closing, &NoMember);
+    let guarded = guards.for_channel(&record, Vec::new(), closing, &NoMember);
     guarded.begin(record.complete.as_ref(), &[]).await.unwrap();
     guarded.preimage(SECRET).await.unwrap();
     until_kept(&guard, &pair.id(), |kept| {
@@ -400,7 +400,7 @@ async fn guard_that_refuses_to_confirm_still_gets_the_preimage() {
     .await;
     assert!(!guarded.is_confirmed());
     guards.life.end().await;
-    agent.life.end().await;
+    agent.tasks.end().await;
 }
 
 /// Every guard that this member reaches is Alice.
@@ -424,13 +424,13 @@ async fn partner_counts_only_as_the_sole_guard() {
     let (_, pair) = opened();
     let (partner, record) = (new_guard(&pair), with_lock(&pair));
     let two = guards(&pair, vec![connect_to(partner.clone()), closing::away()]);
-    let beside_another = two.of(&record, Vec::new(), Ct::new(), &GuardedByAlice);
+    let with_another = two.for_channel(&record, Vec::new(), Ct::new(), &GuardedByAlice);
     until_kept(&partner, &pair.id(), |kept| kept.ledger.is_some()).await;
     let one = guards(&pair, vec![connect_to(partner)]);
-    let alone = one.of(&record, Vec::new(), Ct::new(), &GuardedByAlice);
+    let alone = one.for_channel(&record, Vec::new(), Ct::new(), &GuardedByAlice);
     until(|| alone.is_confirmed()).await;
     assert!(alone.has_only_partner());
-    assert!(!beside_another.is_confirmed() && !beside_another.is_compared());
+    assert!(!with_another.is_confirmed() && !with_another.is_compared());
     one.life.end().await;
     two.life.end().await;
 }

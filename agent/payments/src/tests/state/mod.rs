@@ -73,10 +73,10 @@ impl File {
 
 /// Bob's payment channels. The test acts as the other members.
 struct Bob {
-    life: TaskGroup,
+    tasks: TaskGroup,
     payments: Payments,
     guard: local::Watcher,
-    heard: mpsc::Sender<PeerEvent>,
+    peer_events: mpsc::Sender<PeerEvent>,
     file: File,
     own_file: File,
     state: Store,
@@ -96,7 +96,7 @@ impl Bob {
         elsewhere: Vec<remote::Watcher>,
     ) -> Self {
         let own_file = File::default();
-        let (life, client, own) = (TaskGroup::default(), client(&[orderer]), own_file.open());
+        let (tasks, client, own) = (TaskGroup::default(), client(&[orderer]), own_file.open());
         let records = known
             .iter()
             .map(|(pair, record)| (record_key(&pair.id()), Some(record.encode_to_vec())));
@@ -104,25 +104,25 @@ impl Bob {
         let genesis = &seen.first().unwrap_or(&MATERIAL.genesis).clone();
         let (file, rules) = (File::default(), Rules::default());
         let state = file.open();
-        let mut keeper = BlockApplier::open(state.clone(), genesis, rules.clone(), Bytes::new()).unwrap();
-        keeper.take(seen).await.unwrap();
-        let replica = Replica::start(client.clone(), genesis, rules, state.clone(), &life).unwrap();
-        let submitter = Submitter::start(client, replica.clone(), own.clone(), life.clone()).unwrap();
+        let mut applier = BlockApplier::open(state.clone(), genesis, rules.clone(), Bytes::new()).unwrap();
+        applier.take(seen).await.unwrap();
+        let replica = Replica::start(client.clone(), genesis, rules, state.clone(), &tasks).unwrap();
+        let submitter = Submitter::start(client, replica.clone(), own.clone(), tasks.clone()).unwrap();
         let tag = *replica.channel();
         let (events, registerer) = (mocks::EventSubscriber::default(), mocks::Registerer::default());
         let guard = local::Watcher::open(own.clone(), tag, "bank", events, registerer).unwrap();
         let (_config, current_config) = watch::channel(Chain::bare(Rules::default()).config);
-        let (links, _) = Links::new(life.clone(), bob(), tag, None, current_config);
-        let (heard, inbox) = mpsc::channel(8);
+        let (links, _) = Links::new(tasks.clone(), bob(), tag, None, current_config);
+        let (peer_events, inbox) = mpsc::channel(8);
         let payments = Payments::start(Parts {
-            life: life.clone(),
+            life: tasks.clone(),
             key: bob(),
             replica,
             submitter,
             store: own,
             links,
             guards: Guards {
-                life: life.clone(),
+                life: tasks.clone(),
                 own: guard.clone(),
                 elsewhere,
                 without: WithoutGuard::Wait,
@@ -136,10 +136,10 @@ impl Bob {
             },
         });
         Self {
-            life,
+            tasks,
             payments: payments.unwrap(),
             guard,
-            heard,
+            peer_events,
             file,
             own_file,
             state,
@@ -147,21 +147,21 @@ impl Bob {
     }
 
     /// Stores an invoice for 5 euros under the hash of [`SECRET`], valid until this beat.
-    async fn keep_invoice(&self, until: u64) {
+    async fn store_invoice(&self, until: u64) {
         let invoice = Receivable {
             preimage: Bytes::copy_from_slice(&SECRET),
             asset: EURO.to_owned(),
             amount: 5,
             until,
         };
-        let place = [&b"invoice/"[..], &hash(&SECRET)].concat();
-        let write = Writes::from([(place, Some(invoice.encode_to_vec()))]);
+        let key = [&b"invoice/"[..], &hash(&SECRET)].concat();
+        let write = Writes::from([(key, Some(invoice.encode_to_vec()))]);
         self.payments.0.store.write(write).await.unwrap();
     }
 
     async fn receive(&self, from: &AccountKey, message: PairMessage) {
         let sent = PeerEvent::Said(from.account(), vec![message]);
-        self.heard.send(sent).await.unwrap();
+        self.peer_events.send(sent).await.unwrap();
     }
 
     /// Makes the state unreadable.
@@ -170,12 +170,12 @@ impl Bob {
         let state = self.state.clone();
         // The failure is detected by the next write.
         let write = async move { drop(state.write(Writes::from([(vec![0], Some(vec![0]))])).await) };
-        self.life.spawn(write);
+        self.tasks.spawn(write);
         until(|| self.state.view().is_err()).await;
     }
 
     /// Returns whether the payment channel's task still accepts commands.
-    async fn goes_on(&self, id: &Id) -> bool {
+    async fn is_running(&self, id: &Id) -> bool {
         for _ in 0..2 {
             // The first command may be batched with the one that stops the task.
             if self.payments.request_changes(id, None, Vec::new()).await.is_err() {
@@ -247,8 +247,8 @@ async fn record_is_kept_when_state_is_unreadable() {
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
     bob.lose_state().await;
     bob.payments.forget_unopened(u64::MAX).await;
-    assert!(bob.goes_on(&pair.id()).await);
-    bob.life.end().await;
+    assert!(bob.is_running(&pair.id()).await);
+    bob.tasks.end().await;
 }
 
 /// Alice may never open the payment channel and spend her funds elsewhere.
@@ -260,7 +260,7 @@ async fn payment_is_received_only_after_channel_opens() {
     let (id, mut received) = (pair.id(), bob.payments.received());
     bob.receive(&alice(), payment(&pair, 5)).await;
     until(|| bob.payments.newest(&id).unwrap().is_some()).await;
-    assert!(bob.goes_on(&id).await);
+    assert!(bob.is_running(&id).await);
     assert!(
         received.try_recv().is_err(),
         "the payment should not be reported yet"
@@ -273,7 +273,7 @@ async fn payment_is_received_only_after_channel_opens() {
         .expect("the payment should be reported");
     assert_eq!(money.unwrap().amount, 5);
     until(|| !bob.payments.received_from(0, 9).unwrap().is_empty()).await;
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// The ordering channel rejected the opening, or Alice no longer has a record of it.
@@ -286,12 +286,12 @@ async fn withdrawn_offer_is_removed() {
     let decline = withdrawal(&pair);
     bob.receive(&carol(), decline.clone()).await;
     assert!(
-        bob.goes_on(&pair.id()).await,
+        bob.is_running(&pair.id()).await,
         "only the opener can withdraw the offer"
     );
     bob.receive(&alice(), decline).await;
     until(|| bob.payments.list().is_empty()).await;
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Alice closed the payment channel while Bob's agent was offline, and pays him in it once the agent is back.
@@ -309,7 +309,7 @@ async fn peer_messages_wait_until_open_channels_are_known() {
     bob.receive(&alice(), payment(&pair, 5)).await;
     until(|| bob.payments.ids().is_empty()).await;
     assert!(received.try_recv().is_err(), "the payment should not be reported");
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Otherwise the task would stay down until the next restart, and the payment channel could not be closed.
@@ -331,8 +331,8 @@ async fn task_survives_failure_to_check_lock_expiries() {
         .payments
         .request_changes(&id, None, vec![Change::AddLock(Box::new(lock))]);
     assert!(wanted.now_or_never().is_none(), "Alice is away");
-    assert!(bob.goes_on(&id).await);
-    bob.life.end().await;
+    assert!(bob.is_running(&id).await);
+    bob.tasks.end().await;
 }
 
 /// An agent has one task per payment channel, and most of them are idle.
@@ -344,5 +344,5 @@ async fn idle_channel_task_has_small_future() {
     let task = bob.payments.add_channel(follower(&pair), Vec::new()).unwrap();
     let bytes = size_of_val(&task);
     assert!(bytes <= 1024, "{bytes} bytes");
-    bob.life.end().await;
+    bob.tasks.end().await;
 }

@@ -39,7 +39,7 @@ async fn offer(member: &Bob, pair: &Pair) {
 /// Waits until Bob has checked all offers and stored those that he accepts.
 async fn validated(member: &Bob) {
     member.receive(&alice(), PairMessage::default()).await; // an empty message, processed after the others
-    until(|| member.heard.capacity() == member.heard.max_capacity()).await;
+    until(|| member.peer_events.capacity() == member.peer_events.max_capacity()).await;
     until(|| member.payments.0.accepting.lock().is_empty()).await;
 }
 
@@ -54,7 +54,7 @@ async fn unopened_channel_limit_applies_across_organisations_accounts() {
     }
     validated(&member).await;
     assert_eq!(member.payments.ids().len(), UNOPENED_MAX);
-    member.life.end().await;
+    member.tasks.end().await;
 }
 
 #[tokio::test]
@@ -67,7 +67,7 @@ async fn deposit_limit_is_cumulative_across_offers() {
     }
     validated(&member).await;
     assert_eq!(member.payments.ids().len(), 2);
-    member.life.end().await;
+    member.tasks.end().await;
 }
 
 /// Alice has both signatures, so she could open all the payment channels if Bob stopped counting his deposits.
@@ -82,12 +82,12 @@ async fn withdrawn_offer_still_counts_towards_deposit_limit() {
         validated(&member).await;
         member.receive(&alice(), withdrawal(&pair)).await;
         validated(&member).await;
-        assert_eq!(member.goes_on(&pair.id()).await, amount > 0);
+        assert_eq!(member.is_running(&pair.id()).await, amount > 0);
     }
     offer(&member, &offered(&chain, alice(), 1, 2)).await;
     validated(&member).await;
     assert_eq!(member.payments.ids().len(), 1, "there is nothing left to put in");
-    member.life.end().await;
+    member.tasks.end().await;
 }
 
 /// Otherwise Alice could close with an old state before a guard can refute it, or tie up Bob's funds for a year.
@@ -103,7 +103,7 @@ async fn window_outside_limits_is_declined() {
         validated(&member).await;
         assert_eq!(member.payments.ids().len(), signed, "{window}");
     }
-    member.life.end().await;
+    member.tasks.end().await;
 }
 
 /// A payment channel's task waits for an offline guard, and its messages overflow its queue.
@@ -117,7 +117,7 @@ async fn blocked_channel_does_not_delay_other_peers() {
         member.receive(&alice(), payment(&pair, 5)).await;
     }
     validated(&member).await;
-    member.life.end().await;
+    member.tasks.end().await;
 }
 
 /// Bob cannot see whether Alice has closed the payment channel and withdrawn the funds that she pays him with.
@@ -146,8 +146,8 @@ async fn no_payment_is_received_while_replica_is_stuck() {
     let mut received = member.payments.received();
     member.receive(&alice(), payment(&pair, 5)).await;
     validated(&member).await;
-    assert!(member.goes_on(&pair.id()).await);
+    assert!(member.is_running(&pair.id()).await);
     assert!(received.try_recv().is_err(), "the payment should not be reported");
     assert_eq!(member.payments.distrust(), Some(crate::ReplicaFault::Stuck));
-    member.life.end().await;
+    member.tasks.end().await;
 }

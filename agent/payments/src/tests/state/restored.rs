@@ -72,7 +72,7 @@ async fn restored_member_recovers_latest_state_from_guard() {
         Some(newest),
         "the local guard should have the newest state"
     );
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Alice and all guards are permanently gone.
@@ -91,18 +91,18 @@ async fn close_with_backup_state_requires_explicit_request() {
         ..Watched::default()
     };
     bob.payments.found(&id, behind).await.unwrap();
-    assert!(bob.goes_on(&id).await);
+    assert!(bob.is_running(&id).await);
     assert!(is_unchecked(&bob, &id));
 
     let (payments, closing) = (bob.payments.clone(), id.clone());
-    bob.life
+    bob.tasks
         .spawn(async move { drop(payments.close_from_backup(&closing).await) });
     let asked = timeout(TIMEOUT, wanted.recv())
         .await
         .expect("a close should be requested");
     assert_eq!(asked.unwrap().0, id);
     assert_eq!(bob.payments.newest(&id).unwrap(), Some(state(&pair, 4, 10)));
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Bob's backup has a payment from Alice locked under the hash of [`SECRET`], but not the preimage.
@@ -115,7 +115,7 @@ async fn with_lock(chain: &Chain, pair: &Pair, orderer: SocketAddr) -> Bob {
     };
     let bob = Bob::start(orderer, chain.sealed(), &[(pair, record)]).await;
     bob.payments.ready().await;
-    assert!(bob.goes_on(&pair.id()).await);
+    assert!(bob.is_running(&pair.id()).await);
     bob
 }
 
@@ -138,10 +138,10 @@ async fn restored_member_claims_payment_for_its_invoice() {
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let bob = with_lock(&chain, &pair, address).await;
-    bob.keep_invoice(1).await;
-    bob.payments.look_at(&hash(&SECRET)).unwrap();
+    bob.store_invoice(1).await;
+    bob.payments.advance_route(&hash(&SECRET)).unwrap();
     can_claim(&bob, &pair.id()).await;
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Bob forwarded the payment and learnt the preimage after the backup was taken.
@@ -159,7 +159,7 @@ async fn restored_member_claims_lock_with_guards_preimage() {
     };
     bob.payments.found(&id, kept).await.unwrap();
     can_claim(&bob, &id).await;
-    bob.life.end().await;
+    bob.tasks.end().await;
 }
 
 /// Here Alice is the restored member. Bob's task is blocked, because no guard has accepted her last payment.
@@ -177,11 +177,11 @@ async fn recall_is_answered_while_guard_is_offline() {
         ..PairMessage::default()
     };
     bob.receive(&alice(), recall).await;
-    let answer = timeout(TIMEOUT, sent.recv()).await.expect("Bob should respond");
-    let answer = answer.expect("the connection should stay open");
+    let response = timeout(TIMEOUT, sent.recv()).await.expect("Bob should respond");
+    let response = response.expect("the connection should stay open");
     assert!(
-        matches!(answer[0].kind, Some(pair_message::Kind::Newest(_))),
-        "{answer:?}"
+        matches!(response[0].kind, Some(pair_message::Kind::Newest(_))),
+        "{response:?}"
     );
-    bob.life.end().await;
+    bob.tasks.end().await;
 }

@@ -11,8 +11,8 @@
 //! no special handling. A block causes work only for the payment channels that it affects and for those with an open
 //! dispute or an expiring lock.
 
-mod agenda;
-mod ahead;
+mod read_ahead;
+mod schedule;
 #[cfg(test)]
 mod tests;
 
@@ -28,7 +28,7 @@ use super::duties::{Duties, duties};
 use super::event::read_new;
 use super::local::{FamilyId, Watcher};
 use crate::wire::guard::Watched;
-use agenda::Agenda;
+use schedule::CheckSchedule;
 use state::fold::{Code, StateTx, beats};
 use state::modules::{RulesVersion, clock, settlement, setup};
 use state::replica::Replica;
@@ -45,7 +45,7 @@ const MAX_BATCH_SIZE: usize = 1000;
 /// Capacity of the queue of refutations from the read-ahead.
 const AHEAD_MAX: usize = 100;
 /// Delay before retrying the read-ahead after an error.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Key of a submitted message, and its result.
 type Submitted = (String, Result<Code, StoreError>);
@@ -55,7 +55,7 @@ struct Guard {
     replica: Replica,
     submitter: Submitter,
     organisation: String,
-    agenda: Agenda,
+    schedule: CheckSchedule,
     /// Number of the next event to read.
     next_event: u64,
     submissions: JoinSet<Submitted>,
@@ -74,22 +74,22 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
         replica,
         submitter,
         organisation: organisation.to_owned(),
-        agenda: Agenda::default(),
+        schedule: CheckSchedule::default(),
         submissions: JoinSet::new(),
         in_flight: BTreeSet::new(),
         refused_wake: None,
     };
     for family in guard.watcher.families() {
-        guard.agenda.check_now(family);
+        guard.schedule.check_now(family);
     }
-    let (answers, mut ahead) = mpsc::channel(AHEAD_MAX);
+    let (responses, mut ahead) = mpsc::channel(AHEAD_MAX);
     let client = guard.submitter.client().clone();
     // Aborted when this function returns.
     let mut reading = JoinSet::new();
-    let read_ahead = ahead::run(guard.watcher.clone(), guard.replica.clone(), client, answers);
+    let read_ahead = read_ahead::run(guard.watcher.clone(), guard.replica.clone(), client, responses);
     reading.spawn(supervisor::Task::scoped("guard read-ahead").run(read_ahead));
     loop {
-        if let Err(error) = guard.look() {
+        if let Err(error) = guard.check_due() {
             tracing::warn!("cannot check payment channels, retrying at the next block: {error}");
         }
         tokio::select! {
@@ -99,7 +99,7 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
                 }
             }
             () = guard.watcher.changed() => {}
-            Some(answer) = ahead.recv() => guard.settle(answer),
+            Some(response) = ahead.recv() => guard.settle(response),
             Some(done) = guard.submissions.join_next() => guard.note(done),
         }
     }
@@ -107,33 +107,33 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
 
 impl Guard {
     /// Checks all payment channels that have changed or are due.
-    fn look(&mut self) -> Result<(), StoreError> {
+    fn check_due(&mut self) -> Result<(), StoreError> {
         for family in self.watcher.take_changed() {
-            self.agenda.check_now(family);
+            self.schedule.check_now(family);
         }
         while let Some(events) = read_new(&self.replica, &mut self.next_event)? {
             let families = events
                 .iter()
                 .flat_map(|event| self.watcher.families_of(&event.family));
-            families.for_each(|family| self.agenda.check_now(family));
+            families.for_each(|family| self.schedule.check_now(family));
         }
         let beat = self.replica.position().borrow().beat;
-        for families in self.agenda.due(beat).chunks(MAX_BATCH_SIZE) {
-            self.look_at(families)?;
+        for families in self.schedule.due(beat).chunks(MAX_BATCH_SIZE) {
+            self.check_families(families)?;
         }
-        self.keep_clock()
+        self.keep_clock_running()
     }
 
-    fn look_at(&mut self, families: &[FamilyId]) -> Result<(), StoreError> {
+    fn check_families(&mut self, families: &[FamilyId]) -> Result<(), StoreError> {
         let mut kept = Vec::with_capacity(families.len());
         for family in families {
             match self.watcher.watched(family) {
                 Some(watched) => kept.push((family.clone(), watched)),
-                None => self.agenda.note(family.clone(), &Duties::default()), // no longer watched
+                None => self.schedule.note(family.clone(), &Duties::default()), // no longer watched
             }
         }
         for (family, duties) in self.replica.read(|state| compute_duties(kept, state))? {
-            self.agenda.note(family, &duties);
+            self.schedule.note(family, &duties);
             duties.due.into_iter().for_each(|kind| self.settle(kind));
         }
         Ok(())
@@ -146,8 +146,8 @@ impl Guard {
     }
 
     /// Keeps the clock running for deadlines that the ordering channel does not know about.
-    fn keep_clock(&mut self) -> Result<(), StoreError> {
-        let Some(until) = self.agenda.clock_until() else {
+    fn keep_clock_running(&mut self) -> Result<(), StoreError> {
+        let Some(until) = self.schedule.clock_until() else {
             return Ok(());
         };
         let wake = self
@@ -211,10 +211,10 @@ fn compute_duties(kept: Vec<(FamilyId, Watched)>, state: &StateTx<'_>) -> Vec<(F
 fn wake(state: &StateTx<'_>, organisation: &str, until: u64) -> Option<Wake> {
     let now = clock::beat(state);
     let setup = setup::current(state);
-    let farthest = beats(&setup, clock::wake_max(RulesVersion::of(&setup)));
-    let needed = until.min(now + farthest.div_ceil(2));
+    let horizon = beats(&setup, clock::wake_max(RulesVersion::of(&setup)));
+    let needed = until.min(now + horizon.div_ceil(2));
     let is_needed = until > now && clock::awake_until(state, organisation) < needed;
     is_needed.then(|| Wake {
-        until_beat: until.min(now + farthest),
+        until_beat: until.min(now + horizon),
     })
 }

@@ -31,13 +31,13 @@ fn kept(pair: &Pair, ledger: &LedgerState) -> Watched {
     }
 }
 
-fn look(chain: &Chain, watched: &Watched) -> Duties {
+fn check(chain: &Chain, watched: &Watched) -> Duties {
     chain.read(|state| duties(watched, state, clock::beat(state), D))
 }
 
 /// Submits the due messages and returns their result codes.
 fn defend(chain: &mut Chain, watched: &Watched) -> Vec<Code> {
-    let due = look(chain, watched).due;
+    let due = check(chain, watched).due;
     due.into_iter().map(|kind| say(chain, kind)).collect()
 }
 
@@ -49,7 +49,7 @@ fn balances(chain: &Chain) -> [u64; 2] {
 fn guard_refutes_once_and_concludes_for_offline_member() {
     let (mut chain, pair) = opened();
     let watched = kept(&pair, &pair.state(10, 5, 15));
-    assert_eq!(look(&chain, &watched), Duties::default(), "nothing happens");
+    assert_eq!(check(&chain, &watched), Duties::default(), "nothing happens");
     chain.wait_until(20);
     let old = pair.state(3, 12, 8);
     let closed = pair.register(&mut chain, Some(Part::Leader), Some(&old), vec![]);
@@ -61,11 +61,11 @@ fn guard_refutes_once_and_concludes_for_offline_member() {
         [],
         "the newest state is already registered"
     );
-    assert_eq!(look(&chain, &watched).look_at, Some(20 + W + 1));
+    assert_eq!(check(&chain, &watched).look_at, Some(20 + W + 1));
     chain.wait_until(20 + W + 1);
     assert_eq!(defend(&mut chain, &watched), [Code::Ok]);
     assert_eq!(balances(&chain), [45, 55]);
-    assert_eq!(look(&chain, &watched), Duties::default(), "all is paid out");
+    assert_eq!(check(&chain, &watched), Duties::default(), "all is paid out");
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn preimage_is_revealed_only_at_last_beat() {
         look_at: Some(last),
         clock_until: Some(40),
     };
-    assert_eq!(look(&chain, &watched), before);
+    assert_eq!(check(&chain, &watched), before);
     chain.wait_until(last - 1);
     assert_eq!(defend(&mut chain, &watched), []);
     chain.wait_until(last);
@@ -127,8 +127,8 @@ fn preimage_is_revealed_only_at_last_beat() {
         preimages: Vec::new(),
         ..watched
     };
-    assert_eq!(look(&chain, &without).look_at, None);
-    assert_eq!(look(&chain, &without).clock_until, Some(40));
+    assert_eq!(check(&chain, &without).look_at, None);
+    assert_eq!(check(&chain, &without).clock_until, Some(40));
 }
 
 #[test]
@@ -182,34 +182,34 @@ fn signed_open_needs_clock_until_opened_or_expired() {
         look_at: Some(over),
         clock_until: Some(over),
     };
-    assert_eq!(look(&chain, &watched), waits);
+    assert_eq!(check(&chain, &watched), waits);
     let mut opened = chain.clone();
     assert_eq!(pair.open(&mut opened), Code::Ok);
-    assert_eq!(look(&opened, &watched), Duties::default());
+    assert_eq!(check(&opened, &watched), Duties::default());
     chain.wait_until(over - 1);
-    assert_eq!(look(&chain, &watched), waits);
+    assert_eq!(check(&chain, &watched), waits);
     chain.wait_until(over);
-    assert_eq!(look(&chain, &watched), Duties::default());
+    assert_eq!(check(&chain, &watched), Duties::default());
 }
 
 #[test]
 fn clock_runs_until_last_lock_with_few_messages() {
     let mut chain = Chain::new(Rules::default());
-    let farthest = chain.read(|state| beats(&setup::current(state), clock::wake_max(RulesVersion::NEWEST)));
+    let horizon = chain.read(|state| beats(&setup::current(state), clock::wake_max(RulesVersion::NEWEST)));
     let wanted = |chain: &Chain, until| {
         let wake = chain.read(|state| wake(state, "north", until));
         wake.map(|wake| wake.until_beat)
     };
     assert_eq!(wanted(&chain, 0), None, "the deadline has passed");
     assert_eq!(wanted(&chain, 100), Some(100));
-    assert_eq!(wanted(&chain, 2 * farthest), Some(farthest));
+    assert_eq!(wanted(&chain, 2 * horizon), Some(horizon));
     let message = ClockMessage {
-        kind: Some(clock_message::Kind::Wake(Wake { until_beat: farthest })),
+        kind: Some(clock_message::Kind::Wake(Wake { until_beat: horizon })),
     };
     assert_eq!(chain.say(clock::NAME, &message), Code::Ok);
-    assert_eq!(wanted(&chain, 2 * farthest), None);
+    assert_eq!(wanted(&chain, 2 * horizon), None);
     chain.wait_until(1);
-    assert_eq!(wanted(&chain, 2 * farthest), None, "not at each beat");
+    assert_eq!(wanted(&chain, 2 * horizon), None, "not at each beat");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn guard_never_initiates_a_close() {
     let (chain, pair) = opened();
     let mut last = pair.state(5, 12, 8);
     last.r#final = true;
-    assert_eq!(look(&chain, &kept(&pair, &last)).due, []);
+    assert_eq!(check(&chain, &kept(&pair, &last)).due, []);
 }
 
 /// Uses the real store, states and agenda, but no ordering channel.
@@ -258,23 +258,23 @@ async fn idle_channels_are_checked_once_not_per_block() {
     let state: BTreeMap<_, _> = (0..COUNT).map(record).collect();
 
     let watcher = open();
-    let mut agenda = Agenda::default();
+    let mut schedule = CheckSchedule::default();
     watcher
         .families()
         .into_iter()
-        .for_each(|family| agenda.check_now(family));
+        .for_each(|family| schedule.check_now(family));
     let mut kept = Vec::new();
-    for family in agenda.due(0) {
+    for family in schedule.due(0) {
         let record = watcher.watched(&family).unwrap();
         kept.push((family, record));
     }
     let (none, fault) = (Writes::new(), RefCell::default());
-    let looked = compute_duties(kept, &StateTx::new(&state, &none, &fault, ""));
-    assert_eq!(looked.len(), COUNT);
-    for (family, duties) in looked {
-        agenda.note(family, &duties);
+    let computed = compute_duties(kept, &StateTx::new(&state, &none, &fault, ""));
+    assert_eq!(computed.len(), COUNT);
+    for (family, duties) in computed {
+        schedule.note(family, &duties);
     }
-    assert_eq!(agenda.due(u64::MAX), [], "no idle channel should be scheduled");
+    assert_eq!(schedule.due(u64::MAX), [], "no idle channel should be scheduled");
 }
 
 /// Covers every kind of message that a guard can send.

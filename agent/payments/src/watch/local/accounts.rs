@@ -61,7 +61,7 @@ impl AccountRecords {
         // Read again under the lock, since a stop may have deleted both records.
         if let (None, Some((_, record))) = (&*entry, self.legacy_record(id)) {
             let family = Family::load(record);
-            shared.keep(&key, Some(&family), None).await?;
+            shared.persist(&key, Some(&family), None).await?;
             *entry = Some(shared.start_tasks(&key, family));
             shared.slots.note_change(&key);
         }
@@ -102,7 +102,7 @@ impl AccountRecords {
         }
         let shared = &self.legacy.shared;
         let mut entry = shared.slots.enter(&key).await;
-        shared.keep(&key, None, Some(id)).await?;
+        shared.persist(&key, None, Some(id)).await?;
         if let Some(entry) = entry.take() {
             entry.running.values().for_each(|tasks| tasks.stopped.cancel());
             let watched = entry.family.lock().watched();

@@ -38,7 +38,7 @@ pub(crate) struct Family {
     /// The newest complete ledger state.
     ledger: LedgerState,
     /// The last submitted states.
-    answered: Option<Vec<SignedState>>,
+    last_submitted: Option<Vec<SignedState>>,
     /// A dispute event has been seen.
     is_disputed: bool,
 }
@@ -73,7 +73,7 @@ impl Family {
             ledger: ledger.unwrap_or_else(|| params.first_state()),
             params,
             record,
-            answered: None,
+            last_submitted: None,
             is_disputed: false,
         }
     }
@@ -172,7 +172,7 @@ impl Family {
 
     fn take_ledger(&mut self, state: Option<LedgerState>, signed: Signed) -> Result<bool, PublishError> {
         let state = state.ok_or(PublishError::NotComplete)?;
-        if !is_news(
+        if !is_newer(
             (self.ledger.version, self.record.ledger.as_ref()),
             (state.version, &signed),
         )? {
@@ -194,14 +194,14 @@ impl Family {
         let state = state.filter(|_| self.params.is_signed(SUB_STATE, &signed));
         let state = state.ok_or(PublishError::NotComplete)?;
         let kept = &mut self.record.subs[index].state;
-        let is_news = is_news(
+        let is_replacement = is_newer(
             (sub_version(kept.as_ref()), kept.as_ref()),
             (state.version, &signed),
         )?;
-        if is_news {
+        if is_replacement {
             *kept = Some(signed);
         }
-        Ok(is_news)
+        Ok(is_replacement)
     }
 
     /// Stores the preimage of an incoming lock. Returns false if it is already stored.
@@ -222,13 +222,13 @@ impl Family {
     }
 
     /// Returns all latest states if the event has an older state and they have not been submitted yet.
-    pub(crate) fn answer(&mut self, event: &AdjudicatorEvent) -> Option<Vec<SignedState>> {
+    pub(crate) fn refutation(&mut self, event: &AdjudicatorEvent) -> Option<Vec<SignedState>> {
         self.is_disputed = true;
         let AdjudicatorEventKind::Registered { .. } = event.kind else {
             return None;
         };
         let is_older = event.version < self.version(&event.id)?;
-        (is_older && self.answered.as_ref() != Some(&self.states())).then(|| self.show())
+        (is_older && self.last_submitted.as_ref() != Some(&self.states())).then(|| self.show())
     }
 
     /// Stores a sub-channel's state whose signatures the caller has checked, if it is newer.
@@ -245,7 +245,7 @@ impl Family {
     /// write.
     pub(crate) fn replace(&mut self, stored: Self) {
         let live = std::mem::replace(self, stored);
-        self.answered = live.answered;
+        self.last_submitted = live.last_submitted;
         self.is_disputed |= live.is_disputed;
         if let Some(signed) = live.record.ledger {
             let _ = self.take_ledger(Some(live.ledger), signed); // stale unless it arrived during the write
@@ -269,7 +269,7 @@ impl Family {
     /// Returns all latest states and marks them as submitted.
     pub(crate) fn show(&mut self) -> Vec<SignedState> {
         let states = self.states();
-        self.answered = Some(states.clone());
+        self.last_submitted = Some(states.clone());
         states
     }
 
@@ -335,7 +335,7 @@ fn sub_version(signed: Option<&Signed>) -> u64 {
 }
 
 /// Whether a complete state replaces the stored one.
-fn is_news(
+fn is_newer(
     (kept, kept_state): (u64, Option<&Signed>),
     (version, state): (u64, &Signed),
 ) -> Result<bool, PublishError> {

@@ -31,7 +31,7 @@ pub(super) async fn follow(
                 while let Some(event) = events.next().await {
                     next = Some(event.number + 1);
                     backoff.reset();
-                    answer(&shared, &at, &event).await;
+                    refute(&shared, &at, &event).await;
                 }
                 "the event stream ended".to_owned()
             }
@@ -47,11 +47,11 @@ pub(super) async fn follow(
 }
 
 /// Submits the newest states if an event has an older one. Retries until that succeeds or is too late.
-async fn answer(shared: &Shared, at: &FamilyId, event: &AdjudicatorEvent) {
+async fn refute(shared: &Shared, at: &FamilyId, event: &AdjudicatorEvent) {
     let mut backoff = BACKOFF;
     let mut states = {
         let family = shared.slots.family(at);
-        family.and_then(|family| family.lock().answer(event))
+        family.and_then(|family| family.lock().refutation(event))
     };
     while let Some(shown) = states {
         let reason = match shared.registerer.register(shared.over.clone(), shown).await {

@@ -62,7 +62,7 @@ pub struct Watcher {
     /// The account of the agent's own member.
     account: Option<Account>,
     confirmer: Option<Arc<Confirmer>>,
-    _life: Arc<DropGuard>,
+    _drop_guard: Arc<DropGuard>,
 }
 
 impl Watcher {
@@ -87,7 +87,7 @@ impl Watcher {
             owner: Arc::from(organisation),
             account: None,
             confirmer: None,
-            _life: Arc::new(over.drop_guard()),
+            _drop_guard: Arc::new(over.drop_guard()),
         };
         for (id, record) in watcher.shared.records()? {
             let entry = watcher.shared.start_tasks(&id, Family::load(record));
@@ -211,7 +211,7 @@ impl Watcher {
 
     /// Returns the entries of one payment channel, one for each organisation that it is watched for.
     pub(super) fn families_of(&self, channel: &PaymentChannelId) -> Vec<FamilyId> {
-        self.shared.slots.of_channel(channel)
+        self.shared.slots.for_channel(channel)
     }
 
     /// Returns the payment channels whose states or preimages have changed since the last call.
@@ -289,7 +289,7 @@ impl Watcher {
         if ct.is_cancelled() {
             return Err(WatchError::Cancelled);
         }
-        shared.keep(at, Some(&family), Some(&id)).await?;
+        shared.persist(at, Some(&family), Some(&id)).await?;
         let running = shared.running();
         shared.slots.note_subs(at, &[], &family.watched());
         let ends = self.ends(&id, &running.ends, Cursor::default(), for_client);
@@ -319,7 +319,7 @@ impl Watcher {
         let mut family = entry.family.lock().clone();
         let is_over = family.stop(&id)?;
         let left = (!is_over).then_some(&family);
-        shared.keep(&at, left, Some(&id)).await?;
+        shared.persist(&at, left, Some(&id)).await?;
         if let Some(running) = entry.running.remove(&id) {
             running.stopped.cancel();
         }

@@ -59,7 +59,7 @@ impl Shared {
     }
 
     /// Stores the current record, and resets the cursors of the ids in `fresh`.
-    pub(super) async fn keep(
+    pub(super) async fn persist(
         &self,
         at: &FamilyId,
         family: Option<&Family>,

@@ -53,7 +53,7 @@ type Slot = Arc<tokio::sync::Mutex<Option<Entry>>>;
 pub(super) struct Slots {
     open: Mutex<SlotTable>,
     /// Signals that `SlotTable::changed` is not empty.
-    news: Notify,
+    notify: Notify,
 }
 
 #[derive(Default)]
@@ -152,7 +152,7 @@ impl Slots {
     }
 
     /// Returns the keys of all organisations for which this payment channel is watched.
-    pub(super) fn of_channel(&self, channel: &PaymentChannelId) -> Vec<FamilyId> {
+    pub(super) fn for_channel(&self, channel: &PaymentChannelId) -> Vec<FamilyId> {
         let first = FamilyId {
             channel: channel.clone(),
             owner: Arc::from(""),
@@ -177,7 +177,7 @@ impl Slots {
     /// Marks a payment channel as changed.
     pub(super) fn note_change(&self, id: &FamilyId) {
         self.open.lock().changed.insert(id.clone());
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
     /// Takes the changed payment channels.
@@ -186,7 +186,7 @@ impl Slots {
     }
 
     pub(super) async fn changed(&self) {
-        self.news.notified().await;
+        self.notify.notified().await;
     }
 }
 

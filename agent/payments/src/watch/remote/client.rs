@@ -28,7 +28,7 @@ use crate::wire::guard::{Answer, Problem, Refusal, Request};
 /// Maximum number of pending requests. Further callers wait.
 const OPEN_MAX: usize = 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Backoff between connection attempts. Kept short, because payments may be waiting.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
@@ -36,7 +36,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 #[derive(Clone)]
 pub(super) struct GuardClient {
     calls: mpsc::Sender<Call>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     last_error: LastError,
 }
 
@@ -48,10 +48,10 @@ pub(super) type GuardReply = (Answer, bool);
 
 struct Call {
     request: Bytes,
-    answer: oneshot::Sender<GuardReply>,
+    reply: oneshot::Sender<GuardReply>,
     tries: u32,
     sent: Instant,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Call {
@@ -82,7 +82,7 @@ impl GuardClient {
         Self {
             last_error,
             calls,
-            room: Arc::new(Semaphore::new(OPEN_MAX)),
+            capacity: Arc::new(Semaphore::new(OPEN_MAX)),
         }
     }
 
@@ -91,11 +91,11 @@ impl GuardClient {
     }
 
     /// Sends a request and waits for the response. Returns `None` if the caller cancels.
-    pub(super) async fn ask(&self, ct: &Ct, request: &Request) -> Option<GuardReply> {
+    pub(super) async fn request(&self, ct: &Ct, request: &Request) -> Option<GuardReply> {
         let request = Bytes::from(request.encode_to_vec());
-        let answered = ct.run_until_cancelled(self.call(request)).await?;
+        let responded = ct.run_until_cancelled(self.call(request)).await?;
         let stopping = || (refused("the agent is stopping"), false);
-        Some(answered.unwrap_or_else(stopping))
+        Some(responded.unwrap_or_else(stopping))
     }
 
     /// Returns `None` if the connection task has stopped.
@@ -106,17 +106,17 @@ impl GuardClient {
                 false,
             ));
         }
-        let room = Arc::clone(&self.room).acquire_owned().await.ok()?;
-        let (answer, answered) = oneshot::channel();
+        let permit = Arc::clone(&self.capacity).acquire_owned().await.ok()?;
+        let (reply, responded) = oneshot::channel();
         let call = Call {
             request,
-            answer,
+            reply,
             tries: 0,
             sent: Instant::now(),
-            _room: room,
+            _permit: permit,
         };
         self.calls.send(call).await.ok()?;
-        answered.await.ok()
+        responded.await.ok()
     }
 }
 
@@ -160,7 +160,7 @@ where
             *last_error.lock() = Some(format!("the guard cannot be reached: {error}"));
         }
         backoff.wait().await;
-        open.retain(|call: &Call| !call.answer.is_closed());
+        open.retain(|call: &Call| !call.reply.is_closed());
     }
 }
 
@@ -205,26 +205,26 @@ async fn listen(
     (backoff, last_error): (&mut Backoff, &LastError),
 ) -> io::Result<()> {
     loop {
-        let frame = match timeout(ANSWER_TIMEOUT, from.next()).await {
+        let frame = match timeout(RESPONSE_TIMEOUT, from.next()).await {
             Ok(frame) => frame.ok_or(io::ErrorKind::UnexpectedEof)??,
             Err(_) if is_overdue(waiting) => return Err(io::ErrorKind::TimedOut.into()),
             Err(_) => continue,
         };
-        let answer = Answer::decode(frame).map_err(io::Error::other)?;
+        let response = Answer::decode(frame).map_err(io::Error::other)?;
         let call = waiting.lock().pop_front();
         let call = call.ok_or_else(|| io::Error::other("received a response without a pending request"))?;
         let has_reconnected = backoff.failures() > 0;
         backoff.reset();
-        let refusal = answer
+        let refusal = response
             .refusal
             .as_ref()
             .filter(|refusal| refusal.problem() == Problem::Failed);
         // A guard that refuses to confirm states still responds to reads, so a successful read must not clear the
         // refusal error.
-        if refusal.is_some() || has_reconnected || answer == Answer::default() {
+        if refusal.is_some() || has_reconnected || response == Answer::default() {
             *last_error.lock() = refusal.map(|refusal| refusal.text.clone());
         }
-        let _ = call.answer.send((answer, call.tries > 1)); // the caller may have cancelled
+        let _ = call.reply.send((response, call.tries > 1)); // the caller may have cancelled
     }
 }
 
@@ -232,5 +232,5 @@ fn is_overdue(waiting: &Mutex<VecDeque<Call>>) -> bool {
     let waiting = waiting.lock();
     waiting
         .front()
-        .is_some_and(|call| call.sent.elapsed() > ANSWER_TIMEOUT)
+        .is_some_and(|call| call.sent.elapsed() > RESPONSE_TIMEOUT)
 }

@@ -103,18 +103,18 @@ impl Watcher {
 
     /// The guard's record of the payment channel `id`, or of the parent of the sub-channel `id`.
     pub(crate) async fn kept(&self, ct: Ct, id: PaymentChannelId) -> Result<Option<Watched>, WatchError> {
-        let (answer, _) = self.ask(&ct, Kind::Read(id), None).await?;
-        refusal::watched(answer)
+        let (response, _) = self.request(&ct, Kind::Read(id), None).await?;
+        refusal::watched(response)
     }
 
     /// Returns the guard's record of the next payment channel after `id`. To list all records, start with an empty ID.
     /// A member that has lost its own records can recover its latest states this way.
     pub async fn kept_after(&self, ct: Ct, id: PaymentChannelId) -> Result<Option<Watched>, WatchError> {
-        let answered = self.ask(&ct, Kind::ReadAfter(id), None).await?;
-        refusal::watched(answered.0)
+        let responded = self.request(&ct, Kind::ReadAfter(id), None).await?;
+        refusal::watched(responded.0)
     }
 
-    async fn ask(
+    async fn request(
         &self,
         ct: &Ct,
         kind: Kind,
@@ -124,8 +124,8 @@ impl Watcher {
             kind: Some(kind),
             parent: parent.unwrap_or_default(),
         };
-        let answered = self.0.line.ask(ct, &request).await;
-        answered.ok_or(WatchError::Cancelled)
+        let responded = self.0.line.request(ct, &request).await;
+        responded.ok_or(WatchError::Cancelled)
     }
 
     async fn start(
@@ -137,8 +137,8 @@ impl Watcher {
         let id = first.id();
         let events = self.0.events.subscribe(ct.clone(), id.clone()).await?;
         let start = Kind::Start(to_watched(&first, first.state.clone()));
-        let (answer, is_repeated) = self.ask(&ct, start, parent).await?;
-        match refusal::watched(answer) {
+        let (response, is_repeated) = self.request(&ct, start, parent).await?;
+        match refusal::watched(response) {
             Ok(_) => {}
             Err(WatchError::AlreadyWatching) if is_repeated => {} // an earlier attempt of this request succeeded
             Err(error) => return Err(error),
@@ -173,8 +173,13 @@ impl Watcher {
     }
 
     /// Creates new handles for a client, replacing its earlier ones.
-    fn ends(&self, of: SignedState, cursor: Cursor, events: BoxStream<'static, AdjudicatorEvent>) -> Handles {
-        let (id, over) = (of.id(), Ct::new());
+    fn ends(
+        &self,
+        target: SignedState,
+        cursor: Cursor,
+        events: BoxStream<'static, AdjudicatorEvent>,
+    ) -> Handles {
+        let (id, over) = (target.id(), Ct::new());
         let old = self.0.open.lock().insert(id.clone(), over.clone());
         if let Some(old) = old {
             old.cancel();
@@ -183,12 +188,12 @@ impl Watcher {
             self.0.store.clone(),
             self.record(&id),
             cursor,
-            self.late_check(&of).reports(events),
+            self.late_check(&target).reports(events),
             over.clone(),
         );
         let publishing = PublishHandle {
             watcher: self.clone(),
-            of,
+            target,
             over,
         };
         (StatesPub::new(publishing), relay.into_sub())
@@ -211,8 +216,8 @@ impl super::Watcher for Watcher {
     }
 
     async fn stop_watching(&self, ct: Ct, id: PaymentChannelId) -> Result<(), WatchError> {
-        let (answer, is_repeated) = self.ask(&ct, Kind::Stop(id.clone()), None).await?;
-        match refusal::watched(answer) {
+        let (response, is_repeated) = self.request(&ct, Kind::Stop(id.clone()), None).await?;
+        match refusal::watched(response) {
             Ok(_) => {}
             Err(WatchError::Unknown) if is_repeated => {} // an earlier attempt of this request succeeded
             Err(error) => return Err(error),
@@ -270,7 +275,7 @@ fn to_watched(of: &SignedState, state: Option<Transaction>) -> Watched {
 struct PublishHandle {
     watcher: Watcher,
     /// The payment channel or sub-channel; its state is not used.
-    of: SignedState,
+    target: SignedState,
     /// Cancelled when this handle is closed.
     over: Ct,
 }
@@ -280,21 +285,21 @@ impl PublishHandle {
         if self.over.is_cancelled() {
             return Err(PublishError::Closed);
         }
-        let asked = self.watcher.ask(&ct, Kind::Add(watched), None).await;
-        let (answer, _) = asked.map_err(|_| PublishError::Cancelled)?;
-        refusal::published(answer)
+        let asked = self.watcher.request(&ct, Kind::Add(watched), None).await;
+        let (response, _) = asked.map_err(|_| PublishError::Cancelled)?;
+        refusal::published(response)
     }
 }
 
 #[async_trait]
 impl Publisher for PublishHandle {
     async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
-        self.add(ct, to_watched(&self.of, Some(state))).await
+        self.add(ct, to_watched(&self.target, Some(state))).await
     }
 
     async fn preimage(&self, ct: Ct, preimage: [u8; 32]) -> Result<(), PublishError> {
         let watched = Watched {
-            params: Some(self.of.params.clone()),
+            params: Some(self.target.params.clone()),
             preimages: vec![bytes::Bytes::copy_from_slice(&preimage)],
             ..Watched::default()
         };

@@ -54,9 +54,9 @@ impl From<PublishError> for Refusal {
 }
 
 /// Converts a response to the result of a watcher call.
-pub(super) fn watched(answer: Answer) -> Result<Option<Watched>, WatchError> {
-    let Some(refusal) = answer.refusal else {
-        return Ok(answer.watched);
+pub(super) fn watched(response: Answer) -> Result<Option<Watched>, WatchError> {
+    let Some(refusal) = response.refusal else {
+        return Ok(response.watched);
     };
     Err(match refusal.problem() {
         Problem::AlreadyWatching => WatchError::AlreadyWatching,
@@ -74,8 +74,8 @@ pub(super) fn watched(answer: Answer) -> Result<Option<Watched>, WatchError> {
     })
 }
 
-pub(super) fn published(answer: Answer) -> Result<(), PublishError> {
-    let Some(refusal) = answer.refusal else {
+pub(super) fn published(response: Answer) -> Result<(), PublishError> {
+    let Some(refusal) = response.refusal else {
         return Ok(());
     };
     Err(match refusal.problem() {
@@ -91,7 +91,7 @@ pub(super) fn published(answer: Answer) -> Result<(), PublishError> {
 mod tests {
     use super::*;
 
-    fn answer(refusal: impl Into<Refusal>) -> Answer {
+    fn refusal_response(refusal: impl Into<Refusal>) -> Answer {
         Answer {
             refusal: Some(refusal.into()),
             watched: None,
@@ -111,7 +111,7 @@ mod tests {
             WatchError::NotComplete,
             WatchError::Failed("the disk is full".to_owned()),
         ] {
-            assert_eq!(watched(answer(error.clone())), Err(error));
+            assert_eq!(watched(refusal_response(error.clone())), Err(error));
         }
         for error in [
             PublishError::Stale,
@@ -120,7 +120,7 @@ mod tests {
             PublishError::Closed,
             PublishError::Failed("the disk is full".to_owned()),
         ] {
-            assert_eq!(published(answer(error.clone())), Err(error));
+            assert_eq!(published(refusal_response(error.clone())), Err(error));
         }
     }
 
@@ -132,7 +132,7 @@ mod tests {
             text: "something new".to_owned(),
         };
         assert_eq!(
-            published(answer(newer)),
+            published(refusal_response(newer)),
             Err(PublishError::Failed("something new".to_owned()))
         );
     }

@@ -114,12 +114,12 @@ async fn serve_client<S>(stream: S, client: Client) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
 {
-    let (answers, requests) = framed(stream).split::<Bytes>();
-    let answered = requests.map(|frame| {
+    let (responses, requests) = framed(stream).split::<Bytes>();
+    let responded = requests.map(|frame| {
         let client = client.clone();
-        async move { io::Result::Ok(answer(&client, frame?.freeze()).await) }
+        async move { io::Result::Ok(respond(&client, frame?.freeze()).await) }
     });
-    answered.buffered(MAX_BATCH_SIZE).forward(answers).await
+    responded.buffered(MAX_BATCH_SIZE).forward(responses).await
 }
 
 /// Responds to each request with the reason why this agent does not act as a guard for the client. Closes the
@@ -128,15 +128,15 @@ pub async fn refuse<S>(stream: S, reason: &str) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
 {
-    let (answers, requests) = framed(stream).split::<Bytes>();
-    let answer = Bytes::from(refused(Refusal::failed(reason)).encode_to_vec());
-    let answered = requests.map(|frame| frame.map(|_| answer.clone()));
-    timeout(REFUSAL_TIME, answered.forward(answers))
+    let (responses, requests) = framed(stream).split::<Bytes>();
+    let response = Bytes::from(refused(Refusal::failed(reason)).encode_to_vec());
+    let responded = requests.map(|frame| frame.map(|_| response.clone()));
+    timeout(REFUSAL_TIME, responded.forward(responses))
         .await
         .unwrap_or(Ok(()))
 }
 
-async fn answer(client: &Client, request: Bytes) -> Bytes {
+async fn respond(client: &Client, request: Bytes) -> Bytes {
     let done = match Request::decode(request) {
         Ok(Request {
             kind: Some(kind),
@@ -146,14 +146,14 @@ async fn answer(client: &Client, request: Bytes) -> Bytes {
             "the guard does not support this request; upgrade the guard's agent",
         )),
     };
-    let answer = match done {
+    let response = match done {
         Ok(watched) => Answer {
             refusal: None,
             watched,
         },
         Err(refusal) => refused(refusal),
     };
-    let encoded = answer.encode_to_vec();
+    let encoded = response.encode_to_vec();
     if encoded.len() <= FRAME_BYTES_MAX {
         return encoded.into();
     }

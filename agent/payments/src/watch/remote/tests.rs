@@ -334,7 +334,7 @@ async fn unanswered_request_is_resent_and_applied_once() {
 }
 
 /// Each connection breaks after one response.
-fn connect_for_one_answer(guard: &local::Watcher) -> Connect {
+fn connect_for_one_response(guard: &local::Watcher) -> Connect {
     let connect = connect(guard);
     Box::new(move || {
         let connected = connect();
@@ -357,7 +357,7 @@ fn connect_for_one_answer(guard: &local::Watcher) -> Connect {
 #[tokio::test]
 async fn response_resets_reconnect_backoff() {
     let (states, guard) = (States::new(), guard());
-    let (client, _, _) = client(connect_for_one_answer(&guard));
+    let (client, _, _) = client(connect_for_one_response(&guard));
     let started = client.start_watching_ledger_channel(Ct::new(), states.first(None));
     let (publish, _events) = started.await.unwrap();
     let published = async {
@@ -375,8 +375,8 @@ async fn call_to_unreachable_guard_blocks_until_cancelled() {
     let states = States::new();
     let refuse =
         || async { io::Result::<DuplexStream>::Err(io::ErrorKind::ConnectionRefused.into()) }.boxed();
-    let nobody: Connect = Box::new(refuse);
-    let (client, _, _) = client(nobody);
+    let refusing: Connect = Box::new(refuse);
+    let (client, _, _) = client(refusing);
     let ct = Ct::new();
     let start = client.start_watching_ledger_channel(ct.clone(), states.first(None));
     let end = async {
@@ -439,8 +439,8 @@ async fn malformed_request_is_refused_without_harm() {
     ] {
         stream.send(request).await.unwrap();
         let frame = timeout(TIMEOUT, stream.next()).await.unwrap();
-        let answer = Answer::decode(frame.unwrap().unwrap()).unwrap();
-        assert_eq!(answer.refusal.unwrap().problem(), expected);
+        let response = Answer::decode(frame.unwrap().unwrap()).unwrap();
+        assert_eq!(response.refusal.unwrap().problem(), expected);
     }
     // An oversized frame length closes the connection.
     let mut stream = stream.into_inner();

@@ -95,7 +95,7 @@ async fn session_loaded_before_the_binding_is_used_after_it() {
     let (market, relays, _) = unbound_with_session().await;
     relays
         .0
-        .doubt(market.channel.now(), &mut std::collections::BTreeSet::new())
+        .challenge_claims(market.channel.now(), &mut std::collections::BTreeSet::new())
         .unwrap();
     market.channel.set_replaying(false);
     assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));

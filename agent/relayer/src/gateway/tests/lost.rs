@@ -6,7 +6,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::*;
-use crate::gateway::keeper::IDLE_MAX;
+use crate::gateway::maintenance::IDLE_MAX;
 use crate::testing::refusing;
 
 /// The share of the session that is opened before the gateway starts.
@@ -91,7 +91,7 @@ async fn requests_fail_fast_until_a_supplier_recovers() {
     let url = format!("http://{}/echo", relays.serve(&listener()).await.unwrap());
     let asking = async {
         for _ in 0..100 {
-            let refused = ask((GET, &url), "", None).await.unwrap();
+            let refused = send_request((GET, &url), "", None).await.unwrap();
             assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
             assert_eq!(refused.headers()["retry-after"], "1");
             let text = String::from_utf8(read(refused).await.unwrap().to_vec()).unwrap();
@@ -101,8 +101,8 @@ async fn requests_fail_fast_until_a_supplier_recovers() {
             );
         }
     };
-    let answered = timeout(Duration::from_secs(30), asking).await;
-    assert!(answered.is_ok(), "requests wait although there is nobody");
+    let responded = timeout(Duration::from_secs(30), asking).await;
+    assert!(responded.is_ok(), "requests wait although there is nobody");
 
     tokio::spawn(pass_on(socket.listen(16).unwrap(), shop.proxy.addresses()[0]));
     let is_served = async || get(&relays, "/echo").await == Ok(StatusCode::OK);
@@ -153,9 +153,9 @@ async fn quickly_recovered_supplier_serves_waiters_without_a_new_session() {
         wait_until("the supplier is lost", is_lost).await;
         tokio::spawn(pass_on(socket.listen(16).unwrap(), shop.proxy.addresses()[0]));
     };
-    let (answered, ()) = tokio::join!(post(&relays), coming_back);
-    let is_given_up = matches!(answered, Err(GatewayError::Unanswered(_)));
-    assert!(!is_given_up, "it is there: {answered:?}");
+    let (responded, ()) = tokio::join!(post(&relays), coming_back);
+    let is_given_up = matches!(responded, Err(GatewayError::Unanswered(_)));
+    assert!(!is_given_up, "it is there: {responded:?}");
 
     tokio::spawn(pass_on(slow, other.proxy.addresses()[0]));
     market.channel.open(SHARE); // the gateway sees this session once the probe is done

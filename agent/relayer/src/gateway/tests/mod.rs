@@ -20,7 +20,9 @@ use crate::channel::ChainPosition;
 use crate::contracts::{RelayerProxy as _, RelaysObservable, StartStop as _};
 use crate::meter::RelayMeter;
 use crate::proxy::{BackEndSettings, HttpProxy, RelayCounts, RelayerProxySettings};
-use crate::testing::{BOND, PRICE, SERVICE, TestChannel, TestServer, application, ask, read, wait_until};
+use crate::testing::{
+    BOND, PRICE, SERVICE, TestChannel, TestServer, application, read, send_request, wait_until,
+};
 
 const GET: &Method = &Method::GET;
 const POST: &Method = &Method::POST;
@@ -129,30 +131,34 @@ async fn plain_http_client_can_use_a_metered_service() {
     let relays = market.relays(|_| {});
     let url = format!("http://{}", relays.serve(&listener()).await.unwrap());
     for length in [0, 1000, 300_000] {
-        let answered = ask((POST, &format!("{url}/echo?a=b")), vec![5; length], None)
+        let responded = send_request((POST, &format!("{url}/echo?a=b")), vec![5; length], None)
             .await
             .unwrap();
-        assert_eq!(answered.status(), StatusCode::OK);
+        assert_eq!(responded.status(), StatusCode::OK);
         assert!(
-            answered
+            responded
                 .headers()
                 .keys()
                 .all(|name| !name.as_str().starts_with("ordain"))
         );
-        assert_eq!(read(answered).await.unwrap(), vec![5; length]);
+        assert_eq!(read(responded).await.unwrap(), vec![5; length]);
     }
-    let large = ask((GET, &format!("{url}/large")), "", None).await.unwrap();
+    let large = send_request((GET, &format!("{url}/large")), "", None)
+        .await
+        .unwrap();
     assert_eq!(read(large).await.unwrap().len(), 1_000_000);
-    let none = ask((GET, &format!("{url}/none")), "", None).await.unwrap();
+    let none = send_request((GET, &format!("{url}/none")), "", None)
+        .await
+        .unwrap();
     assert_eq!(none.status(), StatusCode::NO_CONTENT);
-    let head = ask((&Method::HEAD, &format!("{url}/echo")), "", None)
+    let head = send_request((&Method::HEAD, &format!("{url}/echo")), "", None)
         .await
         .unwrap();
     assert_eq!(head.status(), StatusCode::OK);
     assert_eq!(market.channel.opened(), 1);
     wait_until("all are counted", async || market.served() == [6]).await;
-    let too_large = ask((POST, &url), vec![0; 5 << 20], None).await;
-    assert!(!matches!(too_large, Ok(answered) if answered.status() != StatusCode::PAYLOAD_TOO_LARGE));
+    let too_large = send_request((POST, &url), vec![0; 5 << 20], None).await;
+    assert!(!matches!(too_large, Ok(responded) if responded.status() != StatusCode::PAYLOAD_TOO_LARGE));
     relays.stop().await.unwrap();
 }
 
@@ -163,7 +169,10 @@ async fn request_is_refused_only_above_the_configured_size() {
     let url = format!("http://{}/echo", relays.serve(&listener()).await.unwrap());
     for (bytes, status) in [(1000, StatusCode::OK), (1001, StatusCode::PAYLOAD_TOO_LARGE)] {
         assert_eq!(
-            ask((POST, &url), vec![0; bytes], None).await.unwrap().status(),
+            send_request((POST, &url), vec![0; bytes], None)
+                .await
+                .unwrap()
+                .status(),
             status
         );
     }
@@ -309,13 +318,13 @@ async fn failure_to_open_a_session_is_reported_to_the_client() {
     market.channel.refuse(Some(Code::Poor));
     let relays = market.relays(|_| {});
     let url = format!("http://{}/echo", relays.serve(&listener()).await.unwrap());
-    let refused = ask((GET, &url), "", None).await.unwrap();
+    let refused = send_request((GET, &url), "", None).await.unwrap();
     assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
     let text = String::from_utf8(read(refused).await.unwrap().to_vec()).unwrap();
     assert!(text.contains("next: stake more"), "{text}");
     market.channel.refuse(None);
-    let dear = market.relays(|settings| settings.price_max = Some(PRICE - 1));
-    let refused = get(&dear, "/echo").await.unwrap_err().to_string();
+    let expensive = market.relays(|settings| settings.price_max = Some(PRICE - 1));
+    let refused = get(&expensive, "/echo").await.unwrap_err().to_string();
     assert!(refused.contains("maximum price"), "{refused}");
 }
 
@@ -377,7 +386,7 @@ async fn challenged(market: &Market, relays: &Relays, count: u64) -> Option<BTre
         beat: session.claim_end + 1,
         ..relays.0.channel.now()
     };
-    relays.0.doubt(now, &mut BTreeSet::new()).unwrap();
+    relays.0.challenge_claims(now, &mut BTreeSet::new()).unwrap();
     relays.0.tasks.close();
     let is_challenged = async || relays.0.tasks.len() == 1; // only the keeper task remains
     wait_until("it is decided", is_challenged).await;

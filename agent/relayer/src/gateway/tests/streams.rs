@@ -11,17 +11,17 @@ async fn begin(relays: &Relays, path: &str) -> Body {
     relays.send(request).await.unwrap().into_body()
 }
 
-/// Reads a response in which each word is sent `pause` after the previous one has arrived.
-async fn read_words(relays: &Relays, server: &TestServer, pause: Duration) {
-    let mut answer = begin(relays, "/words").await;
+/// Reads a response in which each word is sent `delay` after the previous one has arrived.
+async fn read_words(relays: &Relays, server: &TestServer, delay: Duration) {
+    let mut response = begin(relays, "/words").await;
     for word in WORDS {
-        sleep(pause).await;
+        sleep(delay).await;
         server.words.add_permits(1);
-        let next = tokio::time::timeout(Duration::from_secs(30), answer.frame());
+        let next = tokio::time::timeout(Duration::from_secs(30), response.frame());
         let next = next.await.expect("the word is not buffered").unwrap().unwrap();
         assert_eq!(next.into_data().unwrap(), word);
     }
-    assert!(answer.frame().await.is_none());
+    assert!(response.frame().await.is_none());
 }
 
 #[tokio::test]
@@ -36,8 +36,8 @@ async fn each_word_arrives_before_the_next_one_is_sent() {
 async fn response_is_paid_by_time_if_the_offer_specifies_it() {
     let market = market_of(Piece::Time(Duration::from_secs(1))).await;
     let relays = market.relays(|_| {});
-    let pause = Duration::from_millis(600);
-    read_words(&relays, &market.suppliers[0].back_end, pause).await;
+    let delay = Duration::from_millis(600);
+    read_words(&relays, &market.suppliers[0].back_end, delay).await;
     let signed = relays.sessions().unwrap()[0].signed;
     assert!((2..=3).contains(&signed), "{signed}"); // three if the machine is slow
     wait_until("all are paid", async || market.served() == [signed]).await;
@@ -48,11 +48,11 @@ async fn client_receives_data_from_an_endless_response() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     let url = format!("http://{}/endless", relays.serve(&listener()).await.unwrap());
-    let mut answer = ask((GET, &url), "", None).await.unwrap();
-    let first = answer.body_mut().frame().await.unwrap().unwrap();
+    let mut response = send_request((GET, &url), "", None).await.unwrap();
+    let first = response.body_mut().frame().await.unwrap().unwrap();
     assert!(first.into_data().unwrap().starts_with(&[7]));
     assert_eq!(market.served(), [0], "it is still coming");
-    drop(answer);
+    drop(response);
     wait_until("it is paid", async || market.served() == [1]).await;
 }
 
@@ -79,8 +79,8 @@ async fn client_detects_an_interrupted_slow_response() {
     let market = Market::new(1).await;
     let relays = market.relays(|_| {});
     let request = Request::get("/broken").body(Bytes::new()).unwrap();
-    if let Ok(answer) = relays.send(request).await {
-        assert!(answer.into_body().collect().await.is_err());
+    if let Ok(response) = relays.send(request).await {
+        assert!(response.into_body().collect().await.is_err());
     } // otherwise the response failed before the client received any of it
     assert_eq!(market.served(), [0], "nothing was paid");
     assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));
@@ -99,9 +99,9 @@ fn offer(channel: &TestChannel, shop: &Shop, piece: Piece) {
 }
 
 /// Returns the number of bytes received, and whether the response ended cleanly.
-async fn read_all(mut answer: Body) -> (usize, bool) {
+async fn read_all(mut response: Body) -> (usize, bool) {
     let mut bytes = 0;
-    while let Some(frame) = answer.frame().await {
+    while let Some(frame) = response.frame().await {
         match frame {
             Ok(frame) => bytes += frame.into_data().map_or(0, |data| data.len()),
             Err(_) => return (bytes, false),

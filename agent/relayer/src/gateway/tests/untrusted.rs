@@ -8,13 +8,13 @@ use crate::web::body::whole;
 #[tokio::test]
 async fn supplier_serving_nothing_is_dropped_regardless_of_its_refusal() {
     let cheat = Account([3; 32]);
-    let asking = ["Busy", "Repeated", "Late", "Down", "500"].map(|answer| async move {
+    let asking = ["Busy", "Repeated", "Late", "Down", "500"].map(|response| async move {
         let market = Market::new(0).await;
-        market.channel.offer(cheat, &serving_nothing(answer).await);
+        market.channel.offer(cheat, &serving_nothing(response).await);
         let relays = market.relays(|settings| settings.opening_time = Duration::from_millis(100));
         for _ in 0..40 {
-            let answered = get(&relays, "/echo").await;
-            assert!(!matches!(answered, Ok(status) if status.is_success()));
+            let responded = get(&relays, "/echo").await;
+            assert!(!matches!(responded, Ok(status) if status.is_success()));
         }
         let signed: u64 = relays
             .sessions()
@@ -22,9 +22,9 @@ async fn supplier_serving_nothing_is_dropped_regardless_of_its_refusal() {
             .iter()
             .map(|session| session.signed)
             .sum();
-        assert!((1..20).contains(&signed), "{answer}: {signed}");
+        assert!((1..20).contains(&signed), "{response}: {signed}");
         claim(&market, &session(&relays), cheat, signed + 1);
-        assert!(relays.sessions().unwrap()[0].is_doubted, "{answer}");
+        assert!(relays.sessions().unwrap()[0].is_doubted, "{response}");
     });
     join_all(asking).await;
 }
@@ -102,9 +102,12 @@ async fn cross_site_request_spends_nothing() {
     let http = market.suppliers[0].back_end.clone();
     for (origin, status) in [("https://site.example", 403), ("http://127.0.0.1", 403)] {
         let request = Request::get(&url).header("origin", origin);
-        let answered = send(request.body(whole("")).unwrap()).await.unwrap();
-        assert_eq!(answered.status().as_u16(), status);
+        let responded = send(request.body(whole("")).unwrap()).await.unwrap();
+        assert_eq!(responded.status().as_u16(), status);
     }
     assert_eq!((http.count(), market.channel.opened()), (0, 0));
-    assert_eq!(ask((GET, &url), "", None).await.unwrap().status(), StatusCode::OK);
+    assert_eq!(
+        send_request((GET, &url), "", None).await.unwrap().status(),
+        StatusCode::OK
+    );
 }

@@ -18,9 +18,9 @@ async fn http_1_0_back_end_is_paid_normally() {
     let session = setup.channel.open(1000);
     let url = setup.url("/old");
     let signed = sign(&session, 0, (POST, &url), b"body");
-    let response = ask((POST, &url), "body", Some(&signed)).await.unwrap();
-    let answered = response.into_body().collect().await.unwrap();
-    let trailers = answered.trailers().unwrap();
+    let response = send_request((POST, &url), "body", Some(&signed)).await.unwrap();
+    let responded = response.into_body().collect().await.unwrap();
+    let trailers = responded.trailers().unwrap();
     assert!(RelayResponse::read(trailers).is_some(), "{trailers:?}");
     setup.served.0.next().await.unwrap();
 }
@@ -36,7 +36,7 @@ async fn back_end_failure_is_forwarded_and_not_counted() {
     let session = setup.channel.open(PRICE); // enough for one request
     let url = setup.url("/fail");
     let signed = sign(&session, 0, (GET, &url), b"");
-    let response = ask((GET, &url), "", Some(&signed)).await.unwrap();
+    let response = send_request((GET, &url), "", Some(&signed)).await.unwrap();
     assert_eq!(response.status(), StatusCode::INTERNAL_SERVER_ERROR);
     assert!(response.headers().get(&REFUSED).is_none());
     assert!(response.into_body().collect().await.unwrap().trailers().is_none());
@@ -60,8 +60,8 @@ async fn success_before_reading_the_request_is_not_forwarded() {
     let (url, body) = (setup.url("/early"), vec![1; MUCH]);
     let signed = sign(&session, 0, (POST, &url), &body);
     // The connection may close while the rest of the request is in flight.
-    let answered = ask((POST, &url), body, Some(&signed)).await;
-    assert!(!matches!(answered, Ok(answered) if answered.status().is_success()));
+    let responded = send_request((POST, &url), body, Some(&signed)).await;
+    assert!(!matches!(responded, Ok(responded) if responded.status().is_success()));
     wait_until("the request is given up", async || setup.counts.failed.get() == 1).await;
 }
 
@@ -76,9 +76,9 @@ async fn back_end_that_stops_reading_times_out() {
     let session = setup.channel.open(1000);
     let (url, body) = (setup.url("/stuck"), vec![1; MUCH]);
     let signed = sign(&session, 0, (POST, &url), &body);
-    let asking = ask((POST, &url), body, Some(&signed));
-    let is_answered = timeout(Duration::from_secs(30), asking).await.is_ok();
-    assert!(is_answered, "it waits for ever");
+    let asking = send_request((POST, &url), body, Some(&signed));
+    let has_response = timeout(Duration::from_secs(30), asking).await.is_ok();
+    assert!(has_response, "it waits for ever");
     wait_until("the request is given up", async || setup.counts.failed.get() == 1).await;
 }
 
@@ -113,7 +113,7 @@ async fn unreachable_back_end_is_reported_as_not_executed() {
     let session = setup.channel.open(1000);
     let url = setup.url("/echo");
     let signed = sign(&session, 0, (POST, &url), b"body");
-    let response = ask((POST, &url), "body", Some(&signed)).await.unwrap();
+    let response = send_request((POST, &url), "body", Some(&signed)).await.unwrap();
     assert_eq!(response.status(), StatusCode::BAD_GATEWAY);
     assert_eq!(response.headers()[&REFUSED], DOWN);
     assert_eq!(setup.counts.failed.get(), 1);
@@ -149,6 +149,6 @@ async fn login_in_the_url_reaches_the_back_end() {
     let setup = setup.await;
     let url = setup.url("/login");
     let signed = sign(&setup.channel.open(1000), 0, (GET, &url), b"");
-    let response = ask((GET, &url), "", Some(&signed)).await.unwrap();
+    let response = send_request((GET, &url), "", Some(&signed)).await.unwrap();
     assert_eq!(read(response).await.unwrap(), "Basic YWdlbnQ6ZHVtbXk=");
 }

@@ -59,9 +59,9 @@ fn request(session: &SessionHeader, number: u64, payload_hash: Hash) -> RelayReq
 }
 
 /// Reads a piece and verifies its signature. Returns its length and whether another piece follows.
-async fn read_piece(request: &RelayRequest, mut answer: StreamedAnswer) -> (usize, bool) {
+async fn read_piece(request: &RelayRequest, mut reply: StreamedAnswer) -> (usize, bool) {
     let (mut hash, mut length, mut end) = (PayloadHash::of_response(StatusCode::OK), 0, None);
-    while let Some(frame) = answer.next().await.unwrap() {
+    while let Some(frame) = reply.next().await.unwrap() {
         match frame {
             AnswerFrame::Data(data) => {
                 hash.add(&data);
@@ -115,8 +115,8 @@ async fn streamed_answer_is_signed_and_paid_piece_by_piece() {
     let session = setup.channel.open(1000);
     let first = request(&session, 0, [0; 32]);
     let source = stream::iter([(); 4].map(|()| Ok(Bytes::from(vec![7; 10_000]))));
-    let answer = context.admit(first.clone()).unwrap().stream(source, IDLE);
-    assert_eq!(read_piece(&first, answer).await, (16_384, true));
+    let response = context.admit(first.clone()).unwrap().stream(source, IDLE);
+    assert_eq!(read_piece(&first, response).await, (16_384, true));
     let unsigned = context
         .admit(request(&session, 9, [0; 32]))
         .unwrap()
@@ -124,8 +124,8 @@ async fn streamed_answer_is_signed_and_paid_piece_by_piece() {
     assert!(matches!(unsigned, Err(RelayError::Signature(_))));
     for (before, expected) in [(0, (16_384, true)), (1, (7232, false))] {
         let next = request(&session, before + 1, PayloadHash::of_next_piece(before).end());
-        let answer = context.admit(next.clone()).unwrap().next_piece(before).unwrap();
-        assert_eq!(read_piece(&next, answer).await, expected);
+        let response = context.admit(next.clone()).unwrap().next_piece(before).unwrap();
+        assert_eq!(read_piece(&next, response).await, expected);
     }
     assert_eq!(setup.served.0.by_ref().take(3).count().await, 3);
     assert!(setup.served.0.next().now_or_never().is_none());
@@ -142,13 +142,13 @@ async fn abandoned_answer_is_paid_but_a_failed_one_is_not() {
             Ok(Bytes::from("two"))
         };
         let source = stream::iter([Ok(Bytes::from("one")), second]);
-        let mut answer = context
+        let mut response = context
             .admit(request(&session, number, [0; 32]))
             .unwrap()
             .stream(source, IDLE);
-        answer.next().await.unwrap();
-        assert_eq!(answer.next().await.is_err(), fails);
-        drop(answer);
+        response.next().await.unwrap();
+        assert_eq!(response.next().await.is_err(), fails);
+        drop(response);
         assert_eq!(
             (setup.counts.served.get(), setup.counts.failed.get()),
             (1, number)

@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 use super::*;
 use crate::relay::{PayloadHash, REFUSED, RelayRequest, RelayResponse};
 use crate::testing::{
-    PRICE, SERVICE, TAG, TestChannel, TestServer, application, ask, read, sign, supplier, wait_until,
+    PRICE, SERVICE, TAG, TestChannel, TestServer, application, read, send_request, sign, supplier, wait_until,
 };
 
 struct TestProxy {
@@ -80,7 +80,7 @@ impl TestProxy {
     async fn get(&self, session: &SessionHeader, number: u64, path: &str) -> StatusCode {
         let url = self.url(path);
         let signed = sign(session, number, (GET, &url), b"");
-        let response = ask((GET, &url), "", Some(&signed)).await.unwrap();
+        let response = send_request((GET, &url), "", Some(&signed)).await.unwrap();
         let status = response.status();
         read(response).await;
         status
@@ -120,7 +120,7 @@ async fn each_refusal_is_reported_by_name() {
     assert_eq!(setup.verify(&signed(2)), Some("Late"));
 
     let url = setup.url("/echo");
-    let refused = ask((GET, &url), "", None).await.unwrap();
+    let refused = send_request((GET, &url), "", None).await.unwrap();
     assert_eq!(refused.status(), StatusCode::UNAUTHORIZED);
     assert_eq!(refused.headers()[&REFUSED], "Signature");
     let text = read(refused).await.unwrap();
@@ -145,7 +145,7 @@ async fn supplier_disk_errors_are_not_exposed_to_clients() {
         .fail("/var/lib/agent/state.redb: input/output error");
     let url = setup.url("/echo");
     let signed = sign(&session, 0, (GET, &url), b"");
-    let refused = ask((GET, &url), "", Some(&signed)).await.unwrap();
+    let refused = send_request((GET, &url), "", Some(&signed)).await.unwrap();
     assert_eq!(refused.status(), StatusCode::INTERNAL_SERVER_ERROR);
     let text = String::from_utf8(read(refused).await.unwrap().to_vec()).unwrap();
     assert!(text.contains("next:") && !text.contains("redb"), "{text}");
@@ -208,11 +208,13 @@ async fn response_is_signed_and_its_relay_is_claimable() {
     for (number, body) in (0..).zip(bodies) {
         let url = setup.url("/echo?a=b");
         let signed = sign(&session, number, (POST, &url), &body);
-        let response = ask((POST, &url), body.clone(), Some(&signed)).await.unwrap();
+        let response = send_request((POST, &url), body.clone(), Some(&signed))
+            .await
+            .unwrap();
         assert_eq!(response.status(), StatusCode::OK);
-        let answered = response.into_body().collect().await.unwrap();
-        let trailers = answered.trailers().cloned().unwrap();
-        assert_eq!(answered.to_bytes(), body);
+        let responded = response.into_body().collect().await.unwrap();
+        let trailers = responded.trailers().cloned().unwrap();
+        assert_eq!(responded.to_bytes(), body);
         let mut hash = PayloadHash::of_response(StatusCode::OK);
         hash.add(&body);
         let signature = RelayResponse::read(&trailers).unwrap();
@@ -231,7 +233,7 @@ async fn bodyless_response_is_signed_in_its_headers() {
     for (number, method, path) in [(0, &Method::HEAD, "/echo"), (1, GET, "/none")] {
         let url = setup.url(path);
         let signed = sign(&session, number, (method, &url), b"");
-        let response = ask((method, &url), "", Some(&signed)).await.unwrap();
+        let response = send_request((method, &url), "", Some(&signed)).await.unwrap();
         let hash = PayloadHash::of_response(response.status()).end();
         let signature = RelayResponse::read(response.headers()).unwrap();
         assert!(signature.answers(&signed.hash(), &hash, supplier().account(), &TAG));
@@ -257,7 +259,7 @@ async fn application_disconnecting_mid_response_still_pays() {
     let session = setup.channel.open(1000);
     let url = setup.url("/endless");
     let signed = sign(&session, 0, (GET, &url), b"");
-    let mut response = ask((GET, &url), "", Some(&signed)).await.unwrap();
+    let mut response = send_request((GET, &url), "", Some(&signed)).await.unwrap();
     response.body_mut().frame().await.unwrap().unwrap();
     assert_eq!(setup.verify(&signed), Some("Repeated"), "it is under way");
     drop(response);
@@ -273,7 +275,7 @@ async fn response_aborted_by_the_back_end_is_not_counted() {
     let session = setup.channel.open(1000);
     let url = setup.url("/broken");
     let signed = sign(&session, 0, (GET, &url), b"");
-    let response = ask((GET, &url), "", Some(&signed)).await.unwrap();
+    let response = send_request((GET, &url), "", Some(&signed)).await.unwrap();
     assert_eq!(read(response).await, None);
     wait_until("the request is given up", async || setup.counts.failed.get() == 1).await;
     assert_eq!((setup.verify(&signed), setup.counts.served.get()), (None, 0));
@@ -286,7 +288,7 @@ async fn request_sent_1000_times_is_served_once() {
     let url = setup.url("/echo");
     let signed = sign(&session, 0, (GET, &url), b"");
     let sending = (0..1000).map(|_| async {
-        let response = ask((GET, &url), "", Some(&signed)).await.unwrap();
+        let response = send_request((GET, &url), "", Some(&signed)).await.unwrap();
         response.status()
     });
     let statuses = futures::stream::iter(sending).buffer_unordered(20);
@@ -305,14 +307,16 @@ async fn unsigned_body_never_fully_reaches_the_back_end() {
         let signed = sign(&session, number, (POST, &url), &vec![1; length]);
         let mut other = vec![1; length];
         other[length - 1] = 2;
-        let response = ask((POST, &url), other, Some(&signed)).await;
+        let response = send_request((POST, &url), other, Some(&signed)).await;
         // With a large body, the connection may close while it is still being sent.
         let status = response.map(|response| response.status());
         assert!(
             !matches!(status, Ok(status) if status != StatusCode::UNAUTHORIZED),
             "{status:?}"
         );
-        let served = ask((POST, &url), vec![1; length], Some(&signed)).await.unwrap();
+        let served = send_request((POST, &url), vec![1; length], Some(&signed))
+            .await
+            .unwrap();
         assert_eq!(served.status(), StatusCode::OK, "the right one is still welcome");
         assert_eq!(read(served).await.unwrap().len(), length);
     }
@@ -356,7 +360,7 @@ async fn failed_server_start_stops_the_other_servers() {
     assert_eq!(failed, RelayError::File("does not start".to_owned()));
     let url = format!("http://{}/", proxy.addresses()[0]);
     assert!(
-        ask((GET, &url), "", None).await.is_err(),
+        send_request((GET, &url), "", None).await.is_err(),
         "nobody listens any more"
     );
     let errors = proxy.stop(Ct::new()).await.unwrap_err().to_string();

@@ -27,7 +27,7 @@ pub use contract::{SessionTree, SessionTrees};
 
 const KEY_BYTES: usize = 32;
 /// Number of leaves written per sync.
-const LEAVES_TOGETHER: usize = 1 << 16;
+const LEAVES_PER_SYNC: usize = 1 << 16;
 
 /// An error from a tree operation. The tree is left unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +82,7 @@ pub struct LoggedTree {
 struct BuiltTree {
     tree: SumTree,
     /// Positions of the leaves in the log.
-    places: Vec<u64>,
+    positions: Vec<u64>,
 }
 
 impl LoggedTrees {
@@ -191,7 +191,7 @@ impl SessionTree for LoggedTree {
         self.sync()?;
         let leaves = self.logged_leaves()?;
         let built = BuiltTree::new(&leaves)?;
-        self.keep_leaves(&leaves)?;
+        self.write_leaves(&leaves)?;
         let root = built.tree.root();
         (self.root, self.built) = (Some(root), Some(built));
         Ok(root)
@@ -278,12 +278,12 @@ impl LoggedTree {
     }
 
     /// Writes a temporary file and renames it.
-    fn keep_leaves(&self, leaves: &[(Leaf, u64)]) -> Result<(), TreeError> {
+    fn write_leaves(&self, leaves: &[(Leaf, u64)]) -> Result<(), TreeError> {
         let (path, new) = (leaves_path(&self.path), self.path.with_extension("new"));
         let write = || -> io::Result<()> {
             remove(&new)?;
             let mut file = Log::open(&new, |_, _| {})?;
-            for some in leaves.chunks(LEAVES_TOGETHER) {
+            for some in leaves.chunks(LEAVES_PER_SYNC) {
                 for (leaf, file_offset) in some {
                     let numbers = [leaf.weight.to_be_bytes(), file_offset.to_be_bytes()];
                     file.append(&[&leaf.path, &leaf.digest, &numbers[0], &numbers[1]])?;
@@ -299,7 +299,7 @@ impl LoggedTree {
     fn leaf(&self, built: &BuiltTree, number: u64) -> Result<(Vec<u8>, u64, Vec<u8>), TreeError> {
         let file_offset = usize::try_from(number)
             .ok()
-            .and_then(|number| built.places.get(number));
+            .and_then(|number| built.positions.get(number));
         let file_offset = file_offset.ok_or(TreeError::NoLeaf(number))?;
         let content = self
             .log
@@ -313,16 +313,16 @@ impl LoggedTree {
 impl BuiltTree {
     fn new(leaves: &[(Leaf, u64)]) -> Result<Self, TreeError> {
         let tree = SumTree::build(leaves.iter().map(|(leaf, _)| *leaf).collect())?;
-        let mut places = vec![0; usize::try_from(tree.root().count()).unwrap_or_default()];
+        let mut positions = vec![0; usize::try_from(tree.root().count()).unwrap_or_default()];
         for (leaf, file_offset) in leaves {
             let number = tree
                 .number_of(&leaf.path)
                 .and_then(|number| usize::try_from(number).ok());
-            if let Some(known) = number.and_then(|number| places.get_mut(number)) {
+            if let Some(known) = number.and_then(|number| positions.get_mut(number)) {
                 *known = *file_offset;
             }
         }
-        Ok(Self { tree, places })
+        Ok(Self { tree, positions })
     }
 }
 

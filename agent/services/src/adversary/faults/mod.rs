@@ -104,7 +104,7 @@ pub(super) enum Fault {
     /// Votes: the threshold is rounded down.
     RoundedDown,
     /// Votes: without any voters, every resolution passes.
-    NobodyDecides,
+    PassesWithoutVoters,
     /// Votes: votes from an earlier term count.
     OldTermCounts,
     /// Votes: an old vote counts again when its envelope is replayed.
@@ -120,7 +120,7 @@ pub(super) enum Fault {
     /// Votes: after a change of voters only new votes are counted.
     NotCountedAgain,
     /// Votes: the clock stops before the next attempt may open.
-    PauseIsNotDue,
+    ClockStopsBeforeRetry,
     /// Votes: an executed resolution can be voted for again.
     DoneIsForgotten,
     /// Votes: a signature for the external contract counts only if its own organisation sends it.
@@ -151,22 +151,22 @@ pub(super) enum Fault {
     /// Pair: an outgoing lock is settled when it is too late to claim the incoming lock.
     SettlesTooLate,
     /// Pair: further states are signed in a sub-channel after it is settled.
-    SettledGoesOn,
+    SignsAfterSettlement,
 
     /// A payment counts before the guard has the state.
     GuardIsBehind,
     /// The guard checks the channel only on schedule, not when it receives a state.
     GuardWaits,
     /// The guard checks the channel one beat too late.
-    GuardLooksLate,
+    GuardChecksLate,
     /// The guard has no preimages.
     GuardLacksPreimages,
     /// The guard responds only with states of the sub-channels that it sees in the dispute.
-    GuardAnswersInPart,
+    GuardRespondsPartially,
     /// A member accepts payments although it has seen no new block for too long.
     AcceptsOutdated,
     /// A member continues from an old backup.
-    RestoredGoesOn,
+    RestoredMemberContinues,
     /// An application keeps signing requests for a supplier that serves none.
     SignsOn,
     /// An application trusts a supplier's count of signed requests.

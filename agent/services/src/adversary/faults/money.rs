@@ -108,12 +108,12 @@ impl FaultySettlement {
                 let window = dispute.forced_end - dispute.end;
                 dispute.end = block.beat + window;
                 dispute.forced_end = dispute.end + window;
-                keep(state, &register.id, dispute);
+                store(state, &register.id, dispute);
                 Code::Ok
             }
             Fault::LockedPaysAtOnce if dispute.ledger.as_ref().is_some_and(|ledger| ledger.r#final) => {
                 dispute.end = block.beat - 1;
-                keep(state, &register.id, dispute);
+                store(state, &register.id, dispute);
                 self.module.apply(state, &conclude(message, &register.id), block)
             }
             _ => Code::Ok,
@@ -136,7 +136,7 @@ impl Module for FaultySettlement {
             Kind::Conclude(conclude) if self.fault == Fault::PaidTwice => {
                 if let Some(mut dispute) = dispute(state, &conclude.id) {
                     dispute.paid = false;
-                    keep(state, &conclude.id, dispute);
+                    store(state, &conclude.id, dispute);
                 }
                 None
             }
@@ -174,7 +174,7 @@ fn dispute(state: &StateTx<'_>, id: &[u8]) -> Option<Dispute> {
     payment_channel(state, id)?.dispute
 }
 
-fn keep(state: &mut StateTx<'_>, id: &[u8], dispute: Dispute) {
+fn store(state: &mut StateTx<'_>, id: &[u8], dispute: Dispute) {
     let mut channel = payment_channel(state, id).expect("it has a dispute");
     channel.dispute = Some(dispute);
     state.write(&key(&[b"chan/", id]), &channel);

@@ -45,7 +45,7 @@ impl FaultyPair {
 
     pub(in crate::adversary) fn go_on(&mut self, context: &PairContext) -> Steps {
         self.forget_signed();
-        self.pair.go_on(&self.told(context))
+        self.pair.go_on(&self.faulty_context(context))
     }
 
     pub(in crate::adversary) fn received(
@@ -55,7 +55,7 @@ impl FaultyPair {
         context: &PairContext,
     ) -> Steps {
         match (self.fault, &kind) {
-            (Fault::SettledGoesOn, _) if sub.is_some() => self.change(|record| {
+            (Fault::SignsAfterSettlement, _) if sub.is_some() => self.change(|record| {
                 record.half = None;
                 record.open.clear();
             }),
@@ -72,7 +72,7 @@ impl FaultyPair {
             Kind::Propose(propose) if self.fault == Fault::SignsUnchecked => Some(propose.clone()),
             _ => None,
         };
-        let steps = self.pair.received(sub, kind, &self.told(context));
+        let steps = self.pair.received(sub, kind, &self.faulty_context(context));
         let is_refused = matches!(steps.ledger.send[..], [Kind::Refuse(_)]);
         match proposed.filter(|_| is_refused) {
             Some(propose) => self.sign(propose),
@@ -92,8 +92,8 @@ impl FaultyPair {
             Fault::PassesOnHalf => locks.values_mut().for_each(|lock| lock.is_everywhere = true),
             Fault::SeesNewestLocks => {
                 let newest = self.half().unwrap_or(self.complete());
-                let stands = |hash: &Hash| newest.locks.iter().any(|lock| lock.hash == hash[..]);
-                locks.retain(|hash, lock| lock.is_incoming || stands(hash));
+                let is_present = |hash: &Hash| newest.locks.iter().any(|lock| lock.hash == hash[..]);
+                locks.retain(|hash, lock| lock.is_incoming || is_present(hash));
             }
             _ => {}
         }
@@ -130,7 +130,7 @@ impl FaultyPair {
     }
 
     /// Returns the member's faulty view of locks in other payment channels.
-    fn told(&self, context: &PairContext) -> PairContext {
+    fn faulty_context(&self, context: &PairContext) -> PairContext {
         let mut context = context.clone();
         for about in context.hashes.values_mut() {
             match (self.fault, &mut about.incoming) {

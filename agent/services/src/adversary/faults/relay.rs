@@ -110,16 +110,16 @@ impl FaultyRelays {
             let first = header.suppliers[0].clone();
             *header.suppliers.last_mut()? = first;
         }
-        keep(state, &header);
+        store(state, &header);
         Some(())
     }
 }
 
-fn keep(state: &mut StateTx<'_>, header: &SessionHeader) {
+fn store(state: &mut StateTx<'_>, header: &SessionHeader) {
     state.write(&key(&[b"session/", &header.id]), header);
 }
 
-fn keep_claim(state: &mut StateTx<'_>, session: &[u8], supplier: Account, claimed: &Claimed) {
+fn store_claim(state: &mut StateTx<'_>, session: &[u8], supplier: Account, claimed: &Claimed) {
     state.write(&key(&[b"claim/", session, &supplier.0]), claimed);
 }
 
@@ -135,7 +135,7 @@ fn replace_root(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) 
     let mut claimed = claimed(state, &header.id, supplier)?;
     Root::from_bytes(&root).filter(|_| block.beat <= header.challenge_end)?;
     claimed.root = root;
-    keep_claim(state, &header.id, supplier, &claimed);
+    store_claim(state, &header.id, supplier, &claimed);
     Some(Code::Ok)
 }
 
@@ -185,7 +185,7 @@ fn accept_proof(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) 
         is_good_leaf(&block.channel, &named, supplier, &root, *number, leaf).then_some(())?;
     }
     open.is_answered = true;
-    keep_claim(state, &header.id, supplier, &claimed);
+    store_claim(state, &header.id, supplier, &claimed);
     Relays.due(state, &header.id, block);
     Some(Code::Ok)
 }
@@ -203,7 +203,7 @@ fn accept_sum(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) ->
         root,
         ..Claimed::default()
     };
-    keep_claim(state, &header.id, supplier, &claimed);
+    store_claim(state, &header.id, supplier, &claimed);
     let is_signed = block.is_signed(CLAIM, supplier, &signed.body, &signed.signature);
     is_signed.then_some(Code::Ok)
 }
@@ -211,7 +211,7 @@ fn accept_sum(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) ->
 fn raise_share(state: &mut StateTx<'_>, signed: &Signed) -> Option<()> {
     let (mut header, _, root) = read_claim(state, signed)?;
     header.share = header.share.max(Root::from_bytes(&root)?.sum());
-    keep(state, &header);
+    store(state, &header);
     Some(())
 }
 
@@ -224,7 +224,7 @@ fn raise_bond(state: &mut StateTx<'_>, signed: &Signed) -> Option<()> {
         staked.reserved += missing;
         claimed.bond = header.bond;
         state.write(&stake_key(supplier, &header), &staked);
-        keep_claim(state, &header.id, supplier, &claimed);
+        store_claim(state, &header.id, supplier, &claimed);
     }
     Some(())
 }

@@ -15,7 +15,7 @@ use state::wire::resolution::resolution_message::Kind;
 use state::wire::resolution::{Cast, Item, ResolutionMessage, VoterRecord, Waiting};
 use votes::{EventState, Step};
 
-static EVERYBODY: LazyLock<Arc<Bundle>> = LazyLock::new(|| config_without(&[], 0));
+static FULL_CONFIG: LazyLock<Arc<Bundle>> = LazyLock::new(|| config_without(&[], 0));
 
 pub(super) struct FaultyResolutions(pub(super) Fault);
 
@@ -70,7 +70,7 @@ impl Module for FaultyResolutions {
 
     fn due(&self, state: &mut StateTx<'_>, key: &[u8], block: &BlockCtx<'_>) {
         Resolutions.due(state, key, block);
-        if self.0 == Fault::PauseIsNotDue {
+        if self.0 == Fault::ClockStopsBeforeRetry {
             state.cancel_due(attempt(state, key).next_from, key);
         }
     }
@@ -79,7 +79,7 @@ impl Module for FaultyResolutions {
         let before = voters(state);
         match self.0 {
             Fault::AwayInTotal => {
-                let config = &**EVERYBODY;
+                let config = &**FULL_CONFIG;
                 return Resolutions.end_of_block(state, &BlockCtx { config, ..*block });
             }
             Fault::ReturnsWithOldTerm => return_in_old_term(state, block.config),
@@ -97,7 +97,7 @@ impl Module for FaultyResolutions {
                     }
                 }
             }
-            Fault::NobodyDecides if !voters.values().any(VoterRecord::has_vote) => {
+            Fault::PassesWithoutVoters if !voters.values().any(VoterRecord::has_vote) => {
                 for id in all_open(state, usize::MAX) {
                     state.write(&key(&[b"done/", &id]), &block.number);
                 }
@@ -165,22 +165,22 @@ fn round_down(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
 
 /// Removes all resolutions that are waiting to be counted in the next block.
 fn forget_waiting(state: &mut StateTx<'_>) {
-    for (place, ()) in state.list::<()>(b"waits/", usize::MAX) {
-        let id = &place[size_of::<u64>()..];
+    for (wait_key, ()) in state.list::<()>(b"waits/", usize::MAX) {
+        let id = &wait_key[size_of::<u64>()..];
         let mut attempt = attempt(state, id);
         attempt.waits_since = 0;
         state.write(&key(&[b"try/", id]), &attempt);
-        state.remove(&key(&[b"waits/", &place]));
+        state.remove(&key(&[b"waits/", &wait_key]));
     }
 }
 
 /// Returns a listener's action for an event.
 pub(in crate::adversary) fn decide(fault: Fault, event: &Waiting, known: &EventState) -> Step {
     let is_open = known.attempt.is_open(known.beat);
-    let stands_in = |term| is_open && known.kept.is_vote(known.attempt.number, term);
+    let is_counted = |term| is_open && known.kept.is_vote(known.attempt.number, term);
     match fault {
-        Fault::InFlightIgnored if event.is_taken_back && !known.term.is_some_and(stands_in) => Step::Forget,
-        Fault::VotesOnce if !event.is_taken_back && stands_in(known.kept.term) => Step::Rest,
+        Fault::InFlightIgnored if event.is_taken_back && !known.term.is_some_and(is_counted) => Step::Forget,
+        Fault::VotesOnce if !event.is_taken_back && is_counted(known.kept.term) => Step::Rest,
         _ => votes::decide(event, known),
     }
 }

@@ -23,7 +23,7 @@ const OFFERS_MAX: usize = 3;
 
 /// When an application challenges a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Habit {
+enum ChallengePolicy {
     /// When a claim counts more requests than the application has signed. The only honest habit.
     Fair,
     Always,
@@ -34,41 +34,41 @@ enum Habit {
 
 pub(super) struct Application {
     pub(super) key: AccountKey,
-    habit: Habit,
+    challenge_policy: ChallengePolicy,
     /// Keys of the leaves that may represent the application's requests.
     signed: BTreeMap<Part, BTreeSet<Bytes>>,
     /// Signing allowances, by supplier.
     allowances: BTreeMap<Account, SigningAllowance>,
     /// Number of requests that suppliers report and the application believes.
     believed: u64,
-    asked: BTreeMap<Part, Asked>,
+    challenges: BTreeMap<Part, ChallengedNumbers>,
 }
 
 /// The challenged numbers, and whether any of them has no real request.
-type Asked = ([u64; NUMBERS], bool);
+type ChallengedNumbers = ([u64; NUMBERS], bool);
 
 impl Application {
     pub(super) fn new(key: AccountKey, random: &mut StdRng) -> Self {
-        let habits = [
-            Habit::Fair,
-            Habit::Fair,
-            Habit::Fair,
-            Habit::Always,
-            Habit::Late,
-            Habit::Never,
+        let policies = [
+            ChallengePolicy::Fair,
+            ChallengePolicy::Fair,
+            ChallengePolicy::Fair,
+            ChallengePolicy::Always,
+            ChallengePolicy::Late,
+            ChallengePolicy::Never,
         ];
         Self {
             key,
-            habit: *habits.choose(random).expect("a habit"),
+            challenge_policy: *policies.choose(random).expect("a habit"),
             signed: BTreeMap::new(),
             allowances: BTreeMap::new(),
             believed: 0,
-            asked: BTreeMap::new(),
+            challenges: BTreeMap::new(),
         }
     }
 
     pub(super) fn is_honest(&self) -> bool {
-        self.habit == Habit::Fair
+        self.challenge_policy == ChallengePolicy::Fair
     }
 
     pub(super) fn signed(&self, part: &Part) -> u64 {
@@ -77,7 +77,7 @@ impl Application {
 
     /// Returns whether the application challenged a number without a real request, or `None` if it made no challenge.
     pub(super) fn finds_false(&self, part: &Part) -> Option<bool> {
-        self.asked.get(part).map(|(_, is_false)| *is_false)
+        self.challenges.get(part).map(|(_, is_false)| *is_false)
     }
 
     /// Opens a session. A dishonest application occasionally names a supplier twice.
@@ -175,7 +175,7 @@ impl Application {
     }
 
     /// Checks a supplier's claim and challenges it, resending until the challenge is ordered.
-    pub(super) fn doubt(
+    pub(super) fn check_claim(
         &mut self,
         world: &mut World,
         trees: &Trees,
@@ -189,25 +189,25 @@ impl Application {
         };
         let part = (header.id.clone(), supplier);
         let count = Root::from_bytes(&claimed.root).map_or(0, |root| root.count());
-        let asks = match self.habit {
-            Habit::Fair => count > self.signed(&part) + self.believed,
-            Habit::Always => true,
-            Habit::Late => now == last,
-            Habit::Never => false,
+        let asks = match self.challenge_policy {
+            ChallengePolicy::Fair => count > self.signed(&part) + self.believed,
+            ChallengePolicy::Always => true,
+            ChallengePolicy::Late => now == last,
+            ChallengePolicy::Never => false,
         };
         if !asks {
             return;
         }
-        let asked = self.asked.get(&part).copied();
+        let asked = self.challenges.get(&part).copied();
         let asked = asked.unwrap_or_else(|| self.draw(world, trees.get(&claimed.root), &part, count));
-        self.asked.insert(part, asked);
+        self.challenges.insert(part, asked);
         let tag = *world.chain.fold.channel();
         let message = challenge(&tag, &self.key, (&header.id, supplier), &asked.0);
         world.send_message(message);
     }
 
     /// Draws random numbers below a claimed count.
-    fn draw(&self, world: &mut World, tree: Option<&Tree>, part: &Part, count: u64) -> Asked {
+    fn draw(&self, world: &mut World, tree: Option<&Tree>, part: &Part, count: u64) -> ChallengedNumbers {
         let numbers = [(); NUMBERS].map(|()| world.random.random_range(0..count));
         let is_real = |number: &u64| {
             let leaf = tree.and_then(|tree| tree.leaves.get(number));

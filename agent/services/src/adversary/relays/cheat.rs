@@ -23,10 +23,10 @@ impl Supplier {
                 None if is_time && world.random.random_bool(0.6) => self.claim(world, trees, &header),
                 None => {}
                 Some(claimed) => {
-                    self.have_friend_ask(world, trees, &header, &claimed);
-                    self.answer(world, trees, &header, &claimed);
+                    self.challenge_through_accomplice(world, trees, &header, &claimed);
+                    self.respond(world, trees, &header, &claimed);
                     if world.random.random_bool(0.3) {
-                        self.claim_what_was_asked(world, trees, &header, &claimed);
+                        self.claim_challenged_numbers(world, trees, &header, &claimed);
                     }
                 }
             }
@@ -68,7 +68,7 @@ impl Supplier {
     }
 
     /// Submits a second claim, with real leaves for the challenged numbers.
-    fn claim_what_was_asked(
+    fn claim_challenged_numbers(
         &self,
         world: &mut World,
         trees: &mut Trees,
@@ -99,7 +99,13 @@ impl Supplier {
 
     /// If the application named a colluding challenger, has that challenger challenge a real leaf before any other
     /// challenge is made.
-    fn have_friend_ask(&self, world: &mut World, trees: &Trees, header: &SessionHeader, claimed: &Claimed) {
+    fn challenge_through_accomplice(
+        &self,
+        world: &mut World,
+        trees: &Trees,
+        header: &SessionHeader,
+        claimed: &Claimed,
+    ) {
         let is_friend = header.challengers.contains(&friend().account().to_bytes());
         let tree = trees.get(&claimed.root).filter(|_| is_friend);
         let real = tree.and_then(|tree| tree.leaves.keys().next());
@@ -114,7 +120,7 @@ impl Supplier {
     }
 
     /// Proves the leaves it has, and occasionally tries to forge the rest.
-    fn answer(&self, world: &mut World, trees: &Trees, header: &SessionHeader, claimed: &Claimed) {
+    fn respond(&self, world: &mut World, trees: &Trees, header: &SessionHeader, claimed: &Claimed) {
         let is_open = |asked: &&Challenged| !asked.is_answered;
         for asked in claimed.challenges.iter().filter(is_open) {
             let tree = trees.get(&claimed.root);

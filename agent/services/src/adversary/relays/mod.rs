@@ -51,7 +51,7 @@ const UNSERVED_MAX: usize = 20;
 const RESERVED_MAX: u64 = 10;
 
 static MARKET: LazyLock<Chain> = LazyLock::new(|| market(Rules::default(), short_windows));
-static MARKET_OF_VERSION_2: LazyLock<Chain> = LazyLock::new(|| {
+static VERSION_2_MARKET: LazyLock<Chain> = LazyLock::new(|| {
     market(Rules::default(), |setup| {
         short_windows(setup);
         RulesVersion::V2.name_in(setup);
@@ -70,7 +70,7 @@ struct Episode {
     suppliers: Vec<Supplier>,
     trees: Trees,
     /// Whether suppliers may miss windows and lose records from their disks.
-    is_careless: bool,
+    is_unreliable: bool,
     /// The bonds that each supplier must have lost.
     forfeited: BTreeMap<Account, u64>,
 }
@@ -80,11 +80,7 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
 }
 
 pub(super) fn play(seed: u64, fault: Fault, is_traced: bool) -> World {
-    let chain = if seed % 4 == 3 {
-        &MARKET_OF_VERSION_2
-    } else {
-        &MARKET
-    };
+    let chain = if seed % 4 == 3 { &VERSION_2_MARKET } else { &MARKET };
     let mut world = World::on(Chain::clone(chain), seed, fault, is_traced);
     let bond = *[5, 20, 60].choose(&mut world.random).expect("a bond");
     let message = set_service(&world.chain, &owner(), PRICE, bond);
@@ -97,7 +93,7 @@ pub(super) fn play(seed: u64, fault: Fault, is_traced: bool) -> World {
         applications,
         suppliers,
         trees: Trees::new(),
-        is_careless: world.random.random_bool(0.15),
+        is_unreliable: world.random.random_bool(0.15),
         forfeited: BTreeMap::new(),
         fault,
         world,
@@ -142,7 +138,7 @@ impl Episode {
                     supplier.buy(&mut self.world, self.fault);
                 }
                 if supplier.is_honest {
-                    supplier.look(&mut self.world, self.fault, &mut self.trees, self.is_careless);
+                    supplier.do_due_work(&mut self.world, self.fault, &mut self.trees, self.is_unreliable);
                 } else {
                     supplier.cheat(&mut self.world, &mut self.trees);
                 }
@@ -197,7 +193,7 @@ impl Episode {
                     let is_served = supplier.serve(&mut self.world, self.fault, &header, leaf);
                     application.note(&self.world, self.fault, account, is_served);
                 }
-                application.doubt(&mut self.world, &self.trees, &header, account);
+                application.check_claim(&mut self.world, &self.trees, &header, account);
             }
         }
     }
@@ -213,8 +209,8 @@ impl Episode {
         let total: u64 = stakes.iter().map(|(_, staked)| staked.total).sum();
         self.world
             .check(total == held, "stakes are what accounts have put in");
-        let is_there = stakes.iter().all(|(_, staked)| staked.reserved <= staked.total);
-        self.world.check(is_there, "what is reserved is there");
+        let exists = stakes.iter().all(|(_, staked)| staked.reserved <= staked.total);
+        self.world.check(exists, "what is reserved is there");
         for supplier in &self.suppliers {
             let account = supplier.key.account();
             let (reserved, claimed) = self.world.chain.read(|state| {
@@ -298,8 +294,8 @@ impl Episode {
             return;
         };
         let served = supplier.served(&part.0);
-        let is_paid = self.is_careless || how.paid >= served * header.price;
-        let is_dear = served == 0 || header.price >= PRICE;
+        let is_paid = self.is_unreliable || how.paid >= served * header.price;
+        let is_full_price = served == 0 || header.price >= PRICE;
         self.world.check(
             how.outcome() != Outcome::Forged,
             "an honest supplier forges nothing",
@@ -307,7 +303,7 @@ impl Episode {
         self.world
             .check(is_paid, "an honest supplier is paid for what it has served");
         self.world
-            .check(is_dear, "an honest supplier does not serve below its price");
+            .check(is_full_price, "an honest supplier does not serve below its price");
     }
 
     fn check_application(&mut self, header: &SessionHeader, part: &Part, how: Settled) {
@@ -355,7 +351,7 @@ impl Episode {
                 staked.total + forfeited == STAKED,
                 "exactly the unproven claims cost their bonds",
             );
-            let has_bonds = !supplier.is_honest || self.is_careless || forfeited == 0;
+            let has_bonds = !supplier.is_honest || self.is_unreliable || forfeited == 0;
             self.world.check(has_bonds, "an honest supplier loses no bond");
         }
         for application in &self.applications {

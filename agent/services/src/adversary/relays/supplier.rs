@@ -25,7 +25,7 @@ pub(super) struct Supplier {
     /// The beat at which the supplier restarts after a crash.
     wakes: u64,
     /// The beat at which the supplier last completed all due work.
-    looked: u64,
+    last_check: u64,
 }
 
 /// A supplier's record of a session.
@@ -48,7 +48,7 @@ impl Supplier {
             is_refusing: !is_honest && random.random_bool(0.5),
             files: BTreeMap::new(),
             wakes: 0,
-            looked: 0,
+            last_check: 0,
         }
     }
 
@@ -142,14 +142,20 @@ impl Supplier {
 
     /// Performs due work, unless the supplier crashes before or during it. Only a careless supplier stays offline for a
     /// whole window.
-    pub(super) fn look(&mut self, world: &mut World, fault: Fault, trees: &mut Trees, is_careless: bool) {
+    pub(super) fn do_due_work(
+        &mut self,
+        world: &mut World,
+        fault: Fault,
+        trees: &mut Trees,
+        is_unreliable: bool,
+    ) {
         let now = world.beat();
         if now < self.wakes {
             return;
         }
-        let may_crash = is_careless || now <= self.looked + 1;
+        let may_crash = is_unreliable || now <= self.last_check + 1;
         if may_crash && world.random.random_bool(0.2) {
-            self.crash(world, is_careless);
+            self.crash(world, is_unreliable);
             return;
         }
         let ids: Vec<_> = self.files.keys().cloned().collect();
@@ -164,21 +170,21 @@ impl Supplier {
                 let tree = file.flush(fault);
                 trees.insert(tree.root.clone(), tree);
                 if may_crash && world.random.random_bool(0.2) {
-                    self.crash(world, is_careless);
+                    self.crash(world, is_unreliable);
                     return;
                 }
             }
             file.go_on(&self.key, world, fault);
         }
-        self.looked = now;
+        self.last_check = now;
     }
 
-    fn crash(&mut self, world: &mut World, is_careless: bool) {
-        let longest = if is_careless { 9 } else { 1 };
+    fn crash(&mut self, world: &mut World, is_unreliable: bool) {
+        let longest = if is_unreliable { 9 } else { 1 };
         self.wakes = world.beat() + 1 + world.random.random_range(0..=longest);
         for file in self.files.values_mut() {
             file.memory.clear();
-            if is_careless && world.random.random_bool(0.3) {
+            if is_unreliable && world.random.random_bool(0.3) {
                 file.log.pop();
             }
         }

@@ -28,7 +28,7 @@ use state::wire::settlement::{
 pub(super) const FIRST: u64 = 20;
 
 /// A message, with the id of its sub-channel if it has one.
-type Said = (Option<Id>, Kind);
+type LineMessage = (Option<Id>, Kind);
 
 pub(super) struct Line {
     pub(super) id: Id,
@@ -46,8 +46,8 @@ pub(super) struct Line {
     partner: Pair,
     keys: [AccountKey; 2],
     tag: ChannelTag,
-    to_member: VecDeque<Said>,
-    to_partner: VecDeque<Said>,
+    to_member: VecDeque<LineMessage>,
+    to_partner: VecDeque<LineMessage>,
     /// The partner's proposals, which may still be signed.
     proposed: Vec<(Option<Id>, Propose)>,
 }
@@ -107,7 +107,7 @@ impl Line {
 
     /// Applies the honest member's steps: complete states go to its guard, decided payments to its accounts, and
     /// signatures to the adversary.
-    pub(super) fn keep(&mut self, steps: Steps) {
+    pub(super) fn apply_steps(&mut self, steps: Steps) {
         let is_newer = steps.ledger.is_newer;
         if is_newer {
             self.watched.ledger.clone_from(&self.member.record().complete);
@@ -143,7 +143,7 @@ impl Line {
     }
 
     /// Returns the member's guaranteed net income. Payments in states that only it has signed may count against it.
-    pub(super) fn sure(&self) -> i128 {
+    pub(super) fn guaranteed_income(&self) -> i128 {
         let subs = self.member.subs().filter_map(|sub| self.member.sub_record(sub));
         let records = subs.chain([self.member.record()]);
         let half_signed = records.filter_map(|record| record.half.as_ref());
@@ -196,14 +196,14 @@ impl Line {
     }
 
     /// Removes the message at this index from those in flight to the honest member.
-    pub(super) fn heard(&mut self, place: usize) -> Option<Said> {
-        self.to_member.remove(place)
+    pub(super) fn take_message(&mut self, index: usize) -> Option<LineMessage> {
+        self.to_member.remove(index)
     }
 
     /// Delivers the message at this index to the adversary. If `refuses` is set, the adversary does not sign. If
     /// `knows` is set, the adversary has the preimages. Returns false if the index is out of range.
-    pub(super) fn partner_hears(&mut self, place: usize, refuses: bool, knows: bool) -> bool {
-        let Some((sub, kind)) = self.to_partner.remove(place) else {
+    pub(super) fn deliver_to_partner(&mut self, index: usize, refuses: bool, knows: bool) -> bool {
+        let Some((sub, kind)) = self.to_partner.remove(index) else {
             return false;
         };
         if refuses && matches!(&kind, Kind::Propose(propose) if !propose.is_void) {
@@ -212,7 +212,7 @@ impl Line {
         let context = self.reckless(knows);
         let mut steps = self.partner.received(sub.as_ref(), kind, &context);
         steps.add(self.partner.go_on(&context));
-        self.partner_says(steps);
+        self.send_from_partner(steps);
         true
     }
 
@@ -220,11 +220,11 @@ impl Line {
         if self.partner.request(sub, change).is_ok() {
             let context = self.reckless(knows);
             let steps = self.partner.go_on(&context);
-            self.partner_says(steps);
+            self.send_from_partner(steps);
         }
     }
 
-    fn partner_says(&mut self, steps: Steps) {
+    fn send_from_partner(&mut self, steps: Steps) {
         if steps.ledger.is_newer {
             self.partner.forget_settled();
         }
@@ -243,7 +243,7 @@ impl Line {
         self.to_member.clear();
         self.to_partner.clear();
         let steps = self.partner.resume();
-        self.partner_says(steps);
+        self.send_from_partner(steps);
         self.member.resume()
     }
 
@@ -251,11 +251,11 @@ impl Line {
     /// itself.
     fn reckless(&self, knows: bool) -> PairContext {
         let state = self.partner.complete();
-        let stands = |hash: &Hash| state.locks.iter().any(|lock| lock.hash == hash[..]);
+        let is_present = |hash: &Hash| state.locks.iter().any(|lock| lock.hash == hash[..]);
         let about = |hash: Hash| {
             let about = HashFacts {
                 own: Some((EURO.to_owned(), u64::MAX)),
-                is_known: knows && stands(&hash),
+                is_known: knows && is_present(&hash),
                 ..HashFacts::default()
             };
             (hash, about)

@@ -5,7 +5,8 @@ use rand::RngExt as _;
 use tokio::sync::oneshot;
 
 use super::{
-    Episode, LOCK_MAX, SECRETS, all_hashes, give_back, invoice_amount, lock, plain_wish, secret, settle,
+    Episode, LOCK_MAX, SECRETS, all_hashes, give_back, invoice_amount, lock, random_plain_change, secret,
+    settle,
 };
 use crate::adversary::Fault;
 use payments::PaymentError;
@@ -53,8 +54,8 @@ impl Episode {
 
     /// Delivers the message at this index to the member. If the message contains a preimage for the member's funds, the
     /// member first stores the preimage and sends it to the guards. Returns false if the index is out of range.
-    pub(super) fn hear(&mut self, at: usize, place: usize) -> bool {
-        let Some((sub, kind)) = self.lines[at].heard(place) else {
+    pub(super) fn deliver(&mut self, at: usize, index: usize) -> bool {
+        let Some((sub, kind)) = self.lines[at].take_message(index) else {
             return false;
         };
         let requests = match &kind {
@@ -66,8 +67,8 @@ impl Episode {
             if let Some(Change::SettleLock(shown)) = &request.change
                 && let Ok(preimage) = Preimage::try_from(&shown.preimage[..])
                 && self
-                    .place(at, &hash(&preimage))
-                    .is_some_and(|place| !place.lock.is_incoming)
+                    .channel_lock(at, &hash(&preimage))
+                    .is_some_and(|index| !index.lock.is_incoming)
             {
                 self.learn(preimage);
             }
@@ -78,10 +79,10 @@ impl Episode {
         true
     }
 
-    fn place(&self, at: usize, hash: &Hash) -> Option<ChannelLock> {
-        let mut places = self.locks.case(hash).places.into_iter();
-        let here = places.find(|(id, _)| *id == self.lines[at].id);
-        here.map(|(_, place)| place)
+    fn channel_lock(&self, at: usize, hash: &Hash) -> Option<ChannelLock> {
+        let mut channel_locks = self.locks.case(hash).places.into_iter();
+        let here = channel_locks.find(|(id, _)| *id == self.lines[at].id);
+        here.map(|(_, channel_lock)| channel_lock)
     }
 
     /// Gives the preimage to the guard of each payment channel that has a matching lock. Each guard then checks the
@@ -92,7 +93,10 @@ impl Episode {
             return;
         }
         for at in 0..self.lines.len() {
-            if self.place(at, &hash).is_some_and(|place| place.lock.is_incoming) {
+            if self
+                .channel_lock(at, &hash)
+                .is_some_and(|channel_lock| channel_lock.lock.is_incoming)
+            {
                 let preimages = &mut self.lines[at].watched.preimages;
                 preimages.push(Bytes::copy_from_slice(&preimage));
                 self.guard(at, true);
@@ -120,7 +124,7 @@ impl Episode {
         }
         let is_newer = steps.ledger.is_newer || steps.subs.values().any(|step| step.is_newer);
         let must_close = steps.ledger.must_close;
-        self.lines[at].keep(steps);
+        self.lines[at].apply_steps(steps);
         let line = &self.lines[at];
         self.locks
             .set(&line.id, !line.member.is_over(), line.member.locks());
@@ -139,7 +143,7 @@ impl Episode {
     }
 
     /// Performs the member's duties as payer, recipient and intermediary.
-    pub(super) fn keep_routes(&mut self) {
+    pub(super) fn advance_routes(&mut self) {
         for preimage in self.revealed() {
             if !self.locks.case(&hash(&preimage)).places.is_empty() {
                 self.learn(preimage);
@@ -151,13 +155,14 @@ impl Episode {
             if case.is_paid && (facts.is_known || facts.outgoing.is_none()) {
                 self.locks.tell_payers(&hash, &Err(PaymentError::Stopping)); // no receiver is waiting
             }
-            for (id, place) in case.places {
+            for (id, channel_lock) in case.places {
                 let at = usize::from(self.lines[0].id != id);
-                let next = LockAction::of(&place.lock, &facts);
+                let next = LockAction::of(&channel_lock.lock, &facts);
                 // Even if no more states are signed, the ordering channel still pays the invoice amount.
-                let is_needed = place.is_open || (next == LockAction::Accept && self.stands(at).is_some());
-                if place.lock.is_incoming && is_needed {
-                    self.carry_out(at, hash, &place, &next);
+                let is_needed =
+                    channel_lock.is_open || (next == LockAction::Accept && self.on_chain(at).is_some());
+                if channel_lock.lock.is_incoming && is_needed {
+                    self.execute(at, hash, &channel_lock, &next);
                 }
             }
         }
@@ -178,11 +183,11 @@ impl Episode {
         }
     }
 
-    fn carry_out(&mut self, at: usize, hash: Hash, place: &ChannelLock, next: &LockAction) {
+    fn execute(&mut self, at: usize, hash: Hash, channel_lock: &ChannelLock, next: &LockAction) {
         match next {
             LockAction::Wait => {}
             LockAction::Accept => {
-                self.earned += place.lock.amount;
+                self.earned += channel_lock.lock.amount;
                 self.learn(preimage_of(&hash));
             }
             LockAction::Settle => self.request(at, None, settle(preimage_of(&hash))),
@@ -191,8 +196,8 @@ impl Episode {
                 self.locks.note_return(&hash, "it came back");
                 // Whatever the request, the member must refuse a lock that expires after the incoming lock.
                 let later = self.world.random.random_range(0..=6);
-                let expiry = (place.lock.expiry + 2).saturating_sub(later);
-                let lock = lock(hash, place.lock.amount, expiry, Vec::new());
+                let expiry = (channel_lock.lock.expiry + 2).saturating_sub(later);
+                let lock = lock(hash, channel_lock.lock.amount, expiry, Vec::new());
                 self.request(1 - at, None, lock);
             }
         }
@@ -203,7 +208,7 @@ impl Episode {
         let state = self.lines[at].member.complete().clone();
         let random = &mut self.world.random;
         if random.random_bool(0.6) {
-            let (sub, change) = plain_wish(random, &state);
+            let (sub, change) = random_plain_change(random, &state);
             self.request(at, sub.as_ref(), change);
             return;
         }
@@ -241,7 +246,7 @@ impl Episode {
 
     /// Requests a unilateral close, at most once and only if there is no dispute yet.
     pub(super) fn close(&mut self, at: usize) {
-        let is_open = self.stands(at).is_some_and(|channel| channel.dispute.is_none());
+        let is_open = self.on_chain(at).is_some_and(|channel| channel.dispute.is_none());
         let line = &mut self.lines[at];
         if is_open && !line.is_closing {
             let register = line.close();
@@ -251,8 +256,8 @@ impl Episode {
     }
 
     /// Checks the status of the member's payment channel.
-    pub(super) fn look(&mut self, at: usize) {
-        if self.stands(at).is_none_or(|channel| channel.dispute.is_some()) {
+    pub(super) fn check_channel(&mut self, at: usize) {
+        if self.on_chain(at).is_none_or(|channel| channel.dispute.is_some()) {
             let line = &mut self.lines[at];
             line.member.stop();
             self.locks.set(&line.id, false, line.member.locks());

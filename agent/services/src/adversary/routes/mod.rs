@@ -55,8 +55,8 @@ struct Episode {
     own: BTreeMap<Hash, u64>,
     /// Income from the member's invoices whose preimages it has used.
     earned: u64,
-    guard_looks: u64,
-    member_looks: u64,
+    guard_check_at: u64,
+    member_check_at: u64,
     /// Whether the member is closing both payment channels.
     is_closing: bool,
 }
@@ -120,7 +120,7 @@ fn settle_sub(nonce: &Bytes) -> Change {
 }
 
 /// Returns a random payment or sub-channel change, with the sub-channel that it applies to.
-fn plain_wish(random: &mut StdRng, state: &LedgerState) -> (Option<Id>, Change) {
+fn random_plain_change(random: &mut StdRng, state: &LedgerState) -> (Option<Id>, Change) {
     match (random.random_range(0..10), state.subs.first()) {
         (0..3, None) => {
             let [leader, follower] = [0, 1].map(|least| random.random_range(least..=FIRST / 4));
@@ -165,8 +165,8 @@ impl Episode {
             known: BTreeSet::new(),
             own: BTreeMap::new(),
             earned: 0,
-            guard_looks: 0,
-            member_looks: 0,
+            guard_check_at: 0,
+            member_check_at: 0,
             is_closing: false,
         }
     }
@@ -174,18 +174,18 @@ impl Episode {
     fn step(&mut self) {
         let at = self.world.random.random_range(0..self.lines.len());
         // Messages usually arrive in order.
-        let place = usize::from(self.world.random.random_bool(0.1));
+        let index = usize::from(self.world.random.random_bool(0.1));
         match self.world.random.random_range(0..100) {
             0..30 => {
-                self.hear(at, place);
+                self.deliver(at, index);
             }
             30..55 => {
                 let [refuses, knows] = [0.1, 0.7].map(|often| self.world.random.random_bool(often));
-                self.lines[at].partner_hears(place, refuses, knows);
+                self.lines[at].deliver_to_partner(index, refuses, knows);
             }
             55..72 => self.adversary_wants(at),
             72..82 => self.want(at),
-            82..92 => self.keep_routes(),
+            82..92 => self.advance_routes(),
             92..94 => {
                 let steps = self.lines[at].reconnect();
                 self.take(at, steps);
@@ -196,7 +196,7 @@ impl Episode {
     }
 
     /// Returns a payment channel's record on the ordering channel.
-    fn stands(&self, at: usize) -> Option<PaymentChannel> {
+    fn on_chain(&self, at: usize) -> Option<PaymentChannel> {
         self.world.payment_channel(&self.lines[at].id)
     }
 
@@ -225,7 +225,7 @@ impl Episode {
                 (None, shown.map_or_else(|| give_back(&lock.hash), settle))
             }
             (55..68, Some(lock)) => (None, give_back(&lock.hash)),
-            _ => plain_wish(random, &state),
+            _ => random_plain_change(random, &state),
         };
         line.partner_wants(sub.as_ref(), change, false);
     }
@@ -233,7 +233,7 @@ impl Episode {
     fn attack(&mut self, at: usize) {
         match self.world.random.random_range(0..100) {
             0..30 => {
-                let is_disputed = self.stands(at).is_some_and(|channel| channel.dispute.is_some());
+                let is_disputed = self.on_chain(at).is_some_and(|channel| channel.dispute.is_some());
                 if is_disputed || self.world.random.random_bool(0.1) {
                     self.show(at, usize::MAX);
                 }
@@ -267,8 +267,8 @@ impl Episode {
     fn reveal(&mut self) {
         let now = self.world.beat();
         for number in 0..SECRETS {
-            let mut places = self.locks.case(&hash(&secret(number))).places.into_iter();
-            let is_time = places.any(|(_, place)| now.abs_diff(place.lock.expiry) <= 1);
+            let mut channel_locks = self.locks.case(&hash(&secret(number))).places.into_iter();
+            let is_time = channel_locks.any(|(_, channel_lock)| now.abs_diff(channel_lock.lock.expiry) <= 1);
             if is_time && self.world.random.random_bool(0.3) {
                 self.reveal_one(number);
             }
@@ -292,20 +292,20 @@ impl Episode {
 
     fn pass_beat(&mut self) {
         let (now, distance) = (self.world.beat(), W - self.world.delay);
-        let guard_looks = now >= self.guard_looks;
-        let member_looks = now >= self.member_looks || self.is_closing;
+        let is_guard_due = now >= self.guard_check_at;
+        let is_member_due = now >= self.member_check_at || self.is_closing;
         for at in 0..self.lines.len() {
-            self.guard(at, !guard_looks && !self.lines[at].is_closing);
-            if member_looks {
-                self.look(at);
+            self.guard(at, !is_guard_due && !self.lines[at].is_closing);
+            if is_member_due {
+                self.check_channel(at);
             }
         }
         let random = &mut self.world.random;
-        if guard_looks {
-            self.guard_looks = now + random.random_range(1..=distance);
+        if is_guard_due {
+            self.guard_check_at = now + random.random_range(1..=distance);
         }
-        if member_looks {
-            self.member_looks = now + random.random_range(1..=distance);
+        if is_member_due {
+            self.member_check_at = now + random.random_range(1..=distance);
         }
         self.reveal();
         self.show_at_the_end();
@@ -318,7 +318,7 @@ impl Episode {
     fn show_at_the_end(&mut self) {
         let now = self.world.beat();
         for at in 0..self.lines.len() {
-            let dispute = self.stands(at).and_then(|channel| channel.dispute);
+            let dispute = self.on_chain(at).and_then(|channel| channel.dispute);
             if dispute.is_some_and(|dispute| dispute.end == now) {
                 for _ in 0..self.world.random.random_range(0..=2) {
                     self.show(at, RECENT);
@@ -330,12 +330,12 @@ impl Episode {
     /// The honest member closes everything.
     fn close_all(&mut self) {
         self.is_closing = true;
-        while !self.world.is_broken() && (0..self.lines.len()).any(|at| self.stands(at).is_some()) {
+        while !self.world.is_broken() && (0..self.lines.len()).any(|at| self.on_chain(at).is_some()) {
             for _ in 0..2 {
                 let at = self.world.random.random_range(0..self.lines.len());
                 self.attack(at);
             }
-            self.keep_routes();
+            self.advance_routes();
             self.pass_beat();
             let now = self.world.beat();
             self.world
@@ -349,10 +349,10 @@ impl Episode {
         let has_receipt = |hash: &Hash| self.known.contains(hash) || revealed.contains(hash);
         let paid = self.own.iter().filter(|(hash, _)| has_receipt(hash));
         let paid: u64 = paid.map(|(_, amount)| *amount).sum();
-        let by_payments: i128 = self.lines.iter().map(Line::sure).sum();
-        let sure = i128::from(MONEY) + by_payments + i128::from(self.earned) - i128::from(paid);
+        let by_payments: i128 = self.lines.iter().map(Line::guaranteed_income).sum();
+        let guaranteed = i128::from(MONEY) + by_payments + i128::from(self.earned) - i128::from(paid);
         let has = i128::from(self.world.chain.balance(key(1).account()));
-        let lost = sure - has;
+        let lost = guaranteed - has;
         self.world
             .check(lost <= 0, &format!("the honest member has lost {lost}"));
     }

@@ -19,7 +19,7 @@ fn check(fault: Fault, plot: fn(&mut Episode)) {
 
 impl Episode {
     fn talk(&mut self, at: usize) {
-        while self.lines[at].partner_hears(0, false, false) || self.hear(at, 0) {}
+        while self.lines[at].deliver_to_partner(0, false, false) || self.deliver(at, 0) {}
     }
 
     /// The adversary sends the member a locked payment to forward.
@@ -92,7 +92,7 @@ fn forwarding_a_half_signed_payment_is_exploitable() {
     check(Fault::PassesOnHalf, |episode| {
         let now = episode.world.beat();
         episode.receive(now + 20);
-        episode.hear(0, 0);
+        episode.deliver(0, 0);
         episode.pass_on(now + 20);
         episode.reveal_one(0);
     });
@@ -108,7 +108,7 @@ fn refunding_before_outgoing_lock_ends_is_exploitable() {
         episode.talk(0);
         episode.pass_on(now + 20);
         episode.lines[1].partner_wants(None, give_back(&hash), false);
-        episode.hear(1, 0);
+        episode.deliver(1, 0);
         episode.request(0, None, give_back(&hash));
         episode.talk(0);
         episode.reveal_one(0);
@@ -132,13 +132,13 @@ fn settling_a_lock_too_late_is_exploitable() {
 /// The adversary pays in a sub-channel, then settles it with the earlier balances.
 #[test]
 fn paying_in_a_settled_sub_channel_is_exploitable() {
-    check(Fault::SettledGoesOn, |episode| {
+    check(Fault::SignsAfterSettlement, |episode| {
         let (sub, nonce) = episode.open_sub();
         episode.request(0, None, settle_sub(&nonce));
         episode.lines[0].partner_wants(Some(&sub), pay(AMOUNT), false);
-        episode.hear(0, 0);
-        episode.lines[0].partner_hears(1, false, false);
-        episode.hear(0, 0);
+        episode.deliver(0, 0);
+        episode.lines[0].deliver_to_partner(1, false, false);
+        episode.deliver(0, 0);
         episode.show_last(2);
     });
 }
@@ -153,8 +153,8 @@ fn voiding_a_sub_channel_settlement_is_exploitable() {
         episode.talk(0);
         episode.request(0, None, settle_sub(&nonce));
         episode.show_last(2);
-        episode.lines[0].partner_hears(0, true, false);
-        episode.hear(0, 0);
+        episode.lines[0].deliver_to_partner(0, true, false);
+        episode.deliver(0, 0);
         episode.wait_until(episode.world.beat() + W);
         episode.show_last(3);
     });
@@ -172,6 +172,6 @@ fn guard_without_invoice_preimage_is_exploitable() {
         );
         episode.lines[0].partner_wants(None, change, false);
         episode.talk(0);
-        episode.keep_routes();
+        episode.advance_routes();
     });
 }

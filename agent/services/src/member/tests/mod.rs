@@ -216,14 +216,14 @@ async fn payment_channel_is_closed_only_once_in_a_block() {
 /// Returns whether a payment is reported as complete before either agent loses power.
 async fn pay(agents: &[Agent; 2], id: &Bytes, number: usize) -> bool {
     let payer = &agents[number % 2].payments;
-    let power_goes = async {
+    let power_loss = async {
         while !agents.iter().any(|agent| agent.disk.is_off()) {
             sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
         paid = payer.pay(id, EURO, 1 << number, Bytes::new()) => paid.is_ok(),
-        () = power_goes => false,
+        () = power_loss => false,
     }
 }
 
@@ -279,10 +279,10 @@ fn check(alice: u64, bob: u64, made: [bool; PAYMENTS]) {
 async fn reported_payment_applies_once_after_any_power_cut() {
     let steps = timeout(TIMEOUT, play(None)).await.expect("completes in time");
     let all = [0, 1].map(|who| cuts(steps[who], CUTS_MAX).map(move |cut| (who, cut)));
-    let stories = all.into_iter().flatten().map(|cut| async move {
+    let runs = all.into_iter().flatten().map(|cut| async move {
         let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "{cut:?}: it does not come to an end");
     });
-    let stories = stream::iter(stories).buffer_unordered(CONCURRENT_MAX);
-    stories.collect::<Vec<()>>().await;
+    let runs = stream::iter(runs).buffer_unordered(CONCURRENT_MAX);
+    runs.collect::<Vec<()>>().await;
 }

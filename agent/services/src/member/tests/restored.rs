@@ -14,7 +14,7 @@ async fn first_shown(agent: &Agent, id: &Bytes) -> u64 {
         let shown = events.find(|event| matches!(event.kind, Some(Kind::Registered(_))));
         shown.map(|event| event.version)
     };
-    let looking = async {
+    let polling = async {
         loop {
             match find() {
                 Some(version) => return version,
@@ -22,7 +22,7 @@ async fn first_shown(agent: &Agent, id: &Bytes) -> u64 {
             }
         }
     };
-    timeout(TIMEOUT, looking).await.expect("it is closed")
+    timeout(TIMEOUT, polling).await.expect("it is closed")
 }
 
 /// Alice has paid Bob since his backup. She is offline when he restarts, so nobody would refute an older state.

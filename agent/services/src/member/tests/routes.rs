@@ -237,14 +237,14 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 3] {
         route.agents[who].disk.cut_after(steps);
     }
     loop {
-        let power_goes = async {
+        let power_loss = async {
             while !route.agents.iter().any(|agent| agent.disk.is_off()) {
                 sleep(POLL_INTERVAL).await;
             }
         };
         let is_paid = tokio::select! {
             paid = route.pay(&invoice) => paid.is_ok(),
-            () = power_goes => false,
+            () = power_loss => false,
         };
         for agent in &mut route.agents {
             agent.recover(1).await;
@@ -263,10 +263,10 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 3] {
 async fn routed_payment_arrives_once_after_any_power_cut() {
     let steps = timeout(TIMEOUT, play(None)).await.expect("completes in time");
     let all = [0, 1, 2].map(|who| cuts(steps[who], CUTS_MAX).map(move |cut| (who, cut)));
-    let stories = all.into_iter().flatten().map(|cut| async move {
+    let runs = all.into_iter().flatten().map(|cut| async move {
         let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "{cut:?}: it does not come to an end");
     });
-    let stories = stream::iter(stories).buffer_unordered(CONCURRENT_MAX);
-    stories.collect::<Vec<()>>().await;
+    let runs = stream::iter(runs).buffer_unordered(CONCURRENT_MAX);
+    runs.collect::<Vec<()>>().await;
 }

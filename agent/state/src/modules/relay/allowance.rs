@@ -15,7 +15,7 @@ const MADE_UP: u32 = 2;
 /// The count while throttled. Throttling ends after three served requests with no refusal between them.
 const PAUSED: u32 = UNSERVED_MAX + 2 * (1 + MADE_UP);
 /// Backoff before each request while throttled.
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_mins(5));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_mins(5));
 
 /// Decides when an application may sign the next request for one supplier, across all sessions. Times are monotonic,
 /// with an arbitrary origin.
@@ -32,7 +32,7 @@ pub struct SigningAllowance {
 impl SigningAllowance {
     /// Returns how long the application must wait before signing a request.
     pub fn pause(&self, now: Duration) -> Duration {
-        if self.has_pauses() {
+        if self.is_throttled() {
             self.next.saturating_sub(now)
         } else {
             Duration::ZERO
@@ -44,8 +44,8 @@ impl SigningAllowance {
         if !self.pause(now).is_zero() {
             return false;
         }
-        if self.has_pauses() {
-            self.begin_pause(now);
+        if self.is_throttled() {
+            self.begin_backoff(now);
         } else {
             self.count(1, now);
         }
@@ -54,7 +54,7 @@ impl SigningAllowance {
 
     /// Records that the supplier refused a request or responded incorrectly.
     pub fn refused(&mut self, now: Duration) {
-        if self.has_pauses() {
+        if self.is_throttled() {
             self.unserved = PAUSED;
         } else {
             self.count(REFUSED - 1, now);
@@ -63,8 +63,8 @@ impl SigningAllowance {
 
     /// Records that a signed request did not reach the supplier.
     pub fn unsent(&mut self) {
-        if self.has_pauses() {
-            self.end_pause();
+        if self.is_throttled() {
+            self.end_backoff();
         } else {
             self.unserved = self.unserved.saturating_sub(1);
         }
@@ -73,8 +73,8 @@ impl SigningAllowance {
     /// Records that the supplier served a request.
     pub fn served(&mut self) {
         self.unserved = self.unserved.saturating_sub(1 + MADE_UP);
-        if self.has_pauses() {
-            self.end_pause();
+        if self.is_throttled() {
+            self.end_backoff();
         } else {
             self.paused = 0;
         }
@@ -82,37 +82,37 @@ impl SigningAllowance {
 
     /// Records the start of a long-running response, such as a feed. It does not count as unserved while it runs.
     pub fn begun(&mut self) {
-        if !self.has_pauses() {
+        if !self.is_throttled() {
             self.unserved = self.unserved.saturating_sub(1);
         }
     }
 
     /// Records the successful end of a response that was reported with [`begun`](Self::begun).
     pub fn ended(&mut self) {
-        if !self.has_pauses() {
+        if !self.is_throttled() {
             self.unserved += 1;
         }
         self.served();
     }
 
-    fn has_pauses(&self) -> bool {
+    fn is_throttled(&self) -> bool {
         self.unserved >= UNSERVED_MAX
     }
 
     fn count(&mut self, requests: u32, now: Duration) {
         self.unserved += requests;
-        if self.has_pauses() {
+        if self.is_throttled() {
             self.unserved = PAUSED;
-            self.begin_pause(now);
+            self.begin_backoff(now);
         }
     }
 
-    fn begin_pause(&mut self, now: Duration) {
+    fn begin_backoff(&mut self, now: Duration) {
         self.paused = self.paused.saturating_add(1);
-        self.next = now + PAUSES.pause_after(self.paused);
+        self.next = now + BACKOFF.pause_after(self.paused);
     }
 
-    fn end_pause(&mut self) {
+    fn end_backoff(&mut self) {
         self.paused = self.paused.saturating_sub(1);
         self.next = Duration::ZERO;
     }
@@ -123,12 +123,12 @@ mod tests {
     use super::*;
 
     /// Returns the number of requests signed within `seconds`, with one attempt per millisecond.
-    fn signed_within(seconds: u64, mut answered: impl FnMut(&mut SigningAllowance, Duration)) -> u32 {
+    fn signed_within(seconds: u64, mut responded: impl FnMut(&mut SigningAllowance, Duration)) -> u32 {
         let (mut allowance, mut signed) = (SigningAllowance::default(), 0);
         for now in (0..seconds * 1000).map(Duration::from_millis) {
             if allowance.sign(now) {
                 signed += 1;
-                answered(&mut allowance, now);
+                responded(&mut allowance, now);
             }
         }
         signed

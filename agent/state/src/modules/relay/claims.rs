@@ -82,8 +82,8 @@ pub(super) fn claim(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
         return Err(Code::Denied);
     }
     check_window(block.beat, header.grace_end + 1, header.claim_end)?;
-    if let Some(stands) = claimed(state, &header.id, supplier) {
-        return Err(again(stands.root == claim.root));
+    if let Some(existing) = claimed(state, &header.id, supplier) {
+        return Err(again(existing.root == claim.root));
     }
     let terms = terms(state, &header.id);
     if root.count() == 0 || root.count().checked_mul(terms.weight(&header)) != Some(root.sum()) {
@@ -116,8 +116,8 @@ pub(super) fn challenge(state: &mut StateTx<'_>, signed: &Signed, block: &BlockC
     check_window(block.beat, header.claim_end + 1, header.challenge_end)?;
     let mut claimed = claimed(state, &header.id, supplier).ok_or(Code::Unknown)?;
     let mut others = claimed.challenges.iter();
-    if let Some(stands) = others.find(|other| other.challenger == signed.account) {
-        return Err(again(stands.numbers == challenge.numbers));
+    if let Some(existing) = others.find(|other| other.challenger == signed.account) {
+        return Err(again(existing.numbers == challenge.numbers));
     }
     let count = Root::from_bytes(&claimed.root).map_or(0, |root| root.count());
     if claimed.challenges.len() >= CHALLENGES_MAX || challenge.numbers.iter().any(|number| *number >= count) {
@@ -170,9 +170,9 @@ pub(super) fn prove(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
         return settle(state, &header, supplier, Outcome::Forged, block);
     }
     challenged.is_answered = true;
-    let answered = Kind::Answered(challenged.clone());
+    let responded = Kind::Answered(challenged.clone());
     state.write(&claim_key(&header.id, supplier), &claimed);
-    emit_event(state, &header.id, Some(supplier), answered);
+    emit_event(state, &header.id, Some(supplier), responded);
     settle_due(state, &header, block)
 }
 

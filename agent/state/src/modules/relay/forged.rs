@@ -14,7 +14,7 @@ const EMPTY: Root = Root([0; 48]);
 /// A subtree, with the side nodes from each of its leaves up to its root.
 struct Subtree {
     top: Root,
-    ways: Vec<Vec<Root>>,
+    side_nodes: Vec<Vec<Root>>,
 }
 
 /// A leaf, with the fabricated subtrees between it and the adjacent real leaves.
@@ -39,21 +39,21 @@ impl Tree {
         for ((leaf, _), number) in leaves.iter().zip(numbers) {
             placed.push(PlacedLeaf {
                 leaf: *leaf,
-                before: made_up(number - next, price),
+                before: fabricated_root(number - next, price),
                 after: EMPTY,
             });
             next = number + 1;
         }
         let Some(last) = placed.last_mut() else {
             return Self {
-                root: bytes(made_up(count, price)),
+                root: bytes(fabricated_root(count, price)),
                 leaves: BTreeMap::new(),
             };
         };
-        last.after = made_up(count - next, price);
+        last.after = fabricated_root(count - next, price);
         let tree = build(&placed, 0);
-        let shown = leaves.into_iter().zip(&tree.ways);
-        let shown = shown.map(|((_, leaf), way)| with_way(leaf, way));
+        let shown = leaves.into_iter().zip(&tree.side_nodes);
+        let shown = shown.map(|((_, leaf), side_nodes)| with_side_nodes(leaf, side_nodes));
         Self {
             root: bytes(tree.top),
             leaves: numbers.iter().copied().zip(shown).collect(),
@@ -71,7 +71,7 @@ fn root(hash: &[u8], sum: u64, count: u64) -> Root {
 }
 
 /// Returns a fabricated root for a subtree with `count` leaves.
-fn made_up(count: u64, price: u64) -> Root {
+fn fabricated_root(count: u64, price: u64) -> Root {
     if count == 0 {
         return EMPTY;
     }
@@ -84,7 +84,7 @@ fn bit(path: &[u8; 32], depth: usize) -> bool {
 
 fn build(leaves: &[PlacedLeaf], depth: usize) -> Subtree {
     if let [leaf] = leaves {
-        return alone(*leaf, depth);
+        return single_leaf_subtree(*leaf, depth);
     }
     let middle = leaves.partition_point(|placed| !bit(&placed.leaf.path, depth));
     let (left, right) = leaves.split_at(middle);
@@ -101,17 +101,17 @@ fn build(leaves: &[PlacedLeaf], depth: usize) -> Subtree {
 fn without_leaves(top: Root) -> Subtree {
     Subtree {
         top,
-        ways: Vec::new(),
+        side_nodes: Vec::new(),
     }
 }
 
 /// Places a leaf deep enough that `before` is on its left and `after` is on its right.
-fn alone(placed: PlacedLeaf, depth: usize) -> Subtree {
+fn single_leaf_subtree(placed: PlacedLeaf, depth: usize) -> Subtree {
     let PlacedLeaf { leaf, before, after } = placed;
     if before == EMPTY && after == EMPTY {
         return Subtree {
             top: root(&leaf.digest, leaf.weight, 1),
-            ways: vec![Vec::new()],
+            side_nodes: vec![Vec::new()],
         };
     }
     if bit(&leaf.path, depth) {
@@ -119,13 +119,13 @@ fn alone(placed: PlacedLeaf, depth: usize) -> Subtree {
             before: EMPTY,
             ..placed
         };
-        join(without_leaves(before), alone(rest, depth + 1))
+        join(without_leaves(before), single_leaf_subtree(rest, depth + 1))
     } else {
         let rest = PlacedLeaf {
             after: EMPTY,
             ..placed
         };
-        join(alone(rest, depth + 1), without_leaves(after))
+        join(single_leaf_subtree(rest, depth + 1), without_leaves(after))
     }
 }
 
@@ -136,33 +136,33 @@ fn join(mut left: Subtree, mut right: Subtree) -> Subtree {
     );
     let totals = [sum.to_be_bytes(), count.to_be_bytes()].concat();
     let node = [&[1], &left.top.0[..], &right.top.0[..], &totals[..]].concat();
-    for way in &mut left.ways {
-        way.push(right.top);
+    for side_nodes in &mut left.side_nodes {
+        side_nodes.push(right.top);
     }
-    for way in &mut right.ways {
-        way.push(left.top);
+    for side_nodes in &mut right.side_nodes {
+        side_nodes.push(left.top);
     }
-    left.ways.append(&mut right.ways);
+    left.side_nodes.append(&mut right.side_nodes);
     Subtree {
         top: root(&Sha256::digest(node), sum, count),
-        ways: left.ways,
+        side_nodes: left.side_nodes,
     }
 }
 
 /// Attaches the side nodes to a leaf, omitting empty subtrees.
-fn with_way(leaf: LeafProof, way: &[Root]) -> LeafProof {
-    let mut bit_mask = vec![0; way.len().div_ceil(8)];
+fn with_side_nodes(leaf: LeafProof, siblings: &[Root]) -> LeafProof {
+    let mut bit_mask = vec![0; siblings.len().div_ceil(8)];
     let mut side_nodes = Vec::new();
-    for (index, beside) in way.iter().enumerate() {
-        if *beside == EMPTY {
+    for (index, sibling) in siblings.iter().enumerate() {
+        if *sibling == EMPTY {
             bit_mask[index / 8] |= 0x80 >> (index % 8);
         } else {
-            side_nodes.push(bytes(*beside));
+            side_nodes.push(bytes(*sibling));
         }
     }
     LeafProof {
         bit_mask: bit_mask.into(),
-        num_side_nodes: u32::try_from(way.len()).expect("the depth fits in u32"),
+        num_side_nodes: u32::try_from(siblings.len()).expect("the depth fits in u32"),
         side_nodes,
         ..leaf
     }

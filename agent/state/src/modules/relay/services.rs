@@ -36,7 +36,7 @@ pub(super) fn set(
     asset::known(block, &set.asset)?;
     asset::count_order(state, owner, set.number)?;
     match service(state, &set.service) {
-        Some(stands) if stands.owner != order.account => return Err(Code::Denied),
+        Some(existing) if existing.owner != order.account => return Err(Code::Denied),
         Some(_) => {}
         None => NAMES.charge(state, message, block)?,
     }

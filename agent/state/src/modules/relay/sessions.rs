@@ -56,9 +56,9 @@ pub(super) fn open(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>)
     stakes::reserve(state, application, &service.asset, share * suppliers)?;
     let difficulty_max = open.difficulty_max;
     let header = header(application, open, service, share, block);
-    keep(state, &header);
+    store(state, &header);
     if block.rules >= RulesVersion::V3 {
-        keep_terms(state, &header, difficulty_max);
+        store_terms(state, &header, difficulty_max);
     }
     emit_event(state, &header.id, None, Kind::Opened(header.clone()));
     asset::check_order(order, OPEN_SESSION, block)
@@ -142,7 +142,7 @@ fn due_beats(header: &SessionHeader) -> [u64; 3] {
     [header.claim_end, header.challenge_end, header.proof_end].map(|last| last + 1)
 }
 
-fn keep(state: &mut StateTx<'_>, header: &SessionHeader) {
+fn store(state: &mut StateTx<'_>, header: &SessionHeader) {
     state.write(&session_key(&header.id), header);
     for key in part_keys(header) {
         state.write(&key, &0u64);
@@ -152,7 +152,7 @@ fn keep(state: &mut StateTx<'_>, header: &SessionHeader) {
     }
 }
 
-fn keep_terms(state: &mut StateTx<'_>, header: &SessionHeader, difficulty_max: u64) {
+fn store_terms(state: &mut StateTx<'_>, header: &SessionHeader, difficulty_max: u64) {
     let terms = SessionTerms::new(header, difficulty(state, &header.service), difficulty_max);
     state.write(&terms_key(&header.id), &terms);
     if terms.is_sampled() {

@@ -49,7 +49,7 @@ fn stake_key(account: Account, asset: &str) -> Vec<u8> {
     key(&[b"stake/", &account.0, b"/", asset.as_bytes()])
 }
 
-fn keep(state: &mut StateTx<'_>, account: Account, asset: &str, staked: &Staked) {
+fn store(state: &mut StateTx<'_>, account: Account, asset: &str, staked: &Staked) {
     let key = stake_key(account, asset);
     if staked.total == 0 {
         state.remove(&key);
@@ -62,7 +62,7 @@ fn keep(state: &mut StateTx<'_>, account: Account, asset: &str, staked: &Staked)
 pub(super) fn add(state: &mut StateTx<'_>, account: Account, asset: &str, amount: u64) -> Result<(), Code> {
     let mut staked = staked(state, account, asset);
     staked.total = staked.total.checked_add(amount).ok_or(Code::Bad)?;
-    keep(state, account, asset, &staked);
+    store(state, account, asset, &staked);
     Ok(())
 }
 
@@ -78,7 +78,7 @@ pub(super) fn remove(
         return Err(Code::Poor);
     }
     staked.total -= amount;
-    keep(state, account, asset, &staked);
+    store(state, account, asset, &staked);
     Ok(())
 }
 
@@ -94,7 +94,7 @@ pub(super) fn reserve(
         return Err(Code::Poor);
     }
     staked.reserved += amount;
-    keep(state, account, asset, &staked);
+    store(state, account, asset, &staked);
     Ok(())
 }
 
@@ -107,6 +107,6 @@ pub(super) fn release(
 ) -> Result<(), Code> {
     let mut staked = staked(state, account, asset);
     staked.reserved = staked.reserved.checked_sub(amount).ok_or(Code::Poor)?;
-    keep(state, account, asset, &staked);
+    store(state, account, asset, &staked);
     Ok(())
 }

@@ -303,7 +303,7 @@ impl Tree {
             .iter()
             .map(|leaf| Leaf::new(&leaf.key, &leaf.value, leaf.weight));
         let tree = SumTree::build(hashed.collect()).unwrap();
-        let place = |leaf: &LeafProof| {
+        let position = |leaf: &LeafProof| {
             let path: [u8; 32] = Sha256::digest(&leaf.key).into();
             let number = tree.number_of(&path).unwrap();
             let placed = smst::LeafProof {
@@ -314,7 +314,7 @@ impl Tree {
         };
         Self {
             root: Bytes::copy_from_slice(&tree.root().0),
-            leaves: leaves.iter().map(place).collect(),
+            leaves: leaves.iter().map(position).collect(),
         }
     }
 

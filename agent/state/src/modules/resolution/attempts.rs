@@ -63,7 +63,7 @@ impl Attempt {
     }
 }
 
-pub(super) fn keep(state: &mut StateTx<'_>, id: &[u8], attempt: &Attempt) {
+pub(super) fn store(state: &mut StateTx<'_>, id: &[u8], attempt: &Attempt) {
     state.write(&key(&[b"try/", id]), attempt);
 }
 
@@ -106,7 +106,7 @@ pub(super) fn open(
         expiry: next.expiry,
         proposer: proposer.to_owned(),
     };
-    keep(state, id, &next);
+    store(state, id, &next);
     state.write(&key(&[b"res/", id]), &resolution);
     state.write(&key(&[b"open/", id]), &());
     let count = opened_by(state, proposer) + 1;
@@ -120,13 +120,13 @@ pub(super) fn open(
 }
 
 /// Creates an attempt that opens now, with the ends of its window and of the following delay.
-fn next(number: u64, lasts: Duration, block: &BlockCtx<'_>) -> Attempt {
-    let pause = Duration::from_millis(windows(block.setup).resolution_pause_ms);
-    let expiry = block.beat + block.beats(lasts);
+fn next(number: u64, duration: Duration, block: &BlockCtx<'_>) -> Attempt {
+    let delay = Duration::from_millis(windows(block.setup).resolution_pause_ms);
+    let expiry = block.beat + block.beats(duration);
     Attempt {
         number,
         expiry,
-        next_from: expiry + 1 + block.beats(pause),
+        next_from: expiry + 1 + block.beats(delay),
         ..Attempt::default()
     }
 }
@@ -165,23 +165,23 @@ pub(super) fn finish(state: &mut StateTx<'_>, id: &[u8], block: &BlockCtx<'_>) {
 /// Records that a resolution passed but could not be executed.
 pub(super) fn fail(state: &mut StateTx<'_>, id: &[u8], reason: &str, block: &BlockCtx<'_>) {
     let mut attempt = attempt(state, id);
-    let pause = attempt.next_from - attempt.expiry;
+    let delay = attempt.next_from - attempt.expiry;
     let resolution = close(state, id, &mut attempt);
-    attempt.next_from = block.beat + pause;
+    attempt.next_from = block.beat + delay;
     reason.clone_into(&mut attempt.failure);
-    pause_after(state, id, &attempt);
+    run_clock_until_retry(state, id, &attempt);
     emit_event(state, id, &resolution, Outcome::Failed, reason);
 }
 
 fn expire(state: &mut StateTx<'_>, id: &[u8], mut attempt: Attempt) {
     let resolution = close(state, id, &mut attempt);
-    pause_after(state, id, &attempt);
+    run_clock_until_retry(state, id, &attempt);
     emit_event(state, id, &resolution, Outcome::Expired, "");
 }
 
 /// Keeps the clock running until the next attempt may open, since a voter may be waiting for it.
-fn pause_after(state: &mut StateTx<'_>, id: &[u8], attempt: &Attempt) {
-    keep(state, id, attempt);
+fn run_clock_until_retry(state: &mut StateTx<'_>, id: &[u8], attempt: &Attempt) {
+    store(state, id, attempt);
     state.set_due(attempt.next_from, id);
 }
 

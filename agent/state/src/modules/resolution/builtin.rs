@@ -86,14 +86,14 @@ fn credit(
 ) -> Result<(), ResolveError> {
     let credit: CreditAccount = body(resolution)?;
     let source = credit.source.unwrap_or_default();
-    let place = source.position.to_be_bytes();
+    let position = source.position.to_be_bytes();
     let chain = source.chain_id.to_be_bytes();
     let credited = key(&[
         b"credited/",
         &chain,
         &source.contract,
         &source.transaction,
-        &place,
+        &position,
     ]);
     if state.read::<()>(&credited).is_some() {
         return Ok(());
@@ -176,7 +176,7 @@ fn seat(state: &mut StateTx<'_>, join: &ValidatorJoin, block: &BlockCtx<'_>) -> 
         principal.role.clone_into(&mut voter.role);
     }
     voters::write(state, principal.organisation, &voter);
-    if block.rules > RulesVersion::V1 && !escrow::has_room(state, block.setup) {
+    if block.rules > RulesVersion::V1 && !escrow::voter_list_fits(state, block.setup) {
         return Err("the outside contract cannot be told of so many voters".into());
     }
     Ok(())

@@ -22,12 +22,17 @@ pub struct HandOver {
 pub fn hand_overs(state: &StateTx<'_>, contract: &OutsideContract, asset: &str) -> Vec<HandOver> {
     let first = first_list(state, asset).unwrap_or(u64::MAX);
     let open = (first.saturating_add(1)..=newest_list(state)).rev();
-    open.map_while(|number| hand_over(state, contract, asset, number))
+    open.map_while(|number| pending_handover(state, contract, asset, number))
         .collect()
 }
 
 /// Returns `None` if the list has enough signatures.
-fn hand_over(state: &StateTx<'_>, contract: &OutsideContract, asset: &str, number: u64) -> Option<HandOver> {
+fn pending_handover(
+    state: &StateTx<'_>,
+    contract: &OutsideContract,
+    asset: &str,
+    number: u64,
+) -> Option<HandOver> {
     let digest = contract.voters_digest(number, &listed(state, number));
     let signatures = voter_lists(state, asset, number);
     let (mut signed, mut missing) = (Vec::new(), Vec::new());

@@ -182,12 +182,12 @@ pub(super) fn sign_release(
     let digest = contract.release_digest(sign.number, &to, redeemed.amount);
     let key = signatures_key("release", &sign.asset, sign.number);
     if block.rules > RulesVersion::V1 {
-        return keep_of(state, &key, newest_list(state), &digest, &sign.signature);
+        return store_list_signature(state, &key, newest_list(state), &digest, &sign.signature);
     }
     let voter = voters::now(state, sender, block);
     let own = Address::try_from(&voter.release_key[..]).ok();
     let own = own.filter(|_| voter.power > 0).ok_or(Code::Denied)?;
-    keep(state, &key, (sender, own), &digest, &sign.signature)
+    store_signature(state, &key, (sender, own), &digest, &sign.signature)
 }
 
 /// Deletes the signatures of redemptions that the voters report as paid. If the report was wrong, the signatures can be
@@ -214,15 +214,15 @@ pub(super) fn sign_voters(
     let digest = contract.voters_digest(sign.number, &listed(state, sign.number));
     let key = signatures_key("list", &sign.asset, sign.number);
     if block.rules > RulesVersion::V1 {
-        return keep_of(state, &key, sign.number - 1, &digest, &sign.signature);
+        return store_list_signature(state, &key, sign.number - 1, &digest, &sign.signature);
     }
     let own = key_in(state, sign.number - 1, sender).ok_or(Code::Denied)?;
-    keep(state, &key, (sender, own), &digest, &sign.signature)
+    store_signature(state, &key, (sender, own), &digest, &sign.signature)
 }
 
 /// Stores a signature by a member of a voter list, regardless of the sender, since the signer's organisation may have
 /// left the channel.
-fn keep_of(
+fn store_list_signature(
     state: &mut StateTx<'_>,
     key: &[u8],
     list: u64,
@@ -244,7 +244,7 @@ fn keep_of(
 }
 
 /// Stores a signature made with the organisation's own key. A signature with a newer key replaces an older one.
-fn keep(
+fn store_signature(
     state: &mut StateTx<'_>,
     key: &[u8],
     (organisation, own): (&str, Address),

@@ -37,7 +37,7 @@ pub(super) fn want(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt, bl
     }
     attempt.waits_since = block.number;
     state.write(&waits_key(attempt.waits_since, id), &());
-    attempts::keep(state, id, attempt);
+    attempts::store(state, id, attempt);
 }
 
 /// Removes a resolution from the tally queue.
@@ -94,7 +94,7 @@ fn count<'a>(
 ) -> Option<PassedResolution<'a>> {
     let mut attempt = attempt(state, &id);
     forget(state, &id, &mut attempt);
-    attempts::keep(state, &id, &attempt);
+    attempts::store(state, &id, &attempt);
     if !attempt.is_open(block.beat) {
         // The attempt may have expired while the setup had no `resolution` module.
         attempts::due(state, &id, block);
@@ -111,7 +111,7 @@ fn count<'a>(
         is_vote.then_some(u128::from(voter.power))
     });
     let power: u128 = power.sum();
-    let has_passed = power >= kind.config.threshold.of(total);
+    let has_passed = power >= kind.config.threshold.required_power(total);
     has_passed.then_some(PassedResolution { id, resolution, kind })
 }
 

@@ -35,7 +35,7 @@ impl Ratio {
     };
 
     /// Returns the power required out of `total`, rounded up. At least 1, so nothing passes without voters.
-    pub(super) fn of(self, total: u128) -> u128 {
+    pub(super) fn required_power(self, total: u128) -> u128 {
         let share = total * u128::from(self.numerator);
         share.div_ceil(u128::from(self.denominator)).max(1)
     }
@@ -190,11 +190,11 @@ impl Types {
         if name == builtin::REDEMPTIONS_PAID && RulesVersion::of(setup) == RulesVersion::V1 {
             return None;
         }
-        let is_in_force = |of: &&Type| {
+        let is_active = |of: &&Type| {
             let mut modules = setup.modules.iter();
             of.name == name && modules.any(|module| module.name == of.module && module.version == of.version)
         };
-        self.0.iter().find(is_in_force)
+        self.0.iter().find(is_active)
     }
 }
 
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn required_power_is_rounded_up_and_never_zero() {
-        let needed = |total| Ratio::TWO_THIRDS.of(total);
+        let needed = |total| Ratio::TWO_THIRDS.required_power(total);
         assert_eq!([0, 1, 2, 3, 4, 5, 6].map(needed), [1, 1, 2, 2, 3, 4, 4]);
         let most = u128::from(u64::MAX) * 10_000;
         assert_eq!(needed(most), most / 3 * 2);
@@ -217,7 +217,7 @@ mod tests {
             numerator: u32::MAX,
             denominator: u32::MAX,
         };
-        assert_eq!(all.of(most), most);
+        assert_eq!(all.required_power(most), most);
     }
 
     #[test]

@@ -90,10 +90,12 @@ impl<'a> Now<'a> {
         let kind = self.types.find(&self.setup, &resolution.r#type);
         let config = kind.map(|kind| kind.config);
         let left = self.until(attempt.expiry);
-        let lasts = config.map_or(0, |config| beats(&self.setup, config.expiry));
+        let duration = config.map_or(0, |config| beats(&self.setup, config.expiry));
         Some(OpenResolution {
-            needed: config.map(|config| config.threshold.of(total)),
-            age: self.until(self.beat.saturating_add(lasts)).saturating_sub(left),
+            needed: config.map(|config| config.threshold.required_power(total)),
+            age: self
+                .until(self.beat.saturating_add(duration))
+                .saturating_sub(left),
             left,
             id,
             resolution,

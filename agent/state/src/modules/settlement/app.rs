@@ -25,7 +25,7 @@ pub trait App: Send + Sync {
 
 impl Settlement {
     /// Applies a forced move, which one party makes alone.
-    pub(super) fn force(
+    pub(super) fn force_move(
         &self,
         state: &mut StateTx<'_>,
         shown: &Move,
@@ -76,7 +76,7 @@ impl Settlement {
             state: Some(to),
             mover: shown.part,
         };
-        dispute::keep(state, &shown.id, &channel);
+        dispute::store(state, &shown.id, &channel);
         emit_event(
             state,
             (&shown.id, &shown.id),

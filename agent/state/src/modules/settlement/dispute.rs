@@ -30,7 +30,7 @@ pub(super) fn begin(state: &mut StateTx<'_>, id: &Bytes, params: &Params, block:
     dispute
 }
 
-pub(super) fn keep(state: &mut StateTx<'_>, id: &[u8], channel: &PaymentChannel) {
+pub(super) fn store(state: &mut StateTx<'_>, id: &[u8], channel: &PaymentChannel) {
     state.write(&key(&[b"chan/", id]), channel);
 }
 
@@ -72,8 +72,8 @@ pub(super) fn pay(
     if !dispute.paid {
         pay_balances(state, id, &mut remaining, &mut dispute)?;
         // The clock must not be kept running indefinitely. A party that waits for a later lock sends a `Wake`.
-        let farthest = block.beat + block.beats(WAKE_MAX);
-        for lock in dispute.undecided.iter().filter(|lock| lock.expiry <= farthest) {
+        let horizon = block.beat + block.beats(WAKE_MAX);
+        for lock in dispute.undecided.iter().filter(|lock| lock.expiry <= horizon) {
             state.set_due(lock.expiry, &key(&[id, &lock.hash]));
         }
     }
@@ -95,7 +95,7 @@ pub(super) fn pay(
         dispute.undecided = undecided;
         channel.held = remaining.held;
         channel.dispute = Some(dispute);
-        keep(state, id, &channel);
+        store(state, id, &channel);
         return Ok(());
     }
     state.remove(&key(&[b"chan/", id]));

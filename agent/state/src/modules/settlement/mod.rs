@@ -82,12 +82,12 @@ impl Settlement {
     /// each agent uses the version in its own binary.
     fn app(&self, name: &str, block: &BlockCtx<'_>) -> Option<&dyn App> {
         let listed = setup::version_of(block.setup, &format!("{NAME}/{name}"));
-        let is_in_force = |app: &dyn App| match listed {
+        let is_active = |app: &dyn App| match listed {
             Some(version) => app.version() == version,
             None => block.rules == RulesVersion::V1,
         };
         let mut apps = self.apps(block.rules);
-        apps.find(|app| app.name() == name && is_in_force(*app))
+        apps.find(|app| app.name() == name && is_active(*app))
     }
 
     /// The program's own apps come first, so they replace built-in apps of the same name.
@@ -115,7 +115,7 @@ impl Module for Settlement {
         let result = match read(message, block.rules) {
             Some(Kind::Open(open)) => self.open(state, &open, block),
             Some(Kind::Register(register)) => register::register(state, &register, block),
-            Some(Kind::Move(moved)) => self.force(state, &moved, block),
+            Some(Kind::Move(moved)) => self.force_move(state, &moved, block),
             Some(Kind::Conclude(conclude)) => dispute::conclude(state, &conclude.id, block),
             Some(Kind::Reveal(reveal)) => self::reveal(state, &reveal, block),
             None => Err(Code::Bad),

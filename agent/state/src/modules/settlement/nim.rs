@@ -95,7 +95,7 @@ mod tests {
         (chain, pair)
     }
 
-    fn force(chain: &mut Chain, pair: &Pair, part: Part, to: &LedgerState) -> Code {
+    fn force_move(chain: &mut Chain, pair: &Pair, part: Part, to: &LedgerState) -> Code {
         let state = pair.sign(MOVE, to);
         let forced = Move {
             id: pair.id(),
@@ -129,15 +129,18 @@ mod tests {
         );
         chain.wait_until(W + 1);
         let first = take(&pair.params.first_state(), 2).unwrap();
-        assert_eq!(force(&mut chain, &pair, Part::Follower, &first), Code::Bad);
+        assert_eq!(force_move(&mut chain, &pair, Part::Follower, &first), Code::Bad);
         let other_balances = LedgerState {
             balances: each(19, 1),
             ..first.clone()
         };
-        assert_eq!(force(&mut chain, &pair, Part::Leader, &other_balances), Code::Bad);
-        assert_eq!(force(&mut chain, &pair, Part::Leader, &first), Code::Ok);
+        assert_eq!(
+            force_move(&mut chain, &pair, Part::Leader, &other_balances),
+            Code::Bad
+        );
+        assert_eq!(force_move(&mut chain, &pair, Part::Leader, &first), Code::Ok);
         let last = take(&first, 3).unwrap();
-        assert_eq!(force(&mut chain, &pair, Part::Follower, &last), Code::Ok);
+        assert_eq!(force_move(&mut chain, &pair, Part::Follower, &last), Code::Ok);
         assert_eq!(
             [take(&first, 0), take(&first, 4), take(&last, 1)],
             [None, None, None]

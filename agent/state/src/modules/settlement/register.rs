@@ -73,7 +73,7 @@ pub(super) fn register(
     }
     let until = dispute.end;
     let version = dispute.ledger.as_ref().map_or(0, |ledger| ledger.version);
-    dispute::keep(state, &register.id, &channel);
+    dispute::store(state, &register.id, &channel);
     if is_new || changed.ledger {
         let registered = Registered {
             state: register.ledger.clone().filter(|_| changed.ledger),

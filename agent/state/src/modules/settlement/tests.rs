@@ -222,7 +222,7 @@ fn example_7_final_state_ends_the_window() {
 
 #[test]
 fn example_9_forced_move_with_and_without_a_response() {
-    for (answers, expected) in [(true, [50, 50, 50]), (false, [51, 49, 50])] {
+    for (responses, expected) in [(true, [50, 50, 50]), (false, [51, 49, 50])] {
         let (mut chain, []) = channel([]);
         let mut pair = Pair::new(&chain, [alice(), bob()]);
         pair.params.app = Some(AppParams {
@@ -268,7 +268,7 @@ fn example_9_forced_move_with_and_without_a_response() {
         assert_eq!(say(&mut chain, hers()), Code::Ok);
         chain.wait_until(37);
         assert_eq!(pair.conclude(&mut chain), Code::Early);
-        if answers {
+        if responses {
             let his = moved(&pair, 2, Part::Follower, (10, 10), 0);
             assert_eq!(say(&mut chain, his), Code::Ok);
         } else {

@@ -107,9 +107,9 @@ impl SwapChannel {
     /// Returns the asset and amount held on this ledger.
     pub(super) fn held(&self) -> Option<(String, u64)> {
         let agreement = Agreement::read(&self.params).filter(|_| !self.is_closed)?;
-        let place = self.place as usize;
-        let amount = *agreement.first().sums()?.get(place)?;
-        Some((agreement.ledgers().get(place)?.asset.clone(), amount))
+        let ledger_index = self.place as usize;
+        let amount = *agreement.first().sums()?.get(ledger_index)?;
+        Some((agreement.ledgers().get(ledger_index)?.asset.clone(), amount))
     }
 
     /// Whether the swap channel was closed on this ledger before it was opened.
@@ -126,12 +126,14 @@ impl SwapChannel {
 /// Parses params that include this ledger, and builds the initial record.
 fn read(params: &Bytes, block: &BlockCtx<'_>) -> Result<(Agreement, SwapChannel), Code> {
     let agreement = Agreement::read(params).ok_or(Code::Bad)?;
-    let mut places = (0..).zip(agreement.tags());
-    let (place, _) = places.find(|(_, tag)| **tag == block.channel).ok_or(Code::Bad)?;
+    let mut ledger_indexes = (0..).zip(agreement.tags());
+    let (ledger_index, _) = ledger_indexes
+        .find(|(_, tag)| **tag == block.channel)
+        .ok_or(Code::Bad)?;
     let channel = SwapChannel {
         id: agreement.id().clone(),
         params: params.clone(),
-        place,
+        place: ledger_index,
         ..SwapChannel::default()
     };
     Ok((agreement, channel))
@@ -139,8 +141,8 @@ fn read(params: &Bytes, block: &BlockCtx<'_>) -> Result<(Agreement, SwapChannel)
 
 fn open(state: &mut StateTx<'_>, params: &Signed, block: &BlockCtx<'_>) -> Result<(), Code> {
     let (agreement, channel) = read(&params.body, block)?;
-    let place = channel.place as usize;
-    let ledger = &agreement.ledgers()[place];
+    let ledger_index = channel.place as usize;
+    let ledger = &agreement.ledgers()[ledger_index];
     let windows = setup::windows(block.setup);
     let [shortest, longest] = [windows.payment_min_ms, windows.payment_max_ms]
         .map(|millis| block.beats(Duration::from_millis(millis)));
@@ -153,13 +155,18 @@ fn open(state: &mut StateTx<'_>, params: &Signed, block: &BlockCtx<'_>) -> Resul
     }
     for part in PARTS {
         let account = agreement.account(part);
-        asset::take(state, account, &ledger.asset, agreement.first().of(part)[place])?;
+        asset::take(
+            state,
+            account,
+            &ledger.asset,
+            agreement.first().of(part)[ledger_index],
+        )?;
         state.write(&key(&[b"of/", &account.0, &channel.id]), &());
     }
     if !agreement.is_complete(OPEN, params) {
         return Err(Code::BadSignature);
     }
-    keep(state, &channel);
+    store(state, &channel);
     Ok(())
 }
 
@@ -208,7 +215,7 @@ fn register(
     if is_final {
         return pay(state, channel);
     }
-    keep(state, &channel);
+    store(state, &channel);
     Ok(())
 }
 
@@ -224,7 +231,7 @@ fn cancel(
         ..Dispute::default()
     });
     channel.is_closed = true;
-    keep(state, &channel);
+    store(state, &channel);
     Ok(())
 }
 
@@ -239,9 +246,9 @@ fn begin(beat: u64, window: u64, closer: Option<Closer>) -> Dispute {
 }
 
 impl Dispute {
-    /// Returns the last beat at which a state can be registered with the permit on the ledger at index `place`.
-    pub fn last_beat(&self, state: &State, place: u32) -> u64 {
-        if state.leader_gains_on == place {
+    /// Returns the last beat at which a state can be registered with the permit on the ledger at index `ledger_index`.
+    pub fn last_beat(&self, state: &State, ledger_index: u32) -> u64 {
+        if state.leader_gains_on == ledger_index {
             self.last
         } else {
             self.late_end
@@ -274,31 +281,31 @@ fn waive(state: &mut StateTx<'_>, waive: &Waive, block: &BlockCtx<'_>) -> Result
         return pay(state, channel);
     }
     state.set_due(dispute.last + 1, &waive.id);
-    keep(state, &channel);
+    store(state, &channel);
     Ok(())
 }
 
 /// Pays each party its balance on this ledger according to the registered state.
 fn pay(state: &mut StateTx<'_>, mut channel: SwapChannel) -> Result<(), Code> {
     let agreement = Agreement::read(&channel.params).ok_or(Code::Bad)?;
-    let place = channel.place as usize;
+    let ledger_index = channel.place as usize;
     let balances = agreement.state_or_first(channel.registered()).balances;
     let balances = balances.ok_or(Code::Bad)?;
     for part in PARTS {
         let account = agreement.account(part);
-        let amount = balances.of(part)[place];
-        asset::give(state, account, &agreement.ledgers()[place].asset, amount)?;
+        let amount = balances.of(part)[ledger_index];
+        asset::give(state, account, &agreement.ledgers()[ledger_index].asset, amount)?;
         state.remove(&key(&[b"of/", &account.0, &channel.id]));
     }
     if let Some(dispute) = &channel.dispute {
         state.cancel_due(dispute.last + 1, &channel.id);
     }
     channel.is_closed = true;
-    keep(state, &channel);
+    store(state, &channel);
     Ok(())
 }
 
-fn keep(state: &mut StateTx<'_>, channel: &SwapChannel) {
+fn store(state: &mut StateTx<'_>, channel: &SwapChannel) {
     state.write(&key(&[b"chan/", &channel.id]), channel);
     state.tell("SwapChannel", channel);
 }

@@ -22,14 +22,14 @@ pub fn key_of(part: Part) -> AccountKey {
     key(part as u8 + 1)
 }
 
-fn tag(place: u8) -> ChannelTag {
-    ChannelTag([place + 1; 32])
+fn tag(ledger_index: u8) -> ChannelTag {
+    ChannelTag([ledger_index + 1; 32])
 }
 
 /// Creates a ledger on which both parties can pay their deposit.
-pub fn ledger(place: u8) -> Chain {
+pub fn ledger(ledger_index: u8) -> Chain {
     let mut chain = Chain::bare(Rules::default());
-    chain.fold = Fold::new(tag(place), Rules::default());
+    chain.fold = Fold::new(tag(ledger_index), Rules::default());
     let mut setup = chain.setup();
     list(&mut setup, NAME);
     assert_eq!(chain.activate(&setup), Code::Ok);
@@ -40,8 +40,8 @@ pub fn ledger(place: u8) -> Chain {
 }
 
 pub fn params() -> Params {
-    let ledger = |place| Ledger {
-        channel: Bytes::copy_from_slice(&tag(place).0),
+    let ledger = |ledger_index| Ledger {
+        channel: Bytes::copy_from_slice(&tag(ledger_index).0),
         asset: EURO.to_owned(),
         window: W,
     };

@@ -12,8 +12,8 @@ use crate::testing::{Chain, list};
 use crate::wire::settlement::Balances;
 use crate::wire::swap_channel::Params;
 
-fn opened(place: u8) -> Chain {
-    let mut chain = ledger(place);
+fn opened(ledger_index: u8) -> Chain {
+    let mut chain = ledger(ledger_index);
     assert_eq!(say(&mut chain, Kind::Open(signed_params(&agreement()))), Code::Ok);
     chain
 }
@@ -72,8 +72,8 @@ fn balances(chain: &Chain) -> [u64; 2] {
 
 #[test]
 fn each_ledger_pays_the_latest_state_after_eight_windows() {
-    for (place, paid) in [(0, [90, 110]), (1, [120, 80])] {
-        let mut chain = opened(place);
+    for (ledger_index, paid) in [(0, [90, 110]), (1, [120, 80])] {
+        let mut chain = opened(ledger_index);
         let leader = key_of(Part::Leader).account();
         let listed = |chain: &Chain| chain.read(|state| ids_of(state, leader, 9));
         assert_eq!(listed(&chain), [agreement().id().clone()]);
@@ -95,7 +95,7 @@ fn each_ledger_pays_the_latest_state_after_eight_windows() {
 
 #[test]
 fn late_state_needs_the_permit_and_a_ledger_specific_deadline() {
-    for (place, beat, permit, code) in [
+    for (ledger_index, beat, permit, code) in [
         (0, W, None, Code::Ok),
         (0, W + 1, None, Code::Late),
         (1, W + 1, None, Code::Late),
@@ -105,13 +105,13 @@ fn late_state_needs_the_permit_and_a_ledger_specific_deadline() {
         (1, 8 * W, Some(Part::Leader), Code::Ok),
         (1, 8 * W + 1, Some(Part::Leader), Code::Late),
     ] {
-        let mut chain = opened(place);
+        let mut chain = opened(ledger_index);
         assert_eq!(show(&mut chain, closing()), Code::Ok);
         skip_to(&mut chain, beat);
         let shown = permit
             .iter()
             .fold(showing(&exchanged(1)), |shown, of| with_permit(*of, shown));
-        assert_eq!(show(&mut chain, shown), code, "{place} {beat} {permit:?}");
+        assert_eq!(show(&mut chain, shown), code, "{ledger_index} {beat} {permit:?}");
     }
 }
 

@@ -20,7 +20,7 @@ use super::{Scope, SnapshotError};
 use crate::account::{Account, AccountKey, ChannelTag, Claim, Purpose};
 use crate::fold::Source;
 use crate::fold::state::{Record, each_record};
-use crate::replica::keeper::TIP;
+use crate::replica::applier::TIP;
 use crate::wire::replica::Tip;
 
 const MAGIC: &[u8; 16] = b"ordain snapshot\n";

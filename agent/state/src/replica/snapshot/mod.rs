@@ -21,9 +21,9 @@ use std::{fs, io};
 
 use prost::Message as _;
 
+use super::applier::{CONFIG, EVENTS, OUTCOMES, SIGNED_SETUPS, SWAP_CLOSINGS, TIP, about_key, subject};
 use super::hash::{SUM, StateSum};
 use super::history::{BOOKINGS_CURSOR, BOOKINGS_FROM, EVENTS_CURSOR, number_record};
-use super::keeper::{CONFIG, EVENTS, OUTCOMES, SIGNED_SETUPS, SWAP_CLOSINGS, TIP, about_key, subject};
 use super::{ReplicaError, read_tip};
 use crate::account::{Account, ChannelTag};
 use crate::fold::state::is_state;

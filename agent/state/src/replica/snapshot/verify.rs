@@ -25,9 +25,9 @@ use crate::account::ChannelTag;
 use crate::fold::state::each_record;
 use crate::fold::{Message, Source as _, SourceError, StateTx, Writes, try_sign};
 use crate::modules::{Rules, RulesVersion, clock, setup};
+use crate::replica::applier::{CONFIG, EVENTS, TIP, event_key, read_config, signed_setup_key};
 use crate::replica::hash::StateSum;
 use crate::replica::history::{BOOKINGS_FROM, number_record};
-use crate::replica::keeper::{CONFIG, EVENTS, TIP, event_key, read_config, signed_setup_key};
 use crate::replica::{BlockApplier, read_tip};
 use crate::wire::clock::{ClockMessage, Digest, Ticked, Wake, clock_message};
 use crate::wire::replica::{Event, Tip};
@@ -36,7 +36,7 @@ use crate::wire::setup::{Setup, SignedSetup};
 /// The channel counts as idle after this long without a block.
 const IDLE: Duration = Duration::from_millis(250);
 /// Maximum number of blocks applied per write.
-const TOGETHER_MAX: usize = 64;
+const BLOCKS_PER_WRITE_MAX: usize = 64;
 
 const WRONG_CONFIG: SnapshotError =
     SnapshotError::Wrong("its config does not match the channel config at its height");
@@ -274,7 +274,7 @@ async fn until_tick(blocks: &mut Blocks) -> Result<Vec<SealedBlock>, SnapshotErr
             .data;
         let mut messages = entries.into_iter().filter_map(Message::read);
         batch.push(block);
-        if batch.len() == TOGETHER_MAX || messages.any(|message| message.module == clock::NAME) {
+        if batch.len() == BLOCKS_PER_WRITE_MAX || messages.any(|message| message.module == clock::NAME) {
             break;
         }
     }

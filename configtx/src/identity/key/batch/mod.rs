@@ -102,8 +102,8 @@ impl Default for BatchVerifier {
 
 impl fmt::Debug for BatchVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (young, old) = self.keys.len();
-        write!(f, "BatchVerifier({young} young keys, {old} old)")
+        let (current, old) = self.keys.len();
+        write!(f, "BatchVerifier({current} young keys, {old} old)")
     }
 }
 

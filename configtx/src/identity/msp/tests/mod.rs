@@ -15,7 +15,7 @@ use crate::identity::testing::{
 };
 
 fn root() -> Issuer {
-    Issuer::root(&Spec::authority("root"), p256())
+    Issuer::root(&Spec::ca("root"), p256())
 }
 
 fn set_up(settings: &FabricMspConfig) -> Result<Msp, MspError> {
@@ -75,7 +75,7 @@ proptest! {
         position in any::<proptest::sample::Index>(),
         flip in 1..=255_u8,
     ) {
-        let root = Issuer::root(&Spec::authority("root"), ed25519());
+        let root = Issuer::root(&Spec::ca("root"), ed25519());
         let list = root.revocation_list(&[7], &root.key, Some(&root));
         let with = FabricMspConfig {
             revocation_list: vec![list.into()],

@@ -28,12 +28,12 @@ fn a_high_s_certificate_is_the_same_identity_as_its_low_s_form() {
 fn parsing_ecdsa_signed_certificate_requires_its_chain() {
     let (root, other) = (root(), root());
     let msp = msp(&settings(&[&root], &[]));
-    let stranger = msp.deserialize(&serialized(other.issue_pem(&Spec::leaf("user"), &p256())));
-    assert!(matches!(stranger, Err(IdentityError::Chain { .. })));
-    let other = Issuer::root(&Spec::authority("other"), ed25519());
-    let stranger = msp.deserialize(&serialized(other.issue_pem(&Spec::leaf("user"), &p256())));
+    let outsider = msp.deserialize(&serialized(other.issue_pem(&Spec::leaf("user"), &p256())));
+    assert!(matches!(outsider, Err(IdentityError::Chain { .. })));
+    let other = Issuer::root(&Spec::ca("other"), ed25519());
+    let outsider = msp.deserialize(&serialized(other.issue_pem(&Spec::leaf("user"), &p256())));
     assert!(matches!(
-        stranger.unwrap().validate(),
+        outsider.unwrap().validate(),
         Err(IdentityError::Chain { .. })
     ));
 }
@@ -74,7 +74,7 @@ fn an_unknown_hash_family_fails_ecdsa_only() {
 }
 
 #[test]
-fn the_chain_identifier_hashes_the_authorities_with_the_named_function() {
+fn chain_identifier_hashes_cas_with_configured_function() {
     let root = root();
     for (name, algorithm) in [
         ("", &digest::SHA256),

@@ -27,7 +27,7 @@ fn ca_needs_ca_flag_and_key_id() {
     let leaf = Issuer::root(
         &Spec {
             ca: None,
-            ..Spec::authority("root")
+            ..Spec::ca("root")
         },
         ed25519(),
     );
@@ -41,7 +41,7 @@ fn ca_needs_ca_flag_and_key_id() {
     let nameless = Issuer::root(
         &Spec {
             has_key_id: false,
-            ..Spec::authority("root")
+            ..Spec::ca("root")
         },
         p256(),
     );
@@ -59,7 +59,7 @@ fn expired_ca_is_accepted() {
     let spec = Spec {
         start: "20100101000000Z",
         end: "20110101000000Z",
-        ..Spec::authority("root")
+        ..Spec::ca("root")
     };
     assert!(super::set_up(&settings(&[&Issuer::root(&spec, p256())], &[])).is_ok());
 }
@@ -68,7 +68,7 @@ fn expired_ca_is_accepted() {
 fn extended_usage_rule_applies_to_cas() {
     let with = |usage| Spec {
         extended_usage: vec![usage],
-        ..Spec::authority("root")
+        ..Spec::ca("root")
     };
     let set_up = |usage| super::set_up(&settings(&[&Issuer::root(&with(usage), p256())], &[]));
     assert!(set_up(EKU_SERVER).is_ok() && set_up(EKU_ANY).is_ok());
@@ -86,10 +86,10 @@ fn extended_usage_rule_applies_to_cas() {
 }
 
 #[test]
-fn an_authority_with_an_unknown_critical_extension_is_refused() {
+fn ca_with_unknown_critical_extension_is_refused() {
     let spec = Spec {
         has_unknown_critical: true,
-        ..Spec::authority("root")
+        ..Spec::ca("root")
     };
     let fault = super::set_up(&settings(&[&Issuer::root(&spec, p256())], &[])).unwrap_err();
     let is_critical = matches!(
@@ -107,9 +107,9 @@ fn a_revoked_intermediate_is_refused() {
     let root = root();
     let spec = Spec {
         serial: 7,
-        ..Spec::authority("mid")
+        ..Spec::ca("mid")
     };
-    let mid = root.issue_authority(&spec, p256());
+    let mid = root.issue_ca(&spec, p256());
     let list = root.revocation_list(&[7], &root.key, Some(&root));
     let revoked = FabricMspConfig {
         revocation_list: vec![list.into()],
@@ -132,8 +132,8 @@ fn tls_cas_follow_the_same_rules() {
         tls_intermediate_certs: tls_intermediates,
         ..settings(&[&root], &[])
     };
-    let tls = Issuer::root(&Spec::authority("tls"), ed25519());
-    let mid = tls.issue_authority(&Spec::authority("tls mid"), p256());
+    let tls = Issuer::root(&Spec::ca("tls"), ed25519());
+    let mid = tls.issue_ca(&Spec::ca("tls mid"), p256());
     let set_up = msp(&with(vec![tls.pem()], vec![mid.pem()]));
     assert_eq!(set_up.tls_roots()[0].der(), &tls.der);
     assert_eq!(set_up.tls_intermediates()[0].der(), &mid.der);
@@ -160,8 +160,8 @@ fn node_ous_below_1_4_3_need_client_and_peer() {
 #[test]
 fn node_ou_cannot_name_non_issuing_ca() {
     let root = root();
-    let mid = root.issue_authority(&Spec::authority("mid"), p256());
-    let low = mid.issue_authority(&Spec::authority("low"), p256());
+    let mid = root.issue_ca(&Spec::ca("mid"), p256());
+    let low = mid.issue_ca(&Spec::ca("low"), p256());
     let set_up = |certificate| {
         let mut with = settings(&[&root], &[&mid, &low]);
         with.fabric_node_ous.as_mut().unwrap().client_ou_identifier = Some(ou("client", certificate));
@@ -179,7 +179,7 @@ fn node_ou_cannot_name_non_issuing_ca() {
 #[test]
 fn admin_must_chain_to_an_issuing_ca() {
     let root = root();
-    let mid = root.issue_authority(&Spec::authority("mid"), p256());
+    let mid = root.issue_ca(&Spec::ca("mid"), p256());
     let admin = Spec {
         units: vec!["admin"],
         ..Spec::leaf("admin")
@@ -196,8 +196,8 @@ fn admin_must_chain_to_an_issuing_ca() {
         with(root.issue_pem(&admin, &p256())),
         Err(MspError::AdminUnit { .. })
     ));
-    let stranger = super::root().issue_pem(&admin, &p256());
-    assert!(matches!(with(stranger), Err(MspError::Chain { .. })));
+    let outsider = super::root().issue_pem(&admin, &p256());
+    assert!(matches!(with(outsider), Err(MspError::Chain { .. })));
     let peer = Spec {
         units: vec!["peer"],
         ..admin

@@ -8,10 +8,10 @@ fn all_keys_of_identities_and_authorities_may_be_mixed() {
         use crate::identity::ecdsa::Curve::{P224, P256, P384, P521};
         vec![ecdsa(P224), ecdsa(P256), ecdsa(P384), ecdsa(P521), ed25519()]
     };
-    let mut authorities = keys();
-    authorities.extend([rsa(false), rsa(true)]);
-    for authority in authorities {
-        let root = Issuer::root(&Spec::authority("root"), authority);
+    let mut cas = keys();
+    cas.extend([rsa(false), rsa(true)]);
+    for ca in cas {
+        let root = Issuer::root(&Spec::ca("root"), ca);
         let msp = msp(&settings(&[&root], &[]));
         for key in keys() {
             let pem = root.issue_pem(&Spec::leaf("user"), &key);
@@ -53,7 +53,7 @@ fn ca_certificate_is_not_a_valid_identity() {
 #[test]
 fn a_root_above_an_intermediate_issues_no_identities() {
     let root = root();
-    let mid = root.issue_authority(&Spec::authority("mid"), p256());
+    let mid = root.issue_ca(&Spec::ca("mid"), p256());
     let msp = msp(&settings(&[&root], &[&mid]));
     assert_eq!(validate_issued(&msp, &mid, &Spec::leaf("user")), Ok(()));
     let by_root = broken(validate_issued(&msp, &root, &Spec::leaf("user")));
@@ -65,7 +65,7 @@ fn chain_is_validated_one_second_after_leaf_start() {
     let root = Issuer::root(
         &Spec {
             end: "20270101000000Z",
-            ..Spec::authority("root")
+            ..Spec::ca("root")
         },
         p256(),
     );
@@ -102,11 +102,11 @@ fn ambiguous_chain_is_rejected() {
     let key = p256();
     let pkcs8 = crate::identity::testing::ecdsa_pkcs8(crate::identity::ecdsa::Curve::P256);
     let same_key = || TestKey::Signer(crate::identity::Signer::from_der(&pkcs8).unwrap());
-    let root = Issuer::root(&Spec::authority("root"), same_key());
+    let root = Issuer::root(&Spec::ca("root"), same_key());
     let again = Issuer::root(
         &Spec {
             serial: 2,
-            ..Spec::authority("root")
+            ..Spec::ca("root")
         },
         same_key(),
     );
@@ -163,7 +163,7 @@ fn an_unknown_critical_extension_invalidates() {
 fn name_constraints_apply_to_alternative_and_common_names() {
     let spec = Spec {
         permitted_dns: vec!["example.com"],
-        ..Spec::authority("root")
+        ..Spec::ca("root")
     };
     let root = Issuer::root(&spec, p256());
     let msp = msp(&settings(&[&root], &[]));
@@ -197,7 +197,7 @@ fn path_length_limits_are_enforced() {
     let root = Issuer::root(
         &Spec {
             path_length: Some(0),
-            ..Spec::authority("root")
+            ..Spec::ca("root")
         },
         p256(),
     );
@@ -205,7 +205,7 @@ fn path_length_limits_are_enforced() {
         validate_issued(&msp(&settings(&[&root], &[])), &root, &Spec::leaf("user")),
         Ok(())
     );
-    let mid = root.issue_authority(&Spec::authority("mid"), p256());
+    let mid = root.issue_ca(&Spec::ca("mid"), p256());
     // The intermediate is one step below the root and within the limit, but the certificates it issues are not.
     let msp = msp(&settings(&[&root], &[&mid]));
     assert!(matches!(
@@ -221,7 +221,7 @@ fn path_length_limits_are_enforced() {
 fn an_issuer_without_cert_sign_issues_nothing() {
     let spec = Spec {
         key_usage: Some(DIGITAL_SIGNATURE),
-        ..Spec::authority("root")
+        ..Spec::ca("root")
     };
     let root = Issuer::root(&spec, ed25519());
     let msp = msp(&settings(&[&root], &[]));
@@ -251,7 +251,7 @@ fn only_a_list_that_the_issuer_signed_revokes() {
     };
     let genuine = || root.revocation_list(&[3, 7], &root.key, Some(&root));
     let forged = || root.revocation_list(&[7], &other.key, Some(&root));
-    let of_another = || other.revocation_list(&[7], &other.key, Some(&other));
+    let from_other_issuer = || other.revocation_list(&[7], &other.key, Some(&other));
     assert_eq!(broken(with(vec![genuine()], &user)), BrokenRule::Revoked);
     assert_eq!(
         with(
@@ -263,7 +263,7 @@ fn only_a_list_that_the_issuer_signed_revokes() {
         ),
         Ok(())
     );
-    assert_eq!(with(vec![forged(), of_another()], &user), Ok(()));
+    assert_eq!(with(vec![forged(), from_other_issuer()], &user), Ok(()));
     assert_eq!(
         broken(with(vec![forged(), genuine()], &user)),
         BrokenRule::Revoked
@@ -279,8 +279,8 @@ fn only_a_list_that_the_issuer_signed_revokes() {
 fn a_required_unit_must_come_from_its_certifier() {
     let root = root();
     let (one, two) = ("mid one", "mid two");
-    let one = root.issue_authority(&Spec::authority(one), p256());
-    let two = root.issue_authority(&Spec::authority(two), p256());
+    let one = root.issue_ca(&Spec::ca(one), p256());
+    let two = root.issue_ca(&Spec::ca(two), p256());
     let msp = msp(&FabricMspConfig {
         organizational_unit_identifiers: vec![ou("sales", one.pem())],
         ..settings(&[&root], &[&one, &two])
@@ -303,8 +303,8 @@ fn a_required_unit_must_come_from_its_certifier() {
 #[test]
 fn exactly_one_node_ou_under_its_certifier() {
     let root = root();
-    let one = root.issue_authority(&Spec::authority("mid one"), p256());
-    let two = root.issue_authority(&Spec::authority("mid two"), p256());
+    let one = root.issue_ca(&Spec::ca("mid one"), p256());
+    let two = root.issue_ca(&Spec::ca("mid two"), p256());
     let mut with = settings(&[&root], &[&one, &two]);
     with.fabric_node_ous.as_mut().unwrap().client_ou_identifier = Some(ou("client", one.pem()));
     let msp = msp(&with);
@@ -320,10 +320,10 @@ fn exactly_one_node_ou_under_its_certifier() {
     };
     assert_eq!(units(&one, &["client", "sales"]), Ok(()));
     assert_eq!(units(&two, &["peer"]), Ok(()));
-    let elsewhere = BrokenRule::NodeOuCertifier {
+    let other_certifier = BrokenRule::NodeOuCertifier {
         unit: "client".to_owned(),
     };
-    assert_eq!(broken(units(&two, &["client"])), elsewhere);
+    assert_eq!(broken(units(&two, &["client"])), other_certifier);
     for (wrong, found) in [
         (&[][..], 0),
         (&["sales"], 0),

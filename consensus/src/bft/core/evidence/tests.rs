@@ -17,8 +17,8 @@ fn new_view(last: &Decision, signers: [u64; 3]) -> NewView {
     NewView { signed_view_data }
 }
 
-fn judge(message: &NewView, own: &Decision, config: &BftConfig) -> NewViewVerdict {
-    judge_new_view(message, 1, own, config, &TestKeys(3))
+fn validate(message: &NewView, own: &Decision, config: &BftConfig) -> NewViewVerdict {
+    validate_new_view(message, 1, own, config, &TestKeys(3))
 }
 
 /// The cluster service accepts messages up to the limit that the chain reports.
@@ -77,21 +77,24 @@ fn largest_new_view_fits_receive_limit() {
 #[test]
 fn received_decision_must_be_next_block_with_quorum_signatures() {
     let (own, config) = (genesis(), config(1..=4));
-    let judge = |last: &Decision| {
+    let validate_with = |last: &Decision| {
         let signed = view_data(last, 3);
-        judge_view_data(&signed, ConsenterId(3), 1, &own, &config, &TestKeys(2))
+        validate_view_data(&signed, ConsenterId(3), 1, &own, &config, &TestKeys(2))
     };
     let good = decide(&own, "a", &[1, 3, 4]);
-    assert_eq!(judge(&good), ViewDataVerdict::BringsDecision(good.clone()));
+    assert_eq!(validate_with(&good), ViewDataVerdict::NextDecision(good.clone()));
 
     let unproved = decide(&own, "a", &[1, 3]);
-    let with_stranger = decide(&own, "a", &[1, 3, 4, 9]);
-    let mut of_other_data = good.clone();
-    of_other_data.proposal.payload = decide(&own, "b", &[]).proposal.payload;
-    let mut of_other_config = good;
-    of_other_config.proposal.verification_sequence = 7;
-    for bad in [unproved, with_stranger, of_other_data, of_other_config] {
-        assert!(matches!(judge(&bad), ViewDataVerdict::Refused(_)), "{bad:?}");
+    let with_non_member = decide(&own, "a", &[1, 3, 4, 9]);
+    let mut other_data = good.clone();
+    other_data.proposal.payload = decide(&own, "b", &[]).proposal.payload;
+    let mut other_config = good;
+    other_config.proposal.verification_sequence = 7;
+    for bad in [unproved, with_non_member, other_data, other_config] {
+        assert!(
+            matches!(validate_with(&bad), ViewDataVerdict::Refused(_)),
+            "{bad:?}"
+        );
     }
 }
 
@@ -99,7 +102,7 @@ fn received_decision_must_be_next_block_with_quorum_signatures() {
 fn lagging_entries_count_only_for_current_members() {
     let parent = decide(&genesis(), "a", &[]);
     let own = decide(&parent, "b", &[]);
-    let verdict = |signers| judge(&new_view(&parent, signers), &own, &config(1..=4));
+    let verdict = |signers| validate(&new_view(&parent, signers), &own, &config(1..=4));
     assert_eq!(verdict([1, 2, 4]), NewViewVerdict::Start(InFlight::Nothing));
     assert!(matches!(verdict([1, 2, 5]), NewViewVerdict::Refused(_)));
 }
@@ -109,7 +112,7 @@ fn lagging_entries_count_only_with_the_parent_block() {
     let parent = decide(&genesis(), "a", &[]);
     let own = decide(&parent, "b", &[]);
     for last in [decide(&genesis(), "other channel", &[]), genesis()] {
-        let verdict = judge(&new_view(&last, [1, 2, 4]), &own, &config(1..=4));
+        let verdict = validate(&new_view(&last, [1, 2, 4]), &own, &config(1..=4));
         assert!(matches!(verdict, NewViewVerdict::Refused(_)), "{verdict:?}");
     }
 }
@@ -118,7 +121,7 @@ fn lagging_entries_count_only_with_the_parent_block() {
 fn entries_with_another_genesis_block_are_refused() {
     let mut other = genesis();
     other.proposal.header = decide(&genesis(), "other channel", &[]).proposal.header;
-    let verdict = |last| judge(&new_view(last, [1, 2, 4]), &genesis(), &config(1..=4));
+    let verdict = |last| validate(&new_view(last, [1, 2, 4]), &genesis(), &config(1..=4));
     let own = genesis();
     assert_eq!(verdict(&own), NewViewVerdict::Start(InFlight::Nothing));
     assert!(matches!(verdict(&other), NewViewVerdict::Refused(_)));
@@ -143,7 +146,7 @@ fn locally_decided_in_flight_proposal_counts_as_finished() {
         let message = NewView {
             signed_view_data: signed.to_vec(),
         };
-        let verdict = judge(&message, &own, &config(1..=4));
+        let verdict = validate(&message, &own, &config(1..=4));
         let nothing = NewViewVerdict::Start(InFlight::Nothing);
         assert_eq!(verdict == nothing, is_started, "{verdict:?}");
     }

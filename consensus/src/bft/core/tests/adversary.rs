@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use protos::wire::smartbftprotos::{Commit, NewView, Prepare, Proposal, SignedViewData, ViewData};
 
 use super::super::nonces::Nonces;
-use super::forging::{ask, commit, pre_prepare, proposal, state};
+use super::forging::{commit, pre_prepare, proposal, state, view_change};
 use super::world::*;
-use crate::bft::signature::{made_for, read_view_data, sign_view_data};
+use crate::bft::signature::{read_view_data, sign_view_data, signed_view};
 use crate::bft::testing::TestKeys;
 
 const CHAOS_TICKS: u64 = 40 * SECOND;
@@ -196,7 +196,7 @@ impl Run {
         for from in self.byzantine.clone() {
             let to = self.some_correct();
             let view = self.world.core(to).views.current();
-            self.world.forge(from, to, ask(view + 1));
+            self.world.forge(from, to, view_change(view + 1));
             let leader = self.world.core(to).next_leader().0;
             let signed = self.invented_view_data(from, to);
             self.world.forge(from, leader, Content::ViewData(signed));
@@ -219,7 +219,7 @@ impl Run {
             self.world.forge(leader, to, message);
         }
         let prepares = faults.passes_prepares(to) && self.chance(50);
-        let (commits, lies) = (self.chance(2), self.chance(5));
+        let (commits, equivocates) = (self.chance(2), self.chance(5));
         for from in self.byzantine.clone() {
             let core = self.world.core(to);
             let mut messages = Vec::new();
@@ -229,7 +229,7 @@ impl Run {
                     commits.then(|| Content::Commit(commit(&accepted.proposal, from, accepted.for_view))),
                 );
             }
-            if lies {
+            if equivocates {
                 messages.extend(dissent(core));
             }
             for message in messages {
@@ -307,7 +307,7 @@ impl Run {
     }
 
     fn signed(&mut self, id: u64, commit: &Commit) -> Result<(), String> {
-        let view = commit.signature.as_ref().and_then(made_for).unwrap();
+        let view = commit.signature.as_ref().and_then(signed_view).unwrap();
         let signers = self
             .signers
             .entry((commit.seq, commit.digest.clone(), view))

@@ -1,6 +1,6 @@
 //! Adding and removing members, and migrating from and to other consensus types.
 
-use super::forging::ask;
+use super::forging::view_change;
 use super::world::*;
 
 #[test]
@@ -45,10 +45,10 @@ fn removed_member_cannot_vote_in_new_view() {
 
     world.ticks(5 * SECOND);
     for to in [3, 4] {
-        world.forge(2, to, ask(1));
+        world.forge(2, to, view_change(1));
     }
     world.run();
-    let of_4 = world.node(4).sent.iter().find_map(|sent| match sent {
+    let from_4 = world.node(4).sent.iter().find_map(|sent| match sent {
         Content::ViewData(signed) => Some(signed.clone()),
         _ => None,
     });
@@ -60,9 +60,9 @@ fn removed_member_cannot_vote_in_new_view() {
         };
         sign_view_data(&data, ConsenterId(id), &TestKeys(id)).unwrap()
     };
-    let of_2 = nothing_after(world.node(4).tip().decision.proposal, 2);
-    let of_5 = nothing_after(Proposal::default(), 5);
-    let signed_view_data = vec![of_2, of_4.unwrap(), of_5];
+    let from_2 = nothing_after(world.node(4).tip().decision.proposal, 2);
+    let from_5 = nothing_after(Proposal::default(), 5);
+    let signed_view_data = vec![from_2, from_4.unwrap(), from_5];
     for to in [3, 4] {
         let signed_view_data = signed_view_data.clone();
         world.forge(2, to, Content::NewView(NewView { signed_view_data }));

@@ -75,7 +75,7 @@ fn change_members_with_an_old_proposal(restarts: bool) {
     world.crash(4);
     world.loses = |from, _, content| from == 2 && matches!(content, Content::HeartBeat(_));
     world.ticks(5 * SECOND);
-    send(&mut world, 4, &[2, 3], &ask(2));
+    send(&mut world, 4, &[2, 3], &view_change(2));
     world.loses = |_, _, _| false;
 
     // View 2 finishes the config block, whose metadata names view 0.
@@ -123,7 +123,7 @@ fn change_members_with_an_old_proposal(restarts: bool) {
     // Member 4 reports view 1 at sequence 2. Member 2 must not confirm this, although it once started view 1.
     world.ticks(3 * SECOND);
     send(&mut world, 4, &[5], &state(1, 2));
-    send(&mut world, 4, &[5], &ask(2));
+    send(&mut world, 4, &[5], &view_change(2));
     let signed_view_data = vec![
         view_data(&world, 4, 5, 2, None),
         last_view_data(&world, 2),
@@ -156,7 +156,7 @@ fn member_that_lost_blocks_releases_no_lock() {
     // Member 1 starts view 1 after block 1.
     world.cut_off(3);
     world.ticks(5 * SECOND);
-    send(&mut world, 2, &[1, 4], &ask(1));
+    send(&mut world, 2, &[1, 4], &view_change(1));
     let signed_view_data = vec![
         view_data(&world, 2, 1, 1, None),
         last_view_data(&world, 1),
@@ -175,7 +175,7 @@ fn member_that_lost_blocks_releases_no_lock() {
     world.crash(1);
     world.node(1).blocks.truncate(1);
     world.start(1);
-    assert!(world.core(1).snapshot().lacks_blocks);
+    assert!(world.core(1).snapshot().is_missing_blocks);
     world.cut.clear();
     world.loses = |_, _, _| false;
     world.ticks(2 * SECOND);

@@ -10,7 +10,7 @@ use crate::bft::signature::{sign_block, sign_view_data};
 use crate::bft::testing::TestKeys;
 use crate::wal::{EntryKind, LogEntry};
 
-pub(super) fn ask(next_view: u64) -> Content {
+pub(super) fn view_change(next_view: u64) -> Content {
     Content::ViewChange(ViewChange {
         next_view,
         ..ViewChange::default()

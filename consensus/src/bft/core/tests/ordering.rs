@@ -199,14 +199,14 @@ fn state_reports_position_and_counters() {
     world.submit(2, request("a"));
     world.run();
     let state = world.core(2).state();
-    let place = [
+    let position = [
         state.view,
         state.leader,
         state.sequence,
         state.decisions,
         state.phase,
     ];
-    assert_eq!(place, [0, 1, 2, 1, 0]);
+    assert_eq!(position, [0, 1, 2, 1, 0]);
     assert_eq!((state.proposed, state.waiting), (1, 0));
     let counts = state.counts;
     let counted = [

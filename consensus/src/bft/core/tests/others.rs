@@ -24,10 +24,10 @@ fn malformed_messages_cause_no_panic() {
         let payload = message.encode_to_vec();
         for _ in 0..20 {
             let mut payload = payload.clone();
-            let [place, value, cut, ..] = chance.number().to_be_bytes().map(usize::from);
+            let [offset, value, cut, ..] = chance.number().to_be_bytes().map(usize::from);
             if !payload.is_empty() {
                 let length = payload.len();
-                payload[place * 97 % length] ^= u8::try_from(value).unwrap();
+                payload[offset * 97 % length] ^= u8::try_from(value).unwrap();
                 payload.truncate(length - cut % 3);
             }
             for from in [1, 2, 4, 9] {
@@ -115,8 +115,8 @@ fn missing_quorum_is_reported_despite_live_leader() {
     world.ticks(8 * SECOND);
     let status = world.core(3).status();
     assert_eq!(status.leader, Some(ConsenterId(1)));
-    let trouble = "2 of 4 consenters are responding, 3 are needed";
-    assert_eq!(status.trouble.as_deref(), Some(trouble));
+    let problem = "2 of 4 consenters are responding, 3 are needed";
+    assert_eq!(status.trouble.as_deref(), Some(problem));
 }
 
 #[test]

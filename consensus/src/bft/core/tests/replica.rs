@@ -122,14 +122,14 @@ impl Replica {
                 self.log.apply(&write);
                 return Some(Event::Persisted { number });
             }
-            Action::Judge {
+            Action::Validate {
                 token,
                 proposal,
                 expected,
             } => {
                 let result = check(&proposal, &expected).map(|checked| checked.requests);
                 let result = result.map_err(|error| error.to_string());
-                return Some(Event::Judged { token, result });
+                return Some(Event::Validated { token, result });
             }
             Action::WriteBlock { number, block, .. } => {
                 self.blocks.push(block);
@@ -154,7 +154,7 @@ fn tip(blocks: &[Block]) -> Tip {
     Tip {
         number: BlockNumber(header.number),
         hash: header_hash(header),
-        decision: Decision::of_block(block, ConfigSeq(0)).unwrap(),
+        decision: Decision::from_block(block, ConfigSeq(0)).unwrap(),
     }
 }
 

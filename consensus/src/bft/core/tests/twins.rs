@@ -10,10 +10,10 @@ use std::sync::LazyLock;
 use protos::ConfigSeq;
 
 use super::super::nonces::Nonces;
-use super::forging::ask;
+use super::forging::view_change;
 use super::replica::{Replica, decode, encode};
 use super::world::*;
-use crate::bft::signature::made_for;
+use crate::bft::signature::signed_view;
 use crate::transport::ClusterMessage;
 
 /// Enough for a view change that waits for more view data and then finishes a proposal.
@@ -130,7 +130,7 @@ impl Cluster {
             .unwrap();
         let members = self.members as u64;
         let view = (highest + 1..=highest + members).find(|view| view % members + 1 == round.leader);
-        let payload = encode(ask(view.unwrap()));
+        let payload = encode(view_change(view.unwrap()));
         let is_moved = |index: &usize| !round.leaves_minority_behind || round.groups[*index] == 0;
         let moved: Vec<_> = (0..self.instances.len()).filter(is_moved).collect();
         let senders: BTreeSet<_> = moved.iter().map(|index| self.instances[*index].id).collect();
@@ -214,7 +214,7 @@ impl Cluster {
         let (kind, view, sequence, digest) = match content {
             Content::Prepare(vote) => ("Prepare", vote.view, vote.seq, &vote.digest),
             Content::Commit(vote) => {
-                let view = vote.signature.as_ref().and_then(made_for).unwrap();
+                let view = vote.signature.as_ref().and_then(signed_view).unwrap();
                 ("Commit", view, vote.seq, &vote.digest)
             }
             _ => return,

@@ -2,7 +2,7 @@
 
 use protos::wire::smartbftprotos::{HeartBeat, PrePrepare, Prepare};
 
-use super::forging::{ask, pre_prepare, prepare};
+use super::forging::{pre_prepare, prepare, view_change};
 use super::world::*;
 
 #[test]
@@ -143,7 +143,7 @@ fn view_data_from_other_channel_is_rejected() {
     other.ticks(1);
     other.crash(1);
     other.ticks(8 * SECOND);
-    let [of_3, of_4] = [3, 4].map(|id| {
+    let [from_3, from_4] = [3, 4].map(|id| {
         let signed = other.node(id).sent.iter().find_map(|sent| match sent {
             Content::ViewData(signed) => Some(signed.clone()),
             _ => None,
@@ -170,10 +170,10 @@ fn view_data_from_other_channel_is_rejected() {
         last_decision: Some(world.node(4).tip().decision.proposal),
         ..ViewData::default()
     };
-    let of_2 = sign_view_data(&data, ConsenterId(2), &TestKeys(2)).unwrap();
+    let from_2 = sign_view_data(&data, ConsenterId(2), &TestKeys(2)).unwrap();
     for to in [3, 4] {
-        world.forge(2, to, ask(1));
-        let signed_view_data = vec![of_2.clone(), of_3.clone(), of_4.clone()];
+        world.forge(2, to, view_change(1));
+        let signed_view_data = vec![from_2.clone(), from_3.clone(), from_4.clone()];
         world.forge(2, to, Content::NewView(NewView { signed_view_data }));
     }
     world.run();
@@ -345,7 +345,7 @@ fn byzantine_leader_cannot_force_withdrawal() {
     use crate::bft::signature::sign_view_data;
     use crate::bft::testing::TestKeys;
 
-    for lies in [false, true] {
+    for is_byzantine in [false, true] {
         let mut world = World::running(1..=4);
         let entry = request("invented").submission.envelope.into_entry();
         let invented = build(&world.core(2).expected(), vec![entry]);
@@ -362,7 +362,7 @@ fn byzantine_leader_cannot_force_withdrawal() {
         world.ticks(12 * SECOND);
         world.loses = |_, _, _| false;
 
-        let [of_3, of_4] = [3, 4].map(|id| {
+        let [from_3, from_4] = [3, 4].map(|id| {
             let signed = world.node(id).sent.iter().find_map(|sent| match sent {
                 Content::ViewData(signed) => Some(signed.clone()),
                 _ => None,
@@ -376,9 +376,9 @@ fn byzantine_leader_cannot_force_withdrawal() {
             in_flight_prepared: true,
             ..ViewData::default()
         };
-        let of_2 = sign_view_data(&data, ConsenterId(2), &TestKeys(2)).unwrap();
-        if lies {
-            let signed_view_data = vec![of_2, of_3, of_4];
+        let from_2 = sign_view_data(&data, ConsenterId(2), &TestKeys(2)).unwrap();
+        if is_byzantine {
+            let signed_view_data = vec![from_2, from_3, from_4];
             world.forge(2, 3, Content::NewView(NewView { signed_view_data }));
         }
 
@@ -392,7 +392,7 @@ fn byzantine_leader_cannot_force_withdrawal() {
         let heights = [1, 3, 4].map(|id| world.node(id).height());
         assert!(
             heights.iter().all(|height| *height > 1),
-            "three honest members order nothing: heights {heights:?}, with the lie: {lies}"
+            "three honest members order nothing: heights {heights:?}, with the lie: {is_byzantine}"
         );
     }
 }
@@ -440,7 +440,7 @@ fn members_in_different_views_converge() {
     fn pass(world: &mut World, seconds: u64) {
         for _ in 0..seconds * SECOND {
             for (from, to) in [(1, 3), (1, 4), (1, 5), (2, 3), (2, 4), (2, 5)] {
-                world.forge(from, to, ask(u64::MAX));
+                world.forge(from, to, view_change(u64::MAX));
             }
             world.ticks(1);
         }
@@ -481,7 +481,7 @@ fn one_byzantine_member_triggers_no_view_change_or_sync() {
     world.ticks(1);
     world.node(2).notices.clear();
     for next_view in [1, 2, u64::MAX] {
-        world.forge(4, 2, ask(next_view));
+        world.forge(4, 2, view_change(next_view));
         let heartbeat = HeartBeat {
             view: next_view,
             seq: u64::MAX,

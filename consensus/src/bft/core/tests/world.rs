@@ -47,7 +47,7 @@ pub(super) struct Node {
     /// The block being written, and its config if it has one.
     written: Option<(Block, Option<BftConfig>)>,
     pub(super) is_ledger_slow: bool,
-    judged: VecDeque<Event>,
+    validated: VecDeque<Event>,
     pub(super) is_judging_slow: bool,
     fetches: bool,
     /// Fetches make no progress until they are cancelled or this flag is cleared.
@@ -183,7 +183,7 @@ impl World {
         let node = self.node(id);
         node.core = Some(core);
         node.ended = None;
-        self.carry_out(id, actions);
+        self.execute(id, actions);
     }
 
     /// Stops the node and discards its non-durable state.
@@ -193,7 +193,7 @@ impl World {
         node.events.clear();
         node.log_writes.clear();
         node.written = None;
-        node.judged.clear();
+        node.validated.clear();
         node.fetches = false;
         self.wire.retain(|(from, to, _)| *from != id && *to != id);
     }
@@ -260,7 +260,7 @@ impl World {
         };
         let mut actions = Vec::new();
         core.step(event, keys, &mut actions);
-        self.carry_out(id, actions);
+        self.execute(id, actions);
     }
 
     /// Runs until no more progress is possible without advancing time.
@@ -354,7 +354,7 @@ impl World {
         }
     }
 
-    fn carry_out(&mut self, id: u64, actions: Vec<Action>) {
+    fn execute(&mut self, id: u64, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::Send { to, message, .. } => {
@@ -364,24 +364,24 @@ impl World {
                     }
                     self.wire.push_back((id, to.0, message));
                 }
-                action => self.carry_out_here(id, action),
+                action => self.execute_locally(id, action),
             }
         }
     }
 
-    fn carry_out_here(&mut self, id: u64, action: Action) {
+    fn execute_locally(&mut self, id: u64, action: Action) {
         let next_config = self.next_config.clone();
         let node = self.nodes.get_mut(&id).unwrap();
         match action {
             Action::Persist { number, write } => node.log_writes.push_back((number, write)),
-            Action::Judge {
+            Action::Validate {
                 token,
                 proposal,
                 expected,
             } => {
                 let result = check(&proposal, &expected).map(|checked| checked.requests);
                 let result = result.map_err(|error| error.to_string());
-                node.judged.push_back(Event::Judged { token, result });
+                node.validated.push_back(Event::Validated { token, result });
             }
             Action::WriteBlock { block, is_config, .. } => {
                 let next = next_config.unwrap_or_else(|| node.config.clone());
@@ -441,7 +441,7 @@ impl Node {
             is_log_slow: false,
             written: None,
             is_ledger_slow: false,
-            judged: VecDeque::new(),
+            validated: VecDeque::new(),
             is_judging_slow: false,
             fetches: false,
             is_fetching_slow: false,
@@ -458,7 +458,7 @@ impl Node {
         Tip {
             number: BlockNumber(header.number),
             hash: header_hash(header),
-            decision: Decision::of_block(block, self.config.sequence).unwrap(),
+            decision: Decision::from_block(block, self.config.sequence).unwrap(),
         }
     }
 
@@ -496,7 +496,7 @@ impl Node {
             return Some(Event::Persisted { number });
         }
         if !self.is_judging_slow
-            && let Some(event) = self.judged.pop_front()
+            && let Some(event) = self.validated.pop_front()
         {
             return Some(event);
         }

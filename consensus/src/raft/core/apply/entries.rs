@@ -91,7 +91,7 @@ impl ApplyState {
                 metadata,
             }
         } else {
-            let metadata = members.of_block(entry.index);
+            let metadata = members.block_metadata(entry.index);
             Action::WriteBlock {
                 number,
                 block,

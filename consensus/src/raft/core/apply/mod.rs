@@ -34,7 +34,7 @@ const BYTES_OPEN_MAX: usize = 16 << 20;
 /// Backlog (committed bytes not yet durable locally) at which a leader stops proposing.
 const BACKLOG_LEADER_MAX: usize = 32 << 20;
 /// Backlog limit for a single-member cluster. Additional blocks would only queue behind in-flight writes.
-const BACKLOG_ALONE_MAX: usize = BYTES_OPEN_MAX;
+const SINGLE_MEMBER_BACKLOG_MAX: usize = BYTES_OPEN_MAX;
 /// Backlog at which incoming appends are dropped. The leader retransmits them.
 pub(super) const BACKLOG_MAX: usize = 64 << 20;
 
@@ -152,7 +152,7 @@ impl ApplyState {
     /// Whether the backlog is so large that a leader stops proposing.
     pub(super) fn pauses_leader(&self, is_single_voter: bool) -> bool {
         let most = if is_single_voter {
-            BACKLOG_ALONE_MAX
+            SINGLE_MEMBER_BACKLOG_MAX
         } else {
             BACKLOG_LEADER_MAX
         };
@@ -261,10 +261,12 @@ impl ApplyState {
 
     /// The next item that may be applied now.
     pub(super) fn next(&mut self) -> Option<ApplyItem> {
-        let is_room = self.open.len() < WRITES_OPEN_MAX && self.open_bytes < BYTES_OPEN_MAX;
+        let has_capacity = self.open.len() < WRITES_OPEN_MAX && self.open_bytes < BYTES_OPEN_MAX;
         let is_free = self.open.is_empty();
         let may = |item: &ApplyItem| match item {
-            ApplyItem::Entry(entry) if entry.kind == EntryKind::Normal => entry.data.is_empty() || is_room,
+            ApplyItem::Entry(entry) if entry.kind == EntryKind::Normal => {
+                entry.data.is_empty() || has_capacity
+            }
             ApplyItem::Entry(_) | ApplyItem::Snapshot(_) => is_free,
         };
         if self.is_held() || !self.queue.front().is_some_and(may) {

@@ -29,7 +29,7 @@ pub(super) struct ForwardQueue {
     incarnation: u64,
     /// Number of the write that removes the previous run's saved envelopes from the log. `None` once there is a leader
     /// to forward those envelopes to.
-    left: Option<u64>,
+    removal_write: Option<u64>,
     term: u64,
     /// The next envelope to forward.
     next: Arrival,
@@ -71,7 +71,7 @@ impl ForwardQueue {
             term,
             next: first,
             resend_ticks,
-            left: self.left,
+            removal_write: self.removal_write,
             plain: std::mem::take(&mut self.plain),
             ..Self::new(self.incarnation)
         };
@@ -186,13 +186,16 @@ impl ForwardQueue {
 
     /// Forwards nothing until the log write of this number is durable.
     pub(super) fn hold_until(&mut self, number: u64) {
-        self.left = Some(number);
+        self.removal_write = Some(number);
     }
 
     /// The leader, if it is ready for forwarded envelopes.
     pub(super) fn target(&self, view: View<'_>) -> Option<ConsenterId> {
         let leader = view.node.leader()?;
-        if self.left.is_some_and(|number| !view.log.is_durable(number)) {
+        if self
+            .removal_write
+            .is_some_and(|number| !view.log.is_durable(number))
+        {
             return None; // after a crash they would be restored and ordered twice
         }
         let has_first_entry = view.apply.term() == view.node.term() && !view.apply.is_pulling();
@@ -211,7 +214,7 @@ impl ForwardQueue {
         let Some(leader) = self.target(view) else {
             return;
         };
-        if self.left.take().is_some() {
+        if self.removal_write.take().is_some() {
             pending.start_restored(view.clock.now);
             self.forward_again(view, pending, leader, ctx);
         }

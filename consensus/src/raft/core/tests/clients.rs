@@ -11,9 +11,9 @@ use crate::testing::{self, normal};
 
 impl World {
     /// Reports that the submit stream from one node to another was reopened.
-    pub(super) fn open_stream(&mut self, from: u64, to: u64, takes_marks: bool) {
+    pub(super) fn open_stream(&mut self, from: u64, to: u64, supports_marks: bool) {
         let to = ConsenterId(to);
-        self.step(from, Event::SubmitStreamOpened { to, takes_marks });
+        self.step(from, Event::SubmitStreamOpened { to, supports_marks });
     }
 
     /// Delivers a forwarded envelope, optionally marked with a term, a number and the sender's claimed id.
@@ -71,7 +71,7 @@ impl World {
     }
 
     pub(super) fn ticket_outcome(&self, id: u64, ticket: u64) -> Option<Outcome> {
-        self.nodes[&id].told.get(&ticket).cloned()
+        self.nodes[&id].outcomes.get(&ticket).cloned()
     }
 
     /// Names of the envelopes in a ledger, block by block; config blocks as `config`.

@@ -9,7 +9,7 @@ use protos::{BlockNumber, ConsenterId, Height};
 use super::world::*;
 
 impl World {
-    pub(super) fn carry_out(&mut self, id: u64, actions: Vec<Action>) {
+    pub(super) fn execute(&mut self, id: u64, actions: Vec<Action>) {
         for action in actions {
             let node = self.nodes.get_mut(&id).unwrap();
             match action {
@@ -25,18 +25,22 @@ impl World {
                         .push_back((block, BlockMetadata::decode(metadata.0).unwrap(), true));
                 }
                 Action::CatchUp { through } => node.catch_up = Some(through),
-                Action::CheckIfNew => node.asks = true,
-                Action::CheckIfRemoved { first, .. } => node.asks_about = Some(first),
+                Action::CheckIfNew => node.new_channel_query = true,
+                Action::CheckIfRemoved { first, .. } => node.removal_query = Some(first),
                 Action::ArmBatchTimer { token, .. } => node.timer = Some(token),
                 Action::DisarmBatchTimer => node.timer = None,
                 Action::Resolve { tickets, outcome } => {
                     for ticket in tickets {
-                        assert_eq!(node.told.insert(ticket.0, outcome.clone()), None, "told twice");
+                        assert_eq!(
+                            node.outcomes.insert(ticket.0, outcome.clone()),
+                            None,
+                            "told twice"
+                        );
                     }
                 }
                 Action::Notice(notice) => node.notices.push(notice),
-                Action::FetchNewestConfig => node.asks_for_config = true,
-                Action::FetchCandidateHeight { candidate, .. } => node.asks_candidate = Some(candidate),
+                Action::FetchNewestConfig => node.config_query = true,
+                Action::FetchCandidateHeight { candidate, .. } => node.candidate_query = Some(candidate),
                 Action::FindFork { with } => node.compared.push(with.id.0),
                 ended @ (Action::Errored(_) | Action::Broken { .. } | Action::End(_)) => {
                     node.ended = Some(ended);
@@ -61,25 +65,25 @@ impl World {
         if self.nodes[&id].core.is_none() {
             return false;
         }
-        self.ask(id)
-            || self.ask_what_became(id)
-            || self.ask_for_config(id)
-            || self.ask_candidate(id)
+        self.check_if_new(id)
+            || self.check_if_removed(id)
+            || self.fetch_newest_config(id)
+            || self.fetch_candidate_height(id)
             || self.sync(id)
             || self.write(id)
             || self.pull(id)
     }
 
     /// Reports the channel as new if all reachable nodes have only the genesis block.
-    fn ask(&mut self, id: u64) -> bool {
-        if !self.nodes[&id].asks {
+    fn check_if_new(&mut self, id: u64) -> bool {
+        if !self.nodes[&id].new_channel_query {
             return false;
         }
-        let hears = |other: u64| other == id || !self.cut.contains(&(other, id));
+        let is_reachable = |other: u64| other == id || !self.cut.contains(&(other, id));
         let names = self.nodes[&id].config.consenters.len();
-        let answering = self.nodes.iter();
-        let answering = answering.filter(|(other, node)| hears(**other) && node.core.is_some());
-        let heights: Vec<_> = answering.map(|(_, node)| node.ledger.len()).collect();
+        let responding = self.nodes.iter();
+        let responding = responding.filter(|(other, node)| is_reachable(**other) && node.core.is_some());
+        let heights: Vec<_> = responding.map(|(_, node)| node.ledger.len()).collect();
         let event = if heights.iter().any(|height| *height > 1) {
             Event::ChannelHasBlocks { is_known: false }
         } else if heights.len() * 2 > names {
@@ -87,29 +91,34 @@ impl World {
         } else {
             return false;
         };
-        self.nodes.get_mut(&id).unwrap().asks = false;
+        self.nodes.get_mut(&id).unwrap().new_channel_query = false;
         self.step(id, event);
         true
     }
 
     /// Resolves the removal check once a node has block 1, or all nodes respond without it.
-    fn ask_what_became(&mut self, id: u64) -> bool {
-        let Some(known) = self.nodes[&id].asks_about else {
+    fn check_if_removed(&mut self, id: u64) -> bool {
+        let Some(known) = self.nodes[&id].removal_query else {
             return false;
         };
-        let hears = |other: &u64| !self.cut.contains(&(*other, id)) && self.nodes[other].core.is_some();
+        let is_reachable =
+            |other: &u64| !self.cut.contains(&(*other, id)) && self.nodes[other].core.is_some();
         let others: Vec<_> = self.nodes.keys().filter(|other| **other != id).collect();
-        let first = |other: &&u64| origin(&self.nodes[*other].ledger).first.filter(|_| hears(other));
+        let first = |other: &&u64| {
+            origin(&self.nodes[*other].ledger)
+                .first
+                .filter(|_| is_reachable(other))
+        };
         let shown: Vec<_> = others.iter().filter_map(first).collect();
         let event = if !shown.is_empty() {
             let is_known = shown.contains(&known);
             Event::ChannelHasBlocks { is_known }
-        } else if others.iter().all(|other| hears(other)) {
+        } else if others.iter().all(|other| is_reachable(other)) {
             Event::ChannelIsNew
         } else {
             return false;
         };
-        self.nodes.get_mut(&id).unwrap().asks_about = None;
+        self.nodes.get_mut(&id).unwrap().removal_query = None;
         self.step(id, event);
         true
     }
@@ -127,8 +136,8 @@ impl World {
         )
     }
 
-    fn ask_for_config(&mut self, id: u64) -> bool {
-        if !std::mem::take(&mut self.nodes.get_mut(&id).unwrap().asks_for_config) {
+    fn fetch_newest_config(&mut self, id: u64) -> bool {
+        if !std::mem::take(&mut self.nodes.get_mut(&id).unwrap().config_query) {
             return false;
         }
         let others = self
@@ -147,8 +156,8 @@ impl World {
         true
     }
 
-    fn ask_candidate(&mut self, id: u64) -> bool {
-        let Some(candidate) = self.nodes.get_mut(&id).unwrap().asks_candidate.take() else {
+    fn fetch_candidate_height(&mut self, id: u64) -> bool {
+        let Some(candidate) = self.nodes.get_mut(&id).unwrap().candidate_query.take() else {
             return false;
         };
         if self.responds(candidate.id.0, id) {
@@ -197,7 +206,7 @@ impl World {
         true
     }
 
-    pub(super) fn config_after(&mut self, id: u64, block: &Block) -> ConfigInForce {
+    pub(super) fn config_after(&mut self, id: u64, block: &Block) -> ActiveConfig {
         let facts = config_facts::ConfigFacts::read(&block.data.as_ref().unwrap().data[0]).unwrap();
         let sequence = self.nodes[&id].config.sequence.0 + 1;
         let config = self.config(id, facts.consenters.unwrap(), sequence);

@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn single_member_leads_immediately() {
-    let mut world = World::of(&[1]);
+    let mut world = World::with_members(&[1]);
     world.start_all();
     assert_eq!(world.leader(), Some(1));
     let notices = &world.nodes[&1].notices;
@@ -32,7 +32,7 @@ fn single_member_leads_immediately_after_restart() {
 fn first_leader_is_derived_from_channel_name() {
     assert_eq!(open::first_leader("testchannel", 3) + 1, 2);
     assert_eq!(open::first_leader("testchannel", 4) + 1, 1);
-    let mut world = World::of(&[1, 2, 3]);
+    let mut world = World::with_members(&[1, 2, 3]);
     world.channel = "testchannel";
     world.start_all();
     world.tick(4);
@@ -41,7 +41,7 @@ fn first_leader_is_derived_from_channel_name() {
 
 #[test]
 fn two_of_three_elect_a_leader_and_the_third_joins_later() {
-    let mut world = World::of(&[1, 2, 3]);
+    let mut world = World::with_members(&[1, 2, 3]);
     world.channel = "testchannel";
     world.start(1).unwrap();
     world.start(2).unwrap();
@@ -59,7 +59,7 @@ fn two_of_three_elect_a_leader_and_the_third_joins_later() {
 
 #[test]
 fn members_wait_until_channel_is_known_to_be_new() {
-    let mut world = World::of(&[1, 2, 3]);
+    let mut world = World::with_members(&[1, 2, 3]);
     world.start(1).unwrap();
     world.tick(5 * ELECTION);
     assert_eq!(world.core(1).status().term, 0);
@@ -136,7 +136,7 @@ fn follower_logs_active_members_only_on_change() {
     let leader = world.leader().unwrap();
     let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     let (follower, other) = (others[0], others[1]);
-    let said = |world: &World| {
+    let reported = |world: &World| {
         let lists = world.nodes[&follower]
             .notices
             .iter()
@@ -147,16 +147,16 @@ fn follower_logs_active_members_only_on_change() {
         lists.collect::<Vec<_>>()
     };
     world.tick(10 * ELECTION);
-    assert_eq!(said(&world), [3]);
+    assert_eq!(reported(&world), [3]);
     world.crash(other);
     world.tick(10 * ELECTION);
-    assert_eq!(said(&world), [3, 2]);
+    assert_eq!(reported(&world), [3, 2]);
     world.start(other).unwrap();
     world.tick(10 * ELECTION);
-    assert_eq!(said(&world), [3, 2, 3]);
+    assert_eq!(reported(&world), [3, 2, 3]);
     world.reconfigure(leader, consenters(&[1, 2, 3, 4]), "add 4");
     world.tick(10 * ELECTION);
-    assert_eq!(said(&world), [3, 2, 3, 3]);
+    assert_eq!(reported(&world), [3, 2, 3, 3]);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn halting_member_of_two_votes_for_the_other() {
 
 #[test]
 fn intake_reports_waiting_for_majority_before_first_election() {
-    let mut world = World::of(&[1, 2, 3]);
+    let mut world = World::with_members(&[1, 2, 3]);
     world.start(1).unwrap();
     let Intake::NoLeader { reason, .. } = world.core(1).intake() else {
         panic!("expected no leader");

@@ -5,19 +5,19 @@ use crate::raft::core::eviction::Eviction;
 
 /// Returns the times, in seconds, at which a leaderless member fetches the newest config during one minute of 500 ms
 /// ticks.
-fn asks(after: u64, election_timeout: u64) -> Vec<u64> {
+fn fetch_times(after: u64, election_timeout: u64) -> Vec<u64> {
     let mut leaving = Eviction::new(2 * after, 2 * election_timeout);
     let ticks = 1..=120;
-    let asked = ticks.filter(|tick| leaving.asks(*tick, *tick, 4 * election_timeout));
-    asked.map(|tick| tick / 2).collect()
+    let fetches = ticks.filter(|tick| leaving.should_fetch(*tick, *tick, 4 * election_timeout));
+    fetches.map(|tick| tick / 2).collect()
 }
 
 #[test]
 fn member_requests_votes_before_suspecting_eviction() {
-    assert_eq!(asks(5, 5), [10, 20, 30, 40, 50, 60]);
-    assert_eq!(asks(35, 5), [35, 45, 55]);
-    assert_eq!(asks(5, 1)[..3], [5, 7, 9]);
-    assert!(asks(600, 5).is_empty());
+    assert_eq!(fetch_times(5, 5), [10, 20, 30, 40, 50, 60]);
+    assert_eq!(fetch_times(35, 5), [35, 45, 55]);
+    assert_eq!(fetch_times(5, 1)[..3], [5, 7, 9]);
+    assert!(fetch_times(600, 5).is_empty());
 }
 
 /// Returns a follower that was removed while partitioned, and the remaining members.
@@ -49,7 +49,7 @@ fn partitioned_member_detects_removal_and_pulls_eviction_block() {
         world.step(gone, Event::Tick);
     }
     let node = &world.nodes[&gone];
-    assert!(node.asks_for_config);
+    assert!(node.config_query);
     let leaderless = std::time::Duration::from_mins(10);
     assert!(node.notices.contains(&Notice::SuspectingEviction { leaderless }));
     world.cut.retain(|(_, to)| *to != gone); // the node can receive but not send
@@ -65,9 +65,12 @@ fn partitioned_member_detects_removal_and_pulls_eviction_block() {
     let node = &world.nodes[&gone];
     assert_eq!(node.ended, Some(Action::End(Ended::NotMember)));
     assert_eq!(world.names(gone), [["config"]], "and no further");
-    let told: Vec<_> = node.notices.iter().rev().take(2).rev().collect();
+    let last_notices: Vec<_> = node.notices.iter().rev().take(2).rev().collect();
     let number = BlockNumber(1);
-    assert_eq!(told, [&Notice::Evicted { number }, &Notice::PulledToEviction]);
+    assert_eq!(
+        last_notices,
+        [&Notice::Evicted { number }, &Notice::PulledToEviction]
+    );
     let last = world.core(gone).last_write(Vec::new()).unwrap();
     assert_eq!(last.saved.unwrap().waiting(), 1, "nobody else has it");
 }
@@ -160,9 +163,9 @@ fn member_that_missed_type_change_fetches_it_and_stops() {
     for _ in 0..8 * ELECTION {
         world.step(late, Event::Tick);
     }
-    assert!(world.nodes[&late].asks_for_config);
+    assert!(world.nodes[&late].config_query);
     let number = BlockNumber(1);
-    world.hear_of_config(late, number);
+    world.report_config(late, number);
     world.run();
     assert_eq!(world.nodes[&late].catch_up, Some(number));
     world.step(late, Event::CaughtUpToOtherType);
@@ -170,7 +173,7 @@ fn member_that_missed_type_change_fetches_it_and_stops() {
 }
 
 /// Returns the number of ticks that a partitioned node takes to halt.
-fn ticks_of_halt(world: &mut World, id: u64) -> u64 {
+fn ticks_until_halt(world: &mut World, id: u64) -> u64 {
     world.cut_off(id);
     world.submit(id, "a");
     world.halt(id);
@@ -187,10 +190,10 @@ fn ticks_of_halt(world: &mut World, id: u64) -> u64 {
 fn halt_times_out_after_two_seconds_or_three_for_leader() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
-    assert_eq!(ticks_of_halt(&mut world, follower), 20);
+    assert_eq!(ticks_until_halt(&mut world, follower), 20);
     let left = world.core(follower).last_write(Vec::new()).unwrap();
     assert_eq!(left.saved.unwrap().waiting(), 1);
     world.cut.clear();
     // The node stays leader for slightly more than its one-second election timeout.
-    assert!((20..=30).contains(&ticks_of_halt(&mut world, leader)));
+    assert!((20..=30).contains(&ticks_until_halt(&mut world, leader)));
 }

@@ -59,7 +59,7 @@ fn non_consecutive_leader_block_raises_fork_suspicion() {
     world.tick(1);
     let follower = world.follower();
     let node = &world.core(follower).node;
-    let last = node.window().place(node.last_index()).unwrap();
+    let last = node.window().position(node.last_index()).unwrap();
     let data = vec![bytes::Bytes::from_static(b"other")];
     let block = protos::block::next(BlockNumber(last.number + 2), &[7; 32], data);
     let entry = protos::wire::raftpb::Entry {

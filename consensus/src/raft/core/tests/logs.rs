@@ -6,8 +6,8 @@ use crate::wal::Identity;
 use super::*;
 
 /// Returns three members that create a checkpoint after every block.
-fn three_that_keep_little() -> World {
-    let mut world = World::of(&[1, 2, 3]);
+fn three_with_frequent_checkpoints() -> World {
+    let mut world = World::with_members(&[1, 2, 3]);
     world.snapshot_interval = 1;
     for id in [1, 2, 3] {
         world.join(id, &[1, 2, 3]);
@@ -18,7 +18,7 @@ fn three_that_keep_little() -> World {
 
 /// Returns a cluster and a member that was down until the leader had compacted the entries it needs.
 fn far_behind() -> (World, u64) {
-    let mut world = three_that_keep_little();
+    let mut world = three_with_frequent_checkpoints();
     world.elect();
     let behind = world.follower();
     world.crash(behind);
@@ -45,16 +45,16 @@ fn checkpoints_bound_the_log_on_disk_and_in_memory() {
 /// Returns the block numbers of the checkpoints created on `id`.
 fn checkpoints(world: &World, id: u64) -> Vec<u64> {
     let notices = world.nodes[&id].notices.iter();
-    let made = notices.filter_map(|notice| match notice {
-        Notice::CheckpointMade { block } => Some(block.0),
+    let checkpoints = notices.filter_map(|notice| match notice {
+        Notice::CheckpointCreated { block } => Some(block.0),
         _ => None,
     });
-    made.collect()
+    checkpoints.collect()
 }
 
 #[test]
 fn checkpoint_per_block_but_only_one_when_catching_up() {
-    let mut world = three_that_keep_little();
+    let mut world = three_with_frequent_checkpoints();
     let leader = world.elect();
     let behind = world.follower();
     world.crash(behind);
@@ -71,7 +71,7 @@ fn checkpoint_per_block_but_only_one_when_catching_up() {
 
 #[test]
 fn follower_missing_one_large_block_needs_no_snapshot() {
-    let mut world = three_that_keep_little();
+    let mut world = three_with_frequent_checkpoints();
     let leader = world.elect();
     let behind = world.follower();
     world.order_large(leader, "before", 100);
@@ -88,7 +88,7 @@ fn follower_missing_one_large_block_needs_no_snapshot() {
 /// If the snapshot were overwritten, the log would start at a block that no entries follow.
 #[test]
 fn late_block_write_does_not_overwrite_leader_snapshot() {
-    let mut world = three_that_keep_little();
+    let mut world = three_with_frequent_checkpoints();
     let leader = world.elect();
     let behind = world.follower();
     world.nodes.get_mut(&behind).unwrap().is_ledger_slow = true;
@@ -114,7 +114,7 @@ fn late_block_write_does_not_overwrite_leader_snapshot() {
 
 #[test]
 fn raised_checkpoint_interval_applies_from_its_config_block() {
-    let mut world = World::of(&[1]);
+    let mut world = World::with_members(&[1]);
     world.snapshot_interval = 1;
     world.join(1, &[1]);
     world.start_all();
@@ -225,7 +225,7 @@ fn crash_during_block_fetch_is_not_log_loss() {
 /// Returns a cluster in which one member forwarded an envelope and was then partitioned until the leader had compacted
 /// its log.
 fn handed_before_a_state_is_taken_over(is_ordered: bool) -> (World, u64, u64) {
-    let mut world = three_that_keep_little();
+    let mut world = three_with_frequent_checkpoints();
     let leader = world.elect();
     let behind = world.follower();
     let ticket = world.submit(behind, "handed");
@@ -248,17 +248,17 @@ fn forwarded_envelope_is_found_in_blocks_pulled_for_snapshot() {
     let (mut world, behind, ticket) = handed_before_a_state_is_taken_over(true);
     world.tick(5);
     assert!(world.core(behind).node.window().base().index > 3, "by its state");
-    let told = world.ticket_outcome(behind, ticket).unwrap().unwrap();
+    let outcome = world.ticket_outcome(behind, ticket).unwrap().unwrap();
     let names = world.names(behind);
     assert!(
-        names[usize::try_from(told.0).unwrap() - 1].contains(&"handed".to_owned()),
-        "{told:?} {names:?}"
+        names[usize::try_from(outcome.0).unwrap() - 1].contains(&"handed".to_owned()),
+        "{outcome:?} {names:?}"
     );
 }
 
 #[test]
 fn forwarded_envelope_is_found_when_block_precedes_snapshot() {
-    let mut world = three_that_keep_little();
+    let mut world = three_with_frequent_checkpoints();
     let leader = world.elect();
     let behind = world.follower();
     let ticket = world.submit(behind, "handed");
@@ -272,7 +272,7 @@ fn forwarded_envelope_is_found_when_block_precedes_snapshot() {
     world.tick(3 * ELECTION);
     world.cut.clear();
     let through = BlockNumber(30);
-    world.hear_of_config(behind, through);
+    world.report_config(behind, through);
     world.run();
     world.elect();
     world.tick(4 * ELECTION);
@@ -286,8 +286,8 @@ fn forwarded_envelope_is_found_when_block_precedes_snapshot() {
 fn undelivered_envelope_is_forwarded_again_after_snapshot() {
     let (mut world, behind, ticket) = handed_before_a_state_is_taken_over(false);
     world.tick(4 * ELECTION);
-    let told = world.ticket_outcome(behind, ticket).unwrap().unwrap();
-    assert!(told.0 > 30, "{told:?}");
+    let outcome = world.ticket_outcome(behind, ticket).unwrap().unwrap();
+    assert!(outcome.0 > 30, "{outcome:?}");
     let all = world.names(behind).concat();
     assert_eq!(all.iter().filter(|name| *name == "handed").count(), 1);
     world.assert_no_fork();
@@ -438,18 +438,18 @@ fn member_without_log_neither_votes_nor_campaigns_until_synced() {
 #[test]
 fn member_with_unknown_commit_votes_after_next_block() {
     let mut world = World::running(&[1, 2, 3]);
-    let untold = world.follower();
-    world.crash(untold);
-    let log = &mut world.nodes.get_mut(&untold).unwrap().log;
+    let uninformed = world.follower();
+    world.crash(uninformed);
+    let log = &mut world.nodes.get_mut(&uninformed).unwrap().log;
     log.identity.as_mut().unwrap().votes_from = u64::MAX;
-    world.start(untold).unwrap();
+    world.start(uninformed).unwrap();
     world.tick(3);
-    let trouble = world.core(untold).status().trouble.unwrap();
-    assert!(trouble.contains("cannot be elected yet"), "{trouble}");
+    let problem = world.core(uninformed).status().trouble.unwrap();
+    assert!(problem.contains("cannot be elected yet"), "{problem}");
     let leader = world.leader().unwrap();
     world.submit(leader, "a");
     world.tick(2);
-    assert_eq!(world.core(untold).status().trouble, None);
+    assert_eq!(world.core(uninformed).status().trouble, None);
     world.crash(leader);
     world.elect();
 }
@@ -481,7 +481,7 @@ fn a_log_of_a_former_id_is_dropped() {
 
 #[test]
 fn halting_leader_orders_pending_and_transfers_leadership() {
-    let mut world = World::of(&[1, 2, 3]);
+    let mut world = World::with_members(&[1, 2, 3]);
     world.batch = 10;
     for id in [1, 2, 3] {
         world.join(id, &[1, 2, 3]);
@@ -579,7 +579,7 @@ fn missing_blocks_are_pulled_while_leaderless() {
     world.submit(others, "a");
     world.tick(3 * ELECTION);
     world.cut.clear();
-    world.hear_of_config(behind, BlockNumber(1));
+    world.report_config(behind, BlockNumber(1));
     world.run();
     assert_eq!(world.names(behind), [["a"]]);
     world.crash(behind);

@@ -80,8 +80,8 @@ fn a_rotated_certificate_keeps_the_id_and_changes_no_voters() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let mut list = consenters(&[1, 2, 3]);
-    let place = usize::try_from(leader - 1).unwrap();
-    list[place].client_tls_cert = "renewed".into();
+    let index = usize::try_from(leader - 1).unwrap();
+    list[index].client_tls_cert = "renewed".into();
     let follower = world.follower();
     let ticket = world.reconfigure(follower, list, "rotate");
     world.tick(4);
@@ -274,8 +274,8 @@ fn old_certificate_is_accepted_during_grace_period() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let mut list = consenters(&[1, 2, 3]);
-    let place = usize::try_from(follower - 1).unwrap();
-    list[place].client_tls_cert = "renewed".into();
+    let index = usize::try_from(follower - 1).unwrap();
+    list[index].client_tls_cert = "renewed".into();
     world.reconfigure(leader, list, "rotate");
     world.run();
     let certificate = |world: &World| {

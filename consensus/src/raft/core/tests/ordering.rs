@@ -194,7 +194,7 @@ fn slow_ledger_counts_as_lag_only_in_a_cluster() {
 
 #[test]
 fn batch_timer_cuts_pending_envelopes() {
-    let mut world = World::of(&[1]);
+    let mut world = World::with_members(&[1]);
     world.batch = 10;
     world.nodes.clear();
     world.join(1, &[1]);
@@ -209,7 +209,7 @@ fn batch_timer_cuts_pending_envelopes() {
 
 #[test]
 fn cut_when_idle_batches_only_while_a_block_is_in_flight() {
-    let mut world = World::of(&[1, 2, 3]);
+    let mut world = World::with_members(&[1, 2, 3]);
     (world.batch, world.cut_when_idle) = (3, true);
     world.start_all();
     world.elect();

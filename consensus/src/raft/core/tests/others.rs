@@ -50,7 +50,7 @@ fn unmarked_update_removing_the_leader_is_ordered() {
 
 /// Returns a cluster with a batch size of ten, its leader and a follower.
 fn waiting() -> (World, u64, u64) {
-    let mut world = World::of(&[1, 2, 3]);
+    let mut world = World::with_members(&[1, 2, 3]);
     world.batch = 10;
     world.start_all();
     let leader = world.elect();
@@ -59,7 +59,7 @@ fn waiting() -> (World, u64, u64) {
 }
 
 /// Counts a node's forwarded envelopes that are still in flight.
-fn on_their_way(world: &World, from: u64) -> usize {
+fn forwarded_in_flight(world: &World, from: u64) -> usize {
     let sent = |(sender, _, kind, _): &&(u64, u64, MessageKind, ClusterMessage)| {
         *sender == from && *kind == MessageKind::Submit
     };
@@ -74,10 +74,10 @@ fn overdue_envelopes_are_resent_only_if_leader_supports_marks() {
         world.submit(follower, "a");
         world.run();
         world.open_stream(follower, leader, takes_marks);
-        let mut forwarded = on_their_way(&world, follower);
+        let mut forwarded = forwarded_in_flight(&world, follower);
         for _ in 0..6 * ELECTION {
             (1..=3).for_each(|id| world.step(id, Event::Tick));
-            forwarded += on_their_way(&world, follower);
+            forwarded += forwarded_in_flight(&world, follower);
             world.run();
         }
         assert_eq!(forwarded > 0, is_forwarded_again);
@@ -94,11 +94,11 @@ fn unsent_envelopes_are_retried_without_mark_support() {
     world.wire.clear();
     let (to, numbers) = (ConsenterId(leader), vec![1]);
     world.step(follower, Event::Unsent { to, numbers });
-    assert_eq!(on_their_way(&world, follower), 0, "there is no stream yet");
+    assert_eq!(forwarded_in_flight(&world, follower), 0, "there is no stream yet");
     world.open_stream(follower, leader, false);
-    assert_eq!(on_their_way(&world, follower), 1);
+    assert_eq!(forwarded_in_flight(&world, follower), 1);
     world.open_stream(follower, leader, false);
-    assert_eq!(on_their_way(&world, follower), 1, "now it has left");
+    assert_eq!(forwarded_in_flight(&world, follower), 1, "now it has left");
 }
 
 /// Envelopes may then be ordered twice, which is preferable to losing them.

@@ -4,7 +4,7 @@ use super::*;
 
 /// Returns three members that have ordered a few blocks and created checkpoints.
 fn ordered() -> World {
-    let mut world = World::of(&[1, 2, 3]);
+    let mut world = World::with_members(&[1, 2, 3]);
     world.snapshot_interval = 1000;
     for id in [1, 2, 3] {
         world.join(id, &[1, 2, 3]);
@@ -111,8 +111,8 @@ fn member_stays_silent_while_channel_status_is_unknown() {
         "nothing is written either"
     );
     assert_eq!(world.nodes[&node].ended, None);
-    let trouble = world.core(node).status().trouble.unwrap();
-    assert!(trouble.contains("channel was previously removed"), "{trouble}");
+    let problem = world.core(node).status().trouble.unwrap();
+    assert!(problem.contains("channel was previously removed"), "{problem}");
     world.cut.clear();
     world.tick(3);
     order_everywhere(&mut world, "after");
@@ -166,7 +166,7 @@ fn last_member_of_recreated_channel_drops_its_log() {
     }
     // The third member reports that it has no blocks, but starts only after the others have made progress.
     world.start(3).unwrap();
-    world.nodes.get_mut(&3).unwrap().asks_about = None;
+    world.nodes.get_mut(&3).unwrap().removal_query = None;
     world.start(1).unwrap();
     world.start(2).unwrap();
     world.run();

@@ -44,7 +44,7 @@ fn undelivered_envelope_is_ordered_after_restart() {
     assert!(
         world.nodes[&follower]
             .notices
-            .contains(&Notice::TakenUp { waiting: 2 })
+            .contains(&Notice::Restored { waiting: 2 })
     );
 }
 
@@ -196,7 +196,7 @@ fn put_back() -> (World, u64) {
     world.nodes.remove(&gone);
     world.join_behind(4, leader);
     world.nodes.get_mut(&4).unwrap().log = log;
-    world.shows.insert(4, gone);
+    world.presented_certificates.insert(4, gone);
     world.cut.clear();
     (world, leader)
 }
@@ -242,9 +242,9 @@ fn saved_envelopes_of_corrupt_log_are_dropped_and_reported() {
     world.cut.clear();
     world.start(follower).unwrap();
     assert_eq!(world.core(follower).dropped(), 1);
-    let told =
+    let is_dropped =
         |notice: &Notice| matches!(notice, Notice::Dropped { reason } if reason.contains("before a restart"));
-    assert!(world.nodes[&follower].notices.iter().any(told));
+    assert!(world.nodes[&follower].notices.iter().any(is_dropped));
     world.run();
     assert_eq!(world.nodes[&follower].log.saved, SavedEnvelopes::default());
 }

@@ -9,12 +9,12 @@ use crate::raft::node::window::block_number;
 fn assert_offers_a_true_state(world: &World, id: u64) {
     let window = world.core(id).node.window();
     let state = window.snapshot(0, 0).unwrap();
-    let place = window.place(state.get_metadata().index).unwrap();
+    let position = window.position(state.get_metadata().index).unwrap();
     assert_eq!(
         block_number(&state.data),
-        Some(place.number),
+        Some(position.number),
         "at entry {}",
-        place.index
+        position.index
     );
 }
 
@@ -31,7 +31,7 @@ fn snapshot_excludes_blocks_ahead_of_the_log() {
     world.tick(3 * ELECTION);
     world.cut.clear();
     let through = BlockNumber(3);
-    world.hear_of_config(behind, through);
+    world.report_config(behind, through);
     world.run();
     assert_eq!(world.names(behind).len(), 3);
     assert_offers_a_true_state(&world, behind);
@@ -80,7 +80,7 @@ fn competing_self_removals_do_not_transfer_leadership_forever() {
         (id, world.reconfigure(id, stays, &format!("without {id}")))
     });
     world.tick(3 * ELECTION);
-    let told = tickets.map(|(id, ticket)| world.ticket_outcome(id, ticket));
-    assert!(told.contains(&Some(Ok(BlockNumber(1)))), "{told:?}");
+    let outcomes = tickets.map(|(id, ticket)| world.ticket_outcome(id, ticket));
+    assert!(outcomes.contains(&Some(Ok(BlockNumber(1)))), "{outcomes:?}");
     world.assert_no_fork();
 }

@@ -4,7 +4,7 @@ use crate::raft::core::seen_members::SeenMembers;
 /// Creates members 1 to `members`. All but the last have ordered `a`; the last has never started.
 fn without_the_last(members: u64) -> World {
     let names: Vec<_> = (1..=members).collect();
-    let mut world = World::of(&names);
+    let mut world = World::with_members(&names);
     for id in 1..members {
         world.start(id).unwrap();
     }
@@ -42,8 +42,8 @@ fn first_time_member_helps_elect_leader() {
         world.tick(3 * ELECTION);
         world.start(members).unwrap();
         world.run();
-        let trouble = world.core(members).status().trouble.unwrap();
-        assert!(trouble.contains("has blocks"), "{trouble}");
+        let problem = world.core(members).status().trouble.unwrap();
+        assert!(problem.contains("has blocks"), "{problem}");
         assert_orders_soon(&mut world, members);
     }
 }
@@ -114,8 +114,8 @@ fn pre_vote_response_keeps_member_new() {
     }
     world.start(other).unwrap();
     world.start(4).unwrap();
-    let is_asked = |world: &World| world.core(4).voting.status() == VotingStatus::CommitUnknown;
-    while !is_asked(&world) {
+    let is_commit_unknown = |world: &World| world.core(4).voting.status() == VotingStatus::CommitUnknown;
+    while !is_commit_unknown(&world) {
         world.tick(1);
     }
     assert_eq!(
@@ -123,7 +123,7 @@ fn pre_vote_response_keeps_member_new() {
         4,
         "no vote was asked for yet"
     );
-    world.hear_of_config(4, world.core(other).apply.tip().number);
+    world.report_config(4, world.core(other).apply.tip().number);
     world.tick(1);
     assert_eq!(world.core(4).members().ids.len(), 3);
     world.elect();
@@ -168,7 +168,7 @@ fn member_added_immediately_by_new_leader_counts_as_new() {
     for id in [1, 2] {
         world.crash(id);
         // The previous leader ran an older version.
-        world.nodes.get_mut(&id).unwrap().log.taken_part = TakenPart::default();
+        world.nodes.get_mut(&id).unwrap().log.participants = Participants::default();
         world.start(id).unwrap();
     }
     let leader = world.elect();
@@ -203,7 +203,7 @@ fn new_member_votes_for_next_leader_before_catching_up() {
     ));
     world.crash(leader);
     let other = world.nodes.get_mut(&(3 - leader)).unwrap();
-    other.core.as_mut().unwrap().seen.see(ConsenterId(3));
+    other.core.as_mut().unwrap().seen.mark_seen(ConsenterId(3));
     world.tick(3 * ELECTION);
     assert_orders_soon(&mut world, 3);
 }
@@ -224,17 +224,17 @@ fn wiped_member_refuses_vote_and_reports_remedy() {
     world.start(other).unwrap();
     world.tick(10 * ELECTION);
     assert_eq!(world.leader(), None);
-    let trouble = world.core(wiped).status().trouble.unwrap();
+    let problem = world.core(wiped).status().trouble.unwrap();
     assert!(
-        trouble.contains("remove this member from the channel and add it again"),
-        "{trouble}"
+        problem.contains("remove this member from the channel and add it again"),
+        "{problem}"
     );
     let refused = Notice::VoteRefused(ConsenterId(other));
-    let told = world.nodes[&wiped]
+    let reported = world.nodes[&wiped]
         .notices
         .iter()
         .filter(|notice| **notice == refused);
-    assert_eq!(told.count(), 1);
+    assert_eq!(reported.count(), 1);
     world.start(leader).unwrap();
     world.elect();
     world.tick(3);
@@ -305,7 +305,7 @@ fn wiped_member_cannot_undo_committed_block() {
 #[test]
 fn candidate_without_participant_record_claims_no_new_members() {
     for forgets in [
-        |log: &mut LogState| log.taken_part = TakenPart::default(),
+        |log: &mut LogState| log.participants = Participants::default(),
         |log: &mut LogState| log.hard_state.term += 1,
     ] {
         let mut world = without_the_last(3);
@@ -376,10 +376,10 @@ fn wiped_member_ignores_genesis_member_count() {
             world.submit(leader, "other");
             world.tick(3);
         }
-        let (of_2, of_3) = (world.names(2), world.names(3));
+        let (names_2, names_3) = (world.names(2), world.names(3));
         assert!(
-            of_3.starts_with(&of_2),
-            "a fork, with the genesis block of {first:?}: 2 has {of_2:?}, 3 has {of_3:?}"
+            names_3.starts_with(&names_2),
+            "a fork, with the genesis block of {first:?}: 2 has {names_2:?}, 3 has {names_3:?}"
         );
     }
 }
@@ -394,10 +394,10 @@ fn seen_ids_survive_restart_and_reset_on_overflow() {
         let others: Vec<_> = known.ids.iter().filter(|seen| seen.0 != id).collect();
         assert_eq!(others.len(), 2, "{known:?}");
     }
-    let mut known = SeenMembers::of(&world.nodes[&1].log);
+    let mut known = SeenMembers::from_log(&world.nodes[&1].log);
     assert!(known.is_new(ConsenterId(1000)));
     for id in 10..1000 {
-        known.see(ConsenterId(id));
+        known.mark_seen(ConsenterId(id));
     }
     assert!(!known.is_new(ConsenterId(1000)));
 }

@@ -98,7 +98,7 @@ fn newer_sender_id_triggers_fetch_and_one_warning() {
     world.crash(3);
     world.start(3).unwrap();
     heartbeat_as(&mut world, (1, 4), 3);
-    assert!(world.nodes[&3].asks_for_config);
+    assert!(world.nodes[&3].config_query);
     let warnings = |world: &World| {
         let notices = world.nodes[&3].notices.iter();
         let warnings = notices.filter(|notice| {
@@ -139,7 +139,7 @@ fn wiped_founder_does_not_restart_a_grown_channel() {
 fn restart_without_lists(world: &mut World, ids: &[u64]) {
     for id in ids {
         world.crash(*id);
-        world.nodes.get_mut(id).unwrap().log.taken_part = TakenPart::default();
+        world.nodes.get_mut(id).unwrap().log.participants = Participants::default();
         world.start(*id).unwrap();
     }
 }
@@ -278,7 +278,7 @@ fn wiped_member_votes_after_removal_leaves_two() {
 /// The candidate was down whenever the wiped member participated, and so reports it as new.
 #[test]
 fn restored_member_refuses_candidate_behind_its_ledger() {
-    let mut world = World::of(&[1, 2, 3]);
+    let mut world = World::with_members(&[1, 2, 3]);
     for id in [1, 2] {
         world.start(id).unwrap();
     }
@@ -293,7 +293,7 @@ fn restored_member_refuses_candidate_behind_its_ledger() {
     world.crash(1);
     world.crash(3);
     world.join_behind(3, 1);
-    assert!(SeenMembers::of(&world.nodes[&2].log).is_new(ConsenterId(3)));
+    assert!(SeenMembers::from_log(&world.nodes[&2].log).is_new(ConsenterId(3)));
     world.start(2).unwrap();
     world.start(3).unwrap();
     world.tick(10 * ELECTION);
@@ -310,7 +310,7 @@ fn member_with_log_behind_ledger_does_not_campaign() {
     let may_campaign = |core: &RaftCore| core.voting.may_campaign(view!(core));
     assert!(may_campaign(world.core(behind)));
     world.cut.clear();
-    world.hear_of_config(behind, BlockNumber(1));
+    world.report_config(behind, BlockNumber(1));
     world.run();
     assert!(!may_campaign(world.core(behind)));
     world.tick(3);

@@ -25,7 +25,7 @@ pub(super) use crate::transport::{ClusterMessage, ForwardMark, MessageKind};
 pub(super) use crate::wal::LogWrite;
 use crate::wal::RetiredLogOrigin;
 use crate::wal::retire;
-pub(super) use crate::wal::{LogState, TakenPart};
+pub(super) use crate::wal::{LogState, Participants};
 
 /// Ticks of an election timeout.
 pub(super) const ELECTION: u64 = 10;
@@ -37,8 +37,8 @@ pub(super) struct TestNode {
     pub(super) core: Option<RaftCore>,
     pub(super) log: LogState,
     pub(super) ledger: Vec<(Block, BlockMetadata)>,
-    pub(super) config: ConfigInForce,
-    pub(super) told: BTreeMap<u64, Outcome>,
+    pub(super) config: ActiveConfig,
+    pub(super) outcomes: BTreeMap<u64, Outcome>,
     pub(super) notices: Vec<Notice>,
     pub(super) ended: Option<Action>,
     pub(super) timer: Option<TimerToken>,
@@ -49,13 +49,13 @@ pub(super) struct TestNode {
     pub(super) writes: VecDeque<(Block, BlockMetadata, bool)>,
     pub(super) is_ledger_slow: bool,
     pub(super) catch_up: Option<BlockNumber>,
-    pub(super) asks: bool,
+    pub(super) new_channel_query: bool,
     /// Pending query whether the channel with this block 1 still exists.
-    pub(super) asks_about: Option<Hash>,
+    pub(super) removal_query: Option<Hash>,
     /// Whether a query for the newest config is pending.
-    pub(super) asks_for_config: bool,
+    pub(super) config_query: bool,
     /// Pending query for this candidate's height.
-    pub(super) asks_candidate: Option<Candidate>,
+    pub(super) candidate_query: Option<Candidate>,
     /// Members with which the node requested a ledger comparison.
     pub(super) compared: Vec<u64>,
     pub(super) peers: Vec<Peer>,
@@ -74,7 +74,7 @@ pub(super) struct World {
     pub(super) channel: &'static str,
     pub(super) snapshot_interval: u32,
     /// Nodes that present another node's certificate.
-    pub(super) shows: BTreeMap<u64, u64>,
+    pub(super) presented_certificates: BTreeMap<u64, u64>,
 }
 
 /// Validation rules that reject names beginning with `bad`, and any config while a member is down.
@@ -105,7 +105,7 @@ impl Revalidate for Rules {
 
 impl World {
     /// Creates a channel with these members, without starting them.
-    pub(super) fn of(names: &[u64]) -> Self {
+    pub(super) fn with_members(names: &[u64]) -> Self {
         let genesis = block::next(
             BlockNumber(0),
             &[0; 32],
@@ -120,7 +120,7 @@ impl World {
             cut_when_idle: false,
             channel: "ch",
             snapshot_interval: 0,
-            shows: BTreeMap::new(),
+            presented_certificates: BTreeMap::new(),
         };
         for id in names {
             world.join(*id, names);
@@ -130,7 +130,7 @@ impl World {
 
     /// Creates a running channel with an elected leader.
     pub(super) fn running(names: &[u64]) -> Self {
-        let mut world = Self::of(names);
+        let mut world = Self::with_members(names);
         world.start_all();
         world.elect();
         world
@@ -148,7 +148,7 @@ impl World {
             log: LogState::default(),
             ledger: vec![(self.genesis.clone(), metadata)],
             config: self.config(id, consenters(names), 0),
-            told: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
             notices: Vec::new(),
             ended: None,
             timer: None,
@@ -157,10 +157,10 @@ impl World {
             writes: VecDeque::new(),
             is_ledger_slow: false,
             catch_up: None,
-            asks: false,
-            asks_about: None,
-            asks_for_config: false,
-            asks_candidate: None,
+            new_channel_query: false,
+            removal_query: None,
+            config_query: false,
+            candidate_query: None,
             compared: Vec::new(),
             peers: Vec::new(),
             runs: 0,
@@ -181,9 +181,9 @@ impl World {
     }
 
     /// Builds a config as seen by node `id`.
-    pub(super) fn config(&self, id: u64, consenters: Vec<Consenter>, sequence: u64) -> ConfigInForce {
-        let shown = consenter(self.shows.get(&id).copied().unwrap_or(id)).client_tls_cert;
-        ConfigInForce {
+    pub(super) fn config(&self, id: u64, consenters: Vec<Consenter>, sequence: u64) -> ActiveConfig {
+        let shown = consenter(self.presented_certificates.get(&id).copied().unwrap_or(id)).client_tls_cert;
+        ActiveConfig {
             lists_this_node: consenters.iter().any(|one| one.client_tls_cert == shown),
             sequence: ConfigSeq(sequence),
             batch: BatchConfig {
@@ -235,7 +235,7 @@ impl World {
         })?;
         node.core = Some(core);
         node.ended = None;
-        self.carry_out(id, actions);
+        self.execute(id, actions);
         Ok(())
     }
 
@@ -279,7 +279,7 @@ impl World {
     }
 
     /// Reports to a leaderless member that the others have this config block, which still lists the member.
-    pub(super) fn hear_of_config(&mut self, id: u64, number: BlockNumber) {
+    pub(super) fn report_config(&mut self, id: u64, number: BlockNumber) {
         assert_eq!(self.core(id).status().leader, None);
         let lists_this_node = Ok(true);
         let newest = Event::NewestConfig {
@@ -307,7 +307,7 @@ impl World {
         let Some(core) = &mut node.core else { return };
         let mut actions = Vec::new();
         core.step(event, &rules, &mut actions);
-        self.carry_out(id, actions);
+        self.execute(id, actions);
     }
 
     /// Removes the channel from a node, then rejoins it with the genesis block.
@@ -321,7 +321,7 @@ impl World {
     pub(super) fn remove(&mut self, id: u64) {
         self.crash(id);
         let node = self.nodes.get_mut(&id).unwrap();
-        node.asks_about = None;
+        node.removal_query = None;
         let Origin { genesis, first } = origin(&node.ledger);
         let retired = RetiredLogOrigin {
             genesis,
@@ -375,8 +375,8 @@ impl World {
     /// Returns the leader on which all running nodes agree.
     pub(super) fn leader(&self) -> Option<u64> {
         let running = self.nodes.values().filter_map(|node| node.core.as_ref());
-        let said: BTreeSet<_> = running.map(|core| core.status().leader).collect();
-        match said.into_iter().collect::<Vec<_>>()[..] {
+        let leaders: BTreeSet<_> = running.map(|core| core.status().leader).collect();
+        match leaders.into_iter().collect::<Vec<_>>()[..] {
             [Some(leader)] if self.nodes[&leader.0].core.is_some() => Some(leader.0),
             _ => None,
         }

@@ -30,7 +30,7 @@ pub(super) enum VotingStatus {
 }
 
 impl VotingStatus {
-    pub(super) fn of(identity: &Identity) -> Self {
+    pub(super) fn from_identity(identity: &Identity) -> Self {
         match identity.votes_from {
             0 => Self::Voter,
             u64::MAX => Self::CommitUnknown,
@@ -152,7 +152,7 @@ impl VotingState {
     }
 
     /// Whether this member started without a log on an existing channel, and has not caught up yet.
-    pub(super) fn lacks_log(&self) -> bool {
+    pub(super) fn is_missing_log(&self) -> bool {
         matches!(
             self.status,
             VotingStatus::WithoutLog | VotingStatus::CommitUnknown | VotingStatus::CatchingUp(_)
@@ -205,7 +205,7 @@ impl VotingState {
     fn is_log_behind_ledger(&self, view: View<'_>) -> bool {
         let window = view.node.window();
         let is_behind = |last: LogPosition| last.number < view.apply.tip().number.0;
-        self.identity.pulled != 0 && window.place(window.last()).is_some_and(is_behind)
+        self.identity.pulled != 0 && window.position(window.last()).is_some_and(is_behind)
     }
 
     /// A member that may have forgotten a vote does not vote, unless it is known to be new or the number of members is

@@ -91,14 +91,14 @@ impl Transcript {
             };
             assert_eq!(expected.first(), Some(&"----"), "after {command}");
             assert_eq!(
-                transcript.answer(command),
+                transcript.execute(command),
                 expected[1..].join("\n"),
                 "after {command}"
             );
         }
     }
 
-    fn answer(&mut self, command: &str) -> String {
+    fn execute(&mut self, command: &str) -> String {
         let event = self.event(&command.split_whitespace().collect::<Vec<_>>());
         let mut actions = Vec::new();
         self.core.step(event, &self.rules, &mut actions);
@@ -140,13 +140,13 @@ impl Transcript {
         }
     }
 
-    fn applied(&mut self, number_of_block: BlockNumber, words: &[&str]) -> Event {
+    fn applied(&mut self, block_number: BlockNumber, words: &[&str]) -> Event {
         let config_seq = ConfigSeq(number(words, "seq", 0));
         self.rules = Rules(config_seq);
         let count = u32::try_from(number(words, "count", 3)).unwrap();
         let preferred = u32::try_from(number(words, "preferred", 100)).unwrap();
         Event::ConfigApplied {
-            number: number_of_block,
+            number: block_number,
             config_seq,
             batch: batch_config(count, preferred, number(words, "timeout", 2)),
         }
@@ -170,15 +170,17 @@ fn describe(action: &Action) -> String {
         }
         Action::ArmBatchTimer { token, after } => format!("arm {} {}s", token.0, after.as_secs()),
         Action::DisarmBatchTimer => "disarm".to_owned(),
-        Action::Resolve { through, outcome } => format!("resolve through {}: {}", through.0, told(outcome)),
-        Action::ResolveOne { ticket, outcome } => format!("resolve {}: {}", ticket.0, told(outcome)),
+        Action::Resolve { through, outcome } => {
+            format!("resolve through {}: {}", through.0, outcome_text(outcome))
+        }
+        Action::ResolveOne { ticket, outcome } => format!("resolve {}: {}", ticket.0, outcome_text(outcome)),
         Action::Errored(error) => format!("errored: {error}"),
         Action::Finish => "finish".to_owned(),
         Action::HandOver => "hand over".to_owned(),
     }
 }
 
-fn told(outcome: &Outcome) -> String {
+fn outcome_text(outcome: &Outcome) -> String {
     match outcome {
         Ok(number) => format!("block {}", number.0),
         Err(error) => error.to_string(),
@@ -194,14 +196,14 @@ fn timer_runs_only_while_envelopes_are_pending() {
 fn cut_when_idle_batches_only_while_a_block_is_in_flight() {
     let mut transcript = Transcript::new();
     transcript.core.batch.cut_when_idle = true;
-    assert_eq!(transcript.answer("submit a"), "write 5 a");
-    assert_eq!(transcript.answer("submit b"), "arm 1 2s");
-    assert_eq!(transcript.answer("submit c"), "");
+    assert_eq!(transcript.execute("submit a"), "write 5 a");
+    assert_eq!(transcript.execute("submit b"), "arm 1 2s");
+    assert_eq!(transcript.execute("submit c"), "");
     assert_eq!(
-        transcript.answer("written 5"),
+        transcript.execute("written 5"),
         "resolve through 1: block 5\nwrite 6 b c\ndisarm"
     );
-    assert_eq!(transcript.answer("written 6"), "resolve through 3: block 6");
+    assert_eq!(transcript.execute("written 6"), "resolve through 3: block 6");
 }
 
 #[test]
@@ -234,19 +236,19 @@ fn intake_pauses_while_too_many_blocks_are_in_flight() {
     let mut transcript = Transcript::new();
     for sent in 0..BLOCKS_IN_FLIGHT_MAX {
         assert!(transcript.core.accepts(), "closed after {sent} blocks");
-        let _ = transcript.answer("submit large bytes=101");
+        let _ = transcript.execute("submit large bytes=101");
     }
     assert!(!transcript.core.accepts());
-    assert_eq!(transcript.answer("written 5"), "resolve through 1: block 5");
+    assert_eq!(transcript.execute("written 5"), "resolve through 1: block 5");
     assert!(transcript.core.accepts());
 }
 
 #[test]
 fn intake_pauses_while_too_many_bytes_are_in_flight() {
     let mut transcript = Transcript::new();
-    let _ = transcript.answer(&format!("submit large bytes={BYTES_IN_FLIGHT_MAX}"));
+    let _ = transcript.execute(&format!("submit large bytes={BYTES_IN_FLIGHT_MAX}"));
     assert!(!transcript.core.accepts());
-    let _ = transcript.answer("written 5");
+    let _ = transcript.execute("written 5");
     assert!(transcript.core.accepts());
 }
 
@@ -254,6 +256,6 @@ fn intake_pauses_while_too_many_bytes_are_in_flight() {
 #[should_panic(expected = "write completions arrived out of order")]
 fn out_of_order_report_panics() {
     let mut transcript = Transcript::new();
-    let _ = transcript.answer("submit a bytes=101");
-    let _ = transcript.answer("written 6");
+    let _ = transcript.execute("submit a bytes=101");
+    let _ = transcript.execute("written 6");
 }

@@ -46,7 +46,7 @@ struct Model {
     written: usize,
     /// The block that actually contains each ticket's envelope.
     block_of: BTreeMap<u64, u64>,
-    told: BTreeMap<u64, Outcome>,
+    outcomes: BTreeMap<u64, Outcome>,
     resolved_through: u64,
     unreported: VecDeque<Cut>,
     next_number: u64,
@@ -65,7 +65,7 @@ impl Model {
             expected: Vec::new(),
             written: 0,
             block_of: BTreeMap::new(),
-            told: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
             resolved_through: 0,
             unreported: VecDeque::new(),
             next_number: 5,
@@ -130,12 +130,12 @@ impl Model {
         let mut actions = Vec::new();
         self.core.step(event, &self.rules, &mut actions);
         for action in actions {
-            self.carry_out(action);
+            self.execute(action);
         }
         self.check();
     }
 
-    fn carry_out(&mut self, action: Action) {
+    fn execute(&mut self, action: Action) {
         assert!(!self.finished, "{action:?} after the end");
         match action {
             Action::WriteBlock { number, batch } => {
@@ -149,12 +149,12 @@ impl Model {
             Action::DisarmBatchTimer => assert!(self.timer.take().is_some(), "stopped while it does not run"),
             Action::Resolve { through, outcome } => {
                 for ticket in self.resolved_through + 1..=through.0 {
-                    self.told.entry(ticket).or_insert_with(|| outcome.clone());
+                    self.outcomes.entry(ticket).or_insert_with(|| outcome.clone());
                 }
                 self.resolved_through = through.0;
             }
             Action::ResolveOne { ticket, outcome } => {
-                assert_eq!(self.told.insert(ticket.0, outcome), None, "told twice");
+                assert_eq!(self.outcomes.insert(ticket.0, outcome), None, "told twice");
             }
             Action::Errored(error) => panic!("{error}"),
             Action::Finish => self.finished = true,
@@ -203,8 +203,8 @@ impl Model {
         assert!(self.finished);
         assert_eq!(self.written, self.expected.len(), "something was not written");
         for ticket in 1..self.next_ticket {
-            match (&self.told[&ticket], self.block_of.get(&ticket)) {
-                (Ok(told), block) => assert_eq!(Some(&told.0), block, "ticket {ticket}"),
+            match (&self.outcomes[&ticket], self.block_of.get(&ticket)) {
+                (Ok(reported), block) => assert_eq!(Some(&reported.0), block, "ticket {ticket}"),
                 (Err(_), block) => assert_eq!(block, None, "ticket {ticket}"),
             }
         }

@@ -278,14 +278,14 @@ fn accepted_copy_becomes_the_original() {
 #[test]
 fn inspection_copy_reports_status_of_original() {
     let world = World::new();
-    let look = |original: &str, copy: &str| {
+    let check = |original: &str, copy: &str| {
         world.copy(original, copy);
         let log = EngineLog::open_copy(&world.path(copy), &world.path("snap"), &world.path(original));
         log.unwrap().load(&channel("ch1")).unwrap().identity.unwrap().lost
     };
-    assert_eq!(look("node", "first"), None);
+    assert_eq!(check("node", "first"), None);
     world.copy("node", "copy");
-    assert!(look("copy", "second").is_some());
+    assert!(check("copy", "second").is_some());
 }
 
 #[test]

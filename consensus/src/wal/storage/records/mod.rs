@@ -21,8 +21,8 @@ use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
 use super::marker::Marker;
 use crate::chain::SubmissionKind;
 use crate::wal::{
-    Checkpoint, EnvelopeState, HardState, Identity, LogState, LogWrite, MembersAt, RetiredLogOrigin,
-    SavedEnvelope, SavedEnvelopes, TakenPart,
+    Checkpoint, EnvelopeState, HardState, Identity, LogState, LogWrite, MembersAt, Participants,
+    RetiredLogOrigin, SavedEnvelope, SavedEnvelopes,
 };
 
 mod fields;
@@ -69,7 +69,7 @@ impl Bounds {
 }
 
 /// Returns the names and encodings of the records that a write replaces.
-pub fn records_of(write: &LogWrite) -> Vec<(&'static str, Vec<u8>)> {
+pub fn encode_records(write: &LogWrite) -> Vec<(&'static str, Vec<u8>)> {
     let is_back = write.resets || write.returns;
     let retired = write.retires.as_deref();
     let records = [
@@ -81,7 +81,7 @@ pub fn records_of(write: &LogWrite) -> Vec<(&'static str, Vec<u8>)> {
         ),
         (MEMBERS, write.members.as_ref().map(members_bytes)),
         (SAVED, write.saved_after().map(saved_bytes)),
-        (TAKEN_PART, write.taken_part.as_deref().map(taken_part_bytes)),
+        (TAKEN_PART, write.participants.as_deref().map(participants_bytes)),
     ];
     let records = records.into_iter();
     records
@@ -97,7 +97,7 @@ pub fn read_record(name: &str, record: &Bytes, state: &mut LogState) -> Result<(
         RETIRED => state.retired = read_retired(record)?,
         MEMBERS => state.members = read_members(record)?,
         SAVED => state.saved = read_saved(record)?,
-        TAKEN_PART => state.taken_part = read_taken_part(record)?,
+        TAKEN_PART => state.participants = read_participants(record)?,
         _ => {}
     }
     Ok(())
@@ -233,7 +233,7 @@ fn saved_bytes(saved: &SavedEnvelopes) -> Vec<u8> {
         let is_config = left.kind == SubmissionKind::Config;
         let state = STATES.iter().position(|state| *state == left.state);
         let state = state
-            .and_then(|place| u8::try_from(place).ok())
+            .and_then(|index| u8::try_from(index).ok())
             .unwrap_or_default();
         bytes.extend([is_config, left.number.is_some(), left.forwarded_at.is_some()].map(u8::from));
         bytes.push(state);
@@ -307,14 +307,14 @@ fn read_members(bytes: &[u8]) -> Result<MembersAt, InvalidRecord> {
     })
 }
 
-fn taken_part_bytes(taken_part: &TakenPart) -> Vec<u8> {
-    let head = [taken_part.term, taken_part.known_from];
-    record(head.into_iter().chain(taken_part.ids.iter().map(|id| id.0)))
+fn participants_bytes(participants: &Participants) -> Vec<u8> {
+    let head = [participants.term, participants.known_from];
+    record(head.into_iter().chain(participants.ids.iter().map(|id| id.0)))
 }
 
-fn read_taken_part(bytes: &[u8]) -> Result<TakenPart, InvalidRecord> {
+fn read_participants(bytes: &[u8]) -> Result<Participants, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
-    Ok(TakenPart {
+    Ok(Participants {
         term: reader.number()?,
         known_from: reader.number()?,
         ids: reader.numbers()?.into_iter().map(ConsenterId).collect(),

@@ -43,13 +43,16 @@ fn the_bytes_of_each_record_are_pinned() {
     assert_eq!(members_bytes(&members), pinned(&[4, 1, 3], b""));
     assert_eq!(read_members(&members_bytes(&members)), Ok(members));
 
-    let taken_part = TakenPart {
+    let participants = Participants {
         term: 2,
         known_from: 1,
         ids: ids(&[1, 3]).into_iter().collect(),
     };
-    assert_eq!(taken_part_bytes(&taken_part), pinned(&[2, 1, 1, 3], b""));
-    assert_eq!(read_taken_part(&taken_part_bytes(&taken_part)), Ok(taken_part));
+    assert_eq!(participants_bytes(&participants), pinned(&[2, 1, 1, 3], b""));
+    assert_eq!(
+        read_participants(&participants_bytes(&participants)),
+        Ok(participants)
+    );
 }
 
 #[test]
@@ -149,7 +152,7 @@ fn invalid_records_are_rejected() {
     assert!(read_bounds(&number_bytes(1)).is_err());
     assert!(read_hard_state(&[number_bytes(1), vec![0; 17]].concat()).is_err());
     assert!(read_members(&[1; 10]).is_err());
-    assert!(read_taken_part(&number_bytes(1)).is_err());
+    assert!(read_participants(&number_bytes(1)).is_err());
     assert!(read_identity(&[number_bytes(1), vec![7]].concat()).is_err());
     let huge = record([1, 1, 1, u64::MAX]);
     assert!(read_checkpoint(&huge.into()).is_err());

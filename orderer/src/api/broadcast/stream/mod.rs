@@ -3,11 +3,11 @@
 //! | module | holds |
 //! |---|---|
 //! | `read` | the first stage: reads batches and submits them for validation |
-//! | `answer` | the last stage: responds to each envelope until one is rejected |
+//! | `respond` | the last stage: responds to each envelope until one is rejected |
 //! | `single` | fast path for the first envelope, since most clients send only one |
 
-mod answer;
 mod read;
+mod respond;
 mod single;
 
 use std::net::SocketAddr;
@@ -61,7 +61,7 @@ enum ReaderOutput {
 }
 
 /// Input of the response stage.
-enum Answer {
+enum ResponseItem {
     Enqueued {
         envelopes: Enqueued,
         /// Memory reserved until the responses are sent. `None` for the only envelope of a stream.
@@ -73,7 +73,7 @@ enum Answer {
     End(Status),
 }
 
-impl Answer {
+impl ResponseItem {
     fn new(result: Result<Enqueued, Refusal>, permit: Option<Arc<OwnedSemaphorePermit>>) -> Self {
         match result {
             Ok(envelopes) => Self::Enqueued { envelopes, permit },
@@ -91,11 +91,11 @@ impl Stream {
     {
         let first = self.first(&mut messages).await;
         let (sink, response) = codec::reply_channel(REPLIES_MAX, call);
-        response.map(|body| body.made_by(self.run_single(first, messages, sink)))
+        response.map(|body| body.driven_by(self.run_single(first, messages, sink)))
     }
 
     /// Moves the stream to a separate task, which first sends the pending response `first`, if any.
-    fn spawn<B>(self, first: Option<Answer>, messages: MessageStream<B>, sink: ReplySink)
+    fn spawn<B>(self, first: Option<ResponseItem>, messages: MessageStream<B>, sink: ReplySink)
     where
         B: Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: std::fmt::Display + Send,
@@ -104,7 +104,7 @@ impl Stream {
     }
 
     /// Runs the three stages to the end of the stream.
-    async fn run<B>(self, first: Option<Answer>, messages: MessageStream<B>, sink: ReplySink)
+    async fn run<B>(self, first: Option<ResponseItem>, messages: MessageStream<B>, sink: ReplySink)
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
@@ -112,24 +112,24 @@ impl Stream {
         let (batch_sender, batches) = mpsc::channel(BATCHES_MAX);
         // Bounded indirectly by the read stage's memory limit. With a separate bound, a client that reads no responses
         // could block the ordering of its envelopes and pin their memory.
-        let (answer_sender, answers) = mpsc::unbounded_channel();
+        let (response_sender, responses) = mpsc::unbounded_channel();
         if let Some(first) = first {
             // Cannot fail: the receiver is still in scope.
-            let _ = answer_sender.send(first);
+            let _ = response_sender.send(first);
         }
         let work = async {
             tokio::join!(
                 self.read(messages, batch_sender),
-                self.enqueue(batches, answer_sender)
+                self.enqueue(batches, response_sender)
             );
         };
-        let answer = self.answer(answers, &sink);
-        tokio::pin!(answer);
+        let response = self.send_responses(responses, &sink);
+        tokio::pin!(response);
         // The response stage decides when the stream ends: after a rejection, the other stages are cancelled.
         let ended = tokio::select! {
             biased;
-            ended = &mut answer => ended,
-            () = work => answer.await,
+            ended = &mut response => ended,
+            () = work => response.await,
         };
         if let Ok(status) = ended {
             sink.end(status).await;
@@ -140,7 +140,7 @@ impl Stream {
     async fn enqueue(
         &self,
         mut batches: mpsc::Receiver<ReaderOutput>,
-        answers: mpsc::UnboundedSender<Answer>,
+        responses: mpsc::UnboundedSender<ResponseItem>,
     ) {
         while let Some(read) = batches.recv().await {
             // Sending fails when the client has disconnected.
@@ -148,8 +148,8 @@ impl Stream {
                 ReaderOutput::Batch { check, permit } => match check.result().await {
                     Ok(batch) => {
                         let report = |result| {
-                            answers
-                                .send(Answer::new(result, Some(Arc::clone(&permit))))
+                            responses
+                                .send(ResponseItem::new(result, Some(Arc::clone(&permit))))
                                 .is_ok()
                         };
                         if self.service.intake.enqueue(batch, report).await {
@@ -159,17 +159,17 @@ impl Stream {
                     }
                     Err(error) => self.failed(&error),
                 },
-                ReaderOutput::End(status) => Answer::End(status),
+                ReaderOutput::End(status) => ResponseItem::End(status),
             };
-            let _ = answers.send(last);
+            let _ = responses.send(last);
             return;
         }
     }
 
     /// Ends a stream whose envelopes could not be validated.
-    fn failed(&self, error: &CheckError) -> Answer {
+    fn failed(&self, error: &CheckError) -> ResponseItem {
         tracing::error!(target: LOGGER, "closing the broadcast stream from {}: {error}", self.client);
-        Answer::End(Status::internal(error.to_string()))
+        ResponseItem::End(Status::internal(error.to_string()))
     }
 }
 

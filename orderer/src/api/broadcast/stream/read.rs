@@ -48,7 +48,7 @@ impl Stream {
             let read = tokio::select! {
                 biased;
                 read = messages.next_batch(&mut batch, count_max, BATCH_BYTES_MAX) => read,
-                () = tasks::stop_begun(&mut stopping) => Err(super::stopping()),
+                () = tasks::stop_requested(&mut stopping) => Err(super::stopping()),
             };
             let half_closed = batch.is_empty() && read.is_ok();
             self.pace(batch.len(), &mut stopping).await;
@@ -80,7 +80,7 @@ impl Stream {
         {
             tokio::select! {
                 () = throttle.pace(client, count) => {}
-                () = tasks::stop_begun(stopping) => {}
+                () = tasks::stop_requested(stopping) => {}
             }
         }
     }
@@ -92,7 +92,7 @@ impl Stream {
         mut permit: OwnedSemaphorePermit,
         next: &mpsc::Sender<ReaderOutput>,
     ) -> bool {
-        self.keep(&batch);
+        self.trace_batch(&batch);
         drop(permit.split(permit.num_permits().saturating_sub(units(&batch))));
         let check = self.service.intake.check(batch, self.trace_parent).await;
         let permit = Arc::new(permit);
@@ -100,10 +100,10 @@ impl Stream {
     }
 
     /// Writes a batch to files, if that is enabled.
-    pub(super) fn keep(&self, batch: &[Bytes]) {
+    pub(super) fn trace_batch(&self, batch: &[Bytes]) {
         if let Some(trace) = &self.service.trace {
             for envelope in batch {
-                trace.keep(envelope);
+                trace.record(envelope);
             }
         }
     }

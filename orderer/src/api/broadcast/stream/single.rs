@@ -13,14 +13,14 @@ use futures::FutureExt as _;
 use hyper::body::Body;
 use tonic::Status;
 
-use super::{Answer, Stream, stopping};
+use super::{ResponseItem, Stream, stopping};
 use crate::codec::{ClientGone, MessageStream, ReplySink};
 use crate::config::Acknowledge;
 use crate::tasks;
 
 impl Stream {
     /// Orders the first envelope if it has fully arrived and is not large.
-    pub(super) async fn first<B>(&self, messages: &mut MessageStream<B>) -> Option<Answer>
+    pub(super) async fn first<B>(&self, messages: &mut MessageStream<B>) -> Option<ResponseItem>
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
@@ -31,14 +31,14 @@ impl Stream {
         match messages.next_ready() {
             Ok(Some(envelope)) => Some(self.submit(envelope).await),
             Ok(None) => None,
-            Err(status) => Some(Answer::End(status)),
+            Err(status) => Some(ResponseItem::End(status)),
         }
     }
 
-    async fn submit(&self, envelope: Bytes) -> Answer {
-        self.keep(std::slice::from_ref(&envelope));
+    async fn submit(&self, envelope: Bytes) -> ResponseItem {
+        self.trace_batch(std::slice::from_ref(&envelope));
         match self.service.intake.submit(envelope, self.trace_parent).await {
-            Ok(result) => Answer::new(result, None),
+            Ok(result) => ResponseItem::new(result, None),
             Err(error) => self.failed(&error),
         }
     }
@@ -46,7 +46,7 @@ impl Stream {
     /// Responds to the first envelope, waiting for it if necessary, and passes any further envelopes to the stages.
     pub(super) async fn run_single<B>(
         self,
-        mut first: Option<Answer>,
+        mut first: Option<ResponseItem>,
         mut messages: MessageStream<B>,
         sink: ReplySink,
     ) where
@@ -60,12 +60,13 @@ impl Stream {
             return self.spawn(None, messages, sink);
         };
         let more = match first {
-            Answer::Enqueued { .. } => messages.has_more().now_or_never(),
-            Answer::Refused(_) | Answer::End(_) => Some(Ok(false)), // later messages are ignored
+            ResponseItem::Enqueued { .. } => messages.has_more().now_or_never(),
+            ResponseItem::Refused(_) | ResponseItem::End(_) => Some(Ok(false)), // later messages are ignored
         };
         // While the stream waits for the block, the client may send more envelopes or disconnect. A trace must be
         // completed in either case.
-        let is_traced = matches!(&first, Answer::Enqueued { envelopes, .. } if envelopes.traced.is_some());
+        let is_traced =
+            matches!(&first, ResponseItem::Enqueued { envelopes, .. } if envelopes.traced.is_some());
         let is_long_wait = self.level == Acknowledge::Committed && (more.is_none() || is_traced);
         if is_long_wait || matches!(more, Some(Ok(true))) {
             return self.spawn(Some(first), messages, sink);
@@ -89,15 +90,15 @@ impl Stream {
     }
 
     /// Waits for the first envelope and orders it. Ends the stream if none arrives.
-    async fn late<B>(&self, messages: &mut MessageStream<B>) -> Option<Answer>
+    async fn late<B>(&self, messages: &mut MessageStream<B>) -> Option<ResponseItem>
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
     {
         match self.wait_for_more(messages).await {
             Ok(true) => self.first(messages).await,
-            Ok(false) => Some(Answer::End(Status::ok(""))),
-            Err(status) => Some(Answer::End(status)),
+            Ok(false) => Some(ResponseItem::End(Status::ok(""))),
+            Err(status) => Some(ResponseItem::End(status)),
         }
     }
 
@@ -111,7 +112,7 @@ impl Stream {
         tokio::select! {
             biased;
             more = messages.has_more() => more,
-            () = tasks::stop_begun(&mut stop) => Err(stopping()),
+            () = tasks::stop_requested(&mut stop) => Err(stopping()),
         }
     }
 }

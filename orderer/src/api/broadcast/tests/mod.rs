@@ -145,7 +145,7 @@ impl FakeChecker {
         Ok(CheckedEnvelope {
             channel: protos::ChannelId::parse("ch").unwrap(),
             chain: self.0.clone(),
-            kind: MessageType::of(3),
+            kind: MessageType::from_header_type(3),
             submission,
         })
     }
@@ -296,7 +296,7 @@ async fn enqueue_error_returns_service_unavailable() {
 }
 
 #[tokio::test]
-async fn a_committed_stream_answers_when_the_ticket_resolves() {
+async fn committed_stream_responds_when_ticket_resolves() {
     let mut client = Client::connect(Acknowledge::Committed);
     client.send("a");
     client.half_close();

@@ -8,7 +8,7 @@ use super::*;
 use crate::telemetry::tests::queued;
 use crate::testing::until;
 
-const TIME_MAX: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The client sends these and half-closes.
 fn all<'a>(payloads: &'a [&'a str]) -> Sent<'a> {
@@ -27,7 +27,7 @@ fn first<'a>(payloads: &'a [&'a str]) -> Sent<'a> {
 }
 
 async fn end(client: Client) -> (Vec<(i32, String)>, Code) {
-    let end = tokio::time::timeout(TIME_MAX, client.end()).await;
+    let end = tokio::time::timeout(TIMEOUT, client.end()).await;
     end.expect("the stream ends")
 }
 
@@ -59,10 +59,14 @@ async fn answers_keep_their_order_when_more_envelopes_follow() {
             while !chain.completions.lock().unwrap().is_empty() {
                 chain.resolve_next(&Ok(BlockNumber(1)));
             }
-            let (answers, code) = ended.await.unwrap();
-            assert_eq!((answers.len(), code), (sent.len() + 1, Code::Ok));
-            assert!(answers[..sent.len()].iter().all(|answer| *answer == success()));
-            assert_eq!(answers[sent.len()].0, 400);
+            let (responses, code) = ended.await.unwrap();
+            assert_eq!((responses.len(), code), (sent.len() + 1, Code::Ok));
+            assert!(
+                responses[..sent.len()]
+                    .iter()
+                    .all(|response| *response == success())
+            );
+            assert_eq!(responses[sent.len()].0, 400);
             assert_eq!(chain.payloads(), sent);
         }
     }
@@ -72,8 +76,8 @@ async fn answers_keep_their_order_when_more_envelopes_follow() {
 async fn envelope_sent_after_first_response_is_acknowledged() {
     let setting = Setting::new(Acknowledge::Accepted);
     let mut client = setting.call(first(&["a"])).await;
-    let answer = client.response.body_mut().frame().await.unwrap().unwrap();
-    assert_eq!(answer.into_data().unwrap(), reply::successes(1));
+    let response = client.response.body_mut().frame().await.unwrap().unwrap();
+    assert_eq!(response.into_data().unwrap(), reply::successes(1));
     client.send("b");
     client.half_close();
     assert_eq!(end(client).await, (vec![success()], Code::Ok));
@@ -104,8 +108,8 @@ async fn unverifiable_first_envelope_ends_the_call() {
 }
 
 #[tokio::test]
-async fn a_committed_envelope_is_answered_when_its_ticket_resolves() {
-    for (outcome, answer) in [
+async fn committed_envelope_is_acknowledged_when_ticket_resolves() {
+    for (outcome, response) in [
         (Ok(BlockNumber(1)), success()),
         (Err(TicketError::Halted), (503, "chain is stopped".to_owned())),
     ] {
@@ -113,7 +117,7 @@ async fn a_committed_envelope_is_answered_when_its_ticket_resolves() {
         let mut ended = Box::pin(end(setting.call(all(&["a"])).await));
         assert!(ended.as_mut().now_or_never().is_none(), "it is not durable yet");
         setting.chain.resolve_next(&outcome);
-        assert_eq!(ended.await, (vec![answer], Code::Ok));
+        assert_eq!(ended.await, (vec![response], Code::Ok));
     }
 }
 
@@ -158,7 +162,7 @@ async fn client_under_backpressure_does_not_delay_others() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_idle_after_its_answer_ends_when_the_node_stops() {
+async fn idle_stream_ends_when_node_stops() {
     let setting = Setting::new(Acknowledge::Accepted);
     let client = setting.call(first(&["a"])).await;
     setting.stop.send_replace(true);
@@ -177,7 +181,7 @@ async fn traced_envelope_is_reported_after_client_disconnect() {
     assert!(ended.as_mut().now_or_never().is_none(), "it is not durable yet");
     drop(ended);
     setting.chain.resolve_next(&Ok(BlockNumber(1)));
-    let spans = tokio::time::timeout(TIME_MAX, exported.recv()).await;
+    let spans = tokio::time::timeout(TIMEOUT, exported.recv()).await;
     assert_eq!(
         spans.expect("the span should be exported").unwrap()[0].name,
         "broadcast"

@@ -21,9 +21,9 @@ struct SlowDisk {
 
 #[derive(Default)]
 struct Reads {
-    going_on: AtomicUsize,
+    in_flight: AtomicUsize,
     /// Peak number of concurrent reads.
-    most: AtomicUsize,
+    peak: AtomicUsize,
     may_end: watch::Sender<bool>,
 }
 
@@ -62,11 +62,11 @@ impl Source for SlowSource {
         let (read, reads) = (self.source.read(first, end), Arc::clone(&self.reads));
         // Like a thread, the read continues even if the caller stops waiting.
         let reading = tokio::spawn(async move {
-            let going_on = reads.going_on.fetch_add(1, Ordering::Relaxed) + 1;
-            reads.most.fetch_max(going_on, Ordering::Relaxed);
+            let in_flight = reads.in_flight.fetch_add(1, Ordering::Relaxed) + 1;
+            reads.peak.fetch_max(in_flight, Ordering::Relaxed);
             // Cannot fail: `reads` owns the sender.
             let _ = reads.may_end.subscribe().wait_for(|may_end| *may_end).await;
-            reads.going_on.fetch_sub(1, Ordering::Relaxed);
+            reads.in_flight.fetch_sub(1, Ordering::Relaxed);
             read.await
         });
         async move { reading.await.unwrap() }.boxed()
@@ -90,7 +90,7 @@ async fn reads_of_disconnected_clients_count_until_finished() {
         (0..READS_MAX).map(call).collect()
     };
     let gone = calls();
-    testing::until(|| reads.going_on.load(Ordering::Relaxed) == READS_MAX).await;
+    testing::until(|| reads.in_flight.load(Ordering::Relaxed) == READS_MAX).await;
     drop(gone);
     let others = calls();
     let channel = world.service.metrics.channel("ch").unwrap();
@@ -103,7 +103,7 @@ async fn reads_of_disconnected_clients_count_until_finished() {
             (vec![0, 1], vec![200], Code::Ok)
         );
     }
-    assert_eq!(reads.most.load(Ordering::Relaxed), READS_MAX);
+    assert_eq!(reads.peak.load(Ordering::Relaxed), READS_MAX);
 }
 
 #[tokio::test]

@@ -91,7 +91,7 @@ impl World {
     }
 
     /// Sends one request and half-closes the stream.
-    async fn ask(&self, request: Bytes) -> (Vec<u64>, i32) {
+    async fn request(&self, request: Bytes) -> (Vec<u64>, i32) {
         let call = self.call();
         call.requests.send(codec::framed(&request)).unwrap();
         let (blocks, statuses, code) = call.end().await;
@@ -100,7 +100,7 @@ impl World {
     }
 
     async fn seek(&self, info: &SeekInfo) -> (Vec<u64>, i32) {
-        self.ask(testing::seek(&testing::client(), "ch", info)).await
+        self.request(testing::seek(&testing::client(), "ch", info)).await
     }
 }
 
@@ -166,15 +166,17 @@ async fn invalid_requests_get_a_status_and_no_block() {
     let refused = |status: i32| (Vec::<u64>::new(), status);
     let all = range(oldest(), newest());
     let client = testing::client();
-    assert_eq!(world.ask(Bytes::from_static(b"\xff")).await, refused(400));
+    assert_eq!(world.request(Bytes::from_static(b"\xff")).await, refused(400));
     assert_eq!(
-        world.ask(testing::seek(&client, "nowhere", &all)).await,
+        world.request(testing::seek(&client, "nowhere", &all)).await,
         refused(404)
     );
     let garbage = testing::signed(&client, "ch", 5, vec![0xff]);
-    assert_eq!(world.ask(garbage).await, refused(400));
+    assert_eq!(world.request(garbage).await, refused(400));
     assert_eq!(
-        world.ask(testing::seek(&testing::stranger(), "ch", &all)).await,
+        world
+            .request(testing::seek(&testing::non_member(), "ch", &all))
+            .await,
         refused(403)
     );
     assert_eq!(world.seek(&SeekInfo::default()).await, refused(400));
@@ -185,8 +187,8 @@ async fn invalid_requests_get_a_status_and_no_block() {
 #[tokio::test]
 async fn authorization_is_checked_before_the_seek_position() {
     let world = World::with_blocks(0).await;
-    let request = testing::seek(&testing::stranger(), "ch", &SeekInfo::default());
-    assert_eq!(world.ask(request).await, (vec![], 403));
+    let request = testing::seek(&testing::non_member(), "ch", &SeekInfo::default());
+    assert_eq!(world.request(request).await, (vec![], 403));
 }
 
 #[tokio::test]
@@ -197,7 +199,7 @@ async fn valid_positions_return_blocks_and_success() {
     assert_eq!(world.seek(&range(newest(), newest())).await, (vec![40], 200));
     assert_eq!(world.seek(&range(at(3), at(5))).await, (vec![3, 4, 5], 200));
     let peer = testing::seek(&testing::peer(), "ch", &range(at(0), at(0)));
-    assert_eq!(world.ask(peer).await, (vec![0], 200));
+    assert_eq!(world.request(peer).await, (vec![0], 200));
 }
 
 #[tokio::test]
@@ -309,7 +311,7 @@ async fn stale_request_is_rejected() {
     world.service.time_window = Duration::ZERO;
     let request = testing::seek(&testing::client(), "ch", &range(oldest(), newest()));
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    assert_eq!(world.ask(request).await, (vec![], 400));
+    assert_eq!(world.request(request).await, (vec![], 400));
 }
 
 #[tokio::test]

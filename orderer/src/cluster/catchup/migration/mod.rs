@@ -13,38 +13,38 @@ use protos::{BlockNumber, SealedBlock};
 use sdk::history::{Ancestry, advance};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::link::{Link, within};
+use super::link::{Link, with_timeout};
 use super::plan::{Limits, SourceError};
 use super::report;
 
 /// How long to wait for the remaining sources once more than f have responded.
-const LATE_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long sources may take to prove a migration, which needs a few requests for each config block.
 const PROOF_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Asks all sources whether the channel has migrated after the end of `chain`, and returns a block that a quorum has signed.
 pub(super) async fn discover(links: &[Arc<Link>], chain: &ChainVerifier, limits: Limits) -> Option<Ancestry> {
-    let mut asked = FuturesUnordered::new();
+    let mut requests = FuturesUnordered::new();
     for link in links {
-        asked.push(async move { (link, within(limits.pull_timeout, link.newest()).await) });
+        requests.push(async move { (link, with_timeout(limits.pull_timeout, link.newest()).await) });
     }
-    let (start, mut proving, mut answers) = (Instant::now(), FuturesUnordered::new(), 0);
+    let (start, mut proving, mut responses) = (Instant::now(), FuturesUnordered::new(), 0);
     loop {
         let timeout = if !proving.is_empty() {
             PROOF_TIMEOUT
-        } else if asked.is_empty() || 2 * answers > links.len() {
+        } else if requests.is_empty() || 2 * responses > links.len() {
             return None;
-        } else if answers > bft::faulty_max(links.len()) {
-            LATE_ANSWER_TIMEOUT
+        } else if responses > bft::faulty_max(links.len()) {
+            LATE_RESPONSE_TIMEOUT
         } else {
             limits.pull_timeout
         };
         tokio::select! {
-            Some((link, newest)) = asked.next() => match newest {
+            Some((link, newest)) = requests.next() => match newest {
                 Ok(newest) if looks_like_bft(&newest) => {
                     proving.push(first_quorum_block(link, chain.clone(), newest.number()));
                 }
-                Ok(_) => answers += 1,
+                Ok(_) => responses += 1,
                 Err(_) => {}
             },
             Some(proven) = proving.next() => {
@@ -85,7 +85,7 @@ pub(super) async fn trace(links: &[Arc<Link>], ancestry: &mut Ancestry, next: Bl
         for link in links {
             match trace_at(link, ancestry, next).await {
                 Ok(()) => return,
-                Err(SourceError::Itself) => {}
+                Err(SourceError::IsSelf) => {}
                 Err(error) => {
                     if is_first_round {
                         report::log(link.channel(), &link.endpoint().address, Some(&error));
@@ -95,12 +95,12 @@ pub(super) async fn trace(links: &[Arc<Link>], ancestry: &mut Ancestry, next: Bl
             }
         }
         is_first_round = false;
-        sleep(limits.retry_pause).await;
+        sleep(limits.retry_backoff_max).await;
     }
 }
 
 async fn trace_at(link: &Link, ancestry: &mut Ancestry, next: BlockNumber) -> Result<(), SourceError> {
-    let reader = within(link.pull_timeout(), link.reader()).await?;
+    let reader = with_timeout(link.pull_timeout(), link.reader()).await?;
     Ok(ancestry.trace(next, &reader, link.pull_timeout()).await?)
 }
 

@@ -61,8 +61,8 @@ impl Members {
         members
     }
 
-    fn serve(&self, places: std::ops::Range<usize>, blocks: &[SealedBlock]) {
-        for orderer in &self.orderers[places] {
+    fn serve(&self, indexes: std::ops::Range<usize>, blocks: &[SealedBlock]) {
+        for orderer in &self.orderers[indexes] {
             orderer.set_blocks(SignedChain::CHANNEL, blocks);
         }
     }

@@ -43,7 +43,7 @@ const RUN_BLOCKS_MAX: usize = 64;
 const RUN_BYTES_MAX: usize = 4 << 20;
 
 /// Maximum interval between polls, even if the plan is idle.
-const WAKE_PAUSE_MAX: Duration = Duration::from_mins(1);
+const POLL_INTERVAL_MAX: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -54,9 +54,9 @@ pub struct Limits {
     /// How long a source may be silent during a request: `General.Cluster.ReplicationPullTimeout`.
     pub pull_timeout: Duration,
     /// Maximum backoff before an honest source is retried: `General.Cluster.ReplicationRetryTimeout`.
-    pub retry_pause: Duration,
+    pub retry_backoff_max: Duration,
     /// How often other sources are asked for their heights while one is followed.
-    pub compare_pause: Duration,
+    pub compare_interval: Duration,
 }
 
 /// When a plan is done.
@@ -75,7 +75,7 @@ pub enum Goal {
 #[derive(Clone, Debug)]
 #[must_use]
 pub enum Action {
-    /// Request the source's height; report with [`Plan::says_height`] or [`Plan::failed`].
+    /// Request the source's height; report with [`Plan::report_height`] or [`Plan::failed`].
     Probe(SourceId),
     /// Open a stream of blocks `first` to `last`, open-ended if `last` is `None`.
     Open {
@@ -167,8 +167,8 @@ impl Plan {
     }
 
     /// The fault of each source.
-    pub fn troubles(&self) -> impl Iterator<Item = Option<&SourceError>> {
-        self.sources.iter().map(Source::trouble)
+    pub fn source_errors(&self) -> impl Iterator<Item = Option<&SourceError>> {
+        self.sources.iter().map(Source::last_error)
     }
 
     /// The highest height that a working source has reported.
@@ -178,27 +178,27 @@ impl Plan {
     }
 
     /// Reports the result of a height probe.
-    pub fn says_height(&mut self, id: SourceId, height: Height, now: Duration) {
-        let compare = self.tail().map(|_| self.limits.compare_pause);
-        let pause_max = self.limits.retry_pause;
+    pub fn report_height(&mut self, id: SourceId, height: Height, now: Duration) {
+        let compare = self.tail().map(|_| self.limits.compare_interval);
+        let delay_max = self.limits.retry_backoff_max;
         let Some(source) = self.sources.get_mut(id.0) else {
             return;
         };
         if !matches!(source.state, State::Probing { .. }) {
             return;
         }
-        match source.says(height, now) {
+        match source.record_height(height, now) {
             Ok(()) => {
                 match compare {
-                    Some(pause) => source.probe_at = now.saturating_add(pause),
-                    None => source.plan_probe(pause_max, now),
+                    Some(delay) => source.probe_at = now.saturating_add(delay),
+                    None => source.plan_probe(delay_max, now),
                 }
                 // A source with no new blocks cannot clear its fault by sending a valid block.
                 if height.0 <= self.missing.0 && source.is_good() {
                     self.actions.push(Action::Report(id, None));
                 }
             }
-            Err(trouble) => self.failed(id, trouble, now),
+            Err(error) => self.failed(id, error, now),
         }
     }
 
@@ -210,43 +210,43 @@ impl Plan {
         let Some(fetch) = source.fetch_mut() else {
             return;
         };
-        let (due, got) = (fetch.next, block.number());
-        if got != due {
-            return self.failed(id, SourceError::OutOfTurn { due, got }, now);
+        let (expected, got) = (fetch.next, block.number());
+        if got != expected {
+            return self.failed(id, SourceError::OutOfOrder { expected, got }, now);
         }
         let bytes = block.bytes().len();
         if bytes > self.limits.block_bytes_max {
             let what = format!("block {got} is too large ({bytes} bytes)");
             return self.failed(id, SourceError::Malformed(cause(what)), now);
         }
-        fetch.next = due.next();
+        fetch.next = expected.next();
         fetch.reading = None;
         fetch.progress = now;
-        if fetch.last.is_some_and(|last| due >= last) {
+        if fetch.last.is_some_and(|last| expected >= last) {
             source.state = State::Idle;
             self.actions.push(Action::Close(id));
         }
         self.sources[id.0].has_sent(got);
-        self.keep(UnverifiedBlock { block, from: id });
+        self.buffer_block(UnverifiedBlock { block, from: id });
     }
 
     /// Reports a failure, which cancels the source's request and starts its backoff.
-    pub fn failed(&mut self, id: SourceId, trouble: SourceError, now: Duration) {
+    pub fn failed(&mut self, id: SourceId, error: SourceError, now: Duration) {
         let Some(source) = self.sources.get_mut(id.0) else {
             return;
         };
         if matches!(source.state, State::Fetching(_) | State::Probing { .. }) {
             self.actions.push(Action::Close(id));
         }
-        if trouble.is_of_connection() {
+        if error.is_connection_error() {
             self.actions.push(Action::Redial(id));
         }
-        if trouble.is_lie() {
-            self.drop_blocks_of(id);
+        if error.is_byzantine() {
+            self.drop_blocks_from(id);
         }
         let source = &mut self.sources[id.0];
-        if source.fail(trouble.clone(), self.limits.retry_pause, now) {
-            self.actions.push(Action::Report(id, Some(trouble)));
+        if source.fail(error.clone(), self.limits.retry_backoff_max, now) {
+            self.actions.push(Action::Report(id, Some(error)));
         }
     }
 
@@ -288,8 +288,8 @@ impl Plan {
     pub fn poll(&mut self, now: Duration) -> Vec<Action> {
         self.expire(now);
         self.end_overtaken(now);
-        self.look_for_newest(now);
-        self.hand_out(now);
+        self.check_newest_found(now);
+        self.assign_ranges(now);
         self.probe(now);
         self.read(now);
         self.verify();
@@ -300,7 +300,7 @@ impl Plan {
     pub fn wake(&self, now: Duration) -> Duration {
         let pull_timeout = self.limits.pull_timeout;
         let due = self.sources.iter().flat_map(|source| match &source.state {
-            State::Resting { until } | State::Probing { until } => [*until, Duration::MAX],
+            State::BackingOff { until } | State::Probing { until } => [*until, Duration::MAX],
             State::Idle => [source.probe_at, source.height_at.saturating_add(ranges::GRACE)],
             State::Fetching(fetch) => {
                 let since = fetch.reading.unwrap_or(now);
@@ -309,17 +309,17 @@ impl Plan {
             }
         });
         let later = due.chain(self.newest_due()).filter(|due| *due > now).min();
-        let at_most = now.saturating_add(WAKE_PAUSE_MAX);
+        let at_most = now.saturating_add(POLL_INTERVAL_MAX);
         later.unwrap_or(at_most).min(at_most)
     }
 
     /// Buffers a received block unless it is a duplicate.
-    fn keep(&mut self, received: UnverifiedBlock) {
+    fn buffer_block(&mut self, received: UnverifiedBlock) {
         let number = received.block.number();
-        let is_here = number < self.next
+        let is_received = number < self.next
             || number.0 < self.next.0 + self.verifying.len() as u64
             || self.received.contains_key(&number);
-        if is_here {
+        if is_received {
             return;
         }
         let bytes = received.block.bytes().len();
@@ -329,7 +329,7 @@ impl Plan {
         self.advance_missing();
     }
 
-    fn drop_blocks_of(&mut self, id: SourceId) {
+    fn drop_blocks_from(&mut self, id: SourceId) {
         let received = std::mem::take(&mut self.received);
         for (number, one) in received {
             if one.from == id {
@@ -354,8 +354,8 @@ impl Plan {
         let pull_timeout = self.limits.pull_timeout;
         for id in (0..self.sources.len()).map(SourceId) {
             let source = &mut self.sources[id.0];
-            let trouble = match &source.state {
-                State::Resting { until } if *until <= now => {
+            let error = match &source.state {
+                State::BackingOff { until } if *until <= now => {
                     source.state = State::Idle;
                     None
                 }
@@ -368,8 +368,8 @@ impl Plan {
                 }
                 _ => None,
             };
-            if let Some(trouble) = trouble {
-                self.failed(id, trouble, now);
+            if let Some(error) = error {
+                self.failed(id, error, now);
             }
         }
     }

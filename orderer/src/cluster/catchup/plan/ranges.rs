@@ -46,7 +46,7 @@ impl Plan {
     }
 
     /// Assigns a range to each idle source.
-    pub(super) fn hand_out(&mut self, now: Duration) {
+    pub(super) fn assign_ranges(&mut self, now: Duration) {
         if self.is_done() {
             return;
         }
@@ -59,7 +59,7 @@ impl Plan {
             }
         }
         if self.goal == Goal::Follow {
-            self.tend_tail(now);
+            self.update_tail(now);
         }
         self.free_head(now);
     }
@@ -86,7 +86,7 @@ impl Plan {
 
     /// Opens the tail stream at a source with no more blocks than this node. Closes a tail that starts above a gap that
     /// no other source is filling.
-    fn tend_tail(&mut self, now: Duration) {
+    fn update_tail(&mut self, now: Duration) {
         let (missing, tail) = (self.missing, self.tail());
         if let Some(id) = tail {
             let next = self.sources[id.0].fetch().map(|fetch| fetch.next);
@@ -168,7 +168,7 @@ impl Plan {
         if first.0 >= end && first != self.next {
             return None;
         }
-        let blocks = self.blocks_of_range(per_block);
+        let blocks = self.range_length(per_block);
         let mut stop = first.0.saturating_add(blocks - 1).min(last.0);
         stop = stop.min(end.saturating_sub(1).max(first.0));
         if let Some((number, _)) = self.received.range(first..).next() {
@@ -183,7 +183,7 @@ impl Plan {
     }
 
     /// Returns a range length small enough for several ranges per source to fit in the buffer.
-    fn blocks_of_range(&self, per_block: usize) -> u64 {
+    fn range_length(&self, per_block: usize) -> u64 {
         let at_work = self.sources.iter().filter(|source| source.height.0 > self.next.0);
         let parts = 2 * at_work.count().max(1);
         let blocks = self.limits.buffer_bytes / parts / per_block;
@@ -251,10 +251,10 @@ impl Plan {
             if fetch.reading.is_some() {
                 continue;
             }
-            let has_room = expected + self.block_bytes <= self.limits.buffer_bytes;
+            let has_capacity = expected + self.block_bytes <= self.limits.buffer_bytes;
             // Read this block even if the buffer is full, because no other block can leave the buffer until it arrives.
             let must = is_head(fetch) && !self.received.contains_key(&self.next) && self.is_all_waiting();
-            if has_room || must {
+            if has_capacity || must {
                 expected += self.block_bytes;
                 if let Some(fetch) = self.sources[id.0].fetch_mut() {
                     fetch.reading = Some(now);

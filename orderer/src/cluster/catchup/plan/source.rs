@@ -15,7 +15,7 @@ const BAD_SOURCE_BACKOFF_MAX: Duration = Duration::from_mins(1);
 /// connection.
 const FAILURES_MAX: u32 = 2;
 /// Initial delay before a source without new blocks is probed again.
-const PROBE_PAUSE_FIRST: Duration = Duration::from_millis(100);
+const INITIAL_PROBE_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SourceId(pub usize);
@@ -50,18 +50,18 @@ pub enum SourceError {
         other: Height,
     },
     /// The source's reported height decreased.
-    #[error("the source reports height {says} after previously reporting {said}")]
-    WentBack {
+    #[error("the source reports height {current} after previously reporting {previous}")]
+    HeightDecreased {
         /// The current height.
-        says: Height,
+        current: Height,
         /// The previous height.
-        said: Height,
+        previous: Height,
     },
     /// The source sent a block out of order.
-    #[error("the source sent block {got}, expected block {due}")]
-    OutOfTurn {
+    #[error("the source sent block {got}, expected block {expected}")]
+    OutOfOrder {
         /// The expected block.
-        due: BlockNumber,
+        expected: BlockNumber,
         /// The received block.
         got: BlockNumber,
     },
@@ -73,7 +73,7 @@ pub enum SourceError {
     BadBlock(#[source] Cause),
     /// The source is this node.
     #[error("the source is this node")]
-    Itself,
+    IsSelf,
 }
 
 impl SourceError {
@@ -82,15 +82,15 @@ impl SourceError {
     }
 
     /// Returns true for faults that an honest orderer never causes.
-    pub fn is_lie(&self) -> bool {
+    pub fn is_byzantine(&self) -> bool {
         matches!(
             self,
-            Self::WentBack { .. } | Self::OutOfTurn { .. } | Self::Malformed(_) | Self::BadBlock(_)
+            Self::HeightDecreased { .. } | Self::OutOfOrder { .. } | Self::Malformed(_) | Self::BadBlock(_)
         )
     }
 
     /// True if a new connection may help.
-    pub(super) fn is_of_connection(&self) -> bool {
+    pub(super) fn is_connection_error(&self) -> bool {
         matches!(
             self,
             Self::Unreachable(_)
@@ -102,7 +102,7 @@ impl SourceError {
     }
 
     /// Returns true if the error may come from a stale connection to a restarted peer.
-    fn may_be_of_old_connection(&self) -> bool {
+    fn may_be_stale_connection(&self) -> bool {
         matches!(self, Self::Broken(_) | Self::EndedEarly)
     }
 
@@ -128,7 +128,7 @@ pub(super) struct Fetch {
 #[derive(Clone, Debug)]
 pub(super) enum State {
     /// Paused after a failure.
-    Resting {
+    BackingOff {
         until: Duration,
     },
     Idle,
@@ -154,7 +154,7 @@ pub(super) struct Source {
     strikes: u32,
     /// Consecutive probes that found no new blocks.
     empty_probes: u32,
-    trouble: Option<SourceError>,
+    last_error: Option<SourceError>,
 }
 
 impl Source {
@@ -167,20 +167,27 @@ impl Source {
             probe_at: Duration::ZERO,
             strikes: 0,
             empty_probes: 0,
-            trouble: None,
+            last_error: None,
         }
     }
 
     /// Records a reported height. Returns an error if the height decreased.
-    pub(super) fn says(&mut self, height: Height, now: Duration) -> Result<(), SourceError> {
-        let said = self.height_max;
-        self.empty_probes = if height > said { 0 } else { self.empty_probes + 1 };
+    pub(super) fn record_height(&mut self, height: Height, now: Duration) -> Result<(), SourceError> {
+        let previous = self.height_max;
+        self.empty_probes = if height > previous {
+            0
+        } else {
+            self.empty_probes + 1
+        };
         self.state = State::Idle;
         self.height = height;
         self.height_at = now;
         self.height_max = height;
-        if height < said {
-            return Err(SourceError::WentBack { says: height, said });
+        if height < previous {
+            return Err(SourceError::HeightDecreased {
+                current: height,
+                previous,
+            });
         }
         Ok(())
     }
@@ -195,41 +202,41 @@ impl Source {
     /// Records a valid block. Returns true if this clears a logged fault.
     pub(super) fn is_good(&mut self) -> bool {
         self.strikes = 0;
-        self.trouble.take().is_some()
+        self.last_error.take().is_some()
     }
 
     /// Records a failure. Returns true if the kind of fault changed.
-    pub(super) fn fail(&mut self, trouble: SourceError, retry_pause: Duration, now: Duration) -> bool {
+    pub(super) fn fail(&mut self, error: SourceError, retry_backoff_max: Duration, now: Duration) -> bool {
         self.strikes = self.strikes.saturating_add(1);
         self.height = Height::EMPTY;
         self.probe_at = Duration::ZERO;
-        let until = now.saturating_add(self.rest(&trouble, retry_pause));
-        self.state = State::Resting { until };
+        let until = now.saturating_add(self.backoff(&error, retry_backoff_max));
+        self.state = State::BackingOff { until };
         let is_new_fault = self
-            .trouble
+            .last_error
             .as_ref()
-            .is_none_or(|logged| !logged.is_same_kind(&trouble));
-        self.trouble = Some(trouble);
+            .is_none_or(|logged| !logged.is_same_kind(&error));
+        self.last_error = Some(error);
         is_new_fault
     }
 
-    fn rest(&self, trouble: &SourceError, retry_pause: Duration) -> Duration {
-        if matches!(trouble, SourceError::Itself) {
+    fn backoff(&self, error: &SourceError, retry_backoff_max: Duration) -> Duration {
+        if matches!(error, SourceError::IsSelf) {
             return Duration::MAX;
         }
-        let (first, max) = if trouble.is_lie() {
-            (retry_pause, BAD_SOURCE_BACKOFF_MAX)
+        let (first, max) = if error.is_byzantine() {
+            (retry_backoff_max, BAD_SOURCE_BACKOFF_MAX)
         } else {
-            (BACKOFF_MIN, retry_pause)
+            (BACKOFF_MIN, retry_backoff_max)
         };
         Backoff::new(first, max).pause_after(self.strikes)
     }
 
     /// Schedules the next probe, backing off while probes find no new blocks.
-    pub(super) fn plan_probe(&mut self, pause_max: Duration, now: Duration) {
-        let pause =
-            Backoff::new(PROBE_PAUSE_FIRST, pause_max).pause_after(self.empty_probes.saturating_add(1));
-        self.probe_at = now.saturating_add(pause);
+    pub(super) fn plan_probe(&mut self, delay_max: Duration, now: Duration) {
+        let delay =
+            Backoff::new(INITIAL_PROBE_DELAY, delay_max).pause_after(self.empty_probes.saturating_add(1));
+        self.probe_at = now.saturating_add(delay);
     }
 
     /// Returns whether the source's height or failures indicate that it cannot provide block `next` or later.
@@ -237,15 +244,15 @@ impl Source {
         if matches!(self.state, State::Fetching(_)) || self.height.0 > next.0 {
             return false;
         }
-        let has_failed = match &self.trouble {
+        let has_failed = match &self.last_error {
             None => false,
-            Some(trouble) => self.strikes >= FAILURES_MAX || !trouble.may_be_of_old_connection(),
+            Some(error) => self.strikes >= FAILURES_MAX || !error.may_be_stale_connection(),
         };
         has_failed || self.height > Height::EMPTY
     }
 
-    pub(super) fn trouble(&self) -> Option<&SourceError> {
-        self.trouble.as_ref()
+    pub(super) fn last_error(&self) -> Option<&SourceError> {
+        self.last_error.as_ref()
     }
 
     pub(super) fn fetch(&self) -> Option<&Fetch> {

@@ -11,7 +11,7 @@ use protos::{BlockNumber, SealedBlock, block};
 use sdk::history::HistoryError;
 
 use super::newest;
-use crate::cluster::catchup::link::{Link, within};
+use crate::cluster::catchup::link::{Link, with_timeout};
 use crate::cluster::catchup::verifier::requires_quorum;
 use crate::cluster::onboarding::error::ProofError;
 
@@ -20,20 +20,20 @@ use crate::cluster::onboarding::error::ProofError;
 pub(super) const BYTES_MAX: usize = 1 << 30;
 /// Number of blocks before the tip to search for consenter metadata, which Fabric may omit from some blocks
 /// (`docs/spec/wire.md` §12).
-const LOOK_BACK_MAX: u64 = 16;
+const LOOKBACK_MAX: u64 = 16;
 
 pub(super) struct History {
     /// Ascending, from block 0 to the tip.
     pub(super) blocks: Vec<SealedBlock>,
     /// Blocks that need only one signature: under Raft, all except block 0.
-    pub(super) signed_alone: Vec<SealedBlock>,
+    pub(super) singly_signed: Vec<SealedBlock>,
     pub(super) tip: SealedBlock,
     /// The config under which the tip was signed.
     pub(super) signers: Arc<Bundle>,
     /// The config in effect after the tip.
     pub(super) config: Arc<Bundle>,
     /// True if the channel rejects duplicates and the orderer is missing some of the channel's [newest] blocks.
-    pub(super) lacks_newest: bool,
+    pub(super) is_missing_newest: bool,
 }
 
 pub(super) async fn fetch(
@@ -52,9 +52,9 @@ pub(super) async fn fetch(
     blocks.sort_by_key(SealedBlock::number);
     blocks.dedup_by_key(|block| block.number());
     Ok(History {
-        lacks_newest: !newest.is_complete,
+        is_missing_newest: !newest.is_complete,
         // Hashes link the added blocks to the tip.
-        signed_alone: history.signed_alone,
+        singly_signed: history.singly_signed,
         ..verify_off_task(genesis, blocks).await?
     })
 }
@@ -67,13 +67,13 @@ async fn verify_off_task(genesis: &SealedBlock, later: Vec<SealedBlock>) -> Resu
 /// Walks from `tip` back to block 1, following each block's last-config index.
 async fn walk_back(link: &Link, tip: BlockNumber) -> Result<Vec<SealedBlock>, ProofError> {
     let (mut blocks, mut bytes, mut at) = (Vec::new(), 0, tip);
-    let mut looks_back = true;
+    let mut is_searching = true;
     while at != BlockNumber::GENESIS {
-        let fetched = within(link.pull_timeout(), link.block(at)).await;
+        let fetched = with_timeout(link.pull_timeout(), link.block(at)).await;
         let fetched = fetched.map_err(|source| ProofError::Block { number: at, source })?;
         if fetched.number() != at {
             return Err(ProofError::WrongBlock {
-                due: at,
+                expected: at,
                 got: fetched.number(),
             });
         }
@@ -81,11 +81,11 @@ async fn walk_back(link: &Link, tip: BlockNumber) -> Result<Vec<SealedBlock>, Pr
         if bytes > BYTES_MAX {
             return Err(too_large("config blocks and their predecessors"));
         }
-        looks_back &= tip.0 - at.0 < LOOK_BACK_MAX && !has_consenter_metadata(&fetched);
+        is_searching &= tip.0 - at.0 < LOOKBACK_MAX && !has_consenter_metadata(&fetched);
         let before = BlockNumber(at.0 - 1);
         // The number decreases at each step regardless of the response. Block 1 distinguishes two chains with the same
         // block 0.
-        at = if looks_back {
+        at = if is_searching {
             before
         } else {
             last_config(&fetched)?.max(BlockNumber(1)).min(before)
@@ -102,10 +102,10 @@ fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, Proo
     let mut history = History {
         tip: genesis.clone(),
         blocks: vec![genesis],
-        signed_alone: Vec::new(),
+        singly_signed: Vec::new(),
         signers: Arc::clone(&config),
         config,
-        lacks_newest: false,
+        is_missing_newest: false,
     };
     for block in later {
         let has_quorum = requires_quorum(&chain);
@@ -120,7 +120,7 @@ fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, Proo
         chain.jump_to(&block);
         let (block, _) = chain.check_for_storage(&block)?;
         if !has_quorum {
-            history.signed_alone.push(block.clone());
+            history.singly_signed.push(block.clone());
         }
         history.signers = Arc::clone(&history.config);
         if let Some(config) = chain.bundle() {

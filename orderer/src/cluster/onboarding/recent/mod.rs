@@ -33,12 +33,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::error::{FetchError, ProofError};
 use super::{JoinBlock, LOGGER, genesis};
 use crate::cluster::catchup::Puller;
-use crate::cluster::catchup::link::{Link, within};
+use crate::cluster::catchup::link::{Link, with_timeout};
 use crate::cluster::catchup::plan::SourceError;
 use crate::cluster::catchup::verifier::Anchor;
 
 /// Shorter than the clients' two-minute join timeout.
-const TIME_MAX: Duration = Duration::from_secs(100);
+const TIMEOUT: Duration = Duration::from_secs(100);
 /// How long to wait after the first response for other orderers, which may have more blocks.
 const COMPARE_TIME: Duration = Duration::from_millis(500);
 
@@ -51,7 +51,7 @@ pub struct RecentBlocks {
     /// The config in effect after the tip.
     pub config: Arc<Bundle>,
     /// The orderer lacks some of the newest blocks of a BFT channel, so another one is preferred.
-    lacks_newest: bool,
+    is_missing_newest: bool,
 }
 
 impl RecentBlocks {
@@ -86,14 +86,14 @@ pub async fn fetch(
         puller: &puller,
         join: &join,
         at,
-        troubles: BTreeMap::new(),
+        failures: BTreeMap::new(),
         incomplete: None,
     };
-    let searched = timeout(TIME_MAX, search.run(&links)).await;
+    let searched = timeout(TIMEOUT, search.run(&links)).await;
     match (searched, search.incomplete.take()) {
         (Ok(Some(found)), _) | (_, Some(found)) => Ok(found),
         (Ok(None), None) => Err(search.unproven(String::new())),
-        (Err(_), None) => Err(search.unproven(format!(" within {TIME_MAX:?}"))),
+        (Err(_), None) => Err(search.unproven(format!(" within {TIMEOUT:?}"))),
     }
 }
 
@@ -102,7 +102,7 @@ struct Search<'a> {
     join: &'a JoinBlock,
     at: Option<Anchor>,
     /// The failed orderers, grouped by reason.
-    troubles: BTreeMap<String, Vec<String>>,
+    failures: BTreeMap<String, Vec<String>>,
     /// The best result that lacks some of the newest blocks. It is used if no orderer has them.
     incomplete: Option<RecentBlocks>,
 }
@@ -114,18 +114,18 @@ impl Search<'_> {
             let link = &links[index];
             (
                 index,
-                within(link.pull_timeout(), link.newest())
+                with_timeout(link.pull_timeout(), link.newest())
                     .await
                     .map(|newest| newest.number()),
             )
         };
-        let mut asked: FuturesUnordered<_> = (0..links.len()).map(ask).collect();
-        while !asked.is_empty() {
-            let mut answers = next_answers(&mut asked).await;
-            answers.sort_by_key(|(_, newest)| Reverse(newest.as_ref().ok().copied()));
-            for (index, newest) in answers {
+        let mut requests: FuturesUnordered<_> = (0..links.len()).map(ask).collect();
+        while !requests.is_empty() {
+            let mut responses = next_responses(&mut requests).await;
+            responses.sort_by_key(|(_, newest)| Reverse(newest.as_ref().ok().copied()));
+            for (index, newest) in responses {
                 match self.try_source(&links[index], newest, &genesis).await {
-                    Ok(found) if found.lacks_newest => self.note_incomplete(found),
+                    Ok(found) if found.is_missing_newest => self.note_incomplete(found),
                     Ok(found) => return Some(found),
                     Err(error) => self.note(&links[index], &error),
                 }
@@ -139,10 +139,10 @@ impl Search<'_> {
             return Some(self.join.block().clone());
         }
         let channel = self.join.config().channel_id();
-        let round = genesis::ask(links, channel, self.puller.limits().pull_timeout).await;
+        let round = genesis::query_sources(links, channel, self.puller.limits().pull_timeout).await;
         if round.chosen.is_none() {
-            for (index, trouble) in round.troubles {
-                self.note(&links[index], &trouble.into());
+            for (index, error) in round.errors {
+                self.note(&links[index], &error.into());
             }
         }
         round.chosen.map(|genesis| genesis.block)
@@ -180,7 +180,7 @@ impl Search<'_> {
         Ok(RecentBlocks {
             blocks: history.blocks,
             config: history.config,
-            lacks_newest: history.lacks_newest,
+            is_missing_newest: history.is_missing_newest,
         })
     }
 
@@ -193,12 +193,12 @@ impl Search<'_> {
         // Do not leave a broken connection for the next join.
         link.reset();
         let address = link.endpoint().address.to_string();
-        self.troubles.entry(error.to_string()).or_default().push(address);
+        self.failures.entry(error.to_string()).or_default().push(address);
     }
 
     fn unproven(&self, mut report: String) -> FetchError {
-        let troubles = self.troubles.iter();
-        report.extend(troubles.map(|(reason, sources)| format!("; {}: {reason}", sources.join(", "))));
+        let failures = self.failures.iter();
+        report.extend(failures.map(|(reason, sources)| format!("; {}: {reason}", sources.join(", "))));
         let next = if self.at.is_some() {
             "compare the block number and hash with a node that you trust"
         } else {
@@ -209,11 +209,11 @@ impl Search<'_> {
 }
 
 /// Returns the next response and any that arrive shortly after it.
-async fn next_answers<T>(asked: &mut (impl Stream<Item = T> + Unpin)) -> Vec<T> {
-    let mut answers = Vec::from_iter(asked.next().await);
+async fn next_responses<T>(requests: &mut (impl Stream<Item = T> + Unpin)) -> Vec<T> {
+    let mut responses = Vec::from_iter(requests.next().await);
     let end = Instant::now() + COMPARE_TIME;
-    while let Ok(Some(answer)) = timeout_at(end, asked.next()).await {
-        answers.push(answer);
+    while let Ok(Some(response)) = timeout_at(end, requests.next()).await {
+        responses.push(response);
     }
-    answers
+    responses
 }

@@ -4,7 +4,7 @@ use consensus::requirements::{HISTORY_BYTES, HistoryWindow};
 use protos::{BlockNumber, SealedBlock};
 
 use super::history::{BYTES_MAX, decode, too_large};
-use crate::cluster::catchup::link::{Link, next, within};
+use crate::cluster::catchup::link::{Link, next, with_timeout};
 use crate::cluster::catchup::plan::SourceError;
 use crate::cluster::onboarding::error::ProofError;
 
@@ -68,14 +68,14 @@ async fn fetch_range(
     first: BlockNumber,
     last: BlockNumber,
 ) -> Result<Option<Vec<SealedBlock>>, SourceError> {
-    let mut stream = within(link.pull_timeout(), link.open(first, Some(last))).await?;
+    let mut stream = with_timeout(link.pull_timeout(), link.open(first, Some(last))).await?;
     let (mut blocks, mut bytes) = (Vec::new(), 0);
-    for due in (first.0..=last.0).map(BlockNumber) {
-        let block = within(link.pull_timeout(), next(&mut stream)).await?;
+    for expected in (first.0..=last.0).map(BlockNumber) {
+        let block = with_timeout(link.pull_timeout(), next(&mut stream)).await?;
         let block = block.ok_or(SourceError::NotFound)?;
-        if block.number() != due {
+        if block.number() != expected {
             let got = block.number();
-            return Err(SourceError::OutOfTurn { due, got });
+            return Err(SourceError::OutOfOrder { expected, got });
         }
         bytes += block.bytes().len();
         if bytes > RANGE_BYTES_MAX && first < last {

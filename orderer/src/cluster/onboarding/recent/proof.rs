@@ -15,7 +15,7 @@ use super::history::{History, last_config};
 use crate::cluster::TlsKey;
 use crate::cluster::catchup::Puller;
 use crate::cluster::catchup::endpoints::endpoint_of;
-use crate::cluster::catchup::link::{Link, within};
+use crate::cluster::catchup::link::{Link, with_timeout};
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::error::ProofError;
 
@@ -49,7 +49,7 @@ pub(super) async fn prove(
     // After a migration, any member could forge these blocks, and no hash chain links them to the tip. Every node
     // retains them.
     if at.is_none() && Requirements::for_config(&history.signers).signature_quorum {
-        for block in &history.signed_alone {
+        for block in &history.singly_signed {
             by_majority(puller, block, &history.config).await?;
         }
     }
@@ -70,12 +70,12 @@ async fn by_majority(puller: &Arc<Puller>, tip: &SealedBlock, config: &Bundle) -
         let member = &members[index];
         async move { (index, confirm(puller, member, tip, config).await) }
     };
-    let mut asked: FuturesUnordered<_> = (0..members.len()).map(ask).collect();
+    let mut requests: FuturesUnordered<_> = (0..members.len()).map(ask).collect();
     // Count confirmations by key, because one node may be listed twice.
     let (mut keys, mut failures) = (BTreeSet::new(), Vec::new());
     let consenters = members.len();
-    while let Some((index, answer)) = asked.next().await {
-        match answer {
+    while let Some((index, response)) = requests.next().await {
+        match response {
             Ok(key) => keys.extend([key]),
             Err(reason) => failures.push(format!("{}: {reason}", members[index].address())),
         }
@@ -101,14 +101,14 @@ async fn confirm(
     tip: &SealedBlock,
     config: &Bundle,
 ) -> Result<TlsKey, ProofError> {
-    let key = TlsKey::of_pem(&member.server_tls_cert)?;
+    let key = TlsKey::from_pem(&member.server_tls_cert)?;
     let endpoint = endpoint_of(member, config).ok_or(ProofError::Address)?;
     let link = Link::new(Arc::clone(puller), endpoint, config.channel_id().clone());
     // A lagging consenter responds once it has the block.
-    let asked = async { Ok((link.certificate().await?, link.header(tip.number()).await?)) };
-    let answer = within(link.pull_timeout(), asked).await;
-    let is_member = |shown: &[u8]| TlsKey::of_der(shown).is_ok_and(|shown| shown == key);
-    let error = match answer {
+    let request = async { Ok((link.certificate().await?, link.header(tip.number()).await?)) };
+    let response = with_timeout(link.pull_timeout(), request).await;
+    let is_member = |shown: &[u8]| TlsKey::from_der(shown).is_ok_and(|shown| shown == key);
+    let error = match response {
         Ok((Some(shown), header)) if is_member(&shown) => {
             if header.hash() == tip.hash() && last_config(&header).ok() == last_config(tip).ok() {
                 return Ok(key);

@@ -44,7 +44,7 @@ async fn fetches_only_configs_their_predecessors_and_newest_blocks() {
 
 #[tokio::test]
 async fn byzantine_orderer_is_skipped_and_never_trusted_alone() {
-    let (chain, served) = reconfigured(&[Fault::Lies, Fault::None, Fault::Lies]).await;
+    let (chain, served) = reconfigured(&[Fault::Byzantine, Fault::None, Fault::Byzantine]).await;
     let blocks = chain.blocks();
     let found = join(&blocks[0], Some(anchor(&blocks[60]))).await.unwrap();
     assert_eq!(found.blocks.last(), Some(&blocks[60]));

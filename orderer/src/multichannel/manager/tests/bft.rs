@@ -4,7 +4,7 @@ use configtx::identity::SigningIdentity;
 use consensus::bft::BftValidator;
 use consensus::{ConsenterType, Ended};
 
-use super::roles::STRANGER;
+use super::roles::UNKNOWN_HOST;
 use super::*;
 use crate::multichannel::fakes::Fakes;
 use crate::testing::{bft_block, bft_consenter};
@@ -28,7 +28,7 @@ fn node_of(identity: SigningIdentity, fakes: &Fakes, folder: &Path) -> Arc<Manag
 
 #[tokio::test]
 async fn consenter_recognised_by_enrolment_key_orders_immediately() {
-    let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(STRANGER));
+    let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(UNKNOWN_HOST));
     let manager = node_of(bft_consenter(4), &fakes, folder.path());
     let joined = manager.join(bft_block(1, 0)).await.unwrap();
     assert!(!joined.follows_first);
@@ -38,7 +38,7 @@ async fn consenter_recognised_by_enrolment_key_orders_immediately() {
 
 #[tokio::test]
 async fn follower_keeps_all_block_signatures() {
-    let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(STRANGER));
+    let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(UNKNOWN_HOST));
     let manager = node_of(bft_consenter(5), &fakes, folder.path());
     let joined = manager.join(bft_block(1, 0)).await.unwrap();
     testing::until(|| joined.channel.health() == Health::Following { reason: None }).await;
@@ -61,7 +61,7 @@ async fn follower_keeps_all_block_signatures() {
 
 #[tokio::test]
 async fn node_with_lost_raft_log_keeps_id_in_bft() {
-    let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(STRANGER));
+    let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(UNKNOWN_HOST));
     let manager = node_of(bft_consenter(1), &fakes, folder.path());
     let joined = manager.join(bft_block(1, 0)).await.unwrap();
     let reason = "its log is lost".to_owned();
@@ -78,7 +78,7 @@ async fn node_with_lost_raft_log_keeps_id_in_bft() {
 
 #[tokio::test]
 async fn channel_with_ed25519_consenters_cannot_be_joined() {
-    let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(STRANGER));
+    let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(UNKNOWN_HOST));
     let manager = node_of(bft_consenter(1), &fakes, folder.path());
     let genesis = std::fs::read(testing::vectors().join("blocks/bft-four.block")).unwrap();
     let refused = manager.join(Block::decode(&*genesis).unwrap()).await.unwrap_err();

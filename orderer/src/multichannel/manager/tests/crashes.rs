@@ -2,7 +2,7 @@
 
 use protos::SealedBlock;
 
-use super::roles::{MEMBER, STRANGER, name, open_with};
+use super::roles::{MEMBER, UNKNOWN_HOST, name, open_with};
 use super::*;
 use crate::multichannel::fakes::{CHANNEL, Fakes, block};
 
@@ -137,7 +137,7 @@ const JOINS: [State; 10] = [
             folder.put_join_file(3);
             folder.put_blocks(5);
         },
-        host: STRANGER,
+        host: UNKNOWN_HOST,
         expected: Some((5, false)),
     },
 ];

@@ -222,7 +222,7 @@ async fn batch_validation_stops_at_first_rejection() {
     let mut batch: Vec<_> = (0..40)
         .map(|n| testing::message(&client, "ch", &n.to_string()))
         .collect();
-    batch[20] = testing::message(&testing::stranger(), "ch", "x");
+    batch[20] = testing::message(&testing::non_member(), "ch", "x");
     let verdicts = manager.check(batch, SystemTime::now());
     assert_eq!(verdicts.len(), 21);
     assert!(verdicts[..20].iter().all(Result::is_ok));
@@ -381,8 +381,8 @@ async fn config_after_corrupt_block_requires_backup_copy() {
     let chain = folder.path().join("chains/ch");
     let blocks = chain.join("blocks-00000000000000000000.v1");
     let mut bytes = std::fs::read(&blocks).unwrap();
-    let place = bytes.windows(13).position(|found| found == b"to be damaged");
-    bytes[place.unwrap()] ^= 1;
+    let offset = bytes.windows(13).position(|found| found == b"to be damaged");
+    bytes[offset.unwrap()] ^= 1;
     std::fs::write(&blocks, bytes).unwrap();
 
     let manager = reopen(folder.path()).await;

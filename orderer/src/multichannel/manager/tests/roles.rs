@@ -14,7 +14,7 @@ use crate::multichannel::fakes::{CHANNEL, Fakes, block};
 
 /// A host that every config of the vectors' channel lists, and one that none does.
 pub(super) const MEMBER: &str = "o1.ord.vec.test";
-pub(super) const STRANGER: &str = "nowhere.test";
+pub(super) const UNKNOWN_HOST: &str = "nowhere.test";
 
 struct Node {
     fakes: Fakes,
@@ -119,7 +119,7 @@ async fn member_joining_with_genesis_orders_immediately() {
 
 #[tokio::test]
 async fn non_member_joining_with_genesis_follows_and_keeps_join_file() {
-    let node = Node::on(STRANGER);
+    let node = Node::on(UNKNOWN_HOST);
     let info = node.join(0).await;
     assert_eq!(shown(&info), (Relation::Follower, Shown::Onboarding, 0));
     assert_eq!(node.shown(), (Relation::Follower, Shown::Active, 1));
@@ -151,7 +151,7 @@ async fn member_joining_with_later_block_catches_up_then_orders() {
 
 #[tokio::test]
 async fn followers_serve_neither_clients_nor_blocks() {
-    let node = Node::on(STRANGER);
+    let node = Node::on(UNKNOWN_HOST);
     node.join(0).await;
     let refusal = order(&node.manager, CHANNEL, "a").await.unwrap_err();
     let refusal = (refusal.status, refusal.info);
@@ -168,7 +168,7 @@ async fn followers_serve_neither_clients_nor_blocks() {
 async fn removed_member_becomes_follower_and_can_return() {
     let node = Node::on(MEMBER);
     node.join(0).await;
-    *node.fakes.cluster.host.lock() = STRANGER;
+    *node.fakes.cluster.host.lock() = UNKNOWN_HOST;
     node.fakes.chain().end(Ended::NotMember);
     node.until(FOLLOWING).await;
     assert_eq!(*node.fakes.consenter.followed.lock(), [name()]);
@@ -199,12 +199,12 @@ async fn relisted_node_participates_under_its_old_id() {
     node.join(0).await;
     node.fakes.chain().end(Ended::NotMember);
     node.until(FOLLOWING).await;
-    *node.fakes.cluster.host.lock() = STRANGER;
+    *node.fakes.cluster.host.lock() = UNKNOWN_HOST;
     node.takes(1..=3).await;
     assert_eq!(node.health(), FOLLOWING);
     *node.fakes.cluster.host.lock() = MEMBER;
     let listed_again = SealedBlock::seal(&block(3)).unwrap();
-    node.fakes.follower().ask(&listed_again);
+    node.fakes.follower().notify_config(&listed_again);
     node.until(Health::Running).await;
 }
 
@@ -242,7 +242,7 @@ async fn node_with_lost_log_reports_follower_and_serves_blocks() {
 
 #[tokio::test]
 async fn role_failure_quarantines_the_channel() {
-    let node = Node::on(STRANGER);
+    let node = Node::on(UNKNOWN_HOST);
     node.join(0).await;
     node.fakes
         .follower()

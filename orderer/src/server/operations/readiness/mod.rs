@@ -26,7 +26,7 @@ pub struct Facts {
     /// The folders that the node writes to, one per file system.
     pub disks: Vec<Disk>,
     /// Why intake is refused for lack of space.
-    pub no_room: Option<String>,
+    pub disk_full_reason: Option<String>,
     pub hsm_fault: Option<configtx::identity::SignError>,
     /// A file system with less free space causes a warning.
     pub free_bytes_min: u64,
@@ -216,7 +216,7 @@ fn blocks(reasons: &[Reason]) -> bool {
     reasons.iter().any(|reason| reason.blocking)
 }
 
-pub fn judge(facts: Facts) -> Report {
+pub fn evaluate(facts: Facts) -> Report {
     let certificates = expiries(&facts.certificates, facts.certificate_warning_time);
     let unreadable = facts.unreadable.into_iter();
     let unreadable = unreadable.map(|text| Reason::warning(Code::Unreadable, text));
@@ -224,7 +224,7 @@ pub fn judge(facts: Facts) -> Report {
         .into_iter()
         .chain(
             facts
-                .no_room
+                .disk_full_reason
                 .map(|reason| Reason::blocking(Code::DiskFull, reason)),
         )
         .chain(facts.hsm_fault.map(|fault| {
@@ -368,7 +368,7 @@ fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
     let stalled = info
         .retention
         .as_ref()
-        .and_then(|retention| retention.trouble.as_ref());
+        .and_then(|retention| retention.last_error.as_ref());
     reasons.extend(stalled.map(|text| Reason::warning(Code::RetentionStalled, text)));
     ChannelReport {
         info,
@@ -383,13 +383,13 @@ fn following(info: &ChannelInfo, reason: Option<String>) -> Option<Reason> {
     if let Some(reason) = reason {
         return Some(Reason::blocking(Code::NotTakingPart, reason));
     }
-    let trouble = info.reason.as_ref();
+    let problem = info.reason.as_ref();
     if info.status == ChannelStatus::Onboarding {
-        let trouble = trouble.map_or_else(String::new, |trouble| format!("; {trouble}"));
-        let text = format!("fetching blocks, {} stored so far{trouble}", info.height.0);
+        let problem = problem.map_or_else(String::new, |problem| format!("; {problem}"));
+        let text = format!("fetching blocks, {} stored so far{problem}", info.height.0);
         return Some(Reason::blocking(Code::Onboarding, text));
     }
-    trouble.map(|trouble| Reason::blocking(Code::Behind, trouble.as_str()))
+    problem.map(|problem| Reason::blocking(Code::Behind, problem.as_str()))
 }
 
 fn running(info: &ChannelInfo) -> Vec<Reason> {
@@ -414,18 +414,18 @@ fn running(info: &ChannelInfo) -> Vec<Reason> {
 
 fn leader(cluster: &ClusterStatus) -> Option<Reason> {
     let (members, active) = (cluster.members.len(), cluster.active.len());
-    let trouble = cluster.trouble.as_deref();
+    let problem = cluster.trouble.as_deref();
     match cluster.leader {
         None => {
-            let lacks_quorum = cluster
+            let has_no_quorum = cluster
                 .answering
-                .is_some_and(|answering| answering < cluster.quorum);
-            let code = if lacks_quorum {
+                .is_some_and(|responding| responding < cluster.quorum);
+            let code = if has_no_quorum {
                 Code::NoQuorum
             } else {
                 Code::NoLeader
             };
-            Some(Reason::blocking(code, trouble.unwrap_or("no leader is known")))
+            Some(Reason::blocking(code, problem.unwrap_or("no leader is known")))
         }
         Some(leader) if leader == cluster.id && active < cluster.quorum => {
             let text = format!(
@@ -436,13 +436,13 @@ fn leader(cluster: &ClusterStatus) -> Option<Reason> {
             Some(Reason::blocking(Code::NoQuorum, text))
         }
         Some(_) => {
-            let lacks_quorum = (1..cluster.quorum).contains(&active);
-            let code = if lacks_quorum {
+            let has_no_quorum = (1..cluster.quorum).contains(&active);
+            let code = if has_no_quorum {
                 Code::NoQuorum
             } else {
                 Code::NotOrdering
             };
-            trouble.map(|trouble| Reason::blocking(code, trouble))
+            problem.map(|problem| Reason::blocking(code, problem))
         }
     }
 }
@@ -456,7 +456,7 @@ fn missing_members(consensus: &ConsensusInfo) -> Option<Reason> {
         return None;
     }
     let verb = if missing.len() == 1 { "does" } else { "do" };
-    let outlook = match cluster.active.len().checked_sub(cluster.quorum) {
+    let consequence = match cluster.active.len().checked_sub(cluster.quorum) {
         None => String::new(), // the channel has stopped, which is reported separately
         Some(0) => "; if one more node fails, the channel stops".to_owned(),
         Some(spare) => format!("; {spare} more can fail without stopping the channel"),
@@ -467,7 +467,7 @@ fn missing_members(consensus: &ConsensusInfo) -> Option<Reason> {
     } else {
         "the leader"
     };
-    let text = format!("{} {verb} not answer {whom}{outlook}", missing.join(", "));
+    let text = format!("{} {verb} not answer {whom}{consequence}", missing.join(", "));
     Some(Reason::warning(Code::MemberMissing, text))
 }
 

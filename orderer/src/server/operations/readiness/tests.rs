@@ -26,7 +26,7 @@ fn ids(numbers: &[u64]) -> Vec<ConsenterId> {
 pub(in crate::server::operations) fn member(
     leader: Option<u64>,
     active: &[u64],
-    trouble: Option<&str>,
+    problem: Option<&str>,
 ) -> ChannelFacts {
     let cluster = ClusterStatus {
         id: ConsenterId(1),
@@ -36,7 +36,7 @@ pub(in crate::server::operations) fn member(
         leader: leader.map(ConsenterId),
         active: ids(active),
         answering: leader.is_none().then_some(active.len()),
-        trouble: trouble.map(str::to_owned),
+        trouble: problem.map(str::to_owned),
     };
     let consensus = ConsensusInfo {
         kind: "etcdraft".to_owned(),
@@ -58,7 +58,7 @@ pub(in crate::server::operations) fn member(
     }
 }
 
-fn told(facts: ChannelFacts) -> Vec<(Code, bool)> {
+fn reason_codes(facts: ChannelFacts) -> Vec<(Code, bool)> {
     let reasons = evaluate_channel(facts).reasons;
     reasons
         .iter()
@@ -98,12 +98,12 @@ fn a_member_is_ready_while_a_leader_has_a_quorum() {
         ),
     ] {
         let shown = format!("{facts:?}");
-        assert_eq!(told(facts), expected, "{shown}");
+        assert_eq!(reason_codes(facts), expected, "{shown}");
     }
 }
 
 #[test]
-fn a_missing_member_is_named_with_how_many_more_may_fail() {
+fn missing_member_is_reported_with_remaining_fault_tolerance() {
     let report = evaluate_channel(member(Some(1), &[1, 3], None));
     assert!(report.is_ready());
     assert_eq!(
@@ -135,7 +135,7 @@ fn one_or_two_member_channel_is_ready_with_all_active() {
         let consensus = facts.info.consensus.as_mut().unwrap();
         consensus.cluster.members = ids(numbers);
         consensus.cluster.quorum = numbers.len();
-        assert_eq!(told(facts), [], "{numbers:?}");
+        assert_eq!(reason_codes(facts), [], "{numbers:?}");
     }
 }
 
@@ -186,18 +186,18 @@ fn channel_not_ordered_here_reports_the_reason() {
             health,
             ..member(None, &[], None)
         };
-        assert_eq!(told(facts), expected, "{shown}");
+        assert_eq!(reason_codes(facts), expected, "{shown}");
     }
 }
 
 #[test]
-fn a_member_that_lacks_many_blocks_is_not_ready() {
+fn lagging_member_is_not_ready() {
     for (behind, expected) in [(500, vec![]), (501, vec![(Code::Behind, true)])] {
         let facts = ChannelFacts {
             behind,
             ..member(Some(2), &[1, 2, 3], None)
         };
-        assert_eq!(told(facts), expected, "{behind}");
+        assert_eq!(reason_codes(facts), expected, "{behind}");
     }
 }
 
@@ -213,7 +213,7 @@ fn member_stalled_a_few_blocks_behind_is_not_ready() {
             stalled: Duration::from_secs(seconds),
             ..member(Some(2), &[1, 2, 3], None)
         };
-        assert_eq!(told(facts), expected, "{behind} {seconds}");
+        assert_eq!(reason_codes(facts), expected, "{behind} {seconds}");
     }
 }
 
@@ -241,7 +241,7 @@ fn node(stage: Stage) -> Facts {
     Facts {
         stage,
         disks: vec![disk(50 * GIB, 100 * GIB)],
-        no_room: None,
+        disk_full_reason: None,
         hsm_fault: None,
         free_bytes_min: GIB,
         certificates: vec![certificate(100 * DAY_SECONDS)],
@@ -254,7 +254,7 @@ fn node(stage: Stage) -> Facts {
 
 #[test]
 fn healthy_node_without_channels_is_ready() {
-    let report = judge(node(Stage::Serving));
+    let report = evaluate(node(Stage::Serving));
     assert!(report.node_is_ready());
     assert_eq!(report.reasons, []);
 }
@@ -265,7 +265,7 @@ fn a_node_is_not_ready_before_and_after_it_serves() {
         (Stage::Starting, Code::Starting),
         (Stage::Stopping, Code::Stopping),
     ] {
-        let report = judge(node(stage));
+        let report = evaluate(node(stage));
         assert!(!report.node_is_ready());
         assert_eq!(report.reasons[0].code, code);
     }
@@ -283,18 +283,18 @@ fn low_disk_space_warns_and_full_disk_blocks() {
             disks: vec![disk(free, total)],
             ..node(Stage::Serving)
         };
-        let reasons = judge(facts).reasons;
-        let told: Vec<_> = reasons
+        let reasons = evaluate(facts).reasons;
+        let reported: Vec<_> = reasons
             .iter()
             .map(|reason| (reason.code, reason.blocking))
             .collect();
-        assert_eq!(told, expected, "{free} of {total}");
+        assert_eq!(reported, expected, "{free} of {total}");
     }
     let facts = Facts {
-        no_room: Some("5 MB are free".to_owned()),
+        disk_full_reason: Some("5 MB are free".to_owned()),
         ..node(Stage::Serving)
     };
-    assert!(!judge(facts).node_is_ready());
+    assert!(!evaluate(facts).node_is_ready());
 }
 
 #[test]
@@ -312,13 +312,13 @@ fn shared_certificate_causes_one_warning() {
         ],
         ..node(Stage::Serving)
     };
-    let reasons = judge(facts).reasons;
-    let told: Vec<_> = reasons
+    let reasons = evaluate(facts).reasons;
+    let reported: Vec<_> = reasons
         .iter()
         .map(|reason| reason.message.split(' ').next())
         .collect();
     assert_eq!(
-        told,
+        reported,
         [
             Some("General.TLS.Certificate,"),
             Some("General.Cluster.ClientCertificate:")
@@ -343,9 +343,9 @@ fn certificate_warns_before_expiry_and_blocks_after() {
             certificates: vec![certificate(seconds_left)],
             ..node(Stage::Serving)
         };
-        let reasons = judge(facts).reasons;
-        let told = reasons.first().map(|reason| (reason.code, reason.blocking));
-        assert_eq!(told, expected, "{seconds_left}");
+        let reasons = evaluate(facts).reasons;
+        let reported = reasons.first().map(|reason| (reason.code, reason.blocking));
+        assert_eq!(reported, expected, "{seconds_left}");
         if let Some(reason) = reasons.first() {
             assert!(reason.message.contains("/tls/server.crt"), "{reason:?}");
         }

@@ -12,12 +12,12 @@ use http_server::operations::{Program, Version};
 use parking_lot::RwLock;
 
 use super::facts::{FactsSource, NodeState};
-use super::readiness::{Code, Reason, Report, judge};
+use super::readiness::{Code, Reason, Report, evaluate};
 use super::reply::{self, Verdict};
 use super::version::{COMMIT, VERSION};
 
 /// How long file systems may take to report their free space.
-const DISK_TIME_MAX: Duration = Duration::from_secs(5);
+const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of the node for its operations listener.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Program for NodeProgram {
                 return empty(StatusCode::UNAUTHORIZED);
             }
             let mut report = check_readiness(self).await;
-            let verdict = query.ask(&mut report);
+            let verdict = query.apply(&mut report);
             reply::readiness(&report, verdict, query.verbose)
         }
         .boxed()
@@ -65,12 +65,12 @@ async fn check_readiness(node: Arc<NodeProgram>) -> Report {
     let check = tokio::task::spawn_blocking(move || {
         // The lock is not held while the disk is read.
         let state = node.state.read().clone();
-        judge(node.source.facts(&state))
+        evaluate(node.source.facts(&state))
     });
-    match tokio::time::timeout(DISK_TIME_MAX, check).await {
+    match tokio::time::timeout(DISK_TIMEOUT, check).await {
         Ok(Ok(report)) => report,
         Ok(Err(error)) => blocked(format!("the readiness check failed: {error}")),
-        Err(_) => blocked(format!("the disk did not respond within {DISK_TIME_MAX:?}")),
+        Err(_) => blocked(format!("the disk did not respond within {DISK_TIMEOUT:?}")),
     }
 }
 
@@ -106,12 +106,12 @@ impl ReadyzQuery {
     }
 
     /// Reduces `report` to what the query selects, and returns the verdict.
-    fn ask(&self, report: &mut Report) -> Verdict {
-        let is_here = |name: &String| {
+    fn apply(&self, report: &mut Report) -> Verdict {
+        let is_joined = |name: &String| {
             let mut channels = report.channels.iter();
             channels.any(|channel| channel.info.name.as_str() == name)
         };
-        let missing: Vec<_> = self.channels.iter().filter(|name| !is_here(name)).collect();
+        let missing: Vec<_> = self.channels.iter().filter(|name| !is_joined(name)).collect();
         let missing = missing
             .first()
             .map(|name| format!("channel {name} does not exist on this node"));

@@ -7,12 +7,12 @@ use super::*;
 use crate::config::Config;
 
 /// Returns the response to this query from a starting node with no data folder.
-async fn asked(query: &str, is_known: bool) -> (u16, String) {
+async fn response_to(query: &str, is_known: bool) -> (u16, String) {
     let file = Path::new("/nowhere/orderer.yaml");
     let config = Config::parse(file, "FileLedger: {Location: data}\n", &BTreeMap::new()).unwrap();
     let node = Arc::new(NodeProgram {
         state: RwLock::new(NodeState::Starting),
-        source: FactsSource::of(&config),
+        source: FactsSource::from_config(&config),
     });
     let reply = node.ready(query.to_owned(), is_known).await;
     let status = reply.status().as_u16();
@@ -21,8 +21,8 @@ async fn asked(query: &str, is_known: bool) -> (u16, String) {
 }
 
 #[tokio::test]
-async fn starting_node_is_not_ready_and_hides_names_from_strangers() {
-    let (status, body) = asked("", false).await;
+async fn starting_node_is_not_ready_and_hides_names_from_unknown_clients() {
+    let (status, body) = response_to("", false).await;
     assert_eq!(status, 503);
     assert!(body.starts_with(r#"{"status":"starting","time":"#), "{body}");
     assert!(
@@ -30,11 +30,11 @@ async fn starting_node_is_not_ready_and_hides_names_from_strangers() {
         "{body}"
     );
     assert!(!body.contains("nowhere"), "{body}");
-    assert_eq!(asked("verbose", false).await, (401, String::new()));
-    let (status, body) = asked("verbose", true).await;
+    assert_eq!(response_to("verbose", false).await, (401, String::new()));
+    let (status, body) = response_to("verbose", true).await;
     assert_eq!(status, 503);
     assert!(body.contains("/nowhere/msp/signcerts"), "{body}");
-    let (status, body) = asked("chanel=a", true).await;
+    let (status, body) = response_to("chanel=a", true).await;
     assert!(status == 400 && body.contains("'chanel=a'"), "{body}");
 }
 
@@ -112,7 +112,7 @@ mod answers {
         ] {
             let mut report = report(channels);
             let parsed = ReadyzQuery::parse(query).unwrap();
-            assert_eq!(parsed.ask(&mut report), verdict, "{query} {channels:?}");
+            assert_eq!(parsed.apply(&mut report), verdict, "{query} {channels:?}");
         }
     }
 
@@ -123,7 +123,7 @@ mod answers {
         report.reasons.push(full);
         for query in ["", "require=any", "channel=good", "channel=other"] {
             let parsed = ReadyzQuery::parse(query).unwrap();
-            assert_eq!(parsed.ask(&mut report.clone()), Verdict::NotReady, "{query}");
+            assert_eq!(parsed.apply(&mut report.clone()), Verdict::NotReady, "{query}");
         }
     }
 }

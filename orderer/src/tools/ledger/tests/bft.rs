@@ -49,7 +49,7 @@ fn a_block_with_fewer_signatures_than_a_quorum_is_forged() {
         let world = World::empty();
         let refused = import_all(&world, &blocks).unwrap_err().to_string();
         assert!(refused.contains("BlockValidation"), "{refused}");
-        let world = World::of_channel(&bft_channel(), &blocks);
+        let world = World::with_channel(&bft_channel(), &blocks);
         assert_eq!(world.kinds(), [("signatures", Some(number as u64))]);
     }
 }
@@ -66,7 +66,7 @@ fn sequence_that_skips_a_decision_is_a_fault() {
         signed.value = value.into();
         *slot = signed.encode_to_vec().into();
     });
-    let problems = World::of_channel(&bft_channel(), &blocks).problems();
+    let problems = World::with_channel(&bft_channel(), &blocks).problems();
     let found = problems
         .iter()
         .any(|problem| problem.to_string().contains("sequence 9"));

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use cli::Failure;
 use client::backup::BlockCopy;
 use consensus::ConsenterMetadata;
-use consensus::raft::ledger_only::{GAP, begin_anew};
+use consensus::raft::ledger_only::{GAP, reset_log};
 use consensus::wal::EngineLog;
 use consensus::wal::Wal as _;
 use ledger::factory::INDEX;
@@ -59,11 +59,11 @@ impl World {
     }
 
     /// Creates a folder whose channel has these blocks, in files of [`SEGMENT_BYTES`].
-    fn of(blocks: &[SealedBlock]) -> Self {
-        Self::of_channel(&channel(), blocks)
+    fn with_blocks(blocks: &[SealedBlock]) -> Self {
+        Self::with_channel(&channel(), blocks)
     }
 
-    fn of_channel(channel: &ChannelId, blocks: &[SealedBlock]) -> Self {
+    fn with_channel(channel: &ChannelId, blocks: &[SealedBlock]) -> Self {
         let world = Self::empty();
         let factory = world.factory();
         let mut store = factory.open_channel(channel).unwrap();
@@ -100,8 +100,8 @@ impl World {
     fn problems(&self) -> Vec<Problem> {
         let report = self.verify();
         assert_eq!(report.sound, report.problems() == 0);
-        let of_channels = report.channels.into_iter().flat_map(|channel| channel.problems);
-        report.problems.into_iter().chain(of_channels).collect()
+        let channel_problems = report.channels.into_iter().flat_map(|channel| channel.problems);
+        report.problems.into_iter().chain(channel_problems).collect()
     }
 
     /// Returns the kind and first block of each problem.
@@ -187,7 +187,7 @@ fn a_copy_of_a_system_channel_is_refused() {
 
 #[test]
 fn chain_from_fabric_orderers_verifies() {
-    let world = World::of(&chain());
+    let world = World::with_blocks(&chain());
     assert!(world.segments().len() > 1, "several files");
     let report = world.verify();
     assert!(report.sound, "{:?}", world.problems());
@@ -201,8 +201,8 @@ fn chain_from_fabric_orderers_verifies() {
 
 #[test]
 fn verify_changes_nothing() {
-    let world = World::of(&chain());
-    let picture = || -> Vec<_> {
+    let world = World::with_blocks(&chain());
+    let contents = || -> Vec<_> {
         let mut files = Vec::new();
         let mut folders = vec![world.location()];
         while let Some(folder) = folders.pop() {
@@ -219,9 +219,9 @@ fn verify_changes_nothing() {
         files.sort();
         files
     };
-    let before = picture();
+    let before = contents();
     world.verify();
-    assert_eq!(picture(), before);
+    assert_eq!(contents(), before);
 }
 
 proptest! {
@@ -230,11 +230,11 @@ proptest! {
     /// A record's checksums cover all its other bytes, and a file consists only of records. For the newest records,
     /// which could be incomplete writes, the index shows that they were durable.
     #[test]
-    fn a_flipped_bit_anywhere_is_found(place: prop::sample::Index, bit in 0..8_u32) {
-        let world = World::of(&chain());
+    fn a_flipped_bit_anywhere_is_found(index: prop::sample::Index, bit in 0..8_u32) {
+        let world = World::with_blocks(&chain());
         let files = world.segments();
         let lens: Vec<_> = files.iter().map(|file| usize::try_from(fs::metadata(file).unwrap().len()).unwrap()).collect();
-        let mut offset = place.index(lens.iter().sum());
+        let mut offset = index.index(lens.iter().sum());
         let mut file = 0;
         while offset >= lens[file] {
             offset -= lens[file];
@@ -251,7 +251,7 @@ proptest! {
 
 #[test]
 fn missing_file_is_reported_and_later_blocks_checked() {
-    let world = World::of(&chain());
+    let world = World::with_blocks(&chain());
     let files = world.segments();
     fs::remove_file(&files[1]).unwrap();
     let problems = world.problems();
@@ -262,7 +262,7 @@ fn missing_file_is_reported_and_later_blocks_checked() {
 
 #[test]
 fn truncated_newest_file_is_corrupt_only_if_indexed() {
-    let world = World::of(&chain());
+    let world = World::with_blocks(&chain());
     let newest = world.segments().pop().unwrap();
     World::change(&newest, |bytes| bytes.truncate(bytes.len() - 1));
     let last = chain().len() as u64 - 1;
@@ -278,7 +278,7 @@ fn truncated_newest_file_is_corrupt_only_if_indexed() {
 
 #[test]
 fn index_detects_truncated_whole_blocks() {
-    let world = World::of(&chain());
+    let world = World::with_blocks(&chain());
     let newest = world.segments().pop().unwrap();
     fs::remove_file(newest).unwrap();
     let kinds = world.kinds();
@@ -288,18 +288,18 @@ fn index_detects_truncated_whole_blocks() {
 #[test]
 fn forged_blocks_are_reported_by_fault_kind() {
     // The signature is in the last bytes of its slot.
-    let world = World::of(&forged(2, |block| {
+    let world = World::with_blocks(&forged(2, |block| {
         let mut bytes = metadata_slot(block, 0).to_vec();
         *bytes.last_mut().unwrap() ^= 1;
         *metadata_slot(block, 0) = bytes.into();
     }));
     assert_eq!(world.kinds(), [("signatures", Some(2))]);
-    let world = World::of(&forged(2, |block| {
+    let world = World::with_blocks(&forged(2, |block| {
         *metadata_slot(block, 1) = Bytes::from_static(b"\x0a\x02\x08\x09");
     }));
     assert_eq!(world.kinds(), [("last-config", Some(2))]);
     // Different data under the old header: the data hash does not match, but the signature covers only the header.
-    let world = World::of(&forged(2, |block| {
+    let world = World::with_blocks(&forged(2, |block| {
         block
             .data
             .as_mut()
@@ -309,14 +309,14 @@ fn forged_blocks_are_reported_by_fault_kind() {
     }));
     assert_eq!(world.kinds(), [("content", Some(2))]);
     // The first block of another channel, with the folder's name.
-    let world = World::of(&chain());
+    let world = World::with_blocks(&chain());
     fs::rename(world.chain_folder(), world.location().join("chains/other")).unwrap();
     assert_eq!(world.kinds()[0], ("channel", Some(0)));
 }
 
 #[test]
 fn wrong_index_position_is_reported_as_index_problem() {
-    let world = World::of(&chain());
+    let world = World::with_blocks(&chain());
     let index = SledIndex::open(&world.location().join(INDEX)).unwrap();
     let wrong = RecordLocation {
         segment: BlockNumber(0),
@@ -333,7 +333,7 @@ fn wrong_index_position_is_reported_as_index_problem() {
 
 #[test]
 fn unrelated_files_are_reported() {
-    let world = World::of(&chain());
+    let world = World::with_blocks(&chain());
     fs::write(world.chain_folder().join("notes.txt"), b"").unwrap();
     fs::create_dir(world.location().join("chains/.import-other")).unwrap();
     fs::create_dir(world.location().join("chains/Not A Channel")).unwrap();
@@ -373,7 +373,7 @@ fn importing_a_copy_restores_the_same_chain() {
 }
 
 /// A block after the genesis block of a three-member channel, whose metadata lists only two ids.
-fn with_ids_of_two() -> Vec<SealedBlock> {
+fn with_two_ids() -> Vec<SealedBlock> {
     let path = testing::vectors().join("chain/raft-three/o1-000.block");
     let genesis = SealedBlock::from_bytes(fs::read(path).unwrap().into()).unwrap();
     let message = testing::message(&testing::client(), "raft-three", "x");
@@ -403,7 +403,7 @@ fn every_verified_backup_can_be_imported() {
         (chain(), chain().len()),
         (other_config, 2),
         (unsigned, 3),
-        (with_ids_of_two(), 2),
+        (with_two_ids(), 2),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("copy");
@@ -414,7 +414,7 @@ fn every_verified_backup_can_be_imported() {
         let copy = fs::read(path).unwrap();
         assert_eq!(import(&World::empty(), &copy).unwrap(), good as u64);
     }
-    let world = World::of(&with_ids_of_two());
+    let world = World::with_blocks(&with_two_ids());
     assert_eq!(
         world.kinds(),
         [("raft-metadata", Some(1))],
@@ -463,7 +463,7 @@ fn failed_import_leaves_nothing_behind() {
 
 #[test]
 fn import_never_changes_an_existing_channel() {
-    let world = World::of(&chain()[..2]);
+    let world = World::with_blocks(&chain()[..2]);
     let failure = import(&world, &copy(&chain())).unwrap_err();
     assert!(failure.to_string().contains("already exists"), "{failure}");
     assert_eq!(world.verify().channels[0].height, 2);
@@ -476,11 +476,11 @@ proptest! {
     /// encoding of numbers.
     #[test]
     fn bit_flip_in_copy_is_detected_or_harmless(
-        place: prop::sample::Index,
+        index: prop::sample::Index,
         bit in 0..8_u32,
     ) {
         let mut bytes = copy(&chain());
-        let at = place.index(bytes.len());
+        let at = index.index(bytes.len());
         bytes[at] ^= 1 << bit;
         let world = World::empty();
         if import(&world, &bytes).is_ok() {
@@ -502,18 +502,18 @@ proptest! {
 
 #[test]
 fn new_log_matches_chain_and_emptied_log_does_not() {
-    let world = World::of(&chain());
+    let world = World::with_blocks(&chain());
     let (wal, snap) = (world.root.path().join("wal"), world.root.path().join("snap"));
     let newest = chain().pop().unwrap().decode().unwrap();
     let metadata = consensus::raft::read_block_metadata(&newest)
         .unwrap()
         .unwrap_or_else(|| consensus::raft::first_block_metadata(3));
     let log = EngineLog::open(&wal, &snap).unwrap();
-    let index = begin_anew(&log, &channel(), ConsenterId(2), &newest, &metadata).unwrap();
+    let index = reset_log(&log, &channel(), ConsenterId(2), &newest, &metadata).unwrap();
     assert_eq!(index, metadata.raft_index + GAP);
     let state = log.load(&channel()).unwrap();
     assert_eq!(
-        consensus::raft::ledger_only::loss_of(&state, newest, metadata),
+        consensus::raft::ledger_only::detect_loss(&state, newest, metadata),
         None
     );
 }

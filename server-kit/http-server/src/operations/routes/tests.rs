@@ -58,7 +58,7 @@ struct Fixture {
     shared: Arc<Shared>,
 }
 
-struct Answer {
+struct TestResponse {
     status: u16,
     content_type: String,
     body: String,
@@ -85,7 +85,13 @@ impl Fixture {
         }
     }
 
-    async fn ask(&self, method: &str, path: &str, body: &str, certificates: &[&'static [u8]]) -> Answer {
+    async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+        certificates: &[&'static [u8]],
+    ) -> TestResponse {
         let peer = Peer {
             remote_addr: SocketAddr::from(([127, 0, 0, 1], 1)),
             certificates: certificates
@@ -108,7 +114,7 @@ impl Fixture {
             .to_owned();
         let status = reply.status().as_u16();
         let body = reply.into_body().collect().await.unwrap().to_bytes();
-        Answer {
+        TestResponse {
             status,
             content_type,
             body: String::from_utf8(body.to_vec()).unwrap(),
@@ -116,19 +122,19 @@ impl Fixture {
     }
 
     async fn plain(&self, method: &str, path: &str, body: &str) -> (u16, String) {
-        let answer = self.ask(method, path, body, &[]).await;
-        (answer.status, answer.body)
+        let response = self.request(method, path, body, &[]).await;
+        (response.status, response.body)
     }
 }
 
-fn answer(status: u16, body: &str) -> (u16, String) {
+fn response(status: u16, body: &str) -> (u16, String) {
     (status, body.to_owned())
 }
 
 #[tokio::test]
 async fn unready_program_is_still_healthy() {
     let fixture = Fixture::new(false, None);
-    let alive = fixture.ask("GET", "/healthz", "", &[]).await;
+    let alive = fixture.request("GET", "/healthz", "", &[]).await;
     assert_eq!(alive.status, 200);
     assert_eq!(alive.content_type, "application/json");
     assert!(
@@ -137,26 +143,26 @@ async fn unready_program_is_still_healthy() {
         alive.body
     );
     let asked = fixture.plain("GET", "/readyz?one=two", "").await;
-    assert_eq!(asked, answer(503, "\"one=two\"\n"));
+    assert_eq!(asked, response(503, "\"one=two\"\n"));
 }
 
 #[tokio::test]
 async fn unsupported_methods_are_rejected_as_in_fabric() {
     let fixture = Fixture::new(false, None);
     for (method, path, expected) in [
-        ("POST", "/healthz", answer(405, "")),
-        ("POST", "/readyz", answer(405, "")),
+        ("POST", "/healthz", response(405, "")),
+        ("POST", "/readyz", response(405, "")),
         (
             "POST",
             "/version",
-            answer(400, r#"{"Error":"invalid request method: POST"}"#),
+            response(400, r#"{"Error":"invalid request method: POST"}"#),
         ),
         (
             "DELETE",
             "/logspec",
-            answer(400, "{\"error\":\"invalid request method: DELETE\"}\n"),
+            response(400, "{\"error\":\"invalid request method: DELETE\"}\n"),
         ),
-        ("GET", "/elsewhere", answer(404, "404 page not found\n")),
+        ("GET", "/elsewhere", response(404, "404 page not found\n")),
     ] {
         assert_eq!(fixture.plain(method, path, "").await, expected, "{method} {path}");
     }
@@ -165,14 +171,14 @@ async fn unsupported_methods_are_rejected_as_in_fabric() {
 #[tokio::test]
 async fn version_response_matches_fabric() {
     let fixture = Fixture::new(true, None);
-    let expected = answer(200, r#"{"CommitSHA":"abc","Version":"1.2.3"}"#);
+    let expected = response(200, r#"{"CommitSHA":"abc","Version":"1.2.3"}"#);
     assert_eq!(fixture.plain("GET", "/version", "").await, expected);
 }
 
 #[tokio::test]
 async fn logging_spec_is_read_back_normalized() {
     let fixture = Fixture::new(false, None);
-    let spec = |text: &str| answer(200, &format!("{{\"spec\":\"{text}\"}}\n"));
+    let spec = |text: &str| response(200, &format!("{{\"spec\":\"{text}\"}}\n"));
     assert_eq!(fixture.plain("GET", "/logspec", "").await, spec("info"));
     for (body, shown) in [
         (
@@ -186,7 +192,7 @@ async fn logging_spec_is_read_back_normalized() {
     ] {
         assert_eq!(
             fixture.plain("PUT", "/logspec", body).await,
-            answer(204, ""),
+            response(204, ""),
             "{body}"
         );
         assert_eq!(fixture.plain("GET", "/logspec", "").await, spec(shown), "{body}");
@@ -267,13 +273,13 @@ async fn sensitive_routes_require_certificate_with_tls() {
         ("/logspec", 401, 200),
         ("/metrics", 401, 200),
     ] {
-        let answer = fixture.ask("GET", path, "", &[]).await;
-        assert_eq!(answer.status, alone, "{path} without a certificate");
-        let answer = fixture.ask("GET", path, "", &[b"a certificate"]).await;
-        assert_eq!(answer.status, known, "{path} with one");
+        let reply = fixture.request("GET", path, "", &[]).await;
+        assert_eq!(reply.status, alone, "{path} without a certificate");
+        let reply = fixture.request("GET", path, "", &[b"a certificate"]).await;
+        assert_eq!(reply.status, known, "{path} with one");
     }
     let body = r#"{"spec":"debug"}"#;
-    assert_eq!(fixture.plain("PUT", "/logspec", body).await, answer(401, ""));
+    assert_eq!(fixture.plain("PUT", "/logspec", body).await, response(401, ""));
 }
 
 #[tokio::test]
@@ -281,14 +287,14 @@ async fn metrics_are_served_for_any_method_once_exposed() {
     let exposition: Exposition = Arc::new(|| ("text/plain; version=0.0.4", Bytes::from_static(b"up 1\n")));
     let fixture = Fixture::new(false, Some(exposition));
     for method in ["GET", "POST"] {
-        let answer = fixture.ask(method, "/metrics", "", &[]).await;
-        assert_eq!((answer.status, answer.body.as_str()), (200, "up 1\n"));
-        assert_eq!(answer.content_type, "text/plain; version=0.0.4");
+        let reply = fixture.request(method, "/metrics", "", &[]).await;
+        assert_eq!((reply.status, reply.body.as_str()), (200, "up 1\n"));
+        assert_eq!(reply.content_type, "text/plain; version=0.0.4");
     }
     let fixture = Fixture::new(false, None);
     assert_eq!(
         fixture.plain("GET", "/metrics", "").await,
-        answer(404, "404 page not found\n")
+        response(404, "404 page not found\n")
     );
 }
 

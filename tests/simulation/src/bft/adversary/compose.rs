@@ -220,7 +220,7 @@ impl World<Bft> {
         let block = self.invariants.no_fork.get(number).ok_or("no such block")?;
         let rules = self.protocol.configs.iter().rfind(|rules| rules.number <= number);
         let sequence = rules.unwrap_or(&self.protocol.configs[0]).sequence;
-        Decision::of_block(block, sequence).map_err(violation)
+        Decision::from_block(block, sequence).map_err(violation)
     }
 
     fn compose(&mut self, step: Move, plan: &Plan, sender: MemberEntry, target: &Target) -> Option<Content> {

@@ -25,7 +25,7 @@ fn genesis() -> Option<Proposal> {
     let material = crate::kernel::Material::get();
     let now = crate::kernel::Material::now();
     let block = configtx::genesis::genesis_block(&material.profile, NAME, [0; 24], now).ok()?;
-    Some(Decision::of_block(&block, ConfigSeq(0)).ok()?.proposal)
+    Some(Decision::from_block(&block, ConfigSeq(0)).ok()?.proposal)
 }
 
 fn next(previous: &Proposal) -> Option<Proposal> {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use configtx::bft::made_for;
+use configtx::bft::signed_view;
 use consensus::bft::records::Record;
 use prost::Message as _;
 use protos::block::{SLOT_SIGNATURES, metadata};
@@ -243,7 +243,7 @@ fn sequence_of(signed_metadata: Bytes) -> Option<u64> {
 }
 
 fn view_of(identifier_header: &[u8]) -> Option<u64> {
-    made_for(&IdentifierHeader::decode(identifier_header).ok()?.nonce)
+    signed_view(&IdentifierHeader::decode(identifier_header).ok()?.nonce)
 }
 
 /// The view that a Commit was made for.

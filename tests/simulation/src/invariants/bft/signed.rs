@@ -13,7 +13,7 @@ use crate::invariants::Violation;
 /// Checks a block against the preceding config.
 pub fn check(block: &Block, config: &BftConfig, keys: &dyn Keys) -> Result<(), Violation> {
     let number = block.header.as_ref().map_or(0, |header| header.number);
-    let decision = Decision::of_block(block, config.sequence)
+    let decision = Decision::from_block(block, config.sequence)
         .map_err(|error| format!("signed: block {number} is not a decision: {error}"))?;
     let (valid, quorum) = (distinct_valid(&decision, config, keys), config.quorum());
     if valid < quorum {

@@ -3,7 +3,7 @@
 //!
 //! Source: `docs/spec/bft.md` §3.8.
 
-use consensus::bft::core::evidence::{ViewDataVerdict, judge_view_data};
+use consensus::bft::core::evidence::{ViewDataVerdict, validate_view_data};
 use consensus::bft::options::BftConfig;
 use consensus::bft::proposal::Decision;
 use consensus::support::Keys;
@@ -35,13 +35,13 @@ impl Leader<'_> {
             config,
             keys,
         } = self;
-        match judge_view_data(signed, sender, data.next_view, own, config, *keys) {
+        match validate_view_data(signed, sender, data.next_view, own, config, *keys) {
             ViewDataVerdict::Counts(_) => Ok(()),
             ViewDataVerdict::Refused(reason) => Err(format!(
                 "view_data: node {node} rejects the view data of member {sender} for view {}: {reason}",
                 data.next_view
             )),
-            ViewDataVerdict::BringsDecision(_) => Err(format!(
+            ViewDataVerdict::NextDecision(_) => Err(format!(
                 "view_data: node {node} mistakes the last decision of member {sender}, which equals its own, \
                  for the next decision"
             )),

@@ -17,8 +17,8 @@ const TOLERANCE: Duration = Duration::from_mins(1);
 /// Columns of a full PEM line.
 const PEM_COLUMNS: usize = 64;
 
-/// Checks the certificate at `path`, created between `began` and now.
-pub(super) fn check(path: &str, expected: &Value, tree: &Tree, began: SystemTime) -> Result<(), String> {
+/// Checks the certificate at `path`, created between `started_at` and now.
+pub(super) fn check(path: &str, expected: &Value, tree: &Tree, started_at: SystemTime) -> Result<(), String> {
     let text = tree.text(path)?;
     check_pem(text)?;
     let block = ::pem::parse(text).map_err(|error| error.to_string())?;
@@ -35,7 +35,7 @@ pub(super) fn check(path: &str, expected: &Value, tree: &Tree, began: SystemTime
             return Err(format!("{copy} differs from it"));
         }
     }
-    check_begin(&certificate, began)?;
+    check_begin(&certificate, started_at)?;
     let issuer = expected.get("signed_by").and_then(Value::as_str).unwrap_or(path);
     check_issuer(&certificate, tree.text(issuer)?)?;
     let key = expected
@@ -77,14 +77,14 @@ fn check_pem(text: &str) -> Result<(), String> {
         .ok_or_else(|| "not one PEM block of 64 columns".to_owned())
 }
 
-fn check_begin(certificate: &X509Certificate<'_>, began: SystemTime) -> Result<(), String> {
+fn check_begin(certificate: &X509Certificate<'_>, started_at: SystemTime) -> Result<(), String> {
     let valid_from = certificate.validity().not_before.timestamp();
     let now = SystemTime::now();
     let seconds = |time: SystemTime| {
         let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
     };
-    let range = seconds(began - BACKDATED - TOLERANCE)..=seconds(now - BACKDATED + TOLERANCE);
+    let range = seconds(started_at - BACKDATED - TOLERANCE)..=seconds(now - BACKDATED + TOLERANCE);
     if valid_from % 60 != 0 || !range.contains(&valid_from) {
         return Err(format!(
             "begins at {valid_from}, expected a whole minute in {range:?}"
@@ -95,11 +95,11 @@ fn check_begin(certificate: &X509Certificate<'_>, began: SystemTime) -> Result<(
 
 fn check_issuer(certificate: &X509Certificate<'_>, issuer: &str) -> Result<(), String> {
     let issuer = Certificate::from_pem(issuer.as_bytes()).map_err(|error| format!("issuer: {error}"))?;
-    let (own, authority) = key_identifiers(certificate);
-    if [own, authority].into_iter().flatten().any(|id| id.len() != 32) {
+    let (own, ca) = key_identifiers(certificate);
+    if [own, ca].into_iter().flatten().any(|id| id.len() != 32) {
         return Err("a key identifier is not 32 bytes long".to_owned());
     }
-    if authority.is_some() && authority != issuer.subject_key_id() {
+    if ca.is_some() && ca != issuer.subject_key_id() {
         return Err("the authority key identifier does not match the issuer".to_owned());
     }
     let signature = &certificate.signature_value.data;

@@ -57,7 +57,7 @@ struct ConfigYaml {
 pub(crate) fn run(case: &Value, context: &Context) -> Result<(), String> {
     let given: Case = parse(case)?;
     let root = context.scratch(TREE);
-    let began = SystemTime::now();
+    let started_at = SystemTime::now();
     let before = match &given.first {
         Some(first) => {
             let first = context.path(first);
@@ -84,7 +84,7 @@ pub(crate) fn run(case: &Value, context: &Context) -> Result<(), String> {
         serde_json::from_slice(&context.bytes(&expected)?).map_err(|error| format!("{expected}: {error}"))?;
     let tree = Tree::read(&root)?;
     tree.check_modes(context)?;
-    check(&expected, &tree, began)?;
+    check(&expected, &tree, started_at)?;
     before.map_or(Ok(()), |before| check_kept(&expected, &before, &tree))
 }
 
@@ -106,7 +106,7 @@ fn arguments(command: &str, config: Option<&Path>) -> Vec<String> {
     arguments
 }
 
-fn check(expected: &Expected, tree: &Tree, began: SystemTime) -> Result<(), String> {
+fn check(expected: &Expected, tree: &Tree, started_at: SystemTime) -> Result<(), String> {
     same("folder", &expected.directories, tree.folders())?;
     same("file", &expected.files, tree.paths())?;
     for config in &expected.config_yaml {
@@ -119,7 +119,7 @@ fn check(expected: &Expected, tree: &Tree, began: SystemTime) -> Result<(), Stri
     same("config.yaml", configs, tree.ending_in(&["config.yaml"]))?;
     let mut certificates = Vec::new();
     for (path, expected) in &expected.certificates {
-        certificate::check(path, expected, tree, began).map_err(|reason| format!("{path}: {reason}"))?;
+        certificate::check(path, expected, tree, started_at).map_err(|reason| format!("{path}: {reason}"))?;
         certificates.push(path.as_str());
         certificates.extend(copies(expected));
     }
@@ -163,7 +163,7 @@ fn same<A: AsRef<str>, B: AsRef<str>>(
             .collect(),
     );
     let got = sorted(got.into_iter().map(|path| path.as_ref().to_owned()).collect());
-    let lacking = expected
+    let missing = expected
         .iter()
         .filter(|path| !got.contains(path))
         .map(|path| format!("no {what} {path}"));
@@ -171,7 +171,7 @@ fn same<A: AsRef<str>, B: AsRef<str>>(
         .iter()
         .filter(|path| !expected.contains(path))
         .map(|path| format!("a {what} {path}"));
-    match lacking.chain(surplus).next() {
+    match missing.chain(surplus).next() {
         Some(first) => Err(format!("unexpectedly {first}")),
         None if expected != got => Err(format!("a {what} is counted twice")),
         None => Ok(()),

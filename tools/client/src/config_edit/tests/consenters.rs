@@ -145,10 +145,10 @@ fn migration_to_bft_keeps_consenters() {
     );
     let missing = bft_consenter::move_to_bft(config(), &given[..2]).unwrap_err();
     assert!(missing.to_string().ends_with("not provided"), "{missing}");
-    let mut strangers = given.clone();
-    strangers.push((address("o9.ord.vec.test:7050"), enrolled("o1")));
-    let stranger = bft_consenter::move_to_bft(config(), &strangers).unwrap_err();
-    assert!(matches!(stranger, EditError::NoConsenter { .. }), "{stranger}");
+    let mut with_unknown = given.clone();
+    with_unknown.push((address("o9.ord.vec.test:7050"), enrolled("o1")));
+    let error = bft_consenter::move_to_bft(config(), &with_unknown).unwrap_err();
+    assert!(matches!(error, EditError::NoConsenter { .. }), "{error}");
     let again = bft_consenter::move_to_bft(moved, &given).unwrap_err();
     assert!(matches!(again, EditError::NotRaft { .. }), "{again}");
 }
@@ -173,11 +173,11 @@ fn added_node_becomes_consenter_and_endpoint() {
             assert!(changed.contains(&value), "no {value} in {changed:?}");
         }
     }
-    let stranger = bft_consenter::Enrolment {
+    let unknown = bft_consenter::Enrolment {
         msp_id: "OtherMSP".to_owned(),
         ..enrolment
     };
-    let error = add_node(config(), &new, &tls, &stranger).unwrap_err();
+    let error = add_node(config(), &new, &tls, &unknown).unwrap_err();
     assert!(matches!(error, EditError::NoOrganisation { .. }), "{error}");
 }
 

@@ -37,7 +37,7 @@ impl<'a> Converter<'a> {
 
     pub(super) fn profile(&mut self, section: &Profile) -> Result<genesis::Profile, Fault> {
         let Some(orderer) = &section.orderer else {
-            return Err(section.at.wrong(
+            return Err(section.at.invalid(
                 "a genesis block requires an Orderer section. Profiles without one were used for channel \
                  creation transactions on the system channel, which is no longer supported; add an Orderer \
                  section that lists the orderer organisations",
@@ -88,7 +88,7 @@ impl<'a> Converter<'a> {
             if section.skip_as_foreign {
                 let at = section.at.key("SkipAsForeign");
                 let name = &section.name.text;
-                return Err(at.wrong(format!(
+                return Err(at.invalid(format!(
                     "organisation {name} is marked as foreign, but a genesis block needs its full definition"
                 )));
             }
@@ -121,7 +121,7 @@ impl<'a> Converter<'a> {
             "" | "bccsp" => false,
             "idemix" => true,
             other => {
-                return Err(kind.at.wrong(format!(
+                return Err(kind.at.invalid(format!(
                     "unknown MSP type {other:?}: expected bccsp (the default) or idemix"
                 )));
             }
@@ -130,14 +130,15 @@ impl<'a> Converter<'a> {
         if folder.text.is_empty() {
             return Err(section
                 .at
-                .wrong("MSPDir is missing: set it to the folder that contains the organisation's MSP"));
+                .invalid("MSPDir is missing: set it to the folder that contains the organisation's MSP"));
         }
         let path = self.folder.join(&folder.text);
         if is_idemix {
-            return read_idemix(&path, &section.id.text).map_err(|error| folder.at.wrong(error.to_string()));
+            return read_idemix(&path, &section.id.text)
+                .map_err(|error| folder.at.invalid(error.to_string()));
         }
         let read =
-            MspFolder::read(&path, &section.id.text).map_err(|error| folder.at.wrong(error.to_string()))?;
+            MspFolder::read(&path, &section.id.text).map_err(|error| folder.at.invalid(error.to_string()))?;
         let folder_warnings = read.warnings.iter();
         self.warnings
             .extend(folder_warnings.map(|warning| format!("organisation {}: {warning}", section.name.text)));
@@ -150,7 +151,7 @@ impl<'a> Converter<'a> {
         let content = fs::read(&path).map(yaml::pasted::normalize_key).map(Bytes::from);
         content.map_err(|error| {
             file.at
-                .wrong(format!("cannot read the {what} {}: {error}", path.display()))
+                .invalid(format!("cannot read the {what} {}: {error}", path.display()))
         })
     }
 }
@@ -158,7 +159,7 @@ impl<'a> Converter<'a> {
 pub(super) fn policies(sections: &Names<Policy>) -> Result<Policies, Fault> {
     let policy = |(name, Policy { at, kind, rule }): (&String, &Policy)| {
         let at = if rule.text.is_empty() { at } else { &rule.at };
-        let policy = parse_policy(&kind.text, &rule.text).map_err(|error| at.wrong(error.to_string()))?;
+        let policy = parse_policy(&kind.text, &rule.text).map_err(|error| at.invalid(error.to_string()))?;
         Ok((name.clone(), policy))
     };
     sections.iter().map(policy).collect()

@@ -39,12 +39,12 @@ fn kind(section: &Orderer) -> Result<Kind<'_>, Fault> {
                 section
                     .at
                     .key("EtcdRaft")
-                    .wrong("etcdraft requires at least one entry in Consenters")
+                    .invalid("etcdraft requires at least one entry in Consenters")
             };
             let raft = raft.ok_or_else(missing)?;
             raft.consenters.iter().try_for_each(check_raft_member)?;
             genesis::check_raft_options(&raft_options(&wire_raft_options(&raft.options)))
-                .map_err(|error| raft.options.at_or(&raft.at).wrong(error.to_string()))?;
+                .map_err(|error| raft.options.at_or(&raft.at).invalid(error.to_string()))?;
             Ok(Kind::Etcdraft(raft))
         }
         BFT => {
@@ -53,16 +53,16 @@ fn kind(section: &Orderer) -> Result<Kind<'_>, Fault> {
                 return Err(section
                     .at
                     .key("ConsenterMapping")
-                    .wrong("BFT needs at least one consenter"));
+                    .invalid("BFT needs at least one consenter"));
             }
             members.iter().try_for_each(check_bft_member)?;
             Ok(Kind::Bft(members))
         }
-        KAFKA => Err(section.kind.at.wrong(
+        KAFKA => Err(section.kind.at.invalid(
             "Kafka ordering is no longer supported: use etcdraft and list the orderers in \
              EtcdRaft.Consenters, or use solo for a single orderer",
         )),
-        other => Err(section.kind.at.wrong(format!(
+        other => Err(section.kind.at.invalid(format!(
             "unknown orderer type {other:?}: expected solo, etcdraft or BFT"
         ))),
     }
@@ -104,7 +104,7 @@ fn check_member(at: &ValuePosition, host: &Text, port: u32, fields: &[(&str, &Te
         None => Ok(()),
         Some((key, _)) => Err(at
             .key(key)
-            .wrong(format!("consenter {}:{port} has no {key}", host.text))),
+            .invalid(format!("consenter {}:{port} has no {key}", host.text))),
     }
 }
 

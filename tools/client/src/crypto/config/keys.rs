@@ -63,7 +63,10 @@ pub(super) fn without_effect(root: &Cursor<'_>) -> Result<Vec<String>, YamlError
     for (key, cursor) in root.entries()? {
         match ROOT.below(key) {
             Some(section) => section.check(&cursor, &mut warnings)?,
-            None => warnings.extend(ROOT.meant(key).map(|meant| warning(root, key, &cursor, &meant))),
+            None => warnings.extend(
+                ROOT.suggestion(key)
+                    .map(|suggestion| warning(root, key, &cursor, &suggestion)),
+            ),
         }
     }
     Ok(warnings)
@@ -82,9 +85,10 @@ impl Section {
             if let Some(section) = self.below(key) {
                 section.check(&value, warnings)?;
             } else if !self.keys.contains(&key) {
-                let meant = self.meant(key);
-                let meant = meant.unwrap_or_else(|| format!("expected one of {}", self.keys.join(", ")));
-                warnings.push(warning(cursor, key, &value, &meant));
+                let suggestion = self.suggestion(key);
+                let suggestion =
+                    suggestion.unwrap_or_else(|| format!("expected one of {}", self.keys.join(", ")));
+                warnings.push(warning(cursor, key, &value, &suggestion));
             }
         }
         Ok(())
@@ -96,7 +100,7 @@ impl Section {
     }
 
     /// Suggests a correction: a similar key, or the same key one level down.
-    fn meant(&self, key: &str) -> Option<String> {
+    fn suggestion(&self, key: &str) -> Option<String> {
         if let Some(known) = nearest(key, self.keys.iter().copied()) {
             return Some(format!("did you mean {known}?"));
         }
@@ -109,8 +113,8 @@ impl Section {
     }
 }
 
-fn warning(parent: &Cursor<'_>, key: &str, value: &Cursor<'_>, meant: &str) -> String {
-    let mut error = value.wrong(format!("this key has no effect; {meant}"));
+fn warning(parent: &Cursor<'_>, key: &str, value: &Cursor<'_>, suggestion: &str) -> String {
+    let mut error = value.wrong(format!("this key has no effect; {suggestion}"));
     let entry = parent.map().ok().and_then(|map| map.get(key));
     error.line = entry.map(|entry| entry.line);
     error.to_string()

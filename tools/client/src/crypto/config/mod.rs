@@ -93,7 +93,7 @@ fn organisation(cursor: &Cursor<'_>, kind: OrgKind) -> Result<OrgSpec, YamlError
     Ok(OrgSpec {
         kind,
         node_ous: optional(cursor, "EnableNodeOUs", values::flag)?.unwrap_or(false),
-        ca: authority(cursor, &domain)?,
+        ca: ca_spec(cursor, &domain)?,
         nodes,
         users: users(cursor, kind, &domain)?,
         // Always P-256, as in cryptogen, regardless of the other key types.
@@ -102,7 +102,7 @@ fn organisation(cursor: &Cursor<'_>, kind: OrgKind) -> Result<OrgSpec, YamlError
     })
 }
 
-fn authority(org: &Cursor<'_>, domain: &str) -> Result<CaSpec, YamlError> {
+fn ca_spec(org: &Cursor<'_>, domain: &str) -> Result<CaSpec, YamlError> {
     let Some(cursor) = org.get("CA")? else {
         return Ok(OrgSpec::new(OrgKind::Peer, domain, KeyType::P256).ca);
     };

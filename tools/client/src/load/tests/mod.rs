@@ -55,7 +55,7 @@ async fn correct_node_passes() {
 #[test]
 fn latencies_are_reported_in_milliseconds() {
     let times = (1..=100).map(Duration::from_millis);
-    let latency = Latency::of(times);
+    let latency = Latency::from_times(times);
     for (got, expected) in [
         (latency.p50_ms, 50.0),
         (latency.p90_ms, 90.0),
@@ -125,7 +125,7 @@ async fn a_block_that_does_not_verify_fails_the_run() {
 /// Two orderers with the same chain. The first has `faults`.
 async fn two_orderers(faults: Faults) -> (Arc<FakeOrderer>, LoadSpec) {
     let (first, address) = FakeOrderer::start(faults, 3, None).await;
-    let (_, other) = first.start_beside(Faults::default()).await;
+    let (_, other) = first.start_replica(Faults::default()).await;
     let spec = LoadSpec {
         targets: vec![target(address), target(other)],
         fail_over: true,
@@ -256,10 +256,10 @@ async fn rate_limit_is_respected() {
         rate: Some(500),
         ..spec(address)
     };
-    let began = Instant::now();
+    let started_at = Instant::now();
     let report = run(&spec, &Arc::default()).await.unwrap();
     // The last of 101 envelopes is due after 200 ms.
-    assert!(began.elapsed() >= Duration::from_millis(200));
+    assert!(started_at.elapsed() >= Duration::from_millis(200));
     assert!(report.ok && report.throughput < 520.0, "{report}");
 }
 
@@ -278,7 +278,7 @@ async fn unresponsive_node_times_out() {
 #[tokio::test]
 async fn unsolicited_responses_fail_the_run() {
     let faults = Faults {
-        answer_twice: true,
+        respond_twice: true,
         ..Faults::default()
     };
     let report = run_impatiently(faults).await;

@@ -37,17 +37,17 @@ pub enum LayoutError {
     InUse { folder: PathBuf },
     #[error("{} is not empty, and is not a complete quickstart folder", folder.display())]
     Foreign { folder: PathBuf },
-    #[error("the network in {} has {has} node(s), not {asked}", folder.display())]
+    #[error("the network in {} has {has} node(s), not {requested}", folder.display())]
     OtherSize {
         folder: PathBuf,
         has: usize,
-        asked: usize,
+        requested: usize,
     },
-    #[error("the network in {} has consensus type {has}, not {asked}", folder.display())]
+    #[error("the network in {} has consensus type {has}, not {requested}", folder.display())]
     OtherConsensus {
         folder: PathBuf,
         has: String,
-        asked: &'static str,
+        requested: &'static str,
     },
     #[error("{} is not a valid genesis block: {reason}", file.display())]
     Genesis { file: PathBuf, reason: String },
@@ -215,13 +215,13 @@ fn find(folder: &Path, count: NodeCount, read_ports: ReadPorts) -> Result<Vec<No
     if has == 0 {
         return Err(ConnectionFileError::NoAddress("orderer address").into());
     }
-    if let NodeCount::Exactly(asked) = count
-        && asked != has
+    if let NodeCount::Exactly(requested) = count
+        && requested != has
     {
         return Err(LayoutError::OtherSize {
             folder: folder.to_owned(),
             has,
-            asked,
+            requested,
         });
     }
     let node = |number| {
@@ -232,22 +232,22 @@ fn find(folder: &Path, count: NodeCount, read_ports: ReadPorts) -> Result<Vec<No
     (1..=has).map(node).collect()
 }
 
-fn check_consensus(folder: &Path, asked: Option<ClusterConsensus>) -> Result<(), LayoutError> {
-    let Some(asked) = asked else {
+fn check_consensus(folder: &Path, requested: Option<ClusterConsensus>) -> Result<(), LayoutError> {
+    let Some(requested) = requested else {
         return Ok(());
     };
-    let asked = match asked {
+    let requested = match requested {
         ClusterConsensus::Etcdraft => ETCDRAFT,
         ClusterConsensus::Bft => BFT,
     };
     let has = consensus_type(&network::genesis_file(folder))?;
-    if has == asked {
+    if has == requested {
         return Ok(());
     }
     Err(LayoutError::OtherConsensus {
         folder: folder.to_owned(),
         has,
-        asked,
+        requested,
     })
 }
 

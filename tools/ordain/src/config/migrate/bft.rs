@@ -195,7 +195,7 @@ pub(super) async fn verify(
     next: &Bundle,
 ) -> Result<Vec<String>, Failure> {
     let orderer = next.orderer();
-    bft::options_in_force(&orderer.consensus_type.metadata, &orderer.batch_size)?;
+    bft::effective_options(&orderer.consensus_type.metadata, &orderer.batch_size)?;
     let nodes = survey(session, current).await?;
     let mut unverified = Vec::new();
     for entry in &orderer.consenters {

@@ -23,8 +23,8 @@ const MARGIN: Duration = Duration::from_secs(1);
 /// Returns the first node in the connection file whose admin listener does not respond.
 pub(super) async fn silent_node(file: &ConnectionFile) -> Result<Option<String>, Failure> {
     for (address, admin) in node::admins(file, &[])? {
-        let answer = timeout(RESPONSE_TIMEOUT, admin.list()).await;
-        if matches!(answer, Err(_) | Ok(Err(AdminError::Transport { .. }))) {
+        let response = timeout(RESPONSE_TIMEOUT, admin.list()).await;
+        if matches!(response, Err(_) | Ok(Err(AdminError::Transport { .. }))) {
             return Ok(Some(address));
         }
     }
@@ -32,10 +32,10 @@ pub(super) async fn silent_node(file: &ConnectionFile) -> Result<Option<String>,
 }
 
 /// How long a member that has stopped may still be listed as active.
-pub(super) fn of(orderer: &OrdererConfig) -> Option<Duration> {
+pub(super) fn from_config(orderer: &OrdererConfig) -> Option<Duration> {
     let metadata = &orderer.consensus_type.metadata;
     let lag = if orderer.is_bft() {
-        let options = bft::options_in_force(metadata, &orderer.batch_size).ok()?;
+        let options = bft::effective_options(metadata, &orderer.batch_size).ok()?;
         options
             .leader_heartbeat_timeout
             .parse::<GoDuration>()
@@ -85,12 +85,12 @@ mod tests {
         let raft = RaftMetadata::read(&orderer.consensus_type.metadata, Severity::Commit)
             .unwrap()
             .options;
-        assert!(of(&orderer).unwrap() > raft.tick_interval * raft.election_ticks * 2 + MARGIN);
+        assert!(from_config(&orderer).unwrap() > raft.tick_interval * raft.election_ticks * 2 + MARGIN);
 
         let mut options = configtx::genesis::bft_options();
         options.leader_heartbeat_timeout = "90s".to_owned();
         orderer.consensus_type.kind = "BFT".to_owned();
         orderer.consensus_type.metadata = options.encode_to_vec().into();
-        assert_eq!(of(&orderer), Some(Duration::from_secs(91)));
+        assert_eq!(from_config(&orderer), Some(Duration::from_secs(91)));
     }
 }

@@ -82,7 +82,7 @@ impl Args {
         }
         let names_identity = self.connection.names_identity();
         let mut file = self.connection.resolve(None)?;
-        file.admin_tls = admin_tls::of(&file, None).await?;
+        file.admin_tls = admin_tls::resolve(&file, None).await?;
         let rotation = Rotation {
             login: Login::new(file, names_identity).into_orderer(),
             sign_as: self.sign_as,
@@ -142,7 +142,7 @@ impl Rotation {
     async fn survey(&self, named: &[String]) -> Result<(Vec<Node>, Vec<String>), Failure> {
         let (mut nodes, mut unchecked) = (Vec::new(), Vec::new());
         for (address, admin) in node::admins(&self.login.file, named)? {
-            match Node::ask(address.clone(), admin, &self.login.file).await {
+            match Node::request(address.clone(), admin, &self.login.file).await {
                 Ok(node) => nodes.extend(node.has_work().then_some(node)),
                 Err(failure) => {
                     let next = failure.next().map(|next| format!("; {next}"));

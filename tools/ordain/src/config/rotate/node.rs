@@ -67,7 +67,7 @@ pub(super) fn admins(file: &ConnectionFile, named: &[String]) -> Result<Vec<(Str
 }
 
 impl Node {
-    pub(super) async fn ask(
+    pub(super) async fn request(
         address: String,
         admin: AdminClient,
         file: &ConnectionFile,
@@ -84,7 +84,7 @@ impl Node {
                     Failure::new("the node runs Fabric's orderer or an older version of Ordain").hint(hint),
                 );
             }
-            answer => answer?,
+            response => response?,
         };
         let mut channels = Vec::new();
         for channel in &keys.channels {
@@ -146,7 +146,7 @@ impl Node {
     pub(super) async fn wait_until_spared(
         &self,
         to_update: &[&Channel],
-        time_max: Duration,
+        timeout: Duration,
     ) -> Result<(), Failure> {
         let all: Vec<_> = self.channels.iter().collect();
         let channels = if self.keys.has_new_enrolment_key {
@@ -155,7 +155,7 @@ impl Node {
             to_update
         };
         let what = format!("the channels of {} to have a quorum without it", self.address);
-        wait_for(&what, time_max, async || self.check(channels, is_spared).await).await
+        wait_for(&what, timeout, async || self.check(channels, is_spared).await).await
     }
 
     /// Activates the new keys. A restart also loads new TLS keys.
@@ -169,7 +169,7 @@ impl Node {
         }
     }
 
-    pub(super) async fn wait_until_back(&self, time_max: Duration) -> Result<(), Failure> {
+    pub(super) async fn wait_until_back(&self, timeout: Duration) -> Result<(), Failure> {
         let all: Vec<_> = self.channels.iter().collect();
         let is_back = async || {
             let keys = self.admin.keys().await.map_err(|error| error.to_string())?;
@@ -186,7 +186,7 @@ impl Node {
         };
         wait_for(
             &format!("{} to participate again", self.address),
-            time_max,
+            timeout,
             is_back,
         )
         .await
@@ -272,8 +272,8 @@ fn takes_part(info: &ChannelInfo) -> Result<(), String> {
     if info.is_ordering() && consensus.leader != 0 && is_active {
         return Ok(());
     }
-    let trouble = consensus.trouble.as_ref().or(info.reason.as_ref());
-    Err(trouble.map_or_else(
+    let problem = consensus.trouble.as_ref().or(info.reason.as_ref());
+    Err(problem.map_or_else(
         || "no leader has reported the node as active yet".to_owned(),
         Clone::clone,
     ))
@@ -282,15 +282,15 @@ fn takes_part(info: &ChannelInfo) -> Result<(), String> {
 /// Repeats `check` until it succeeds, and prints the reason if that takes long.
 pub(super) async fn wait_for(
     what: &str,
-    time_max: Duration,
+    time_limit: Duration,
     check: impl AsyncFn() -> Result<(), String>,
 ) -> Result<(), Failure> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut reason = "no response".to_owned();
     let polling = async {
         let mut is_reported = false;
         while let Err(found) = check().await {
-            if began.elapsed() > NOTICE_DELAY && (!is_reported || found != reason) {
+            if started_at.elapsed() > NOTICE_DELAY && (!is_reported || found != reason) {
                 eprintln!("waiting for {what}: {found}");
                 is_reported = true;
             }
@@ -298,9 +298,9 @@ pub(super) async fn wait_for(
             sleep(POLL_INTERVAL).await;
         }
     };
-    let ended = timeout(time_max, polling).await;
+    let ended = timeout(time_limit, polling).await;
     ended.map_err(|_| {
-        Failure::new(format!("waited {time_max:?} for {what}: {reason}"))
+        Failure::new(format!("waited {time_limit:?} for {what}: {reason}"))
             .hint("run ordain doctor to diagnose the nodes")
     })
 }

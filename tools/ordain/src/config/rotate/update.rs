@@ -62,7 +62,7 @@ impl Update {
         signers::sign_as(&mut envelope, &rotation.sign_as, &session, &current)?;
         Ok(Some(Self {
             missing_signers: Report::new(&current, &envelope)?.missing_signers(),
-            lag: lag::of(current.orderer()),
+            lag: lag::from_config(current.orderer()),
             sequence: current.sequence(),
             session,
             envelope,
@@ -97,9 +97,9 @@ impl Update {
         &self,
         node: &Node,
         channel: &Channel,
-        time_max: Duration,
+        timeout: Duration,
     ) -> Result<(), Failure> {
-        let send = SendArgs::without_waiting(time_max);
+        let send = SendArgs::without_waiting(timeout);
         send.send(&self.session, self.sequence, &self.envelope).await?;
         // Check both the node and the channel. The node may miss the block, because the other nodes reject its old keys
         // after the update; or it may be the only node available.
@@ -118,7 +118,7 @@ impl Update {
                 .then_some(())
                 .ok_or_else(|| "the update is not committed yet".to_owned())
         };
-        wait_for(&format!("the update of {}", channel.id), time_max, is_applied).await
+        wait_for(&format!("the update of {}", channel.id), timeout, is_applied).await
     }
 }
 

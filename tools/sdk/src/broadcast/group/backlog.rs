@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// How long envelopes that a quorum has accepted are still sent to a slow orderer. Orderers deduplicate only their most
 /// recent transactions, so an older envelope would be ordered twice.
-const LATE_TIME_MAX: Duration = Duration::from_secs(1);
+const LATE_SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Backlog {
@@ -68,7 +68,7 @@ impl Backlog {
 }
 
 fn is_late((sent, _): &(Instant, Bytes)) -> bool {
-    sent.elapsed() > LATE_TIME_MAX
+    sent.elapsed() > LATE_SEND_TIMEOUT
 }
 
 #[cfg(test)]
@@ -95,7 +95,7 @@ mod tests {
             [0, 4, 5].map(|next| index(&backlog, next)),
             [Some(0), Some(4), None]
         );
-        tokio::time::advance(2 * LATE_TIME_MAX).await;
+        tokio::time::advance(2 * LATE_SEND_TIMEOUT).await;
         assert_eq!(index(&backlog, 0), Some(3));
         backlog.accepted(5);
         assert_eq!((index(&backlog, 0), backlog.end()), (None, 5));

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Orderer;
 use super::backlog::Backlog;
-use super::tally::Objection;
+use super::tally::NonAcceptance;
 use crate::Backoff;
 use crate::broadcast::{self, BroadcastError, BroadcastOptions, OUTCOME_UNKNOWN};
 use crate::connection::Connection;
@@ -20,9 +20,9 @@ use crate::connection::Connection;
 /// Time without a connection after which an orderer counts as unreachable.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delays between connection attempts.
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+const DIAL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Delay after a stream breaks, or after an orderer closes it because it temporarily cannot accept an envelope.
-const PAUSE: Duration = Duration::from_millis(100);
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// Time without a response after which sending to an orderer pauses. A stalled orderer would later process envelopes
 /// that the other orderers have committed and no longer deduplicate, so those envelopes would be ordered twice.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -42,11 +42,11 @@ pub(super) struct Vote {
 pub(super) enum DeliveryState {
     Sent,
     Accepted,
-    Failed(Objection),
+    Failed(NonAcceptance),
 }
 
 pub(super) struct Member {
-    pub(super) place: usize,
+    pub(super) index: usize,
     pub(super) orderer: Arc<Orderer>,
     pub(super) options: BroadcastOptions,
     pub(super) backlog: watch::Receiver<Backlog>,
@@ -58,19 +58,19 @@ pub(super) struct Member {
 impl Member {
     /// Sends until the group ends.
     pub(super) async fn run(mut self) {
-        let (mut pauses, mut lost) = (PAUSES, None);
+        let (mut backoff, mut lost) = (DIAL_BACKOFF, None);
         while self.has_more().await {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             match self.orderer.connection().await {
                 Ok(connection) => {
-                    (pauses, lost) = (PAUSES, None);
+                    (backoff, lost) = (DIAL_BACKOFF, None);
                     self.send(&connection).await;
                 }
                 Err(error) => {
-                    if lost.get_or_insert(begun).elapsed() >= UNREACHABLE_TIMEOUT {
-                        self.pass_over(&error.to_string()).await;
+                    if lost.get_or_insert(started_at).elapsed() >= UNREACHABLE_TIMEOUT {
+                        self.skip_pending(&error.to_string()).await;
                     }
-                    pauses.wait().await;
+                    backoff.wait().await;
                 }
             }
         }
@@ -94,44 +94,44 @@ impl Member {
 
     async fn vote(&self, index: u64, state: DeliveryState) {
         let vote = Vote {
-            orderer: self.place,
+            orderer: self.index,
             index,
             state,
         };
         let _ = self.votes.send(vote).await; // the group may have ended
     }
 
-    async fn pass_over(&mut self, reason: &str) {
+    async fn skip_pending(&mut self, reason: &str) {
         while let Some((index, _)) = self.take() {
-            let objection = Objection::Unreachable(reason.to_owned());
-            self.vote(index, DeliveryState::Failed(objection)).await;
+            let non_acceptance = NonAcceptance::Unreachable(reason.to_owned());
+            self.vote(index, DeliveryState::Failed(non_acceptance)).await;
         }
     }
 
     /// Sends on one stream until it ends.
     async fn send(&mut self, connection: &Connection) {
-        let (sender, mut answers) = broadcast::open(connection, self.options);
-        let mut unanswered = VecDeque::<(u64, Instant)>::new();
+        let (sender, mut responses) = broadcast::open(connection, self.options);
+        let mut in_flight = VecDeque::<(u64, Instant)>::new();
         let end = loop {
-            let oldest = unanswered.front();
-            let has_room = unanswered.len() < self.options.in_flight_max
+            let oldest = in_flight.front();
+            let has_capacity = in_flight.len() < self.options.in_flight_max
                 && oldest.is_none_or(|(_, sent)| sent.elapsed() < RESPONSE_TIMEOUT);
             tokio::select! {
-                answer = answers.next() => match answer {
+                response = responses.next() => match response {
                     Ok(Some(_)) => {
-                        if let Some((index, _)) = unanswered.pop_front() {
+                        if let Some((index, _)) = in_flight.pop_front() {
                             self.vote(index, DeliveryState::Accepted).await;
                         }
                     }
                     Ok(None) => break None,
                     Err(error) => break Some(error),
                 },
-                has_more = self.has_more(), if has_room => {
+                has_more = self.has_more(), if has_capacity => {
                     if !has_more {
                         return;
                     }
                     if let Some((index, envelope)) = self.take() {
-                        unanswered.push_back((index, Instant::now()));
+                        in_flight.push_back((index, Instant::now()));
                         self.vote(index, DeliveryState::Sent).await;
                         let _ = sender.send(envelope).await; // the response stream reports any error
                     }
@@ -140,18 +140,18 @@ impl Member {
         };
         match end {
             Some(BroadcastError::Refused { status, info, .. }) if !info.starts_with(OUTCOME_UNKNOWN) => {
-                if let Some((index, _)) = unanswered.pop_front() {
+                if let Some((index, _)) = in_flight.pop_front() {
                     self.refused(index, status, info).await;
                 }
             }
             end => {
                 self.orderer.forget_connection().await;
                 let reason = end.map_or("the stream has ended".to_owned(), |end| end.to_string());
-                for (index, _) in unanswered {
-                    let objection = Objection::Unanswered(reason.clone());
-                    self.vote(index, DeliveryState::Failed(objection)).await;
+                for (index, _) in in_flight {
+                    let non_acceptance = NonAcceptance::NoResponse(reason.clone());
+                    self.vote(index, DeliveryState::Failed(non_acceptance)).await;
                 }
-                sleep(PAUSE).await;
+                sleep(RECONNECT_DELAY).await;
             }
         }
     }
@@ -163,11 +163,11 @@ impl Member {
             return self.vote(index, DeliveryState::Accepted).await;
         }
         let is_passing = status == Status::ServiceUnavailable as i32;
-        let answer = BroadcastResponse { status, info };
-        self.vote(index, DeliveryState::Failed(Objection::Refused(answer)))
+        let response = BroadcastResponse { status, info };
+        self.vote(index, DeliveryState::Failed(NonAcceptance::Refused(response)))
             .await;
         if is_passing {
-            sleep(PAUSE).await;
+            sleep(RECONNECT_DELAY).await;
             self.next = index;
         } else {
             // If the other orderers reject it too, the subsequent envelopes must not be ordered.

@@ -77,8 +77,8 @@ impl BroadcastGroup {
     }
 
     /// Returns the current connection to the orderer at this index.
-    pub(crate) async fn connection(&self, place: usize) -> Result<Connection, ConnectError> {
-        self.0[place].connection().await
+    pub(crate) async fn connection(&self, index: usize) -> Result<Connection, ConnectError> {
+        self.0[index].connection().await
     }
 
     /// Opens a stream to all orderers of a channel with `consenters` members. An envelope is acknowledged once a quorum
@@ -114,8 +114,8 @@ impl BroadcastGroup {
             in_flight_max: options.window(),
             ..options
         };
-        relay(options, |envelopes, answers| {
-            run(self.clone(), tally, options, envelopes, answers)
+        relay(options, |envelopes, responses| {
+            run(self.clone(), tally, options, envelopes, responses)
         })
     }
 }
@@ -126,15 +126,15 @@ async fn run(
     mut tally: Tally,
     options: BroadcastOptions,
     mut envelopes: mpsc::Receiver<Bytes>,
-    answers: mpsc::Sender<Bytes>,
+    responses: mpsc::Sender<Bytes>,
 ) {
     let orderers = group.0;
     let (backlog, reader) = watch::channel(Backlog::new(ACCEPTED_MAX));
     let (votes, mut received) = mpsc::channel(VOTES_MAX);
     let mut members = JoinSet::new();
-    for (place, orderer) in orderers.iter().enumerate() {
+    for (index, orderer) in orderers.iter().enumerate() {
         let member = Member {
-            place,
+            index,
             orderer: Arc::clone(orderer),
             options,
             backlog: reader.clone(),
@@ -155,7 +155,7 @@ async fn run(
             },
             _ = received.recv_many(&mut counting, VOTES_MAX) => {
                 counting.drain(..).for_each(|vote| count(&mut tally, vote));
-                if !answer(&mut tally, &answers) {
+                if !forward_responses(&mut tally, &responses) {
                     return;
                 }
                 if tally.first() > backlog.borrow().open() {
@@ -170,16 +170,16 @@ fn count(tally: &mut Tally, vote: Vote) {
     match vote.state {
         DeliveryState::Sent => tally.sent(vote.orderer, vote.index),
         DeliveryState::Accepted => tally.accept(vote.orderer, vote.index),
-        DeliveryState::Failed(objection) => tally.object(vote.orderer, vote.index, objection),
+        DeliveryState::Failed(non_acceptance) => tally.object(vote.orderer, vote.index, non_acceptance),
     }
 }
 
 /// Forwards the responses that are decided. Returns false after a rejection.
-fn answer(tally: &mut Tally, answers: &mpsc::Sender<Bytes>) -> bool {
-    while let Some(answer) = tally.next_answer() {
-        let is_refusal = answer.status != Status::Success as i32;
+fn forward_responses(tally: &mut Tally, responses: &mpsc::Sender<Bytes>) -> bool {
+    while let Some(response) = tally.next_answer() {
+        let is_refusal = response.status != Status::Success as i32;
         // The channel has capacity for one response per envelope in the window.
-        let sent = answers.try_send(answer.encode_to_vec().into());
+        let sent = responses.try_send(response.encode_to_vec().into());
         if is_refusal || sent.is_err() {
             return false;
         }

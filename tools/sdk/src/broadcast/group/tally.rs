@@ -11,11 +11,11 @@ use crate::broadcast::{Acknowledge, OUTCOME_UNKNOWN};
 
 /// The reason why an orderer is not counted as having the envelope.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Objection {
+pub(super) enum NonAcceptance {
     /// The orderer rejected the envelope with this response.
     Refused(BroadcastResponse),
     /// The stream ended before the orderer responded. The orderer may have the envelope.
-    Unanswered(String),
+    NoResponse(String),
     /// The orderer is unreachable, and was not sent the envelope.
     Unreachable(String),
 }
@@ -39,14 +39,16 @@ struct Votes {
     /// The orderers that the envelope was sent to.
     sent_to: Vec<usize>,
     /// At most one objection per orderer.
-    objections: Vec<(usize, Objection)>,
+    objections: Vec<(usize, NonAcceptance)>,
 }
 
 impl Votes {
     /// Returns whether any orderer may have the envelope. A single orderer is enough, because an orderer keeps the
     /// envelope until a quorum is available again.
     fn may_be_ordered(&self) -> bool {
-        let broke_off = |(_, objection): &(usize, Objection)| matches!(objection, Objection::Unanswered(_));
+        let broke_off = |(_, non_acceptance): &(usize, NonAcceptance)| {
+            matches!(non_acceptance, NonAcceptance::NoResponse(_))
+        };
         let has_objected = |orderer: &usize| self.objections.iter().any(|(of, _)| of == orderer);
         self.accepted > 0 || self.objections.iter().any(broke_off) || !self.sent_to.iter().all(has_objected)
     }
@@ -112,25 +114,25 @@ impl Tally {
         }
     }
 
-    pub(super) fn object(&mut self, orderer: usize, index: u64, objection: Objection) {
+    pub(super) fn object(&mut self, orderer: usize, index: u64, non_acceptance: NonAcceptance) {
         if let Some(votes) = self.votes(index) {
             votes.objections.retain(|(of, _)| *of != orderer);
-            votes.objections.push((orderer, objection));
+            votes.objections.push((orderer, non_acceptance));
         }
     }
 
     /// Returns `None` if the envelope is already decided.
     fn votes(&mut self, index: u64) -> Option<&mut Votes> {
-        let place = usize::try_from(index.checked_sub(self.first)?).ok()?;
-        self.open.get_mut(place)
+        let offset = usize::try_from(index.checked_sub(self.first)?).ok()?;
+        self.open.get_mut(offset)
     }
 
     /// Returns the response for the oldest pending envelope, if it is decided.
     pub fn next_answer(&mut self) -> Option<BroadcastResponse> {
-        let answer = self.decide(self.open.front()?)?;
+        let response = self.decide(self.open.front()?)?;
         self.open.pop_front();
         self.first += 1;
-        Some(answer)
+        Some(response)
     }
 
     fn decide(&self, votes: &Votes) -> Option<BroadcastResponse> {
@@ -148,9 +150,9 @@ impl Tally {
         let mut refusals = votes
             .objections
             .iter()
-            .filter_map(|(_, objection)| match objection {
-                Objection::Refused(answer) => Some(answer),
-                Objection::Unanswered(_) | Objection::Unreachable(_) => None,
+            .filter_map(|(_, non_acceptance)| match non_acceptance {
+                NonAcceptance::Refused(response) => Some(response),
+                NonAcceptance::NoResponse(_) | NonAcceptance::Unreachable(_) => None,
             });
         if refusals.clone().count() > self.refusals_max {
             return refusals.next_back().cloned();
@@ -158,18 +160,21 @@ impl Tally {
         // An orderer that has neither received the envelope nor objected is still connecting, and may receive it
         // shortly.
         let is_certain = votes.may_be_ordered() || votes.objections.len() == self.orderers;
-        is_certain.then(|| self.out_of_reach(votes))
+        is_certain.then(|| self.unreachable_response(votes))
     }
 
     /// Builds the response when too many orderers have neither accepted nor rejected the envelope.
-    fn out_of_reach(&self, votes: &Votes) -> BroadcastResponse {
+    fn unreachable_response(&self, votes: &Votes) -> BroadcastResponse {
         let reason = votes
             .objections
             .last()
-            .map_or("too few orderers are listed", |(_, objection)| match objection {
-                Objection::Refused(answer) => &answer.info,
-                Objection::Unanswered(reason) | Objection::Unreachable(reason) => reason,
-            });
+            .map_or(
+                "too few orderers are listed",
+                |(_, non_acceptance)| match non_acceptance {
+                    NonAcceptance::Refused(response) => &response.info,
+                    NonAcceptance::NoResponse(reason) | NonAcceptance::Unreachable(reason) => reason,
+                },
+            );
         let Self { orderers, needed, .. } = self;
         let info = if votes.may_be_ordered() {
             let accepted = votes.accepted;
@@ -191,23 +196,23 @@ impl Tally {
 mod tests {
     use super::*;
 
-    fn refused(info: &str) -> Objection {
-        Objection::Refused(BroadcastResponse {
+    fn refused(info: &str) -> NonAcceptance {
+        NonAcceptance::Refused(BroadcastResponse {
             status: Status::Forbidden as i32,
             info: info.to_owned(),
         })
     }
 
     /// A tally with one envelope.
-    fn of(orderers: usize, consenters: usize) -> Tally {
+    fn new_tally(orderers: usize, consenters: usize) -> Tally {
         let mut tally = Tally::new(orderers, consenters);
         tally.add();
         tally
     }
 
-    fn answer(tally: &mut Tally) -> Option<(Status, String)> {
-        let answer = tally.next_answer()?;
-        Some((answer.status(), answer.info))
+    fn next_response(tally: &mut Tally) -> Option<(Status, String)> {
+        let response = tally.next_answer()?;
+        Some((response.status(), response.info))
     }
 
     #[test]
@@ -215,16 +220,16 @@ mod tests {
         for (orderers, consenters, needed) in
             [(4, 4, 3), (7, 7, 5), (6, 6, 4), (3, 4, 2), (1, 4, 1), (5, 4, 3)]
         {
-            let mut tally = of(orderers, consenters);
+            let mut tally = new_tally(orderers, consenters);
             if orderers > needed {
                 tally.object(0, 0, refused("as a liar says"));
             }
             for orderer in 1..needed {
                 tally.accept(orderer, 0);
-                assert_eq!(answer(&mut tally), None, "{orderer} of {orderers}");
+                assert_eq!(next_response(&mut tally), None, "{orderer} of {orderers}");
             }
             tally.accept(needed, 0);
-            assert_eq!(answer(&mut tally), Some((Status::Success, String::new())));
+            assert_eq!(next_response(&mut tally), Some((Status::Success, String::new())));
             assert!(tally.is_empty());
         }
     }
@@ -232,75 +237,78 @@ mod tests {
     #[test]
     fn commit_needs_more_than_f_responses() {
         for (orderers, consenters, faulty) in [(2, 4, 1), (3, 7, 2), (4, 7, 2)] {
-            let mut tally = of(orderers, consenters);
+            let mut tally = new_tally(orderers, consenters);
             tally.require(faulty + 1);
             (0..faulty).for_each(|orderer| tally.accept(orderer, 0));
-            assert_eq!(answer(&mut tally), None);
+            assert_eq!(next_response(&mut tally), None);
             tally.accept(faulty, 0);
-            assert_eq!(answer(&mut tally).unwrap().0, Status::Success);
+            assert_eq!(next_response(&mut tally).unwrap().0, Status::Success);
         }
-        let mut alone = of(1, 4);
-        alone.require(2);
-        alone.accept(0, 0);
-        assert!(answer(&mut alone).unwrap().1.starts_with(OUTCOME_UNKNOWN));
+        let mut single = new_tally(1, 4);
+        single.require(2);
+        single.accept(0, 0);
+        assert!(next_response(&mut single).unwrap().1.starts_with(OUTCOME_UNKNOWN));
     }
 
     #[test]
     fn more_than_f_rejections_reject_envelope() {
-        let mut tally = of(4, 4);
+        let mut tally = new_tally(4, 4);
         tally.accept(0, 0);
         tally.object(1, 0, refused("a"));
         tally.object(1, 0, refused("a again"));
-        assert_eq!(answer(&mut tally), None);
+        assert_eq!(next_response(&mut tally), None);
         tally.object(2, 0, refused("b"));
-        assert_eq!(answer(&mut tally), Some((Status::Forbidden, "b".to_owned())));
+        assert_eq!(
+            next_response(&mut tally),
+            Some((Status::Forbidden, "b".to_owned()))
+        );
     }
 
     #[test]
     fn member_may_accept_after_rejecting() {
-        let mut tally = of(4, 4);
+        let mut tally = new_tally(4, 4);
         tally.accept(0, 0);
         tally.accept(1, 0);
         tally.object(2, 0, refused("not yet"));
         tally.accept(2, 0);
-        assert_eq!(answer(&mut tally).unwrap().0, Status::Success);
+        assert_eq!(next_response(&mut tally).unwrap().0, Status::Success);
     }
 
     #[test]
     fn responses_are_in_envelope_order() {
-        let mut tally = of(4, 4);
+        let mut tally = new_tally(4, 4);
         tally.add();
         (0..3).for_each(|orderer| tally.accept(orderer, 1));
-        assert_eq!(answer(&mut tally), None);
+        assert_eq!(next_response(&mut tally), None);
         (0..3).for_each(|orderer| tally.accept(orderer, 0));
-        assert!(answer(&mut tally).is_some() && answer(&mut tally).is_some());
-        assert_eq!((tally.first(), answer(&mut tally)), (2, None));
+        assert!(next_response(&mut tally).is_some() && next_response(&mut tally).is_some());
+        assert_eq!((tally.first(), next_response(&mut tally)), (2, None));
         tally.accept(3, 0); // too late to matter
         assert!(tally.is_empty());
     }
 
     #[test]
     fn unreachable_is_distinguished_from_unknown_outcome() {
-        let unreachable = || Objection::Unreachable("nobody listens".to_owned());
-        let mut tally = of(4, 4);
+        let unreachable = || NonAcceptance::Unreachable("nobody listens".to_owned());
+        let mut tally = new_tally(4, 4);
         (0..2).for_each(|orderer| tally.object(orderer, 0, unreachable()));
-        assert_eq!(answer(&mut tally), None);
+        assert_eq!(next_response(&mut tally), None);
         tally.sent(2, 0);
-        let (_, info) = answer(&mut tally).unwrap();
+        let (_, info) = next_response(&mut tally).unwrap();
         assert!(info.starts_with(OUTCOME_UNKNOWN), "{info}");
 
-        let mut tally = of(4, 4);
+        let mut tally = new_tally(4, 4);
         (0..4).for_each(|orderer| tally.object(orderer, 0, unreachable()));
-        let (status, info) = answer(&mut tally).unwrap();
+        let (status, info) = next_response(&mut tally).unwrap();
         assert_eq!(status, Status::ServiceUnavailable);
         assert!(
             info.starts_with(TOO_FEW) && info.ends_with("nobody listens"),
             "{info}"
         );
-        let mut tally = of(4, 4);
-        tally.object(0, 0, Objection::Unanswered("the stream broke".to_owned()));
+        let mut tally = new_tally(4, 4);
+        tally.object(0, 0, NonAcceptance::NoResponse("the stream broke".to_owned()));
         tally.object(1, 0, unreachable());
-        let (_, info) = answer(&mut tally).unwrap();
+        let (_, info) = next_response(&mut tally).unwrap();
         assert!(info.starts_with(OUTCOME_UNKNOWN), "{info}");
     }
 }

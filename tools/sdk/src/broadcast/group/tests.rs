@@ -16,7 +16,7 @@ async fn orderer(faults: Faults) -> (Arc<FakeOrderer>, SocketAddr) {
     FakeOrderer::start(faults, 1, None).await
 }
 
-fn nobody() -> SocketAddr {
+fn unused_address() -> SocketAddr {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap()
 }
@@ -31,7 +31,7 @@ async fn submit(orderers: [SocketAddr; 4]) -> Result<u64, BroadcastError> {
         in_flight_max: 8,
         ..BroadcastOptions::default()
     };
-    let (sender, mut answers) = BroadcastGroup::new(orderers.map(target)).open(4, options);
+    let (sender, mut responses) = BroadcastGroup::new(orderers.map(target)).open(4, options);
     let send = async {
         for envelope in envelopes() {
             if sender.send(envelope).await.is_err() {
@@ -41,8 +41,8 @@ async fn submit(orderers: [SocketAddr; 4]) -> Result<u64, BroadcastError> {
         drop(sender);
     };
     let receive = async {
-        while answers.next().await?.is_some() {}
-        Ok(answers.acknowledged())
+        while responses.next().await?.is_some() {}
+        Ok(responses.acknowledged())
     };
     let submitted = async { tokio::join!(send, receive).1 };
     timeout(SOON, submitted)
@@ -74,7 +74,7 @@ async fn one_failed_member_of_four_does_not_block() {
         break_at: Some(3),
         ..Faults::default()
     };
-    let mut failing = vec![nobody()];
+    let mut failing = vec![unused_address()];
     for faults in [silent, refusing, breaking] {
         failing.push(orderer(faults).await.1);
     }
@@ -94,10 +94,10 @@ async fn each_member_gets_every_envelope_in_order() {
     }
     let addresses: Vec<_> = orderers.iter().map(|(_, address)| *address).collect();
     let group = BroadcastGroup::new(addresses.into_iter().map(target));
-    let (sender, mut answers) = group.open(4, BroadcastOptions::default());
+    let (sender, mut responses) = group.open(4, BroadcastOptions::default());
     for envelope in envelopes() {
         sender.send(envelope).await.unwrap();
-        answers.next().await.unwrap().unwrap();
+        responses.next().await.unwrap().unwrap();
     }
     for (orderer, _) in orderers {
         let all = async {
@@ -120,7 +120,7 @@ async fn slow_member_is_awaited_when_another_is_down() {
     let (_, second) = orderer(Faults::default()).await;
     let (_, late) = orderer(late).await;
     assert_eq!(
-        submit([first, nobody(), late, second]).await.unwrap(),
+        submit([first, unused_address(), late, second]).await.unwrap(),
         u64::from(COUNT)
     );
 }
@@ -136,7 +136,7 @@ async fn members_that_already_have_envelope_are_counted() {
     let (_, pending) = orderer(knows("failed to submit request: request already exists")).await;
     let (_, ordered) = orderer(knows("failed to submit request: request already processed")).await;
     assert_eq!(
-        submit([first, pending, ordered, nobody()]).await.unwrap(),
+        submit([first, pending, ordered, unused_address()]).await.unwrap(),
         u64::from(COUNT)
     );
 }

@@ -106,9 +106,9 @@ async fn payout_of_an_old_state_during_an_outage_is_an_error() {
     before.stop().await;
 
     let mut market = Market::opened(carol());
-    for place in 0..2 {
-        market.submit(place, market.close_with(market.state(1)));
-        market.chains[place].wait_until(8 * WINDOW + 1);
+    for ledger_index in 0..2 {
+        market.submit(ledger_index, market.close_with(market.state(1)));
+        market.chains[ledger_index].wait_until(8 * WINDOW + 1);
     }
     let agent = market
         .start_with(

@@ -29,8 +29,8 @@ async fn start(market: Market, version: u64) -> Agent {
     market.start_with(records).await
 }
 
-async fn subscribe(agent: &Agent, place: usize) -> BoxStream<'static, CloseEvent> {
-    let subscribe = || agent.arbitrators[place].subscribe_channel_events(&agent.market.id());
+async fn subscribe(agent: &Agent, ledger_index: usize) -> BoxStream<'static, CloseEvent> {
+    let subscribe = || agent.arbitrators[ledger_index].subscribe_channel_events(&agent.market.id());
     until(|| subscribe().is_ok()).await;
     subscribe().unwrap()
 }
@@ -43,11 +43,11 @@ async fn all(events: BoxStream<'static, CloseEvent>) -> Vec<CloseEvent> {
 
 /// Both ledgers have recorded the payout of state `version`, and no contract is left.
 async fn assert_history(agent: &Agent, kinds: [CloseKind; 2], version: u64) {
-    for (place, arbitrator) in agent.arbitrators.iter().enumerate() {
+    for (ledger_index, arbitrator) in agent.arbitrators.iter().enumerate() {
         let closed = || arbitrator.history().get(&agent.market.id()).unwrap();
         until(|| closed().is_some_and(|closed| closed.is_resolved)).await;
         let closed = closed().unwrap();
-        assert_eq!((closed.kind(), closed.version), (kinds[place], version));
+        assert_eq!((closed.kind(), closed.version), (kinds[ledger_index], version));
         assert!(closed.block > 0 && closed.partner_name == "alice", "{closed:?}");
         let results: Vec<_> = closed
             .contracts
@@ -56,10 +56,10 @@ async fn assert_history(agent: &Agent, kinds: [CloseKind; 2], version: u64) {
             .collect();
         assert_eq!(
             results,
-            [(balances(version).follower[place], ContractOutcome::PaidOut)]
+            [(balances(version).follower[ledger_index], ContractOutcome::PaidOut)]
         );
         assert_eq!(
-            arbitrator.history().totals().unwrap().channels[&kinds[place].into()],
+            arbitrator.history().totals().unwrap().channels[&kinds[ledger_index].into()],
             1
         );
         assert_eq!(arbitrator.contracts().unwrap(), []);
@@ -142,10 +142,10 @@ async fn logged_close_is_resumed_after_a_restart() {
 #[tokio::test]
 async fn dispute_that_ended_while_offline_is_recorded() {
     let mut market = Market::opened(bob());
-    for place in 0..2 {
-        market.submit(place, market.close_with(market.state(1)));
-        market.submit(place, market.close_with(market.state(2)));
-        market.chains[place].wait_until(8 * WINDOW + 1);
+    for ledger_index in 0..2 {
+        market.submit(ledger_index, market.close_with(market.state(1)));
+        market.submit(ledger_index, market.close_with(market.state(2)));
+        market.chains[ledger_index].wait_until(8 * WINDOW + 1);
     }
     let agent = start(market, 2).await;
     assert_history(&agent, [CloseKind::OldState; 2], 2).await;

@@ -19,10 +19,12 @@ async fn guard(agent: &Agent, version: u64) -> Result<Option<Signed>, Refusal> {
 
 #[tokio::test]
 async fn guard_confirms_only_while_both_windows_leave_time() {
-    for (place, beat, is_confirmed) in [(0, WINDOW - 1, true), (0, WINDOW, false), (1, WINDOW + 1, false)] {
+    for (ledger_index, beat, is_confirmed) in
+        [(0, WINDOW - 1, true), (0, WINDOW, false), (1, WINDOW + 1, false)]
+    {
         let mut market = Market::opened(carol());
-        market.submit(place, market.close_with(market.state(1)));
-        market.chains[place].wait_until(beat);
+        market.submit(ledger_index, market.close_with(market.state(1)));
+        market.chains[ledger_index].wait_until(beat);
         let agent = market.start().await;
         match guard(&agent, 2).await {
             Ok(_) => assert!(is_confirmed, "beat {beat}"),

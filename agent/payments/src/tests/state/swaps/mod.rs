@@ -71,8 +71,8 @@ impl Market {
 
     fn opened(follower: AccountKey) -> Self {
         let mut market = Self::signed(follower);
-        for place in 0..2 {
-            market.submit(place, Kind::Open(market.signed_params()));
+        for ledger_index in 0..2 {
+            market.submit(ledger_index, Kind::Open(market.signed_params()));
         }
         market
     }
@@ -128,9 +128,12 @@ impl Market {
         })
     }
 
-    fn submit(&mut self, place: usize, kind: Kind) {
+    fn submit(&mut self, ledger_index: usize, kind: Kind) {
         let message = SwapChannelMessage { kind: Some(kind) };
-        assert_eq!(self.chains[place].say(swap_channel::NAME, &message), Code::Ok);
+        assert_eq!(
+            self.chains[ledger_index].say(swap_channel::NAME, &message),
+            Code::Ok
+        );
     }
 
     async fn start(self) -> Agent {
@@ -204,10 +207,10 @@ struct Agent {
 }
 
 impl Agent {
-    fn order(&self, place: usize, kind: Kind) {
+    fn order(&self, ledger_index: usize, kind: Kind) {
         let message = SwapChannelMessage { kind: Some(kind) };
-        let envelope = self.market.chains[place].envelope("north", swap_channel::NAME, &message);
-        self.orderers[place].append(vec![envelope]);
+        let envelope = self.market.chains[ledger_index].envelope("north", swap_channel::NAME, &message);
+        self.orderers[ledger_index].append(vec![envelope]);
     }
 
     /// Advances both clocks from beat 0 until a dispute that began then is paid out.
@@ -234,8 +237,8 @@ impl Agent {
     }
 
     /// Closes the gate of one ledger permanently, with a setup that the agent cannot apply.
-    async fn get_stuck(&self, place: usize) {
-        let (chain, orderer) = (&self.market.chains[place], &self.orderers[place]);
+    async fn get_stuck(&self, ledger_index: usize) {
+        let (chain, orderer) = (&self.market.chains[ledger_index], &self.orderers[ledger_index]);
         let mut setup = chain.setup();
         setup.sequence += 1;
         setup.from_block = orderer.blocks().len() as u64 + 1;
@@ -243,13 +246,15 @@ impl Agent {
         list(&mut setup, "newer");
         orderer.append(vec![chain.signed_setup(&setup)]);
         orderer.append(Vec::new());
-        until(|| self.members[place].payments.gate_closed() == Some(::state::replica::gate::Closed::Stuck))
-            .await;
+        until(|| {
+            self.members[ledger_index].payments.gate_closed() == Some(::state::replica::gate::Closed::Stuck)
+        })
+        .await;
     }
 
     async fn stop(self) {
         for member in &self.members {
-            member.life.end().await;
+            member.tasks.end().await;
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Tests starting, stopping and refuting (`docs/spec/services.md` §2.1, §2.2), failures (§2.4), and power cuts (§2.3).
 
-mod answers;
 mod crashes;
 mod defects;
 mod late;
+mod refutations;
 mod scenarios;
 
 use std::ops::Deref;

@@ -41,15 +41,15 @@ fn service_name_belongs_to_its_first_owner() {
 fn session_requires_offers_and_a_share_per_supplier() {
     let mut chain = market(Rules::default(), short_windows);
     let suppliers: Vec<_> = SUPPLIERS.map(|number| key(number).account()).collect();
-    let strangers: Vec<_> = (20..37).map(|number| key(number).account()).collect();
+    let unknown_accounts: Vec<_> = (20..37).map(|number| key(number).account()).collect();
     let mut open = |suppliers: &[Account]| {
         let message = open_session(&chain, &application(), suppliers, &[]);
         chain.send(vec![message])[0]
     };
     assert_eq!(open(&[]), Code::Bad);
     assert_eq!(open(&[suppliers[0], suppliers[0]]), Code::Bad);
-    assert_eq!(open(&strangers), Code::Bad, "17 of them");
-    assert_eq!(open(&strangers[1..]), Code::Unknown);
+    assert_eq!(open(&unknown_accounts), Code::Bad, "17 of them");
+    assert_eq!(open(&unknown_accounts[1..]), Code::Unknown);
     assert_eq!(open(&suppliers), Code::Ok);
     assert_eq!(
         open(&suppliers[..1]),
@@ -123,11 +123,16 @@ fn claim_requires_a_bond_and_a_matching_sum() {
         root: Bytes::copy_from_slice(root),
         ..tree.clone()
     };
-    let dear = LeafProof {
+    let overpriced = LeafProof {
         weight: PRICE + 1,
         ..market.served(1).remove(0)
     };
-    for root in [&tree.root[1..], &[0; 48], &[0xff; 48], &Tree::of(&[dear]).root] {
+    for root in [
+        &tree.root[1..],
+        &[0; 48],
+        &[0xff; 48],
+        &Tree::of(&[overpriced]).root,
+    ] {
         assert_eq!(market.claim(&with_root(root)), Code::Bad);
     }
     assert_eq!(market.claim_by(&key(6), &tree), Code::Denied);
@@ -176,7 +181,7 @@ fn claim_accepts_at_most_four_challenges() {
     let accounts = friends.each_ref().map(AccountKey::account);
     let message = open_session(&chain, &application(), &[supplier().account()], &accounts);
     assert_eq!(chain.send(vec![message]), [Code::Ok]);
-    let mut market = Market::of_application(chain);
+    let mut market = Market::for_application(chain);
     let tree = Tree::of(&market.served(5));
     market.chain.wait_until(8);
     assert_eq!(market.claim(&tree), Code::Ok);

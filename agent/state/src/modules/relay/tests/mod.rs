@@ -57,10 +57,10 @@ impl Market {
         let suppliers = [supplier(), other()].map(|key| key.account());
         let message = open_session(&chain, &application(), &suppliers, &[friend().account()]);
         assert_eq!(send(&mut chain, message), Code::Ok);
-        Self::of_application(chain)
+        Self::for_application(chain)
     }
 
-    fn of_application(chain: Chain) -> Self {
+    fn for_application(chain: Chain) -> Self {
         let mut open = chain.read(|state| sessions_of(state, application().account(), 9));
         assert_eq!(open.len(), 1);
         Self {

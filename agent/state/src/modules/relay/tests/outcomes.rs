@@ -192,15 +192,15 @@ fn numbers_in_a_fabricated_subtree_cannot_be_proven() {
         is_good_leaf(&market.tag(), &market.header, supplier, &tree.root, number, leaf)
     };
     for number in 0..12 {
-        let answers = tree.leaves.iter().filter(|(_, leaf)| is_good(number, leaf));
-        let answers: Vec<u64> = answers.map(|(number, _)| *number).collect();
+        let responses = tree.leaves.iter().filter(|(_, leaf)| is_good(number, leaf));
+        let responses: Vec<u64> = responses.map(|(number, _)| *number).collect();
         let expected: Vec<u64> = tree
             .leaves
             .contains_key(&number)
             .then_some(number)
             .into_iter()
             .collect();
-        assert_eq!(answers, expected);
+        assert_eq!(responses, expected);
     }
 }
 
@@ -236,7 +236,7 @@ fn challenge_covers_enough_leaves_to_detect_false_claims() {
 }
 
 /// Creates a channel with these rules on which a small claim needs less than the service's bond.
-fn dear(rules: RulesVersion) -> Market {
+fn expensive_market(rules: RulesVersion) -> Market {
     let mut chain = market(Rules::default(), |setup| {
         short_windows(setup);
         rules.name_in(setup);
@@ -248,7 +248,7 @@ fn dear(rules: RulesVersion) -> Market {
 
 #[test]
 fn small_claim_locks_and_forfeits_only_a_small_bond() {
-    let mut market = dear(RulesVersion::V2);
+    let mut market = expensive_market(RulesVersion::V2);
     let mut leaves = market.served(1);
     leaves.push(served(
         &market.tag(),
@@ -271,7 +271,7 @@ fn small_claim_locks_and_forfeits_only_a_small_bond() {
 
 #[test]
 fn rules_version_1_requires_the_full_bond() {
-    let mut market = dear(RulesVersion::V1);
+    let mut market = expensive_market(RulesVersion::V1);
     let tree = Tree::of(&market.served(1));
     market.chain.wait_until(8);
     assert_eq!(market.claim(&tree), Code::Ok);
@@ -284,7 +284,7 @@ fn rules_version_1_requires_the_full_bond() {
 #[test]
 fn supplier_that_also_buys_can_still_claim() {
     for (rules, claims) in [(RulesVersion::V1, Code::Poor), (RulesVersion::V2, Code::Ok)] {
-        let mut market = dear(rules);
+        let mut market = expensive_market(rules);
         let tree = Tree::of(&market.served(5));
         let own = open_session_of(&market.chain, &supplier(), &[other().account()], 10);
         assert_eq!(market.send(own), Code::Ok);

@@ -42,7 +42,7 @@ fn opened(mut chain: Chain, share: u64, difficulty_max: u64) -> Market {
         difficulty_max,
     );
     assert_eq!(send(&mut chain, message), Code::Ok);
-    Market::of_application(chain)
+    Market::for_application(chain)
 }
 
 fn path_of(leaf: &LeafProof) -> smst::Path {
@@ -110,7 +110,7 @@ impl Market {
     }
 }
 
-fn answer(tree: &Tree, numbers: &[u64], path: &smst::Path) -> Vec<LeafProof> {
+fn proofs_for(tree: &Tree, numbers: &[u64], path: &smst::Path) -> Vec<LeafProof> {
     tree.show(numbers).into_iter().chain(tree.closest(path)).collect()
 }
 
@@ -172,7 +172,7 @@ fn proven_sample_pays_difficulty_times_price_per_leaf() {
     }
     for (key, path) in challenges.iter().rev() {
         assert_eq!(market.prove(key, tree.show(&FIRST)), Code::Bad, "no closest leaf");
-        assert_eq!(market.prove(key, answer(&tree, &FIRST, path)), Code::Ok);
+        assert_eq!(market.prove(key, proofs_for(&tree, &FIRST, path)), Code::Ok);
     }
     assert_eq!(market.leftovers(), 2);
     market.chain.wait_until(21);
@@ -249,7 +249,7 @@ fn exact_session_rejects_commitment_secret_and_path() {
     assert_eq!(market.challenge_with(&application(), &FIRST, &PATH), Code::Bad);
     assert_eq!(market.challenge(&application(), &FIRST), Code::Ok);
     assert_eq!(
-        market.prove(&application(), answer(&tree, &FIRST, &PATH)),
+        market.prove(&application(), proofs_for(&tree, &FIRST, &PATH)),
         Code::Bad
     );
 }
@@ -267,7 +267,7 @@ fn leaf_that_misses_the_difficulty_costs_the_bond() {
     assert_eq!(market.challenge(&application(), &FIRST), Code::Bad);
     assert_eq!(market.challenge_with(&application(), &FIRST, &PATH), Code::Ok);
     assert_eq!(
-        market.prove(&application(), answer(&tree, &FIRST, &PATH)),
+        market.prove(&application(), proofs_for(&tree, &FIRST, &PATH)),
         Code::Ok
     );
     assert_eq!(market.outcome(), Some((Outcome::Forged, 0)));
@@ -301,7 +301,7 @@ fn hidden_subtree_passes_the_closest_leaf_but_not_the_numbers() {
     let (numbers, path) = ([0, 0, 0, 0, 0, 0, 0, real], path_of(&tree.leaves[&0]));
     assert_eq!(market.challenge_with(&application(), &numbers, &path), Code::Ok);
     assert_eq!(
-        market.prove(&application(), answer(&tree, &FIRST, &path)),
+        market.prove(&application(), proofs_for(&tree, &FIRST, &path)),
         Code::Ok
     );
     assert_eq!(market.outcome(), Some((Outcome::Forged, 0)));

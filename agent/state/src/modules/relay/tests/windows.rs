@@ -193,6 +193,6 @@ fn settlement_frees_the_stake_for_the_next_session() {
     assert_eq!(market.send(message), Code::OldNumber);
     let message = open_session(&market.chain, &application(), &[supplier().account()], &[]);
     assert_eq!(market.send(message), Code::Ok);
-    let second = Market::of_application(market.chain);
+    let second = Market::for_application(market.chain);
     assert_eq!((second.header.start, second.header.share), (14, 100));
 }

@@ -157,8 +157,8 @@ fn voters_sign_a_redemption_with_their_own_keys() {
     let expected = [Code::Ok, Code::Same, Code::Denied, Code::Denied];
     assert_eq!(chain.send(messages), expected);
     // The signature counts for north, regardless of who submits it.
-    let brought = sign_release(&chain, "south", &secret("north"), 4);
-    assert_eq!(chain.send(vec![brought]), [Code::Ok]);
+    let submitted = sign_release(&chain, "south", &secret("north"), 4);
+    assert_eq!(chain.send(vec![submitted]), [Code::Ok]);
     let (kept, digest) = (
         chain.read(|state| releases(state, ETHER, 0)),
         contract(&chain).release_digest(0, &address(RECEIVER).unwrap(), 4),
@@ -199,10 +199,10 @@ fn signatures_for_paid_redemptions_are_deleted() {
 }
 
 fn sign_voters(chain: &Chain, organisation: &str, number: u64) -> Bytes {
-    brought_by(organisation, chain, organisation, number)
+    submitted_by(organisation, chain, organisation, number)
 }
 
-fn brought_by(sender: &str, chain: &Chain, organisation: &str, number: u64) -> Bytes {
+fn submitted_by(sender: &str, chain: &Chain, organisation: &str, number: u64) -> Bytes {
     let list = chain.read(|state| listed(state, number));
     let digest = contract(chain).voters_digest(number, &list);
     let kind = Some(Kind::SignVoters(SignVoters {
@@ -248,7 +248,7 @@ fn voters_that_left_the_channel_can_sign_their_successors() {
     set_voters(&mut chain, &[("bank", 1)]);
     let open = |chain: &Chain| chain.read(|state| hand_overs(state, &contract(chain), ETHER));
     assert_eq!(open(&chain)[0].missing, ["bank", "north", "south"]);
-    let messages = ["bank", "north", "south"].map(|name| brought_by("bank", &chain, name, 2));
+    let messages = ["bank", "north", "south"].map(|name| submitted_by("bank", &chain, name, 2));
     assert_eq!(chain.send(messages.into()), [Code::Ok; 3]);
     assert!(
         chain

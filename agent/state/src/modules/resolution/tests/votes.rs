@@ -215,8 +215,8 @@ fn voter_at_the_proposal_limit_can_still_approve() {
     assert_eq!(chain.send(vec![vote("bank", 1, more.clone())]), [Code::Ok]);
     // Completing one of the voter's proposals frees a slot.
     assert_eq!(chain.send(vec![vote("north", 1, sets(0, 1))]), [Code::Ok]);
-    let room = sets(OPEN_MAX + 1, OPEN_MAX + 2);
-    assert_eq!(chain.send(vec![vote("bank", 1, room)]), [Code::Ok]);
+    let capacity = sets(OPEN_MAX + 1, OPEN_MAX + 2);
+    assert_eq!(chain.send(vec![vote("bank", 1, capacity)]), [Code::Ok]);
 }
 
 /// Of 1,400 resolutions, 1,000 are tallied in that block and the rest in the next, ahead of newer ones.

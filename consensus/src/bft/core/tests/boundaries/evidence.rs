@@ -4,7 +4,7 @@ use protos::wire::smartbftprotos::NewView;
 
 use super::*;
 use crate::bft::core::evidence::{
-    EvidenceError, NewViewVerdict, ViewDataVerdict, judge_new_view, judge_view_data,
+    EvidenceError, NewViewVerdict, ViewDataVerdict, validate_new_view, validate_view_data,
 };
 use crate::bft::core::in_flight::{InFlight, in_flight};
 
@@ -27,11 +27,11 @@ fn reports(letters: &str) -> Vec<ViewData> {
 fn member_verdict(data: &[ViewData]) -> NewViewVerdict {
     let signed_view_data = data.iter().zip(1..).map(|(one, id)| signed(one, id)).collect();
     let message = NewView { signed_view_data };
-    judge_new_view(&message, 1, &genesis(), &config(1..=4), &TestKeys(OWN))
+    validate_new_view(&message, 1, &genesis(), &config(1..=4), &TestKeys(OWN))
 }
 
 fn leader_verdict(data: &ViewData, own: &Decision) -> ViewDataVerdict {
-    judge_view_data(
+    validate_view_data(
         &signed(data, 3),
         ConsenterId(3),
         1,
@@ -86,7 +86,7 @@ fn new_view_ahead_of_member_delivers_or_syncs() {
     let next = decide(&genesis(), "a", &[1, 3, 4]);
     let later = decide(&next, "b", &[1, 3, 4]);
     let verdict = |last| member_verdict(&[view_data(1, last, None)]);
-    assert_eq!(verdict(&next), NewViewVerdict::BringsDecision(next.clone()));
+    assert_eq!(verdict(&next), NewViewVerdict::NextDecision(next.clone()));
     assert_eq!(verdict(&later), NewViewVerdict::Sync);
 }
 

@@ -41,7 +41,7 @@ fn state(running: u64, current: u64) -> Snapshot {
         reported_sequence: 1,
         leader: config(1..=4).leader(running),
         is_silent: false,
-        lacks_blocks: false,
+        is_missing_blocks: false,
     }
 }
 

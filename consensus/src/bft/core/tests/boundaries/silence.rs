@@ -125,7 +125,10 @@ fn only_own_signature_from_the_target_on_is_a_lost_vote() {
     for sequence in 1..=5 {
         last = decide(&last, "a", &[OWN]);
         let block = into_block(&last.proposal, &last.signatures).unwrap();
-        assert_eq!(reach.lacks_vote_for(&block, own, |_, _, _| true), sequence == 5);
+        assert_eq!(
+            reach.is_missing_vote_for(&block, own, |_, _, _| true),
+            sequence == 5
+        );
     }
 }
 

@@ -1,6 +1,6 @@
 //! Requests for the next view (the first table of `docs/spec/bft.md` §3.8).
 
-use super::super::forging::ask;
+use super::super::forging::view_change;
 use super::*;
 use crate::bft::core::view_change::{Complaints, ViewChanger};
 use crate::bft::core::votes::Position;
@@ -43,7 +43,7 @@ fn silent_leader_is_reported_once_per_complaint() {
     assert_eq!(review(&mut views, 1, NO_COMPLAINT).notices, []);
     let first = review(&mut views, 2, LEADER_TIMED_OUT);
     assert!(matches!(first.notices[0], Notice::LeaderSilent { .. }));
-    assert_eq!(first.sent, vec![ask(1); 3]);
+    assert_eq!(first.sent, vec![view_change(1); 3]);
     let second = review(&mut views, 3, LEADER_TIMED_OUT);
     assert_eq!((second.result, second.notices), (1, vec![]));
 }
@@ -112,7 +112,7 @@ fn resignation_is_a_cause_until_timeout_or_view_start() {
     let resigned = || {
         let mut views = ViewChanger::new(0, 0);
         let output = step(100, |ctx| views.accept_resignation(&members(4), ctx));
-        assert_eq!(output.sent, vec![ask(1); 3]);
+        assert_eq!(output.sent, vec![view_change(1); 3]);
         views
     };
     let requested =
@@ -157,7 +157,7 @@ fn lagging_sender_gets_the_earlier_request_once_per_tick() {
         (3, 4, false),
     ];
     for (now, view, responds) in requests {
-        let expected = Vec::from_iter(responds.then(|| ask(view)));
+        let expected = Vec::from_iter(responds.then(|| view_change(view)));
         assert_eq!(receive(&mut views, now, 4, view).sent, expected, "tick {now}");
     }
     assert_eq!(receive(&mut ViewChanger::new(1, 3), 1, 4, 2).sent, []);

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use foldhash::HashMap;
 use protos::wire::smartbftprotos::{NewView, Proposal, Signature, SignedViewData, ViewData};
 
-use super::super::forging::{ask, commit, pre_prepare, prepare, state};
+use super::super::forging::{commit, pre_prepare, prepare, state, view_change};
 use super::super::replica::{Replica, decode, encode};
 use super::super::world::*;
-use crate::bft::core::evidence::{NewViewVerdict, ViewDataVerdict, judge_new_view, judge_view_data};
+use crate::bft::core::evidence::{NewViewVerdict, ViewDataVerdict, validate_new_view, validate_view_data};
 use crate::bft::core::in_flight::InFlight;
-use crate::bft::signature::{made_for, read_view_data, sign_view_data};
+use crate::bft::signature::{read_view_data, sign_view_data, signed_view};
 use crate::bft::testing::TestKeys;
 
 /// A set of messages, with one bit for each.
@@ -17,7 +17,7 @@ use crate::bft::testing::TestKeys;
 pub(super) struct Set(u128, u128);
 
 impl Set {
-    fn of(bit: usize) -> Self {
+    fn from_bit(bit: usize) -> Self {
         match bit {
             0..128 => Self(1 << bit, 0),
             128..256 => Self(0, 1 << (bit - 128)),
@@ -53,7 +53,10 @@ impl Set {
     }
 
     fn bits(mut self) -> impl Iterator<Item = usize> {
-        std::iter::from_fn(move || self.first().inspect(|bit| self = self.without(Self::of(*bit))))
+        std::iter::from_fn(move || {
+            self.first()
+                .inspect(|bit| self = self.without(Self::from_bit(*bit)))
+        })
     }
 }
 
@@ -90,7 +93,7 @@ pub(super) enum Report {
     Decided(Name),
 }
 
-/// The result of [`judge_new_view`] on a member that has not decided.
+/// The result of [`validate_new_view`] on a member that has not decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Verdict {
     Refused,
@@ -176,7 +179,7 @@ impl Catalog {
             catalog.add_byzantine_messages(view);
         }
         for view in 1..views {
-            (1..=4).for_each(|from| catalog.add_constant(from, ask(view)));
+            (1..=4).for_each(|from| catalog.add_constant(from, view_change(view)));
         }
         catalog
     }
@@ -230,7 +233,9 @@ impl Catalog {
         Some(match content {
             Content::PrePrepare(message) => Fact::PrePrepare(self.name(message.proposal.as_ref()?)?),
             Content::Prepare(vote) => Fact::Prepare(vote.view, named(&vote.digest)?),
-            Content::Commit(vote) => Fact::Commit(made_for(vote.signature.as_ref()?)?, named(&vote.digest)?),
+            Content::Commit(vote) => {
+                Fact::Commit(signed_view(vote.signature.as_ref()?)?, named(&vote.digest)?)
+            }
             Content::StateTransferResponse(state) if state.sequence == 1 => Fact::State(state.view_num),
             Content::ViewChange(request) if request.next_view < self.views => {
                 Fact::ViewChange(request.next_view)
@@ -249,17 +254,18 @@ impl Catalog {
             }
             Content::NewView(message) => {
                 let view = read_view_data(&message.signed_view_data[0]).unwrap().next_view;
-                let verdict = match judge_new_view(message, view, &self.genesis, &self.config, &TestKeys(0)) {
-                    NewViewVerdict::Refused(_) | NewViewVerdict::Sync => Verdict::Refused,
-                    NewViewVerdict::BringsDecision(decision) => {
-                        Verdict::Decided(self.name(&decision.proposal)?)
-                    }
-                    NewViewVerdict::Unvouched(proposal) => Verdict::Unvouched(self.name(&proposal)?),
-                    NewViewVerdict::Start(InFlight::Finish(proposal)) => {
-                        Verdict::Finish(self.name(&proposal)?)
-                    }
-                    NewViewVerdict::Start(_) => Verdict::Nothing,
-                };
+                let verdict =
+                    match validate_new_view(message, view, &self.genesis, &self.config, &TestKeys(0)) {
+                        NewViewVerdict::Refused(_) | NewViewVerdict::Sync => Verdict::Refused,
+                        NewViewVerdict::NextDecision(decision) => {
+                            Verdict::Decided(self.name(&decision.proposal)?)
+                        }
+                        NewViewVerdict::Unvouched(proposal) => Verdict::Unvouched(self.name(&proposal)?),
+                        NewViewVerdict::Start(InFlight::Finish(proposal)) => {
+                            Verdict::Finish(self.name(&proposal)?)
+                        }
+                        NewViewVerdict::Start(_) => Verdict::Nothing,
+                    };
                 Fact::NewView(view, verdict)
             }
             _ => return None,
@@ -293,13 +299,13 @@ impl Catalog {
         if let Some((set, _)) = self.known.get(&message) {
             return *set;
         }
-        let (bit, set) = (self.messages.len(), Set::of(self.messages.len()));
+        let (bit, set) = (self.messages.len(), Set::from_bit(self.messages.len()));
         self.known.insert(message, (set, payload()));
         self.messages.push(message);
         self.conflicts.push(Set::default());
         for other in (0..=bit).filter(|other| self.messages[*other].conflicts_with(message)) {
             self.conflicts[other] = self.conflicts[other].with(set);
-            self.conflicts[bit] = self.conflicts[bit].with(Set::of(other));
+            self.conflicts[bit] = self.conflicts[bit].with(Set::from_bit(other));
         }
         match message.fact {
             _ if message.from == self.byzantine => {}
@@ -344,7 +350,7 @@ impl Catalog {
     /// Records the messages that carry a decision, if the core accepts its signatures.
     fn record_proof(&mut self, data: &ViewData) -> Set {
         let (signed, from, view) = (self.sign(data), self.byzantine, data.next_view);
-        let verdict = judge_view_data(
+        let verdict = validate_view_data(
             &signed,
             ConsenterId(from),
             view,
@@ -352,7 +358,7 @@ impl Catalog {
             &self.config,
             &TestKeys(0),
         );
-        if !matches!(verdict, ViewDataVerdict::BringsDecision(_)) {
+        if !matches!(verdict, ViewDataVerdict::NextDecision(_)) {
             return Set::default();
         }
         if self.is_led_by_byzantine(view) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use protos::{BlockNumber, Height};
 
 use super::*;
-use world::{Habit, World, chain};
+use world::{Behaviour, World, chain};
 
 const MB: usize = 1 << 20;
 
@@ -16,8 +16,8 @@ fn limits() -> Limits {
         buffer_bytes: MB,
         block_bytes_max: 4 * MB,
         pull_timeout: Duration::from_secs(5),
-        retry_pause: Duration::from_secs(5),
-        compare_pause: Duration::from_secs(10),
+        retry_backoff_max: Duration::from_secs(5),
+        compare_interval: Duration::from_secs(10),
     }
 }
 
@@ -29,7 +29,11 @@ fn probes(actions: &[Action], id: SourceId) -> bool {
 
 #[test]
 fn honest_sources_share_the_work_and_fill_the_ledger_in_order() {
-    let mut world = World::new(1, 2000, &[Habit::Honest, Habit::Honest, Habit::Honest]);
+    let mut world = World::new(
+        1,
+        2000,
+        &[Behaviour::Honest, Behaviour::Honest, Behaviour::Honest],
+    );
     world.run(Goal::Through(BlockNumber(1999)), Duration::from_mins(5));
     assert_eq!(world.appended(), 2000);
     assert!(
@@ -54,7 +58,7 @@ fn only_valid_blocks_are_appended_despite_faulty_sources() {
             world.appended(),
             world.chain.len(),
             "seed {seed}: {:?}",
-            world.habits
+            world.behaviours
         );
         world.check_bound(seed);
     }
@@ -71,7 +75,7 @@ fn channel_is_followed_despite_faulty_sources() {
             world.appended(),
             world.chain.len(),
             "seed {seed}: {:?}",
-            world.habits
+            world.behaviours
         );
         world.check_bound(seed);
     }
@@ -89,7 +93,7 @@ fn repeated_search_finds_newest_block_despite_faulty_sources() {
             world.appended(),
             world.chain.len(),
             "seed {seed}: {:?}",
-            world.habits
+            world.behaviours
         );
         assert!(world.now < Duration::from_mins(5), "seed {seed}: {:?}", world.now);
     }
@@ -99,8 +103,8 @@ fn repeated_search_finds_newest_block_despite_faulty_sources() {
 fn false_height_delays_at_most_the_pull_timeout() {
     let mut plan = Plan::new(limits(), Goal::Newest, Height(10), 2);
     let _ = plan.poll(Duration::ZERO);
-    plan.says_height(SourceId(0), Height(10), Duration::ZERO);
-    plan.says_height(SourceId(1), Height(1000), Duration::ZERO);
+    plan.report_height(SourceId(0), Height(10), Duration::ZERO);
+    plan.report_height(SourceId(1), Height(1000), Duration::ZERO);
     let (mut now, end) = (Duration::ZERO, limits().pull_timeout);
     while now < end {
         let _ = plan.poll(now);
@@ -115,17 +119,17 @@ fn false_height_delays_at_most_the_pull_timeout() {
 fn search_ends_when_no_source_has_more_blocks() {
     let mut plan = Plan::new(limits(), Goal::Newest, Height(10), 2);
     let _ = plan.poll(Duration::ZERO);
-    plan.says_height(SourceId(0), Height(10), Duration::ZERO);
+    plan.report_height(SourceId(0), Height(10), Duration::ZERO);
     let _ = plan.poll(Duration::ZERO);
     assert!(!plan.is_done());
-    plan.says_height(SourceId(1), Height(7), Duration::ZERO);
+    plan.report_height(SourceId(1), Height(7), Duration::ZERO);
     let _ = plan.poll(Duration::ZERO);
     assert!(plan.is_done());
 }
 
 #[test]
 fn new_block_arrives_without_polling() {
-    let mut world = World::new(7, 50, &[Habit::Honest, Habit::Honest, Habit::Honest]);
+    let mut world = World::new(7, 50, &[Behaviour::Honest, Behaviour::Honest, Behaviour::Honest]);
     world.grow_from(40, Duration::from_secs(3));
     world.run(Goal::Follow, Duration::from_mins(2));
     assert_eq!(world.appended(), 50);
@@ -140,7 +144,7 @@ fn new_block_arrives_without_polling() {
 
 #[test]
 fn stalled_tail_is_replaced() {
-    let mut world = World::new(3, 60, &[Habit::SilentFrom(40), Habit::Honest]);
+    let mut world = World::new(3, 60, &[Behaviour::SilentFrom(40), Behaviour::Honest]);
     world.grow_from(30, Duration::from_secs(1));
     world.run(Goal::Follow, Duration::from_mins(2));
     assert_eq!(world.appended(), 60);
@@ -150,7 +154,7 @@ fn stalled_tail_is_replaced() {
 
 #[test]
 fn byzantine_source_is_rejected_with_increasing_backoff() {
-    let mut world = World::new(5, 100, &[Habit::Lies(100)]);
+    let mut world = World::new(5, 100, &[Behaviour::Byzantine(100)]);
     world.run(Goal::Through(BlockNumber(99)), Duration::from_hours(1));
     assert_eq!(world.appended(), 1, "the genesis block that was there");
     assert!(world.faults < 80, "{} tries in an hour", world.faults);
@@ -180,7 +184,7 @@ fn source_fault_and_recovery_are_reported_once() {
         .collect();
     assert_eq!(counts, [1, 0, 0, 0]);
     assert!(probes(&plan.poll(now), id));
-    plan.says_height(id, Height(10), now);
+    plan.report_height(id, Height(10), now);
     let opened = plan.poll(now);
     assert!(
         matches!(opened[..], [Action::Open { .. }, Action::Read(_)]),
@@ -205,11 +209,11 @@ fn source_fault_and_recovery_are_reported_once() {
 fn decreasing_height_triggers_backoff() {
     let mut plan = Plan::new(limits(), Goal::Follow, Height(10), 1);
     let (id, mut now) = (SourceId(0), Duration::ZERO);
-    for (says, is_trouble) in [(8, false), (5, true)] {
+    for (reported, is_error) in [(8, false), (5, true)] {
         assert!(probes(&plan.poll(now), id));
-        plan.says_height(id, Height(says), now);
-        let troubles: Vec<_> = plan.troubles().flatten().cloned().collect();
-        assert_eq!(!troubles.is_empty(), is_trouble, "{troubles:?}");
+        plan.report_height(id, Height(reported), now);
+        let errors: Vec<_> = plan.source_errors().flatten().cloned().collect();
+        assert_eq!(!errors.is_empty(), is_error, "{errors:?}");
         now += Duration::from_secs(1);
     }
 }
@@ -224,10 +228,10 @@ fn oversized_or_out_of_order_block_is_discarded() {
         };
         let mut plan = Plan::new(limits, Goal::Through(BlockNumber(4)), Height(1), 1);
         let _ = plan.poll(Duration::ZERO);
-        plan.says_height(SourceId(0), Height(5), Duration::ZERO);
+        plan.report_height(SourceId(0), Height(5), Duration::ZERO);
         let _ = plan.poll(Duration::ZERO);
         plan.block(SourceId(0), block.clone(), Duration::ZERO);
         assert_eq!(plan.held_bytes(), 0);
-        assert!(plan.troubles().flatten().next().unwrap().is_lie());
+        assert!(plan.source_errors().flatten().next().unwrap().is_byzantine());
     }
 }

@@ -11,10 +11,10 @@ use super::limits;
 
 /// Behaviour of a source. Numbers are percentages of blocks unless stated otherwise.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Habit {
+pub(super) enum Behaviour {
     Honest,
     /// Sends altered blocks.
-    Lies(u64),
+    Byzantine(u64),
     /// Never responds to a request.
     Stalls(u64),
     /// Its stream breaks.
@@ -41,7 +41,7 @@ enum Event {
 pub(super) struct World {
     random: u64,
     pub(super) chain: Vec<SealedBlock>,
-    pub(super) habits: Vec<Habit>,
+    pub(super) behaviours: Vec<Behaviour>,
     /// Initial number of blocks, and the interval between new blocks.
     growth: (usize, Duration),
     pub(super) now: Duration,
@@ -86,22 +86,22 @@ fn next(state: &mut u64) -> u64 {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, blocks: usize, habits: &[Habit]) -> Self {
+    pub(super) fn new(seed: u64, blocks: usize, behaviours: &[Behaviour]) -> Self {
         let chain = chain(seed, blocks);
         let first = (chain[0].clone(), Duration::ZERO);
         Self {
             random: seed,
             growth: (blocks, Duration::ZERO),
             chain,
-            habits: habits.to_vec(),
+            behaviours: behaviours.to_vec(),
             now: Duration::ZERO,
             events: BTreeMap::new(),
-            generations: vec![0; habits.len()],
-            opened: vec![(BlockNumber(0), None); habits.len()],
+            generations: vec![0; behaviours.len()],
+            opened: vec![(BlockNumber(0), None); behaviours.len()],
             waiting: Vec::new(),
             ledger: vec![first],
             held_max: 0,
-            served: vec![0; habits.len()],
+            served: vec![0; behaviours.len()],
             probes: 0,
             faults: 0,
             serial: 0,
@@ -111,30 +111,30 @@ impl World {
     /// Up to six sources, one of them honest.
     pub(super) fn random(seed: u64) -> Self {
         let mut random = seed ^ 0x5eed;
-        let mut habits = vec![Habit::Honest];
+        let mut behaviours = vec![Behaviour::Honest];
         for _ in 0..next(&mut random) % 6 {
             let percent = 1 + next(&mut random) % 60;
-            habits.push(match next(&mut random) % 9 {
-                0 => Habit::Lies(percent),
-                1 => Habit::Stalls(percent),
-                2 => Habit::Dies(percent),
-                3 => Habit::Lags(percent),
-                4 => Habit::Boasts(percent * 1000),
-                5 => Habit::Jumps(percent),
-                6 => Habit::SilentFrom(percent),
-                7 => Habit::Refuses,
-                _ => Habit::Honest,
+            behaviours.push(match next(&mut random) % 9 {
+                0 => Behaviour::Byzantine(percent),
+                1 => Behaviour::Stalls(percent),
+                2 => Behaviour::Dies(percent),
+                3 => Behaviour::Lags(percent),
+                4 => Behaviour::Boasts(percent * 1000),
+                5 => Behaviour::Jumps(percent),
+                6 => Behaviour::SilentFrom(percent),
+                7 => Behaviour::Refuses,
+                _ => Behaviour::Honest,
             });
         }
-        let turn = usize::try_from(next(&mut random)).unwrap() % habits.len();
-        habits.rotate_left(turn);
+        let turn = usize::try_from(next(&mut random)).unwrap() % behaviours.len();
+        behaviours.rotate_left(turn);
         let blocks = 20 + usize::try_from(next(&mut random) % 400).unwrap();
-        Self::new(seed, blocks, &habits)
+        Self::new(seed, blocks, &behaviours)
     }
 
-    /// Starts with `first` blocks and adds a block every `pause`.
-    pub(super) fn grow_from(&mut self, first: usize, pause: Duration) {
-        self.growth = (first, pause);
+    /// Starts with `first` blocks and adds a block every `interval`.
+    pub(super) fn grow_from(&mut self, first: usize, interval: Duration) {
+        self.growth = (first, interval);
     }
 
     fn percent(&mut self, percent: u64) -> bool {
@@ -143,20 +143,20 @@ impl World {
 
     /// Blocks that exist at `time`.
     fn existing(&self, time: Duration) -> u64 {
-        let (first, pause) = self.growth;
-        let grown = if pause.is_zero() {
+        let (first, interval) = self.growth;
+        let grown = if interval.is_zero() {
             0
         } else {
-            time.as_millis() / pause.as_millis()
+            time.as_millis() / interval.as_millis()
         };
         (first as u64 + u64::try_from(grown).unwrap()).min(self.chain.len() as u64)
     }
 
     /// Creation time of block `number`.
     fn born(&self, number: u64) -> Duration {
-        let (first, pause) = self.growth;
+        let (first, interval) = self.growth;
         let after = u32::try_from((number + 1).saturating_sub(first as u64)).unwrap();
-        pause * after
+        interval * after
     }
 
     fn later(&mut self, source: Option<SourceId>, delay: Duration, event: Event) {
@@ -170,13 +170,13 @@ impl World {
     /// Runs until the goal is reached or the time is over.
     pub(super) fn run(&mut self, goal: Goal, time: Duration) {
         let height = Height(self.ledger.len() as u64);
-        let mut plan = Plan::new(limits(), goal, height, self.habits.len());
+        let mut plan = Plan::new(limits(), goal, height, self.behaviours.len());
         self.generations
             .iter_mut()
             .for_each(|generation| *generation += 1);
         while self.now < time && !plan.is_done() {
             for action in plan.poll(self.now) {
-                self.carry_out(action);
+                self.execute(action);
             }
             let wake = plan.wake(self.now);
             assert!(wake > self.now, "time goes on");
@@ -193,7 +193,7 @@ impl World {
         }
     }
 
-    fn carry_out(&mut self, action: Action) {
+    fn execute(&mut self, action: Action) {
         match action {
             Action::Probe(id) => self.probe(id),
             Action::Open { source, first, last } => self.opened[source.0] = (first, last),
@@ -209,8 +209,8 @@ impl World {
 
     fn height_of(&self, id: SourceId) -> u64 {
         let existing = self.existing(self.now);
-        match self.habits[id.0] {
-            Habit::Lags(percent) => (existing * (100 - percent) / 100).max(1),
+        match self.behaviours[id.0] {
+            Behaviour::Lags(percent) => (existing * (100 - percent) / 100).max(1),
             _ => existing,
         }
     }
@@ -218,11 +218,11 @@ impl World {
     fn probe(&mut self, id: SourceId) {
         self.probes += 1;
         let height = self.height_of(id);
-        let habit = self.habits[id.0];
-        let event = match habit {
-            Habit::Stalls(percent) if self.percent(percent) => return,
-            Habit::Refuses => Event::Failed(id, SourceError::Forbidden),
-            Habit::Boasts(more) => Event::Height(id, Height(height + more)),
+        let behaviour = self.behaviours[id.0];
+        let event = match behaviour {
+            Behaviour::Stalls(percent) if self.percent(percent) => return,
+            Behaviour::Refuses => Event::Failed(id, SourceError::Forbidden),
+            Behaviour::Boasts(more) => Event::Height(id, Height(height + more)),
             _ => Event::Height(id, Height(height)),
         };
         self.later(Some(id), Duration::from_millis(20), event);
@@ -264,19 +264,19 @@ impl World {
 
     fn send(&mut self, id: SourceId, number: BlockNumber) {
         let good = self.chain[usize::try_from(number.0).unwrap()].clone();
-        let habit = self.habits[id.0];
-        let event = match habit {
-            Habit::Lies(percent) if self.percent(percent) => Event::Block(id, altered(&good)),
-            Habit::Stalls(percent) if self.percent(percent) => return,
-            Habit::Dies(percent) if self.percent(percent) => Event::Failed(
+        let behaviour = self.behaviours[id.0];
+        let event = match behaviour {
+            Behaviour::Byzantine(percent) if self.percent(percent) => Event::Block(id, altered(&good)),
+            Behaviour::Stalls(percent) if self.percent(percent) => return,
+            Behaviour::Dies(percent) if self.percent(percent) => Event::Failed(
                 id,
                 SourceError::Broken(crate::cause::cause("the connection was cut")),
             ),
-            Habit::Jumps(percent) if self.percent(percent) => {
+            Behaviour::Jumps(percent) if self.percent(percent) => {
                 let other = (number.0 + 1) % self.chain.len() as u64;
                 Event::Block(id, self.chain[usize::try_from(other).unwrap()].clone())
             }
-            Habit::SilentFrom(from) if number.0 >= from => return,
+            Behaviour::SilentFrom(from) if number.0 >= from => return,
             _ => Event::Block(id, good),
         };
         self.opened[id.0].0 = number.next();
@@ -287,12 +287,12 @@ impl World {
         let now = self.now;
         let is_current = |world: &Self, id: SourceId| world.generations[id.0] == generation;
         match event {
-            Event::Height(id, height) if is_current(self, id) => plan.says_height(id, height, now),
+            Event::Height(id, height) if is_current(self, id) => plan.report_height(id, height, now),
             Event::Block(id, block) if is_current(self, id) => {
                 self.served[id.0] += 1;
                 plan.block(id, block, now);
             }
-            Event::Failed(id, trouble) if is_current(self, id) => plan.failed(id, trouble, now),
+            Event::Failed(id, error) if is_current(self, id) => plan.failed(id, error, now),
             Event::Height(..) | Event::Block(..) | Event::Failed(..) => {}
             Event::Durable(bytes) => plan.durable(bytes),
             Event::Verified(run) => self.verified(plan, run),
@@ -332,7 +332,7 @@ impl World {
     /// Asserts that the buffer exceeded its limit by at most one underestimated block per source.
     pub(super) fn check_bound(&self, seed: u64) {
         let largest = self.chain.iter().map(|block| block.bytes().len()).max().unwrap();
-        let bound = limits().buffer_bytes + (self.habits.len() + 1) * largest;
+        let bound = limits().buffer_bytes + (self.behaviours.len() + 1) * largest;
         assert!(
             self.held_max <= bound,
             "seed {seed}: {} above {bound}",

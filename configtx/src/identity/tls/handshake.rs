@@ -10,7 +10,7 @@ use crate::identity::extensions::Usage;
 
 impl TlsAuthorities {
     /// Trusts these DER certificates as roots. Skips any that cannot be parsed.
-    pub fn of_roots<'a>(roots: impl IntoIterator<Item = &'a [u8]>) -> Self {
+    pub fn from_roots<'a>(roots: impl IntoIterator<Item = &'a [u8]>) -> Self {
         let mut pool = Pool::default();
         for root in roots.into_iter().filter_map(read) {
             pool.add_root(root);
@@ -20,7 +20,7 @@ impl TlsAuthorities {
 
     /// Checks a DER certificate presented for `usage`, with the intermediates sent after it. The certificate must be
     /// valid at `now`, and be a root or chain to one. Any X.509 version is accepted.
-    pub fn check_shown<'a>(
+    pub fn check_presented<'a>(
         &self,
         certificate: &[u8],
         intermediates: impl IntoIterator<Item = &'a [u8]>,
@@ -33,7 +33,7 @@ impl TlsAuthorities {
         // an issuer if it is a trusted root, but not if the peer sent it. Otherwise the owner of any certificate could
         // issue further certificates.
         let issuers = intermediates.into_iter().filter_map(read);
-        for issuer in issuers.filter(|issuer| issuer.is_authority()) {
+        for issuer in issuers.filter(|issuer| issuer.is_ca()) {
             pool.add_intermediate(issuer);
         }
         pool.chains(&certificate, ValidationTime::from(now), &[usage])
@@ -61,10 +61,10 @@ mod tests {
 
     #[test]
     fn trusted_root_is_accepted_while_valid() {
-        let own = Issuer::root(&Spec::authority("node"), p256());
-        let other = Issuer::root(&Spec::authority("node"), p256());
-        let authorities = TlsAuthorities::of_roots([&own.der[..], b"nothing of the kind"]);
-        let check = |der: &[u8], now| authorities.check_shown(der, [], Usage::ServerAuth, now);
+        let own = Issuer::root(&Spec::ca("node"), p256());
+        let other = Issuer::root(&Spec::ca("node"), p256());
+        let cas = TlsAuthorities::from_roots([&own.der[..], b"nothing of the kind"]);
+        let check = |der: &[u8], now| cas.check_presented(der, [], Usage::ServerAuth, now);
         assert_eq!(check(&own.der, now()), Ok(()));
         let late = now() + Duration::from_hours(24 * 365 * 20);
         for refused in [check(&own.der, late), check(&other.der, now())] {
@@ -77,16 +77,16 @@ mod tests {
 
     #[test]
     fn presented_intermediates_are_used_and_usage_is_checked() {
-        let root = Issuer::root(&Spec::authority("root"), p256());
-        let middle = root.issue_authority(&Spec::authority("middle"), p256());
+        let root = Issuer::root(&Spec::ca("root"), p256());
+        let middle = root.issue_ca(&Spec::ca("middle"), p256());
         let leaf = Spec {
             extended_usage: vec![EKU_SERVER],
             ..Spec::leaf("node")
         };
         let leaf = middle.issue(&leaf, &p256());
-        let authorities = TlsAuthorities::of_roots([&root.der[..]]);
+        let cas = TlsAuthorities::from_roots([&root.der[..]]);
         let check = |intermediates: &[&[u8]], usage| {
-            authorities.check_shown(&leaf, intermediates.iter().copied(), usage, now())
+            cas.check_presented(&leaf, intermediates.iter().copied(), usage, now())
         };
         assert_eq!(check(&[&middle.der], Usage::ServerAuth), Ok(()));
         assert!(matches!(
@@ -109,10 +109,10 @@ mod tests {
 
     #[test]
     fn version_1_certificate_needs_ca_signature_and_valid_dates() {
-        let root = Issuer::root(&Spec::authority("root"), p256());
-        let twin = Issuer::root(&Spec::authority("root"), p256());
-        let authorities = TlsAuthorities::of_roots([&root.der[..]]);
-        let check = |der: Vec<u8>| authorities.check_shown(&der, [], Usage::ClientAuth, now());
+        let root = Issuer::root(&Spec::ca("root"), p256());
+        let twin = Issuer::root(&Spec::ca("root"), p256());
+        let cas = TlsAuthorities::from_roots([&root.der[..]]);
+        let check = |der: Vec<u8>| cas.check_presented(&der, [], Usage::ClientAuth, now());
         assert_eq!(check(root.issue(&version_1("member"), &p256())), Ok(()));
         let late = Spec {
             end: "20260601000000Z",
@@ -133,18 +133,18 @@ mod tests {
 
     #[test]
     fn non_ca_certificate_cannot_act_as_intermediate() {
-        let root = Issuer::root(&Spec::authority("root"), p256());
-        let authorities = TlsAuthorities::of_roots([&root.der[..]]);
+        let root = Issuer::root(&Spec::ca("root"), p256());
+        let cas = TlsAuthorities::from_roots([&root.der[..]]);
         for member in [version_1("member"), Spec::leaf("member")] {
-            let member = root.issue_authority(&member, p256());
+            let member = root.issue_ca(&member, p256());
             let friend = member.issue(&Spec::leaf("friend"), &p256());
-            let judged = authorities.check_shown(&friend, [&member.der[..]], Usage::ClientAuth, now());
+            let result = cas.check_presented(&friend, [&member.der[..]], Usage::ClientAuth, now());
             assert!(
                 matches!(
-                    judged,
+                    result,
                     Err(TlsCertificateError::Chain(ChainError::UnknownAuthority { .. }))
                 ),
-                "{judged:?}"
+                "{result:?}"
             );
         }
     }

@@ -18,10 +18,11 @@ pub(crate) enum RejectedSignature {
 impl Policy {
     /// Explains why `identities`, the valid signers among `given` signatures, do not satisfy the policy.
     pub(super) fn explain_failure(&self, identities: &[AnyIdentity], given: usize) -> String {
-        let asked = self.principals();
-        let is_unfit = |identity: &&AnyIdentity| !asked.iter().any(|principal| identity.satisfies(principal));
+        let referenced = self.principals();
+        let is_unfit =
+            |identity: &&AnyIdentity| !referenced.iter().any(|principal| identity.satisfies(principal));
         match identities.iter().find(is_unfit) {
-            Some(unfit) => misfit(unfit, &asked),
+            Some(unfit) => describe_mismatch(unfit, &referenced),
             None => format!(
                 "not enough valid signatures: only {} of {given} signatures were accepted",
                 identities.len()
@@ -35,25 +36,25 @@ impl Policy {
     }
 
     fn principals(&self) -> Vec<&Principal> {
-        let mut asked = Vec::new();
-        self.add_principals(&mut asked);
-        asked
+        let mut referenced = Vec::new();
+        self.add_principals(&mut referenced);
+        referenced
     }
 
     /// Adds the principals of the policy or of its sub-policies.
-    fn add_principals<'a>(&'a self, asked: &mut Vec<&'a Principal>) {
+    fn add_principals<'a>(&'a self, referenced: &mut Vec<&'a Principal>) {
         match &self.rule {
-            Rule::Signature(rule) => rule.add_asked(asked),
+            Rule::Signature(rule) => rule.add_referenced_principals(referenced),
             Rule::ImplicitMeta(rule) => rule
                 .policies()
                 .iter()
-                .for_each(|policy| policy.add_principals(asked)),
+                .for_each(|policy| policy.add_principals(referenced)),
         }
     }
 }
 
 /// `Org1MSP (OU=peer) matches none of Org1MSP.admin, Org1MSP.client`
-fn misfit(identity: &AnyIdentity, asked: &[&Principal]) -> String {
+fn describe_mismatch(identity: &AnyIdentity, referenced: &[&Principal]) -> String {
     if let Err(fault) = identity.validate() {
         return fault.to_string();
     }
@@ -70,10 +71,10 @@ fn misfit(identity: &AnyIdentity, asked: &[&Principal]) -> String {
     };
     let units = if units.is_empty() { "no OU" } else { &units };
     // Principals of the identity's own organisation are the most useful. If there are none, list all.
-    let of_own = asked.iter().filter(|principal| principal.is_of(msp_id));
-    let mut roles = listed(of_own.map(ToString::to_string));
+    let same_msp = referenced.iter().filter(|principal| principal.allows_msp(msp_id));
+    let mut roles = listed(same_msp.map(ToString::to_string));
     if roles.is_empty() {
-        roles = listed(asked.iter().map(ToString::to_string));
+        roles = listed(referenced.iter().map(ToString::to_string));
     }
     if roles.is_empty() {
         return "no identity can satisfy the policy".to_owned();

@@ -10,14 +10,14 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
 /// The shutdown bound (`docs/performance.md`), plus slack for CPU scheduling delays.
-const END_TIME_MAX: Duration = Duration::from_secs(12);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// How long clients are observed after the leader stops.
 const WATCHED: Duration = Duration::from_secs(4);
 
 /// Starts a working cluster and returns it with its leader.
 async fn three_that_order() -> (Cluster, Arc<Oracle>, usize) {
-    let cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
     let leader = cluster.leader().await;
@@ -25,7 +25,7 @@ async fn three_that_order() -> (Cluster, Arc<Oracle>, usize) {
 }
 
 /// Submits through `node` at level `accepted`, so that envelopes are in flight. Returns the number accepted.
-async fn put_on_the_way(cluster: &Cluster, node: usize, oracle: &Oracle) -> usize {
+async fn put_in_flight(cluster: &Cluster, node: usize, oracle: &Oracle) -> usize {
     let mut taken = 0;
     for _ in 0..20 {
         let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
@@ -45,10 +45,10 @@ async fn put_on_the_way(cluster: &Cluster, node: usize, oracle: &Oracle) -> usiz
 
 /// Sends SIGTERM to `node`, and checks its shutdown log and that it exits with status 0.
 fn ends_in_time(cluster: &mut Cluster, node: usize) {
-    let began = Instant::now();
+    let started_at = Instant::now();
     cluster.members[node].node.terminate();
-    let status = cluster.members[node].node.wait_for_end(END_TIME_MAX);
-    assert!(status.success(), "{status}, after {:?}", began.elapsed());
+    let status = cluster.members[node].node.wait_for_end(SHUTDOWN_TIMEOUT);
+    assert!(status.success(), "{status}, after {:?}", started_at.elapsed());
     let log = cluster.members[node].node.stderr();
     let end = &log[log.rfind("Received signal: 15 (terminated)").expect("the signal")..];
     assert!(end.contains("Stopped after "), "{end}");
@@ -59,7 +59,7 @@ pub(crate) async fn leader_shuts_down_in_time_with_follower_down() {
     let (mut cluster, oracle, leader) = three_that_order().await;
     let [down, left] = [(leader + 1) % 3, (leader + 2) % 3];
     cluster.members[down].node.kill();
-    put_on_the_way(&cluster, leader, &oracle).await;
+    put_in_flight(&cluster, leader, &oracle).await;
     ends_in_time(&mut cluster, leader);
     let text = format!(
         "Transferring leadership to {} channel=fixture node={}",
@@ -80,7 +80,7 @@ pub(crate) async fn shutdown_without_quorum_is_bounded_and_keeps_accepted_envelo
         cluster.members[node].node.kill();
     }
     // The node still considers itself the leader, but cannot order these envelopes.
-    let taken = put_on_the_way(&cluster, leader, &oracle).await;
+    let taken = put_in_flight(&cluster, leader, &oracle).await;
     assert!(taken > 0);
     ends_in_time(&mut cluster, leader);
     let kept = format!("{taken} accepted envelopes are not in a block yet: they were saved");
@@ -91,8 +91,8 @@ pub(crate) async fn shutdown_without_quorum_is_bounded_and_keeps_accepted_envelo
     }
     cluster.orders(&cluster.all(), &oracle).await;
     let log = cluster.members[leader].node.stderr();
-    let goes_on = format!("Resuming with {taken} envelopes that were accepted before the last shutdown");
-    assert!(log.contains(&goes_on), "{log}");
+    let resuming = format!("Resuming with {taken} envelopes that were accepted before the last shutdown");
+    assert!(log.contains(&resuming), "{log}");
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }
 
@@ -103,16 +103,20 @@ pub(crate) async fn second_signal_stops_the_node_immediately() {
     for node in others {
         cluster.members[node].node.pause();
     }
-    put_on_the_way(&cluster, leader, &oracle).await;
+    put_in_flight(&cluster, leader, &oracle).await;
     cluster.members[leader].node.terminate();
     cluster.members[leader]
         .node
         .wait_for("Received signal: 15 (terminated)", TIMEOUT);
     cluster.members[leader].node.terminate();
-    let began = Instant::now();
-    let status = cluster.members[leader].node.wait_for_end(END_TIME_MAX);
+    let started_at = Instant::now();
+    let status = cluster.members[leader].node.wait_for_end(SHUTDOWN_TIMEOUT);
     assert_eq!(status.code(), Some(143), "{status}");
-    assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
+    assert!(
+        started_at.elapsed() < Duration::from_secs(1),
+        "{:?}",
+        started_at.elapsed()
+    );
     let log = cluster.members[leader].node.stderr();
     assert!(log.contains("second signal; stopping immediately"), "{log}");
     for node in others {
@@ -126,8 +130,8 @@ pub(crate) async fn second_signal_stops_the_node_immediately() {
 
 /// Measures the longest interval between two envelopes ordered through `node`.
 async fn longest_gap(cluster: &Cluster, node: usize, oracle: &Oracle) -> Duration {
-    let (began, mut last, mut longest) = (Instant::now(), Instant::now(), Duration::ZERO);
-    while began.elapsed() < WATCHED || longest < last.elapsed() {
+    let (started_at, mut last, mut longest) = (Instant::now(), Instant::now(), Duration::ZERO);
+    while started_at.elapsed() < WATCHED || longest < last.elapsed() {
         let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
         oracle.sent(&envelope);
         match cluster.submit(node, envelope.clone()).await {
@@ -136,10 +140,10 @@ async fn longest_gap(cluster: &Cluster, node: usize, oracle: &Oracle) -> Duratio
                 longest = longest.max(last.elapsed());
                 last = Instant::now();
             }
-            Err(SubmitError::Refused(..) | SubmitError::NoAnswer(_)) => {}
+            Err(SubmitError::Refused(..) | SubmitError::NoResponse(_)) => {}
             Err(error) => panic!("{error:?}"),
         }
-        assert!(began.elapsed() < TIMEOUT, "nothing is ordered any more");
+        assert!(started_at.elapsed() < TIMEOUT, "nothing is ordered any more");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     longest
@@ -147,7 +151,7 @@ async fn longest_gap(cluster: &Cluster, node: usize, oracle: &Oracle) -> Duratio
 
 /// Prints both durations, which `docs/performance.md` quotes.
 pub(crate) async fn graceful_leader_shutdown_disrupts_less_than_killed_leader() {
-    let mut spec = ClusterSpec::of(3);
+    let mut spec = ClusterSpec::with_members(3);
     // Make timeout-driven elections slow enough to distinguish them from a leadership transfer.
     "200ms".clone_into(&mut spec.options.tick_interval);
     let mut cluster = Cluster::start(&spec).await;

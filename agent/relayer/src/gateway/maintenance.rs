@@ -43,15 +43,15 @@ async fn until(time: Option<Instant>) {
 impl Shared {
     /// Runs challenges in a separate loop, since opening a session can block on the freshness gate, the disk or an
     /// orderer.
-    pub(super) async fn keep(self: &Arc<Self>) {
-        tokio::join!(self.keep_opening(), self.keep_challenging());
+    pub(super) async fn maintain(self: &Arc<Self>) {
+        tokio::join!(self.open_loop(), self.challenge_loop());
     }
 
-    async fn keep_challenging(self: &Arc<Self>) {
+    async fn challenge_loop(self: &Arc<Self>) {
         let mut challenged = ChallengedClaims::new();
         loop {
             let now = self.channel.now();
-            if let Err(error) = self.doubt(now, &mut challenged) {
+            if let Err(error) = self.challenge_claims(now, &mut challenged) {
                 let service = &self.settings.service;
                 tracing::warn!("cannot check the claims for {service}; retrying at the next block: {error}");
             }
@@ -59,7 +59,7 @@ impl Shared {
         }
     }
 
-    async fn keep_opening(&self) {
+    async fn open_loop(&self) {
         let mut backoff = BACKOFF;
         let mut next_try: Option<Instant> = None;
         loop {
@@ -246,7 +246,7 @@ impl Shared {
     /// Opens a session. Returns `false` if probing the suppliers shows that a new session is no longer needed.
     async fn open(&self) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
-        for lane in self.lasting_lanes() {
+        for lane in self.live_suppliers() {
             self.find(lane.supplier.account).map_err(failed)?; // an unreachable supplier may have moved
         }
         let mut suppliers = self.choose_suppliers().map_err(failed)?;
@@ -336,12 +336,12 @@ impl Shared {
         let unavailable_suppliers = self.unavailable_suppliers();
         let mut allowed = self.offering()?;
         allowed.retain(|supplier| {
-            let is_there = supplier.base().is_some() && !supplier.is_lost() && !supplier.is_left();
-            supplier.is_trusted() && is_there && !unavailable_suppliers.contains(&supplier.account)
+            let exists = supplier.base().is_some() && !supplier.is_lost() && !supplier.is_left();
+            supplier.is_trusted() && exists && !unavailable_suppliers.contains(&supplier.account)
         });
         let is_paused = |supplier: &Arc<Supplier>| supplier.weight().is_none();
-        let (resting, well): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_paused);
-        let mut chosen = if well.is_empty() { resting } else { well };
+        let (paused, well): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_paused);
+        let mut chosen = if well.is_empty() { paused } else { well };
         chosen.shuffle(&mut rand::rng());
         chosen.truncate(self.settings.suppliers_max);
         Ok(chosen)
@@ -350,25 +350,23 @@ impl Shared {
     /// Returns the suppliers that accept no requests in an open session. Another session with them would only reserve
     /// more funds.
     fn unavailable_suppliers(&self) -> BTreeSet<Account> {
-        let lanes = self.lasting_lanes().into_iter();
+        let lanes = self.live_suppliers().into_iter();
         let idle = lanes.filter(|lane| lane.is_idle());
         idle.map(|lane| lane.supplier.account).collect()
     }
 
     /// Returns the suppliers of all sessions that have not ended.
-    pub(super) fn lasting_lanes(&self) -> Vec<Arc<SessionSupplier>> {
+    pub(super) fn live_suppliers(&self) -> Vec<Arc<SessionSupplier>> {
         let (beat, sessions) = (self.channel.now().beat, self.sessions.borrow());
-        let lasting = sessions
+        let live = sessions
             .iter()
             .filter(|session| beat <= session.header.session_end);
-        lasting
-            .flat_map(|session| session.lanes.iter().cloned())
-            .collect()
+        live.flat_map(|session| session.lanes.iter().cloned()).collect()
     }
 
     /// Challenges claims that count more requests than were signed or that exceed `challenge_above`. Also challenges
     /// every sampled claim, because the gateway does not know its correct size.
-    pub(super) fn doubt(
+    pub(super) fn challenge_claims(
         self: &Arc<Self>,
         now: ChainPosition,
         challenged: &mut ChallengedClaims,
@@ -384,7 +382,7 @@ impl Shared {
                 if challenged.contains(&part) {
                     continue;
                 }
-                if let Some(count) = self.doubted(session, lane)? {
+                if let Some(count) = self.count_to_challenge(session, lane)? {
                     challenged.insert(part.clone());
                     let path = random_path(&session.terms);
                     self.tasks.spawn(Arc::clone(self).challenge(part, count, path));
@@ -397,7 +395,7 @@ impl Shared {
     }
 
     /// Returns the number of claimed requests if the claim still needs to be challenged.
-    pub(super) fn doubted(
+    pub(super) fn count_to_challenge(
         &self,
         session: &Session,
         lane: &SessionSupplier,
@@ -408,12 +406,12 @@ impl Shared {
         let is_ours = |challenger: &Bytes| *challenger == self.account.0[..];
         let is_done = claimed.challenges.iter().any(|asked| is_ours(&asked.challenger));
         let root = Root::from_bytes(&claimed.root);
-        let is_doubtful = |root: &Root| session.terms.is_sampled() || self.is_doubtful(header, root, lane);
-        let root = root.filter(|root| !is_done && root.count() > 0 && is_doubtful(root));
+        let is_suspect = |root: &Root| session.terms.is_sampled() || self.is_suspect(header, root, lane);
+        let root = root.filter(|root| !is_done && root.count() > 0 && is_suspect(root));
         Ok(root.map(|root| root.count()))
     }
 
-    fn is_doubtful(&self, header: &SessionHeader, root: &Root, lane: &SessionSupplier) -> bool {
+    fn is_suspect(&self, header: &SessionHeader, root: &Root, lane: &SessionSupplier) -> bool {
         let asset = self.challenge_asset.as_deref().or_else(|| self.asset.bound());
         let is_above = |above| asset != Some(&header.asset) || root.sum() > above;
         root.count() > lane.numbers.signed() || self.settings.challenge_above.is_some_and(is_above)

@@ -20,28 +20,28 @@ const NO_READYZ: &str = "the node has no /readyz endpoint (Fabric orderers do no
      status are unavailable";
 
 pub(super) async fn query_node(node: &NodeAccess) -> NodeStatus {
-    let asked = tokio::time::timeout(NODE_TIMEOUT, ask(node)).await;
+    let asked = tokio::time::timeout(NODE_TIMEOUT, query(node)).await;
     asked.unwrap_or_else(|_| {
         NodeStatus::unreachable(&node.name, format!("no response within {NODE_TIMEOUT:?}"))
     })
 }
 
-async fn ask(node: &NodeAccess) -> NodeStatus {
+async fn query(node: &NodeAccess) -> NodeStatus {
     let Some(operations) = &node.operations else {
-        let mut status = ask_admin(node, None).await;
+        let mut status = query_admin(node, None).await;
         status.note = status.answered().then(|| NO_OPERATIONS.to_owned());
         return status;
     };
     let asked = Timestamp::now();
     match operations.readiness().await {
         Ok(readiness) => from_readiness(&node.name, readiness, asked, Timestamp::now()),
-        Err(AdminError::Refused { status: 404, .. }) => ask_without_readyz(node, operations).await,
-        Err(error) => ask_admin(node, Some(error.to_string())).await,
+        Err(AdminError::Refused { status: 404, .. }) => query_without_readyz(node, operations).await,
+        Err(error) => query_admin(node, Some(error.to_string())).await,
     }
 }
 
 /// The status from the admin listener. `operations_error` explains why the operations listener was not used.
-async fn ask_admin(node: &NodeAccess, operations_error: Option<String>) -> NodeStatus {
+async fn query_admin(node: &NodeAccess, operations_error: Option<String>) -> NodeStatus {
     let Some(admin) = &node.admin else {
         let error = operations_error.unwrap_or_else(|| NO_LISTENER.to_owned());
         return NodeStatus::unreachable(&node.name, error);
@@ -64,15 +64,15 @@ async fn ask_admin(node: &NodeAccess, operations_error: Option<String>) -> NodeS
 
 /// Queries a Fabric orderer, whose operations listener reports health and version; channels come from the admin
 /// listener.
-async fn ask_without_readyz(node: &NodeAccess, operations: &OperationsClient) -> NodeStatus {
+async fn query_without_readyz(node: &NodeAccess, operations: &OperationsClient) -> NodeStatus {
     let asked = Timestamp::now();
     let health = match operations.health().await {
         Ok(health) => health,
         Err(error) => return NodeStatus::unreachable(&node.name, error.to_string()),
     };
-    let answered = Timestamp::now();
+    let responded = Timestamp::now();
     let mut status = match &node.admin {
-        Some(_) => ask_admin(node, None).await,
+        Some(_) => query_admin(node, None).await,
         None => NodeStatus::new(&node.name, ALIVE),
     };
     if !status.answered() {
@@ -83,7 +83,7 @@ async fn ask_without_readyz(node: &NodeAccess, operations: &OperationsClient) ->
         status.version = version(Some(operations)).await;
     }
     status.note = Some(NO_READYZ.to_owned());
-    status.clock_ms = clock_ms(&health.time, asked, answered);
+    status.clock_ms = clock_ms(&health.time, asked, responded);
     status.reasons = health.failed_checks.iter().map(failed).collect();
     if !status.reasons.is_empty() && status.state == READY {
         NOT_READY.clone_into(&mut status.state);
@@ -99,7 +99,7 @@ fn failed(check: &FailedCheck) -> Reason {
     }
 }
 
-fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, answered: Timestamp) -> NodeStatus {
+fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, responded: Timestamp) -> NodeStatus {
     let channels = readiness.channels.into_iter();
     NodeStatus {
         node: node.to_owned(),
@@ -107,19 +107,24 @@ fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, answered: 
         error: None,
         note: None,
         version: Some(readiness.version),
-        clock_ms: clock_ms(&readiness.time, asked, answered),
+        clock_ms: clock_ms(&readiness.time, asked, responded),
         reasons: readiness.reasons,
         disks: readiness.disks,
         certificates: readiness.certificates,
-        channels: channels.map(|said| ChannelStatus { lag: 0, said }).collect(),
+        channels: channels
+            .map(|channel| ChannelStatus {
+                lag: 0,
+                said: channel,
+            })
+            .collect(),
     }
 }
 
 /// Estimates the clock offset, given that the node read its clock between request and response.
-pub(super) fn clock_ms(time: &str, asked: Timestamp, answered: Timestamp) -> Option<i64> {
+pub(super) fn clock_ms(time: &str, asked: Timestamp, responded: Timestamp) -> Option<i64> {
     let time: Timestamp = time.parse().ok()?;
-    let (asked, answered) = (asked.as_millisecond(), answered.as_millisecond());
-    let middle = asked + (answered - asked) / 2;
+    let (asked, responded) = (asked.as_millisecond(), responded.as_millisecond());
+    let middle = asked + (responded - asked) / 2;
     Some(time.as_millisecond() - middle)
 }
 
@@ -148,7 +153,7 @@ async fn channels(admin: &AdminClient) -> Result<Vec<ChannelStatus>, AdminError>
 
 /// Readiness derived from the admin API, for nodes without `/readyz`.
 pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
-    let trouble = info
+    let problem = info
         .consensus
         .as_ref()
         .and_then(|consensus| consensus.trouble.clone());
@@ -157,9 +162,9 @@ pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
         .reason
         .clone()
         .filter(|_| info.is_ordering())
-        .map(fault_of_consenter);
+        .map(consenter_fault);
     let reason = info.reason.clone().filter(|_| fault.is_none());
-    let message = reason.or(trouble).or(inactive);
+    let message = reason.or(problem).or(inactive);
     let reason = message.map(|message| Reason {
         code: "not_ordering".to_owned(),
         message,
@@ -177,7 +182,7 @@ pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
 
 /// Classifies the fault that an active consenter reports. With a corrupt block it still serves the other blocks; with a
 /// rejected identity it is unusable.
-fn fault_of_consenter(message: String) -> Reason {
+fn consenter_fault(message: String) -> Reason {
     let blocking = message.starts_with(IDENTITY_REFUSED);
     let code = if blocking {
         "identity_refused"
@@ -203,14 +208,14 @@ pub fn missing_members(consensus: &Consensus) -> Option<Reason> {
         "the leader"
     };
     let is_bare_quorum = consensus.active.len() == consensus.quorum();
-    let outlook = if is_bare_quorum {
+    let consequence = if is_bare_quorum {
         "; if one more node fails, the channel stops"
     } else {
         ""
     };
     (!names.is_empty()).then(|| Reason {
         code: MEMBER_MISSING.to_owned(),
-        message: format!("{} {verb} not answer {whom}{outlook}", names.join(", ")),
+        message: format!("{} {verb} not answer {whom}{consequence}", names.join(", ")),
         blocking: false,
     })
 }

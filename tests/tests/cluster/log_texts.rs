@@ -10,7 +10,7 @@ struct Reader {
 }
 
 impl Reader {
-    fn of(node: usize) -> Self {
+    fn for_node(node: usize) -> Self {
         Self { node, read: 0 }
     }
 
@@ -18,13 +18,13 @@ impl Reader {
     async fn next(&mut self, cluster: &Cluster, text: &str) -> String {
         let what = format!("{text:?} in the log of node {}", self.node);
         let (read, node) = (self.read, self.node);
-        let look = async || {
+        let poll = async || {
             let log = cluster.members[node].node.log();
-            let place = read + log.get(read..)?.find(text)?;
-            let line = log[place..].lines().next()?.to_owned();
-            Some((place + text.len(), line))
+            let offset = read + log.get(read..)?.find(text)?;
+            let line = log[offset..].lines().next()?.to_owned();
+            Some((offset + text.len(), line))
         };
-        let (read, line) = cluster.wait_for_some(&what, look).await;
+        let (read, line) = cluster.wait_for_some(&what, poll).await;
         self.read = read;
         line
     }
@@ -44,7 +44,7 @@ impl Reader {
 }
 
 fn debugging(members: usize) -> ClusterSpec {
-    let mut spec = ClusterSpec::of(members);
+    let mut spec = ClusterSpec::with_members(members);
     let logging = "orderer.consensus.etcdraft=debug:info";
     spec.variables = vec![("FABRIC_LOGGING_SPEC".to_owned(), logging.to_owned())];
     spec
@@ -55,7 +55,7 @@ pub(crate) async fn leaders_and_active_nodes_are_logged_in_order() {
     let leader = cluster.leader().await;
     let id = leader + 1;
     for node in cluster.all() {
-        let mut log = Reader::of(node);
+        let mut log = Reader::for_node(node);
         log.next(
             &cluster,
             "Registrar initializing without a system channel, number of application channels: 0",
@@ -107,14 +107,14 @@ pub(crate) async fn leaders_and_active_nodes_are_logged_in_order() {
 }
 
 pub(crate) async fn leaders_are_logged_again_after_restart() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     cluster.members[follower].node.kill();
     cluster.members[follower].node.start();
-    let mut log = Reader::of(follower);
+    let mut log = Reader::for_node(follower);
     log.next(&cluster, "Beginning to serve requests").await;
     let fields = format!(" channel=fixture node={}", follower + 1);
     let changed = format!("Raft leader changed: 0 -> {}{fields}", leader + 1);
@@ -125,7 +125,7 @@ pub(crate) async fn leaders_are_logged_again_after_restart() {
     let lost = format!("Raft leader changed: {} -> ", leader + 1);
     log.next(&cluster, &lost).await;
     let next = cluster.leader_other_than(leader).await;
-    let mut log = Reader::of(next);
+    let mut log = Reader::for_node(next);
     log.next(
         &cluster,
         &format!("-> {} channel=fixture node={}", next + 1, next + 1),
@@ -138,12 +138,12 @@ pub(crate) async fn leaders_are_logged_again_after_restart() {
 
 /// The SHA-256 hash of the name determines the leader. The examples are from `docs/spec/dropin.md` §5.
 pub(crate) async fn channel_name_determines_the_first_leader() {
-    let mut spec = ClusterSpec::of(3).named("testchannel");
+    let mut spec = ClusterSpec::with_members(3).named("testchannel");
     // Prevent other members from campaigning while the designated one waits for its disk.
     spec.options.election_tick = 50;
     let cluster = Cluster::start(&spec).await;
     for node in cluster.all() {
-        let mut log = Reader::of(node);
+        let mut log = Reader::for_node(node);
         let line = log.next(&cluster, "Raft leader changed: ").await;
         let expected = format!(
             "Raft leader changed: 0 -> 2 channel=testchannel node={}",
@@ -155,10 +155,10 @@ pub(crate) async fn channel_name_determines_the_first_leader() {
 }
 
 pub(crate) async fn sole_member_leads_immediately_and_logs_it() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(1)).await;
     let oracle = oracle();
     for _ in 0..2 {
-        let mut log = Reader::of(0);
+        let mut log = Reader::for_node(0);
         // Readers only move forward, so startup must be logged before the first leader.
         log.next(&cluster, "Registrar initializing without a system channel")
             .await;
@@ -175,7 +175,7 @@ pub(crate) async fn sole_member_leads_immediately_and_logs_it() {
 }
 
 pub(crate) async fn overridden_tick_interval_is_logged() {
-    let mut spec = ClusterSpec::of(1);
+    let mut spec = ClusterSpec::with_members(1);
     "  TickIntervalOverride: 642ms\n".clone_into(&mut spec.consensus_settings);
     let cluster = Cluster::start(&spec).await;
     let text = "TickIntervalOverride is set, overriding channel configuration tick interval to 642ms";
@@ -184,9 +184,9 @@ pub(crate) async fn overridden_tick_interval_is_logged() {
 }
 
 pub(crate) async fn leader_logs_loss_of_quorum() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(2)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(2)).await;
     let leader = cluster.leader().await;
-    let mut log = Reader::of(leader);
+    let mut log = Reader::for_node(leader);
     log.next(&cluster, "Start accepting requests as Raft leader")
         .await;
     cluster.members[1 - leader].node.kill();
@@ -204,13 +204,13 @@ pub(crate) async fn leader_logs_loss_of_quorum() {
 }
 
 pub(crate) async fn evicted_node_logs_how_it_detected_eviction() {
-    let mut cluster = Cluster::start(&ClusterSpec::of(4)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(4)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
     cluster.members[3].node.kill();
     cluster.remove(0, 3).await;
     cluster.members[3].node.start();
-    let mut log = Reader::of(3);
+    let mut log = Reader::for_node(3);
     let fields = " channel=fixture node=4";
     let line = log
         .next(&cluster, "Suspecting our own eviction from the channel for ")
@@ -234,14 +234,14 @@ pub(crate) async fn evicted_node_logs_how_it_detected_eviction() {
     )
     .await;
     let refused = "certificate extracted from TLS connection isn't authorized";
-    let told = async || {
+    let reported = async || {
         let mut others = cluster.members[..3].iter();
         others
             .any(|member| member.node.log().contains(refused))
             .then_some(())
     };
     cluster
-        .wait_for_some("the others refuse the removed node", told)
+        .wait_for_some("the others refuse the removed node", reported)
         .await;
     cluster.assert_converged(&[0, 1, 2], &oracle).await;
 }

@@ -18,7 +18,7 @@ enum Who {
 
 use Who::{Ledger, Sub as SubChannel};
 
-enum Comes {
+enum Arrival {
     /// The client publishes a state.
     Published(Who, u64),
     Registered(Who, u64),
@@ -26,24 +26,24 @@ enum Comes {
     Concluded,
 }
 
-use Comes::{Concluded, Progressed, Published, Registered};
+use Arrival::{Concluded, Progressed, Published, Registered};
 
 /// The ledger and sub-channel versions that the watcher registers, if any.
 type Shown = Option<(u64, u64)>;
 
-fn check(name: &str, with_sub: bool, table: &[(Comes, Shown)]) {
+fn check(name: &str, with_sub: bool, table: &[(Arrival, Shown)]) {
     let case = States::new();
     let mut family = Family::new(&TAG, case.first(Some(case.ledger(5)))).unwrap();
     if with_sub {
         let first = case.first_sub(Some(case.sub_state(5)));
         family.add_sub(first).unwrap();
     }
-    for (step, (comes, expected)) in table.iter().enumerate() {
+    for (step, (arrival, expected)) in table.iter().enumerate() {
         let id = |who: Who| match who {
             Ledger => case.id(),
             SubChannel => case.sub_id(),
         };
-        let (who, version, kind) = match *comes {
+        let (who, version, kind) = match *arrival {
             Published(who, version) => {
                 let state = match who {
                     Ledger => case.ledger(version),
@@ -72,7 +72,7 @@ fn check(name: &str, with_sub: bool, table: &[(Comes, Shown)]) {
             let states = std::iter::once(Some(case.ledger(ledger))).chain(sub);
             states.collect::<Vec<_>>()
         });
-        let shown = family.answer(&event);
+        let shown = family.refutation(&event);
         let shown = shown.map(|family| family.into_iter().map(|shown| shown.state).collect::<Vec<_>>());
         assert_eq!(shown, expected, "{name}: step {step}");
     }

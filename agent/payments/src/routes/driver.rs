@@ -66,7 +66,7 @@ impl Payments {
         while let Some(shown) = self.shown(next_event)? {
             hashes.extend(shown);
         }
-        hashes.iter().try_for_each(|hash| self.look_at(hash))
+        hashes.iter().try_for_each(|hash| self.advance_route(hash))
     }
 
     /// Returns the hashes revealed on the ordering channel starting at event number `next`, or `None` if there are no
@@ -85,7 +85,7 @@ impl Payments {
     }
 
     /// Starts the next action for a hash. The arbitrator decides whether a payment channel has to be closed for it.
-    pub(crate) fn look_at(&self, hash: &Hash) -> Result<(), StoreError> {
+    pub(crate) fn advance_route(&self, hash: &Hash) -> Result<(), StoreError> {
         let case = self.0.locks.case(hash);
         if case.places.is_empty() && !case.is_paid {
             return Ok(());
@@ -104,7 +104,7 @@ impl Payments {
             self.learn_revealed(hash)?;
         }
         if case.is_paid {
-            self.tell_payers(hash, preimage, &facts);
+            self.notify_payers(hash, preimage, &facts);
         }
         if !facts.is_known {
             let receivable = self.receivable(hash)?;
@@ -135,7 +135,7 @@ impl Payments {
     }
 
     /// Completes this member's own payment once its result is known.
-    fn tell_payers(&self, hash: &Hash, preimage: Option<Preimage>, facts: &Facts) {
+    fn notify_payers(&self, hash: &Hash, preimage: Option<Preimage>, facts: &Facts) {
         let outcome = match preimage {
             Some(receipt) => Ok(receipt),
             None if facts.outgoing.is_some() || facts.revealed.is_some() => return,
@@ -163,14 +163,14 @@ impl Payments {
         let payments = self.clone();
         self.0.task_group.spawn(async move {
             let does_more = matches!(next, LockAction::PassOn | LockAction::Accept);
-            let carried_out = payments.execute(next, &hash, &id, &channel_lock).await;
-            if let Err(error) = &carried_out {
+            let result = payments.execute(next, &hash, &id, &channel_lock).await;
+            if let Err(error) = &result {
                 let (lock, channel) = (hex::encode(hash), hex::encode(&id));
                 tracing::info!("retrying lock {lock} in payment channel {channel}: {error}");
                 sleep(payments.0.locks.pause(&hash, &id)).await;
             }
             payments.0.locks.end(&hash, &id);
-            if does_more || carried_out.is_err() {
+            if does_more || result.is_err() {
                 payments.0.locks.recheck(&hash);
             }
         });

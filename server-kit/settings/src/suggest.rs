@@ -18,14 +18,14 @@ pub(crate) fn unknown_text(table: &Table, path: &str, lower: &str) -> String {
     if let Some((gone, advice)) = removed {
         return format!("{gone} is no longer supported: {advice}");
     }
-    match meant(table, lower) {
-        Some(meant) => format!("unknown key {path}; did you mean {meant}?"),
+    match suggestion(table, lower) {
+        Some(similar) => format!("unknown key {path}; did you mean {similar}?"),
         None => format!("unknown key {path}"),
     }
 }
 
 /// The key or section that was probably meant: a similar name, or the same name in another section.
-fn meant(table: &Table, lower: &str) -> Option<&'static str> {
+fn suggestion(table: &Table, lower: &str) -> Option<&'static str> {
     let paths: BTreeSet<&'static str> = table
         .keys
         .iter()

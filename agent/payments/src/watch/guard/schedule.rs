@@ -7,8 +7,8 @@ use crate::watch::local::FamilyId;
 
 /// Payment channels by the beat of their next check.
 #[derive(Debug, Default)]
-pub(super) struct Agenda {
-    looks: BTreeSet<(u64, FamilyId)>,
+pub(super) struct CheckSchedule {
+    checks: BTreeSet<(u64, FamilyId)>,
     /// Payment channels, ordered by the beat until which they need the clock to run.
     clocks: BTreeSet<(u64, FamilyId)>,
     /// Each payment channel's entries in both sets.
@@ -17,27 +17,27 @@ pub(super) struct Agenda {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct DueBeats {
-    look: Option<u64>,
+    check: Option<u64>,
     clock: Option<u64>,
 }
 
-impl Agenda {
+impl CheckSchedule {
     pub(super) fn check_now(&mut self, family: FamilyId) {
         let clock = self.entries.get(&family).and_then(|entry| entry.clock);
-        let look = Some(0);
-        self.set(family, DueBeats { look, clock });
+        let check = Some(0);
+        self.set(family, DueBeats { check, clock });
     }
 
     /// Returns the payment channels that are due by beat `now`. They remain due until [`note`](Self::note) is called.
     pub(super) fn due(&self, now: u64) -> Vec<FamilyId> {
-        let due = self.looks.iter().take_while(|(beat, _)| *beat <= now);
+        let due = self.checks.iter().take_while(|(beat, _)| *beat <= now);
         due.map(|(_, family)| family.clone()).collect()
     }
 
     /// Schedules the next check after this one.
     pub(super) fn note(&mut self, family: FamilyId, duties: &Duties) {
         let entry = DueBeats {
-            look: duties.look_at,
+            check: duties.look_at,
             clock: duties.clock_until,
         };
         self.set(family, entry);
@@ -51,7 +51,7 @@ impl Agenda {
     fn set(&mut self, family: FamilyId, entry: DueBeats) {
         let old = self.entries.remove(&family).unwrap_or_default();
         for (beats, old, new) in [
-            (&mut self.looks, old.look, entry.look),
+            (&mut self.checks, old.check, entry.check),
             (&mut self.clocks, old.clock, entry.clock),
         ] {
             if let Some(old) = old {
@@ -61,7 +61,7 @@ impl Agenda {
                 beats.insert((new, family.clone()));
             }
         }
-        if entry.look.is_some() || entry.clock.is_some() {
+        if entry.check.is_some() || entry.clock.is_some() {
             self.entries.insert(family, entry);
         }
     }
@@ -82,33 +82,33 @@ mod tests {
         }
     }
 
-    fn duties(look_at: Option<u64>, clock_until: Option<u64>) -> Duties {
+    fn duties(check_at: Option<u64>, clock_until: Option<u64>) -> Duties {
         Duties {
             due: Vec::new(),
-            look_at,
+            look_at: check_at,
             clock_until,
         }
     }
 
     #[test]
     fn family_is_due_once_at_last_scheduled_beat() {
-        let mut agenda = Agenda::default();
+        let mut schedule = CheckSchedule::default();
         for number in [1, 2, 3] {
-            agenda.check_now(family(number));
+            schedule.check_now(family(number));
         }
-        assert_eq!(agenda.due(0), [family(1), family(2), family(3)]);
-        agenda.note(family(1), &duties(None, None));
-        agenda.note(family(2), &duties(Some(8), Some(20)));
-        agenda.note(family(3), &duties(Some(7), Some(30)));
-        assert_eq!(agenda.due(6), []);
-        assert_eq!(agenda.due(7), [family(3)]);
-        assert_eq!(agenda.due(8), [family(3), family(2)]);
-        assert_eq!(agenda.clock_until(), Some(30));
-        agenda.check_now(family(3));
-        assert_eq!(agenda.due(0), [family(3)]);
-        agenda.note(family(3), &duties(None, None));
-        assert_eq!(agenda.clock_until(), Some(20));
-        agenda.note(family(2), &duties(None, None));
-        assert!(agenda.entries.is_empty() && agenda.looks.is_empty() && agenda.clocks.is_empty());
+        assert_eq!(schedule.due(0), [family(1), family(2), family(3)]);
+        schedule.note(family(1), &duties(None, None));
+        schedule.note(family(2), &duties(Some(8), Some(20)));
+        schedule.note(family(3), &duties(Some(7), Some(30)));
+        assert_eq!(schedule.due(6), []);
+        assert_eq!(schedule.due(7), [family(3)]);
+        assert_eq!(schedule.due(8), [family(3), family(2)]);
+        assert_eq!(schedule.clock_until(), Some(30));
+        schedule.check_now(family(3));
+        assert_eq!(schedule.due(0), [family(3)]);
+        schedule.note(family(3), &duties(None, None));
+        assert_eq!(schedule.clock_until(), Some(20));
+        schedule.note(family(2), &duties(None, None));
+        assert!(schedule.entries.is_empty() && schedule.checks.is_empty() && schedule.clocks.is_empty());
     }
 }

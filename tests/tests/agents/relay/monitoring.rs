@@ -107,10 +107,13 @@ fn check_names(scrapes: &[Scrape]) {
 fn replayed_request_counts_once_and_appears_in_monitoring() {
     let runtime = Runtime::new().expect("the runtime should start");
     let market = Market::start(&runtime, 1);
-    let (is_good, client) = (|answer: &(u16, String)| answer.0 == 200, &market.client);
+    let (is_good, client) = (|response: &(u16, String)| response.0 == 200, &market.client);
     runtime.block_on(async {
         until("the gateway has a session", async || {
-            client.get("/today").await.is_ok_and(|answer| is_good(&answer))
+            client
+                .get("/today")
+                .await
+                .is_ok_and(|response| is_good(&response))
         })
         .await;
         for _ in 1..REQUESTS {

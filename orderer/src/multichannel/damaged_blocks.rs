@@ -147,7 +147,7 @@ impl DamagedBlocks {
         };
         let progress = state.last_error.as_ref().map_or_else(
             || "fetching the block from other orderers".to_owned(),
-            |trouble| format!("cannot fetch the block from other nodes: {trouble}"),
+            |error| format!("cannot fetch the block from other nodes: {error}"),
         );
         Some(format!(
             "block {number} cannot be read on this node{more}: {reason}; {progress}"
@@ -160,58 +160,58 @@ mod tests {
     use super::*;
 
     fn damaged(numbers: &[u64]) -> Arc<DamagedBlocks> {
-        let damage = DamagedBlocks::new(RepairSignal::default());
+        let damaged_blocks = DamagedBlocks::new(RepairSignal::default());
         for number in numbers {
-            damage.add(UnreadableBlock {
+            damaged_blocks.add(UnreadableBlock {
                 number: BlockNumber(*number),
                 reason: format!("checksum of {number}"),
             });
         }
-        damage
+        damaged_blocks
     }
 
     #[tokio::test]
     async fn waiting_reader_resumes_on_repair_or_gets_error() {
-        let damage = damaged(&[3, 9]);
+        let damaged_blocks = damaged(&[3, 9]);
         let (waiting, other) = (
-            damage.until_repaired(BlockNumber(3)),
-            damage.until_repaired(BlockNumber(9)),
+            damaged_blocks.until_repaired(BlockNumber(3)),
+            damaged_blocks.until_repaired(BlockNumber(9)),
         );
         let repair = async {
             tokio::task::yield_now().await;
-            damage.repaired(BlockNumber(0), BlockNumber(5));
-            damage.failed(BlockNumber(9), RepairError::NoOthers);
+            damaged_blocks.repaired(BlockNumber(0), BlockNumber(5));
+            damaged_blocks.failed(BlockNumber(9), RepairError::NoOthers);
         };
         let (waited, other, ()) = tokio::join!(waiting, other, repair);
         waited.unwrap();
         assert!(matches!(*other.unwrap_err(), RepairError::NoOthers));
-        damage.until_repaired(BlockNumber(4)).await.unwrap();
+        damaged_blocks.until_repaired(BlockNumber(4)).await.unwrap();
     }
 
     #[test]
     fn report_shows_block_and_progress_until_repaired() {
-        let damage = damaged(&[9, 3]);
+        let damaged_blocks = damaged(&[9, 3]);
         let text = "block 3 cannot be read on this node (and 1 more): checksum of 3; fetching the block from other orderers";
-        assert_eq!(damage.report().unwrap(), text);
-        damage.failed(BlockNumber(9), RepairError::NoOthers);
+        assert_eq!(damaged_blocks.report().unwrap(), text);
+        damaged_blocks.failed(BlockNumber(9), RepairError::NoOthers);
         assert!(
-            damage
+            damaged_blocks
                 .report()
                 .unwrap()
                 .ends_with("; cannot fetch the block from other nodes: no other node serves this channel")
         );
-        damage.repaired(BlockNumber(3), BlockNumber(10));
-        assert_eq!(damage.report(), None);
+        damaged_blocks.repaired(BlockNumber(3), BlockNumber(10));
+        assert_eq!(damaged_blocks.report(), None);
     }
 
     #[test]
     fn only_new_corruption_wakes_the_repair_thread() {
-        let damage = damaged(&[3]);
-        assert!(damage.signal.wait_until(Instant::now()));
-        damage.add(UnreadableBlock {
+        let damaged_blocks = damaged(&[3]);
+        assert!(damaged_blocks.signal.wait_until(Instant::now()));
+        damaged_blocks.add(UnreadableBlock {
             number: BlockNumber(3),
             reason: String::new(),
         });
-        assert!(!damage.signal.wait_until(Instant::now()));
+        assert!(!damaged_blocks.signal.wait_until(Instant::now()));
     }
 }

@@ -5,7 +5,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::{Answer, Stream};
+use super::{ResponseItem, Stream};
 use crate::api::broadcast::reply;
 use crate::codec::{ClientGone, ReplySink};
 use crate::config::Acknowledge;
@@ -14,13 +14,13 @@ use crate::multichannel::intake::{Enqueued, Refusal, TracedEnvelope};
 
 impl Stream {
     /// Sends responses until the stream ends, and returns the final gRPC status.
-    pub(super) async fn answer(
+    pub(super) async fn send_responses(
         &self,
-        mut answers: mpsc::UnboundedReceiver<Answer>,
+        mut responses: mpsc::UnboundedReceiver<ResponseItem>,
         sink: &ReplySink,
     ) -> Result<Status, ClientGone> {
-        while let Some(answer) = answers.recv().await {
-            if let Some(status) = self.respond(answer, sink).await? {
+        while let Some(response) = responses.recv().await {
+            if let Some(status) = self.respond(response, sink).await? {
                 return Ok(status);
             }
         }
@@ -30,17 +30,17 @@ impl Stream {
     /// Sends the responses for a group of envelopes. Returns a status if the stream ends.
     pub(super) async fn respond(
         &self,
-        answer: Answer,
+        response: ResponseItem,
         sink: &ReplySink,
     ) -> Result<Option<Status>, ClientGone> {
-        let refusal = match answer {
-            Answer::Enqueued { envelopes, permit } => {
+        let refusal = match response {
+            ResponseItem::Enqueued { envelopes, permit } => {
                 let refusal = self.acknowledge(envelopes, sink).await?;
                 drop(permit);
                 refusal
             }
-            Answer::Refused(refusal) => Some(refusal),
-            Answer::End(status) => return Ok(Some(status)),
+            ResponseItem::Refused(refusal) => Some(refusal),
+            ResponseItem::End(status) => return Ok(Some(status)),
         };
         let Some(refusal) = refusal else {
             return Ok(None);
@@ -80,7 +80,7 @@ impl Stream {
     }
 
     fn log(&self, refusal: &Refusal) {
-        self.service.refusals.tell(refusal, self.client);
+        self.service.refusals.log(refusal, self.client);
         let Refusal {
             channel,
             kind,
@@ -88,7 +88,7 @@ impl Stream {
             ..
         } = refusal;
         let metrics = &self.service.metrics;
-        metrics.answered(channel, *kind, *status).processed.inc();
+        metrics.response_series(channel, *kind, *status).processed.inc();
         metrics.refused(channel, refusal.reason);
     }
 }

@@ -120,7 +120,7 @@ struct FoldPosition {
     /// The rules version of the next block.
     rules: RulesVersion,
     /// Rules that a later block needs and this program lacks.
-    lacks: Option<FoldError>,
+    missing_rules: Option<FoldError>,
     /// `None` before rules version 3.
     sum: Option<StateSum>,
 }
@@ -224,7 +224,7 @@ impl BlockApplier {
         let mut at = FoldPosition {
             config: Arc::new(read_config(&config)?),
             rules: RulesVersion::default(),
-            lacks: None,
+            missing_rules: None,
             sum: StateSum::read(&view)?,
             tip,
         };
@@ -244,7 +244,7 @@ impl BlockApplier {
             tip,
             config,
             rules,
-            lacks,
+            missing_rules,
             ..
         } = &self.at;
         Position {
@@ -255,7 +255,7 @@ impl BlockApplier {
             rules: *rules,
             difference: compare::difference(tip),
             is_behind: false,
-            lacks: lacks.as_ref().map(ToString::to_string),
+            lacks: missing_rules.as_ref().map(ToString::to_string),
             trouble: None,
             is_stuck: false,
         }
@@ -292,13 +292,13 @@ impl BlockApplier {
 
     /// Applies blocks on top of a step that may not be written yet.
     async fn fold_after(&self, last: &Step, blocks: Vec<SealedBlock>) -> Result<Step, ReplicaError> {
-        let keeper = Self {
+        let applier = Self {
             at: last.at.clone(),
             ..self.clone()
         };
         let before = Arc::clone(&last.writes);
         // Signature verification is CPU-intensive.
-        let folding = tokio::task::spawn_blocking(move || keeper.fold(&blocks, &before));
+        let folding = tokio::task::spawn_blocking(move || applier.fold(&blocks, &before));
         folding
             .await
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
@@ -361,7 +361,7 @@ impl BlockApplier {
         }
         if number > 0 {
             let folded = self.rules.fold(batch, &content, &at.config)?;
-            let kept = self.keep(&content, folded, batch, at);
+            let kept = self.store_block(&content, folded, batch, at);
             kept.map_err(|error| self.store.error(error.to_string()))?;
         }
         if let Some(config) = config {
@@ -373,7 +373,7 @@ impl BlockApplier {
         Ok(())
     }
 
-    fn keep(
+    fn store_block(
         &self,
         block: &BlockIn,
         folded: Folded,
@@ -388,8 +388,8 @@ impl BlockApplier {
         }
         batch.writes.extend(folded.writes);
         self.note_changes(block, &folded.events, &folded.codes);
-        keep_events(block, folded.events, batch, at);
-        self.keep_outcomes(block, folded.codes, batch);
+        store_events(block, folded.events, batch, at);
+        self.store_outcomes(block, folded.codes, batch);
         if begins_hashing {
             batch.include_events();
             at.sum = Some(StateSum::compute(batch)?);
@@ -434,7 +434,7 @@ impl BlockApplier {
         }
     }
 
-    fn keep_outcomes(&self, block: &BlockIn, codes: Vec<(usize, Code)>, batch: &mut Batch<'_>) {
+    fn store_outcomes(&self, block: &BlockIn, codes: Vec<(usize, Code)>, batch: &mut Batch<'_>) {
         for (tx_index, code) in codes {
             let message = message_at(block, tx_index);
             if let Some((key, signed)) = message.filter(|_| code == Code::Ok).and_then(signed_setup) {
@@ -477,7 +477,7 @@ fn message_at(block: &BlockIn, tx_index: usize) -> Option<&Message> {
     at.ok().map(|at| &block.messages[at].1)
 }
 
-fn keep_events(
+fn store_events(
     block: &BlockIn,
     events: Vec<(Option<usize>, crate::fold::Event)>,
     batch: &mut Batch<'_>,
@@ -554,7 +554,7 @@ impl FoldPosition {
         // A disk error is ignored here, because the fold will encounter and report it too.
         let (none, fault) = (Writes::new(), RefCell::default());
         let state = StateTx::new(state, &none, &fault, "");
-        self.lacks = setup::next(&state).and_then(|next| rules.missing(&next));
+        self.missing_rules = setup::next(&state).and_then(|next| rules.missing(&next));
         self.rules = RulesVersion::of(&setup::for_block(&state, self.tip.height));
     }
 }

@@ -15,7 +15,7 @@ use sdk::Client;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::PAUSE;
+use super::RETRY_DELAY;
 use crate::watch::duties::answer_ahead;
 use crate::watch::local::Watcher;
 use state::fold::Message;
@@ -30,12 +30,12 @@ const FIRST_STEP: u64 = 64;
 /// for minutes.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends the messages to submit to `answers`, until the replica stops.
-pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answers: mpsc::Sender<Kind>) {
+/// Sends the messages to submit to `responses`, until the replica stops.
+pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, responses: mpsc::Sender<Kind>) {
     let reader = Reader {
         watcher,
         client,
-        answers,
+        responses,
     };
     let mut position = replica.position();
     // Query the height, so that a new or restored agent need not wait until its replica detects the lag.
@@ -55,7 +55,7 @@ pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answ
                 .await; // fails only if the agent is stopping
         };
         tokio::select! {
-            () = reader.read_from(next) => sleep(PAUSE).await,
+            () = reader.read_from(next) => sleep(RETRY_DELAY).await,
             () = caught_up => {}
         }
     }
@@ -64,7 +64,7 @@ pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answ
 struct Reader {
     watcher: Watcher,
     client: Client,
-    answers: mpsc::Sender<Kind>,
+    responses: mpsc::Sender<Kind>,
 }
 
 impl Reader {
@@ -109,17 +109,17 @@ impl Reader {
                 return false;
             };
             for register in registers(&block) {
-                self.answer(&register).await;
+                self.respond(&register).await;
             }
         }
         true
     }
 
-    async fn answer(&self, register: &Register) {
+    async fn respond(&self, register: &Register) {
         for family in self.watcher.families_of(&register.id) {
             let kept = self.watcher.watched(&family);
-            if let Some(answer) = kept.and_then(|kept| answer_ahead(&kept, register)) {
-                let _ = self.answers.send(Kind::Register(answer)).await; // fails only if the guard is stopping
+            if let Some(response) = kept.and_then(|kept| answer_ahead(&kept, register)) {
+                let _ = self.responses.send(Kind::Register(response)).await; // fails only if the guard is stopping
             }
         }
     }
@@ -292,14 +292,14 @@ mod tests {
         agent.until_refuted(&orderer).await;
         assert!(agent.height() < count as u64 - 1, "the fold was there already");
         is_slow.store(false, Ordering::Relaxed);
-        let stands = || -> Option<LedgerState> {
+        let registered = || -> Option<LedgerState> {
             let channel = agent
                 .replica
                 .read(|state| payment_channel(state, &pair.id()))
                 .unwrap();
             channel?.dispute?.ledger
         };
-        until(|| stands().is_some_and(|ledger| ledger.version == 10)).await;
+        until(|| registered().is_some_and(|ledger| ledger.version == 10)).await;
         agent.task_group.end().await;
     }
 
@@ -372,8 +372,8 @@ mod tests {
             (Some(state(4)), false),
             (Some(state(5)), false),
         ] {
-            let answer = answer_ahead(&watched, &seen(ledger));
-            assert_eq!(answer, expected.then(|| seen(Some(state(4)))));
+            let response = answer_ahead(&watched, &seen(ledger));
+            assert_eq!(response, expected.then(|| seen(Some(state(4)))));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! `orderer ledger import --fabric`: imports channels from the data folder of a Fabric orderer without modifying it.
 //!
 //! ```text
-//! chains/<channel>/blockfile_* ──> ReferenceBlocks ──> verified ──> a channel here
+//! chains/<channel>/blockfile_* ──> FabricBlocks ──> verified ──> a channel here
 //!                                                          └─ this node is a consenter, all members stopped ──> a raft log
 //! pendingops/join/<channel>.join ─ no block of it yet ──> named, to be joined again
 //! chains/<system channel>/ ─ left out, and named
@@ -15,13 +15,13 @@ use configtx::config_block::ConfigBlock;
 use configtx::keys::CONSORTIUMS;
 use indicatif::ProgressBar;
 use ledger::disk::RealDisk;
-use ledger::{LedgerFactory, ReferenceBlocks};
+use ledger::{FabricBlocks, LedgerFactory};
 use protos::{ChannelId, SealedBlock};
 
 use super::folder::{self, Folder};
 use super::members::{Logs, MemberArguments, OwnKey, describe};
 use super::staging::{ImportReport, print_report, refused, take};
-use super::{damaged, progress, say};
+use super::{damaged, print_line, progress};
 
 const CHAINS: &str = "chains";
 const JOINS: &str = "pendingops/join";
@@ -29,7 +29,7 @@ const JOIN_SUFFIX: &str = ".join";
 
 /// Arguments of `orderer ledger import` that concern Fabric orderers.
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct ReferenceArguments {
+pub(super) struct FabricArguments {
     /// Copy the channels from this Fabric orderer data folder, without modifying it
     #[arg(long, value_name = "FOLDER")]
     fabric: Option<PathBuf>,
@@ -38,7 +38,7 @@ pub(super) struct ReferenceArguments {
     channel: Vec<ChannelId>,
 }
 
-impl ReferenceArguments {
+impl FabricArguments {
     pub(super) fn is_wanted(&self) -> bool {
         self.fabric.is_some()
     }
@@ -49,7 +49,7 @@ impl ReferenceArguments {
 }
 
 pub(super) fn run(
-    arguments: &ReferenceArguments,
+    arguments: &FabricArguments,
     members: &MemberArguments,
     target: &Folder,
     json: bool,
@@ -86,7 +86,7 @@ struct Source {
 }
 
 impl Source {
-    fn open(arguments: &ReferenceArguments) -> Result<Self, Failure> {
+    fn open(arguments: &FabricArguments) -> Result<Self, Failure> {
         let location = arguments.fabric.clone().unwrap_or_default();
         let mut found = Self {
             channels: folder::entries(&location.join(CHAINS))?
@@ -97,7 +97,7 @@ impl Source {
             system: Vec::new(),
             location,
         };
-        found.set_joins_apart()?;
+        found.skip_unfinished_joins()?;
         let location = found.location.display();
         let is_reference = ledger::foreign::find(&found.location).is_ok_and(|file| file.is_some());
         if !is_reference || (found.channels.is_empty() && found.joins.is_empty()) {
@@ -106,21 +106,20 @@ impl Source {
                 .hint("specify the Fabric orderer's FileLedger.Location, which contains the folders `chains` and `index`"));
         }
         let wanted = &arguments.channel;
-        let is_there =
-            |channel: &&ChannelId| found.channels.contains(channel) || found.joins.contains(channel);
-        if let Some(unknown) = wanted.iter().find(|channel| !is_there(channel)) {
+        let exists = |channel: &&ChannelId| found.channels.contains(channel) || found.joins.contains(channel);
+        if let Some(unknown) = wanted.iter().find(|channel| !exists(channel)) {
             return Err(Failure::new(format!("{location} has no channel {unknown}")));
         }
         if !wanted.is_empty() {
             found.channels.retain(|channel| wanted.contains(channel));
             found.joins.retain(|channel| wanted.contains(channel));
         }
-        found.set_system_channel_apart()?;
+        found.skip_system_channel()?;
         Ok(found)
     }
 
     /// Leaves out channels that were being joined and have no block.
-    fn set_joins_apart(&mut self) -> Result<(), Failure> {
+    fn skip_unfinished_joins(&mut self) -> Result<(), Failure> {
         for name in folder::entries(&self.location.join(JOINS))? {
             let channel = name.strip_suffix(JOIN_SUFFIX).map(ChannelId::parse);
             let Some(Ok(channel)) = channel else { continue };
@@ -133,10 +132,10 @@ impl Source {
     }
 
     /// Skips the Fabric 2 system channel, which this node does not use and which would keep it from becoming ready.
-    fn set_system_channel_apart(&mut self) -> Result<(), Failure> {
+    fn skip_system_channel(&mut self) -> Result<(), Failure> {
         for channel in mem::take(&mut self.channels) {
             let first = self.open_blocks(&channel)?.next();
-            let is_system = matches!(first, Some(Ok(block)) if is_of_system_channel(&block));
+            let is_system = matches!(first, Some(Ok(block)) if is_system_channel_genesis(&block));
             let kind = if is_system {
                 &mut self.system
             } else {
@@ -153,7 +152,11 @@ impl Source {
             let text = format!(
                 "skipping channel {channel}: it is the system channel, which was removed in Fabric 3"
             );
-            if json { eprintln!("{text}") } else { say(text) }
+            if json {
+                eprintln!("{text}");
+            } else {
+                print_line(text);
+            }
         }
         for channel in &self.joins {
             let file = self.location.join(JOINS).join(format!("{channel}{JOIN_SUFFIX}"));
@@ -162,17 +165,21 @@ impl Source {
                  after starting this node, run ordain channel join --block {}",
                 file.display()
             );
-            if json { eprintln!("{text}") } else { say(text) }
+            if json {
+                eprintln!("{text}");
+            } else {
+                print_line(text);
+            }
         }
     }
 
-    fn open_blocks(&self, channel: &ChannelId) -> Result<ReferenceBlocks, Failure> {
+    fn open_blocks(&self, channel: &ChannelId) -> Result<FabricBlocks, Failure> {
         let folder =
             RealDisk::existing(&self.chain(channel)).map_err(|error| self.unreadable(channel, &error))?;
-        ReferenceBlocks::open(folder).map_err(Failure::new)
+        FabricBlocks::open(folder).map_err(Failure::new)
     }
 
-    fn blocks(&self, channel: &ChannelId) -> Result<(ReferenceBlocks, ProgressBar), Failure> {
+    fn blocks(&self, channel: &ChannelId) -> Result<(FabricBlocks, ProgressBar), Failure> {
         let blocks = self.open_blocks(channel)?;
         let bytes = blocks.bytes().map_err(|error| self.unreadable(channel, &error))?;
         Ok((blocks, progress(bytes, channel.as_str())))
@@ -192,7 +199,7 @@ impl Source {
         bar.finish_and_clear();
         if blocks.torn_bytes() > 0 {
             let bytes = blocks.torn_bytes();
-            say(format!("  skipped an incomplete block of {bytes} bytes"));
+            print_line(format!("  skipped an incomplete block of {bytes} bytes"));
         }
         Ok(())
     }
@@ -219,7 +226,7 @@ impl Source {
 }
 
 /// Returns whether a genesis block belongs to a system channel.
-fn is_of_system_channel(block: &SealedBlock) -> bool {
+fn is_system_channel_genesis(block: &SealedBlock) -> bool {
     let config = block
         .decode()
         .ok()
@@ -228,7 +235,7 @@ fn is_of_system_channel(block: &SealedBlock) -> bool {
     root.is_some_and(|root| root.groups.contains_key(CONSORTIUMS))
 }
 
-fn next(blocks: &mut ReferenceBlocks, bar: &ProgressBar) -> Result<Option<SealedBlock>, Failure> {
+fn next(blocks: &mut FabricBlocks, bar: &ProgressBar) -> Result<Option<SealedBlock>, Failure> {
     let block = blocks.next().transpose().map_err(damaged)?;
     bar.inc(block.as_ref().map_or(0, |block| block.bytes().len() as u64));
     Ok(block)
@@ -273,7 +280,7 @@ mod tests {
             fs::create_dir_all(&chain).unwrap();
             fs::write(chain.join("blockfile_000000"), block_file::record(&block)).unwrap();
         }
-        let found = Source::open(&ReferenceArguments {
+        let found = Source::open(&FabricArguments {
             fabric: Some(folder.path().to_owned()),
             channel: Vec::new(),
         });

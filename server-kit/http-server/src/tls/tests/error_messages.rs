@@ -22,39 +22,39 @@ async fn handshake_errors(acceptor: &Acceptor, tls: &ClientTls, host: &str) -> (
         let mut connection = TlsConnection::open(Arc::new(tls.config_for("h2")), name, tcp).await?;
         connection.read_u8().await
     };
-    let answering = async {
+    let responding = async {
         let (tcp, _) = listener.accept().await.expect("a client");
         let mut connection = acceptor.accept(tcp).await?;
         connection.write_all(b"!").await.map_err(HandshakeError::Failed)
     };
-    let (called, answered) = tokio::join!(calling, answering);
-    (in_words(called), in_words(answered))
+    let (called, responded) = tokio::join!(calling, responding);
+    (in_words(called), in_words(responded))
 }
 
 fn in_words<T, E: std::fmt::Display>(outcome: Result<T, E>) -> String {
     outcome.map_or_else(|error| error.to_string(), |_| "fine".to_owned())
 }
 
-/// Creates a client that trusts `authority` and presents `pair`.
-fn caller(authority: &str, pair: Option<&Pair>) -> ClientTls {
+/// Creates a client that trusts `ca` and presents `pair`.
+fn caller(ca: &str, pair: Option<&Pair>) -> ClientTls {
     let shown = pair.map(|pair| ClientCertificate {
         certificate: pair.certificate.as_bytes(),
         key: pair.key.as_bytes(),
     });
-    ClientTls::new(authority.as_bytes(), shown).expect("good PEM")
+    ClientTls::new(ca.as_bytes(), shown).expect("good PEM")
 }
 
 #[tokio::test]
 async fn invalid_server_certificate_is_explained_on_both_sides() {
     let ours = Authority::new("ours");
     let good = ours.issue("server");
-    let anew = [
+    let regenerated = [
         Authority::new("ours").pem(),
         Authority::with("ours", &rcgen::PKCS_ED25519).pem(),
     ];
     let did_not_issue = "(a candidate issuer with that name did not sign the certificate or is not a CA)";
     let bad = "remote error: tls: bad certificate";
-    for (server, trusted, host, client_says, server_says) in [
+    for (server, trusted, host, client_error, server_error) in [
         (
             &good,
             &Authority::new("theirs").pem(),
@@ -62,8 +62,8 @@ async fn invalid_server_certificate_is_explained_on_both_sides() {
             "the server's certificate is signed by an untrusted CA",
             "remote error: tls: bad certificate (the client does not trust its CA)",
         ),
-        (&good, &anew[0], "localhost", did_not_issue, bad),
-        (&good, &anew[1], "localhost", did_not_issue, bad),
+        (&good, &regenerated[0], "localhost", did_not_issue, bad),
+        (&good, &regenerated[1], "localhost", did_not_issue, bad),
         (
             &ours.issue_between("old", 2020, 2021),
             &ours.pem(),
@@ -83,13 +83,13 @@ async fn invalid_server_certificate_is_explained_on_both_sides() {
         let acceptor = grpc(&Files::new(server).settings(false, &[]));
         let messages = handshake_errors(&acceptor, &caller(trusted, None), host).await;
         assert!(
-            messages.0.contains(client_says),
-            "{client_says} in {}",
+            messages.0.contains(client_error),
+            "{client_error} in {}",
             messages.0
         );
         assert!(
-            messages.1.starts_with(server_says),
-            "{server_says} in {}",
+            messages.1.starts_with(server_error),
+            "{server_error} in {}",
             messages.1
         );
     }
@@ -100,7 +100,7 @@ async fn invalid_client_certificate_is_explained_on_both_sides() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let acceptor = grpc(&files.settings(true, &[ours.pem()]));
-    for (shown, client_says, server_says) in [
+    for (shown, client_error, server_error) in [
         (
             None,
             "remote error: tls: certificate required (the server requires a client certificate)",
@@ -126,13 +126,13 @@ async fn invalid_client_certificate_is_explained_on_both_sides() {
     ] {
         let messages = handshake_errors(&acceptor, &caller(&ours.pem(), shown.as_ref()), "localhost").await;
         assert!(
-            messages.0.starts_with(client_says),
-            "{client_says} in {}",
+            messages.0.starts_with(client_error),
+            "{client_error} in {}",
             messages.0
         );
         assert!(
-            messages.1.starts_with(server_says),
-            "{server_says} in {}",
+            messages.1.starts_with(server_error),
+            "{server_error} in {}",
             messages.1
         );
     }
@@ -175,13 +175,13 @@ async fn plaintext_on_either_side_is_reported() {
         let name = server_name("localhost").expect("a name");
         TlsConnection::open(Arc::new(config), name, tcp).await
     };
-    let answering = async {
+    let responding = async {
         let (mut tcp, _) = listener.accept().await?;
         tcp.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await?;
         tcp.read_u8().await.map(|_| tcp)
     };
-    let (called, answered): (_, io::Result<_>) = tokio::join!(calling, answering);
-    answered.expect("a client's first byte");
+    let (called, responded): (_, io::Result<_>) = tokio::join!(calling, responding);
+    responded.expect("a client's first byte");
     assert_eq!(in_words(called), "the server does not speak TLS");
 }
 
@@ -189,7 +189,7 @@ async fn plaintext_on_either_side_is_reported() {
 fn server_certificate_without_names_is_rejected() {
     let ours = Authority::new("ours");
     let listed = self_signed("listed");
-    let authorities = Authorities::new(&[&ours.pem(), &listed.certificate].map(|pem| {
+    let cas = Authorities::new(&[&ours.pem(), &listed.certificate].map(|pem| {
         let pair = Pair {
             certificate: pem.clone(),
             key: String::new(),
@@ -197,7 +197,7 @@ fn server_certificate_without_names_is_rejected() {
         pair.der()
     }));
     let name = server_name("localhost").expect("a name");
-    let check = |pair: &Pair| authorities.check_server(&pair.der(), &[], &name, UnixTime::now());
+    let check = |pair: &Pair| cas.check_server(&pair.der(), &[], &name, UnixTime::now());
     for good in [&listed, &ours.issue("server")] {
         assert!(check(good).is_ok());
     }

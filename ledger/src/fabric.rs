@@ -19,7 +19,7 @@ use crate::segment::record::BLOCK_BYTES_MAX;
 
 /// An error from reading a Fabric block for import.
 #[derive(Debug, thiserror::Error)]
-pub enum ReferenceError {
+pub enum FabricError {
     #[error("cannot read {file}: {source}")]
     Disk {
         /// The block file, or the folder.
@@ -66,7 +66,7 @@ impl From<SealError> for RecordProblem {
 ///
 /// As in Fabric, a torn record at the end of the last file is skipped. Iteration ends after an error.
 #[derive(Debug)]
-pub struct ReferenceBlocks {
+pub struct FabricBlocks {
     folder: Arc<dyn Directory>,
     /// Names of the remaining files, in reverse order.
     remaining_files: Vec<String>,
@@ -84,10 +84,10 @@ struct CurrentFile {
     len: u64,
 }
 
-impl ReferenceBlocks {
-    pub fn open(folder: Arc<dyn Directory>) -> Result<Self, ReferenceError> {
+impl FabricBlocks {
+    pub fn open(folder: Arc<dyn Directory>) -> Result<Self, FabricError> {
         let listed = folder.list();
-        let entries = listed.map_err(|source| ReferenceError::Disk {
+        let entries = listed.map_err(|source| FabricError::Disk {
             file: folder.path(),
             source,
         })?;
@@ -118,7 +118,7 @@ impl ReferenceBlocks {
         self.torn_bytes
     }
 
-    fn next_block(&mut self) -> Result<Option<SealedBlock>, ReferenceError> {
+    fn next_block(&mut self) -> Result<Option<SealedBlock>, FabricError> {
         if !self.enter_file_with_records()? {
             return Ok(None);
         }
@@ -142,13 +142,13 @@ impl ReferenceBlocks {
     }
 
     /// Advances to the next file if the current one is exhausted. Returns false after the last file.
-    fn enter_file_with_records(&mut self) -> Result<bool, ReferenceError> {
+    fn enter_file_with_records(&mut self) -> Result<bool, FabricError> {
         while self.current.as_ref().is_none_or(|c| c.offset >= c.len) {
             let Some(name) = self.remaining_files.pop() else {
                 return Ok(false);
             };
             let opened = self.folder.open(&name).and_then(|file| Ok((file.len()?, file)));
-            let (len, file) = opened.map_err(|source| ReferenceError::Disk {
+            let (len, file) = opened.map_err(|source| FabricError::Disk {
                 file: self.folder.path().join(&name),
                 source,
             })?;
@@ -182,8 +182,8 @@ impl ReferenceBlocks {
         self.folder.path().join(name)
     }
 
-    fn problem(&self, offset: u64, reason: RecordProblem) -> ReferenceError {
-        ReferenceError::Record {
+    fn problem(&self, offset: u64, reason: RecordProblem) -> FabricError {
+        FabricError::Record {
             file: self.file(),
             offset,
             block: self.next,
@@ -191,16 +191,16 @@ impl ReferenceBlocks {
         }
     }
 
-    fn disk(&self, source: io::Error) -> ReferenceError {
-        ReferenceError::Disk {
+    fn disk(&self, source: io::Error) -> FabricError {
+        FabricError::Disk {
             file: self.file(),
             source,
         }
     }
 }
 
-impl Iterator for ReferenceBlocks {
-    type Item = Result<SealedBlock, ReferenceError>;
+impl Iterator for FabricBlocks {
+    type Item = Result<SealedBlock, FabricError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let block = self.next_block();
@@ -269,8 +269,8 @@ mod tests {
         folder
     }
 
-    fn read(folder: &Arc<dyn Directory>) -> Result<Vec<Block>, ReferenceError> {
-        ReferenceBlocks::open(Arc::clone(folder))?
+    fn read(folder: &Arc<dyn Directory>) -> Result<Vec<Block>, FabricError> {
+        FabricBlocks::open(Arc::clone(folder))?
             .map(|block| block.map(|b| b.decode().unwrap()))
             .collect()
     }
@@ -308,13 +308,17 @@ mod tests {
             file.read_at(offset, &mut byte).unwrap();
             file.write_at(offset, &[&[byte[0] ^ 4]]).unwrap();
             if let Ok(read) = read(&folder) {
-                let metadata_apart = |blocks: &[Block]| -> Vec<_> {
+                let without_metadata = |blocks: &[Block]| -> Vec<_> {
                     blocks
                         .iter()
                         .map(|b| (b.header.clone(), b.data.clone()))
                         .collect()
                 };
-                assert_eq!(metadata_apart(&read), metadata_apart(&blocks), "byte {offset}");
+                assert_eq!(
+                    without_metadata(&read),
+                    without_metadata(&blocks),
+                    "byte {offset}"
+                );
             }
         }
     }

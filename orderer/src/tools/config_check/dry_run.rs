@@ -13,8 +13,8 @@ use logging::spec::Spec;
 
 use super::archive;
 use super::names;
-use super::places;
 use super::report::{ok, problem, warning};
+use super::resources;
 use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
 use crate::config::{Config, Environment, Listen, ServerTls};
@@ -38,10 +38,10 @@ pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
     if let Some(location) = &config.ledger.archive {
         findings.extend(archive::findings(location, &config.ledger.location, environment));
     }
-    findings.extend(dates(config));
+    findings.extend(expiry_findings(config));
     for (code, texts) in [
         (Code::KeyFileExposed, tls_files::exposed_keys(config)),
-        (Code::FileUnreadable, tls_files::unread_authorities(config)),
+        (Code::FileUnreadable, tls_files::unreadable_root_cas(config)),
     ] {
         findings.extend(texts.into_iter().map(|text| warning(code.clone(), text)));
     }
@@ -120,11 +120,11 @@ fn identity(config: &Config) -> Vec<Finding> {
 
 /// Times one signature of the HSM, in a session that is open already.
 fn signature(identity: &SigningIdentity, label: &str) -> Finding {
-    let began = Instant::now();
+    let started_at = Instant::now();
     match identity.try_sign(b"how long does it take?") {
         Ok(_) => ok(format!(
             "General.BCCSP.PKCS11: token {label:?} created a signature in {:.1} ms",
-            began.elapsed().as_secs_f64() * 1000.0
+            started_at.elapsed().as_secs_f64() * 1000.0
         )),
         Err(error) => problem(Code::HsmFailing, format!("General.BCCSP.PKCS11: {error}")),
     }
@@ -134,14 +134,14 @@ fn signature(identity: &SigningIdentity, label: &str) -> Finding {
 fn calls(config: &Config) -> Finding {
     let general = &config.general;
     let cluster = OwnPairs::read(general).and_then(|own| Cluster::new(general, &own, Arc::default()));
-    match (cluster, config.general.lack_for_cluster()) {
+    match (cluster, config.general.missing_cluster_setting()) {
         (Err(error), _) => problem(
             tls_code(&error),
             format!("invalid TLS configuration for calls to other orderers: {error}"),
         ),
-        (Ok(_), Some(lack)) => warning(
+        (Ok(_), Some(missing)) => warning(
             Code::SuspiciousSetting,
-            format!("this node cannot participate in multi-orderer channels: {lack}"),
+            format!("this node cannot participate in multi-orderer channels: {missing}"),
         ),
         (Ok(_), None) => ok("the certificate, key and CAs for calls to other orderers are valid"),
     }
@@ -181,8 +181,8 @@ pub(in crate::tools) fn all_listeners(config: &Config) -> Vec<Listener<'_>> {
 fn listeners(config: &Config) -> Vec<Finding> {
     let all = all_listeners(config);
     let mut findings = Vec::new();
-    for (at, place) in all.iter().enumerate() {
-        let (name, listen) = (place.name, place.listen);
+    for (at, listener) in all.iter().enumerate() {
+        let (name, listen) = (listener.name, listener.listen);
         let same = all[..at]
             .iter()
             .find(|other| other.listen == listen && listen.port != 0);
@@ -193,20 +193,20 @@ fn listeners(config: &Config) -> Vec<Finding> {
             );
             findings.push(problem(Code::InvalidSetting, text));
         } else {
-            findings.push(places::address(name, listen));
+            findings.push(resources::address(name, listen));
         }
-        findings.extend(tls(config, place));
+        findings.extend(tls(config, listener));
     }
     findings
 }
 
-fn tls(config: &Config, place: &Listener<'_>) -> Option<Finding> {
-    let (time_max, name) = (config.general.connection_timeout, place.name);
-    let settings = place.tls?;
-    let acceptor = if place.is_http {
-        Acceptor::for_http(Some(settings), time_max)
+fn tls(config: &Config, listener: &Listener<'_>) -> Option<Finding> {
+    let (timeout, name) = (config.general.connection_timeout, listener.name);
+    let settings = listener.tls?;
+    let acceptor = if listener.is_http {
+        Acceptor::for_http(Some(settings), timeout)
     } else {
-        Acceptor::for_grpc(Some(settings), time_max)
+        Acceptor::for_grpc(Some(settings), timeout)
     };
     Some(match acceptor {
         Ok(_) => ok(format!(
@@ -228,25 +228,25 @@ fn folders(config: &Config) -> Vec<Finding> {
     ];
     let mut findings: Vec<Finding> = all
         .iter()
-        .map(|(key, folder)| places::folder(key, folder))
+        .map(|(key, folder)| resources::folder(key, folder))
         .collect();
     let inside = DATA_FOLDERS.map(|name| config.ledger.location.join(name));
     findings.extend(
         inside
             .iter()
-            .filter_map(|folder| places::unusable("FileLedger.Location", folder)),
+            .filter_map(|folder| resources::unusable("FileLedger.Location", folder)),
     );
     if let Err(error) = foreign::refuse(config) {
         findings.push(problem(Code::ForeignData, error.to_string()));
     }
     if let Some(guard) = &config.general.disk_guard {
-        findings.extend(places::low_disks(&all, guard));
+        findings.extend(resources::low_disks(&all, guard));
     }
     findings
 }
 
 /// Returns the certificate warnings that the node would log, one per certificate, since listeners often share one.
-fn dates(config: &Config) -> Vec<Finding> {
+fn expiry_findings(config: &Config) -> Vec<Finding> {
     let (now, mut all) = (SystemTime::now(), files::all(config));
     let mut seen = BTreeSet::new();
     all.retain(|one| seen.insert((one.subject.clone(), one.serial.clone())));

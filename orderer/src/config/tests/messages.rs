@@ -106,7 +106,7 @@ fn all_problems_are_reported_together() {
 }
 
 #[test]
-fn a_key_twice_in_different_case_is_refused() {
+fn duplicate_key_in_different_case_is_refused() {
     let text = refusal("General:\n  ListenPort: 1\n  listenport: 2\n");
     assert_eq!(
         text,
