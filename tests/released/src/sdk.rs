@@ -429,3 +429,6 @@ const _: fn(sdk::yaml::YamlFault) = |value| {
 const _: fn(sdk::yaml::YamlFault) = |value| {
     if let sdk::yaml::YamlFault::UnknownAlias { name: _, .. } = value {}
 };
+const _: fn(sdk::verify::VerifyError) = |value| {
+    if let sdk::verify::VerifyError::LastConfig { number: _, named: _, due: _, .. } = value {}
+};
