@@ -37,6 +37,9 @@ impl World<Raft> {
         let (run, height) = (process.run, process.state.store.height());
         self.nodes[node].process = Some(process);
         self.log(node, || format!("starts, run {}, height {height}", run.number));
+        if self.nodes[node].state.is_previous_release {
+            self.log(node, || "runs the previous release");
+        }
         // Unsynced blocks may have survived the crash.
         for number in self.nodes[node].state.synced.0..height.0 {
             let block = self.state(run).block(BlockNumber(number))?;

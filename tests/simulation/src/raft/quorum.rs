@@ -8,7 +8,7 @@ use crate::kernel::{SimResult, World};
 
 impl World<Raft> {
     /// Returns the nodes that the healthy quorum lacks: a majority of each active config or, once it has those, a node
-    /// that a [stranded](Self::stranded) node depends on.
+    /// that a [stranded](Self::stranded) node depends on, or that replaces a [withheld vote](Self::needs_withheld_vote).
     pub(super) fn missing_quorum_nodes(&mut self) -> SimResult<Vec<usize>> {
         let mut quorum = self.quorum.clone();
         for members in self.active_memberships() {
@@ -25,7 +25,19 @@ impl World<Raft> {
         if needed.is_none() {
             self.rejoin_stranded_node(&quorum)?;
         }
-        Ok(needed.into_iter().collect())
+        Ok(needed.or_else(|| self.substitute_voter()).into_iter().collect())
+    }
+
+    /// Returns `None` if the quorum already has all members, so a channel that halts permanently remains a violation.
+    fn substitute_voter(&self) -> Option<usize> {
+        let members = self.active_memberships().into_iter().next()?;
+        if !self.needs_withheld_vote(&members, &self.quorum) {
+            return None;
+        }
+        let nodes = members.iter().map(|(node, _)| *node);
+        nodes
+            .filter(|node| !self.quorum.contains(node))
+            .min_by_key(|node| self.nodes[*node].state.has_lost_log)
     }
 
     fn highest_outside_source(&mut self, stranded: &[usize]) -> Option<usize> {
