@@ -3,8 +3,8 @@
 //! - An outcome `Ok(n)` (level `committed`) means that the envelope is permanently in block n.
 //! - An accepted submission (level `accepted`) gets such an outcome, unless the node crashed first, left the channel,
 //!   or reports that a config dropped it. If the node shut down gracefully first, the envelope must still end up in a
-//!   block. Only configs can be dropped here, because no simulated config invalidates a client envelope. No submission
-//!   times out, because faults end long before the timeout.
+//!   block. Only configs can be dropped here, because no simulated config invalidates a client envelope. A submission
+//!   times out only if a fault of the leader or its links lasts far into the quorum phase.
 //! - Only a deliberate resubmission may put the same envelope into a block again. On BFT channels, equal submissions
 //!   are one request, which appears once unless a Byzantine leader repeats it.
 //! - On Raft channels, the SDK reports `committed` only after such an outcome, and an envelope that it reports as safe to
@@ -41,6 +41,7 @@ struct Promise {
     identity: Bytes,
     kind: SubmissionKind,
     state: State,
+    may_expire: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +91,15 @@ impl Acknowledged {
             identity,
             kind,
             state,
+            may_expire: false,
         });
+    }
+
+    /// Permits a timeout as the outcome of a submission.
+    pub fn allow_expiry(&mut self, run: Run, ticket: TicketId) {
+        if let Some(promise) = self.promises.get_mut(&(run, ticket)) {
+            promise.may_expire = true;
+        }
     }
 
     /// Records the outcome that a node reports for a submission.
@@ -119,6 +128,8 @@ impl Acknowledged {
             Ok(number) => State::InBlock(*number),
             Err(TicketError::Dropped { .. }) if promise.kind == SubmissionKind::Config => State::Dropped,
             Err(TicketError::Unknown { .. } | TicketError::Halted) if is_ending => State::Open,
+            Err(TicketError::Dropped { .. }) if promise.may_expire => State::Dropped,
+            Err(TicketError::Unknown { .. }) if promise.may_expire => State::Open,
             Err(error) => return wrong(error),
         };
         Ok(())
@@ -441,6 +452,24 @@ mod tests {
         checker.reported_not_ordered(RUN, TicketId(2));
         assert_eq!(checker.check(chain(&[&["genesis"], &["a"]]).iter()), Ok(()));
         assert!(checker.check(chain(&[&["genesis"], &["a", "b"]]).iter()).is_err());
+    }
+
+    #[test]
+    fn timeout_is_a_violation_unless_expiry_is_allowed() {
+        let reason = "timeout";
+        for error in [
+            TicketError::Unknown {
+                reason: reason.into(),
+            },
+            TicketError::Dropped {
+                reason: reason.into(),
+            },
+        ] {
+            let (mut checker, outcome) = (checker(&["a", "b"], &[]), Err(error));
+            checker.allow_expiry(RUN, TicketId(1));
+            assert_eq!(checker.resolved(RUN, TicketId(1), &outcome), Ok(()));
+            assert!(checker.resolved(RUN, TicketId(2), &outcome).is_err());
+        }
     }
 
     #[test]

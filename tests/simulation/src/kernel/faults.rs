@@ -2,6 +2,9 @@
 
 use super::{LinkEvent, Micros, Protocol, Run, SimResult, World};
 
+/// The range of sync latencies of a healed disk.
+const HEALTHY_SYNC: (Micros, Micros) = (Micros(100), Micros::millis(5));
+
 #[derive(Clone, Copy, Debug)]
 pub enum Fault<F> {
     /// A node loses its memory and its unsynced writes.
@@ -196,9 +199,13 @@ impl<P: Protocol> World<P> {
         (0..P::NODES).for_each(|node| self.heal_node(node));
     }
 
+    pub fn has_slow_disk(&self, node: usize) -> bool {
+        self.nodes[node].sync.1 > HEALTHY_SYNC.1
+    }
+
     pub(super) fn heal_node(&mut self, node: usize) {
         self.nodes[node].disk.heal();
-        self.nodes[node].sync = (Micros(100), Micros::millis(5));
+        self.nodes[node].sync = HEALTHY_SYNC;
         self.nodes[node].is_held_down = false;
         self.resume(node);
         P::on_heal(self, node);

@@ -1,7 +1,8 @@
-//! The assumptions of the fault model. Each one is a documented limit of ADR 017 or ADR 019, and no other code
-//! restricts the faults.
+//! The assumptions of the fault model. Each one is a documented limit of ADR 016, ADR 017 or ADR 019, and no
+//! other code restricts the faults.
 
 use consensus::raft::first_block_metadata;
+use consensus::ticket::TicketId;
 use ledger::disk::SimDisk;
 use protos::block::last_config;
 use protos::wire::common::Block;
@@ -10,8 +11,12 @@ use protos::{BlockNumber, ConsenterId, Height};
 use super::config::{ENDPOINT_NODE, consenters, nodes_of};
 use super::node::block_metadata;
 use super::operator::Change;
-use super::{NODES, Raft};
-use crate::kernel::{SimLog, World, block_number};
+use super::scenarios::PROGRESS_TIMEOUT;
+use super::{NODES, Raft, TICK_MILLIS};
+use crate::kernel::{Micros, Run, SimLog, World, block_number};
+
+/// A pending envelope expires after 60 seconds on its node's clock.
+const EXPIRY_TICKS: u64 = 60_000 / TICK_MILLIS;
 
 /// The members of one config, each with its id.
 pub(super) type Membership = Vec<(usize, ConsenterId)>;
@@ -206,6 +211,22 @@ impl World<Raft> {
         } else {
             Height(0)
         }
+    }
+
+    /// An envelope may reach its timeout if the quorum phase leaves the leader with a slow disk or cut off from the node, or if
+    /// the node has not had the usual time to make progress since then.
+    pub(super) fn may_expire(&self, run: Run, ticket: TicketId) -> bool {
+        let node = &self.nodes[run.node];
+        let accepted_at = self
+            .member_of(run.node)
+            .and_then(|member| member.state.accepted_at.get(&ticket));
+        // The first tick can follow the submission immediately.
+        let timeout = Micros(node.tick.0 * (EXPIRY_TICKS - 1));
+        accepted_at.is_some_and(|at| self.now >= *at + timeout)
+            && node
+                .state
+                .delayed_at
+                .is_some_and(|at| self.now < at + PROGRESS_TIMEOUT)
     }
 
     /// The previous release does not detect a copied log, so it never runs on a restored disk.

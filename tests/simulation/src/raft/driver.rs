@@ -85,6 +85,11 @@ impl World<Raft> {
             Action::ArmBatchTimer { token, after } => self.arm_batch_timer(run, token, after),
             Action::DisarmBatchTimer => self.with_member(run, |member| member.batch_timer = None),
             Action::Resolve { tickets, outcome } => {
+                for ticket in &tickets {
+                    if self.may_expire(run, *ticket) {
+                        self.invariants.acknowledged.allow_expiry(run, *ticket);
+                    }
+                }
                 self.resolve(run, tickets.iter().copied(), &outcome)?;
                 self.respond_to_clients(run, &tickets, &outcome)?;
             }

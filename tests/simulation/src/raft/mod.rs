@@ -197,6 +197,10 @@ impl Protocol for Raft {
     }
 
     fn on_accepted(world: &mut World<Self>, run: Run, ticket: TicketId, envelope: Bytes) -> SimResult {
+        let now = world.now;
+        world.with_member(run, |member| {
+            member.state.accepted_at.insert(ticket, now);
+        });
         world.track_submission(run, ticket, envelope)
     }
 
@@ -240,6 +244,7 @@ impl Protocol for Raft {
     }
 
     fn extend_quorum(world: &mut World<Self>) -> SimResult<Vec<usize>> {
+        world.record_delayed_nodes();
         world.missing_quorum_nodes()
     }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use consensus::raft::responses::ChannelQuery;
 use consensus::raft::{ChannelState, first_block_metadata, read_block_metadata};
 use consensus::support::BlockReadError;
+use consensus::ticket::TicketId;
 use consensus::wal::{LogWrite, Participants};
 use consensus::{BatchConfig, ConsenterMetadata, Member};
 use ledger::disk::SimDisk;
@@ -19,7 +20,7 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Height, SealedBlock
 
 use super::block_writer::{AppendedBlock, QueuedBlock};
 use super::config::{Checks, Configs, consenters};
-use crate::kernel::{Material, Run, SimResult, violation};
+use crate::kernel::{Material, Micros, Run, SimResult, violation};
 
 /// An upper bound on the size of the header that the ledger writes before each block.
 const RECORD_HEADER_BYTES: u64 = 40;
@@ -54,6 +55,8 @@ pub struct NodeState {
     /// The index of the TLS certificate in use.
     pub(super) certificate: usize,
     pub(super) is_previous_release: bool,
+    /// The last time in the quorum phase at which the leader was cut off from the node or had a slow disk.
+    pub(super) delayed_at: Option<Micros>,
 }
 
 impl NodeState {
@@ -99,6 +102,7 @@ pub struct MemberState {
     /// The last block that the core has requested to be pulled.
     pub(super) catch_up: Option<BlockNumber>,
     pub(super) channel_query: Option<ChannelQuery>,
+    pub(super) accepted_at: BTreeMap<TicketId, Micros>,
 }
 
 impl ProcessState {

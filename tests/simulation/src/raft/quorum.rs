@@ -40,6 +40,25 @@ impl World<Raft> {
             .min_by_key(|node| self.nodes[*node].state.has_lost_log)
     }
 
+    /// The leader may be outside the quorum, so its faults can delay even the quorum's envelopes for the whole phase.
+    pub(super) fn record_delayed_nodes(&mut self) {
+        if self.quorum.is_empty() {
+            return; // no node has been healed yet
+        }
+        let leader_term = |node: usize| {
+            let member = self.member_of(node).filter(|member| member.core.leads())?;
+            Some((member.core.status().term, node))
+        };
+        let Some((_, leader)) = (0..NODES).filter_map(leader_term).max() else {
+            return;
+        };
+        for node in 0..NODES {
+            if self.has_slow_disk(leader) || (node != leader && !self.network.connects(node, leader)) {
+                self.nodes[node].state.delayed_at = Some(self.now);
+            }
+        }
+    }
+
     fn highest_outside_source(&mut self, stranded: &[usize]) -> Option<usize> {
         let sources = stranded.iter().flat_map(|node| self.sources(*node));
         let mut outside: Vec<_> = sources.filter(|source| !self.quorum.contains(source)).collect();

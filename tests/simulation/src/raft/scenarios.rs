@@ -21,7 +21,7 @@ use crate::kernel::material::nonce_of;
 use crate::kernel::{Material, Micros, Protocol as _, RESERVED_ENVELOPES, SimResult, World, violation};
 
 /// How long a majority may take to elect a leader and order an envelope.
-const PROGRESS_TIMEOUT: Micros = Micros::secs(30);
+pub(super) const PROGRESS_TIMEOUT: Micros = Micros::secs(30);
 const POLL_INTERVAL: Micros = Micros::millis(200);
 
 impl World<Raft> {
