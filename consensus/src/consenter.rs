@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use configtx::Bundle;
 use protos::block::Hash;
+use protos::wire::common::Block;
 use protos::{ChannelId, ConsenterId};
 
 use crate::chain::Chain;
@@ -34,6 +35,15 @@ pub trait Consenter: Send + Sync {
     /// Returns an error message on failure. No blocks may be appended in that case.
     fn before_following(&self, _channel: &ChannelId) -> Result<(), String> {
         Ok(())
+    }
+
+    /// Replaces [`before_following`](Self::before_following) if the ledger is not empty. This is the last chance to detect
+    /// that stored state is behind the ledger, which ends with `newest`.
+    ///
+    /// # Errors
+    /// Returns an error message on failure. No blocks may be appended in that case.
+    fn before_following_from(&self, channel: &ChannelId, _newest: &Block) -> Result<(), String> {
+        self.before_following(channel)
     }
 
     /// Returns the channels for which this consenter stores state outside the ledger, excluding

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protos::ChannelId;
+use protos::wire::common::Block;
 
 use super::chain::{self, Timing};
 use super::opening;
@@ -69,7 +70,11 @@ impl Consenter for RaftConsenter {
     }
 
     fn before_following(&self, channel: &ChannelId) -> Result<(), String> {
-        opening::note_pulls(channel, &*self.node.wal.log).map_err(|error| error.to_string())
+        opening::note_pulls(channel, None, &*self.node.wal.log).map_err(|error| error.to_string())
+    }
+
+    fn before_following_from(&self, channel: &ChannelId, newest: &Block) -> Result<(), String> {
+        opening::note_pulls(channel, Some(newest), &*self.node.wal.log).map_err(|error| error.to_string())
     }
 
     fn channels(&self) -> Vec<ChannelId> {
@@ -104,15 +109,17 @@ fn random() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use protos::ConsenterId;
+    use bytes::Bytes;
+    use prost::Message as _;
+    use protos::wire::etcdraft::BlockMetadata;
+    use protos::{BlockNumber, ConsenterId, block};
 
     use super::*;
+    use crate::raft::block_metadata::{first_block_metadata, wrap};
     use crate::wal::EngineLog;
-    use crate::wal::{Identity, LogWrite, Wal};
+    use crate::wal::{EntryKind, Identity, LogEntry, LogWrite, Wal};
 
-    #[tokio::test]
-    async fn blocks_pulled_as_follower_are_not_log_loss() {
-        let folder = tempfile::tempdir().unwrap();
+    fn consenter(folder: &tempfile::TempDir) -> (RaftConsenter, Arc<dyn Wal>) {
         let log = EngineLog::open(&folder.path().join("wal"), &folder.path().join("snap")).unwrap();
         let log: Arc<dyn Wal> = Arc::new(log);
         let raft = RaftConsenter::new(RaftNode {
@@ -121,6 +128,59 @@ mod tests {
             eviction_suspicion: Duration::from_mins(10),
             leader_wait: None,
         });
+        (raft, log)
+    }
+
+    /// Returns the block that the log entry `index` contains.
+    fn block_at(index: u64) -> Block {
+        let metadata = BlockMetadata {
+            raft_index: index,
+            ..first_block_metadata(3)
+        };
+        let metadata = wrap(ConsenterMetadata(metadata.encode_to_vec().into()));
+        let value = block::orderer_metadata_value(BlockNumber::GENESIS, metadata.0);
+        let mut block = block::next(BlockNumber(index), &[1; 32], vec![Bytes::from_static(b"x")]);
+        block::set_signatures(&mut block, BlockNumber::GENESIS, value, Vec::new());
+        block
+    }
+
+    #[tokio::test]
+    async fn log_behind_ledger_is_marked_lost_before_following() {
+        let folder = tempfile::tempdir().unwrap();
+        let (raft, log) = consenter(&folder);
+        for (name, newest, pulled, is_lost) in [
+            ("intact", 1, 0, false),
+            ("fetched", 2, 2, false),
+            ("truncated", 2, 0, true),
+        ] {
+            let channel = ChannelId::parse(name).unwrap();
+            let write = LogWrite {
+                identity: Some(Identity {
+                    pulled,
+                    ..Identity::new(ConsenterId(2))
+                }),
+                entries: vec![LogEntry {
+                    index: 1,
+                    term: 1,
+                    kind: EntryKind::Normal,
+                    data: block_at(1).encode_to_vec().into(),
+                }],
+                ..LogWrite::default()
+            };
+            log.write(&[(channel.clone(), write)]).unwrap();
+            // The follower restarts after it has fetched more blocks.
+            for newest in [newest, 9] {
+                raft.before_following_from(&channel, &block_at(newest)).unwrap();
+                let identity = log.load(&channel).unwrap().identity.unwrap();
+                assert_eq!(identity.lost.is_some(), is_lost, "{name}: {identity:?}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn blocks_pulled_as_follower_are_not_log_loss() {
+        let folder = tempfile::tempdir().unwrap();
+        let (raft, log) = consenter(&folder);
         let channel = ChannelId::parse("ch").unwrap();
         raft.before_following(&channel).unwrap();
         assert_eq!(log.load(&channel).unwrap().identity, None);

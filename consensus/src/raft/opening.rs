@@ -171,8 +171,13 @@ pub fn origin(support: &(impl ChannelState + ?Sized)) -> Result<Origin, StateErr
 
 /// Records that a follower will advance the ledger beyond the log. A member whose certificate was rotated returns under
 /// the same id once the node has the new certificate.
-pub fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), LogError> {
+///
+/// That record hides a log that is already behind the ledger, so the log is first compared with the `newest` block.
+pub fn note_pulls(channel: &ChannelId, newest: Option<&Block>, log: &dyn Wal) -> Result<(), LogError> {
     let state = log.load(channel)?;
+    if let Some(lost) = newest.and_then(|newest| newly_lost_identity(&state, newest)) {
+        return write_identity(channel, log, lost);
+    }
     match state.identity {
         // The node is not a member now, and will get a fresh id.
         Some(lost) if lost.id == Identity::UNKNOWN_ID => log.remove(channel),
@@ -181,6 +186,26 @@ pub fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), LogError> {
             None => Ok(()),
         },
     }
+}
+
+/// Returns the identity to record if the log has a loss that is not recorded yet.
+fn newly_lost_identity(log: &LogState, newest: &Block) -> Option<Identity> {
+    // A retired log belongs to an earlier ledger, and `pulled` is at its maximum once a follower has checked the log.
+    let is_unchecked =
+        |own: &&Identity| own.lost.is_none() && own.pulled != u64::MAX && log.retired.is_none();
+    let identity = log.identity.as_ref().filter(is_unchecked)?;
+    let metadata = read_block_metadata(newest).ok()??;
+    let tip = tip_of(
+        BlockNumber(newest.header.as_ref()?.number),
+        newest.clone(),
+        metadata,
+    )
+    .ok()?;
+    Some(Identity {
+        lost: Some(loss(log, &tip)?),
+        pulled: u64::MAX,
+        ..identity.clone()
+    })
 }
 
 fn write_identity(channel: &ChannelId, log: &dyn Wal, identity: Identity) -> Result<(), LogError> {

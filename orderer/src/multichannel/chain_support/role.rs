@@ -22,6 +22,7 @@ use crate::multichannel::cluster_services::{Follower, FollowerSpec};
 use crate::multichannel::error::RoleError;
 use crate::multichannel::health::Health;
 use crate::multichannel::membership::{ConfiguredRole, StopWhenConsenter};
+use crate::multichannel::view::{ChannelError, NewestBlock};
 use crate::processor::verify_pool::panic_text;
 
 /// Roles that end sooner count as failed starts.
@@ -267,9 +268,13 @@ impl RoleSupervisor {
             NextRole::FromConfig => self.prepare_chain(&**consenter, consensus_type)?,
         };
         if let PreparedRole::Follower(_) = role {
-            consenter
-                .before_following(&self.support.channel)
-                .map_err(RoleError::Consenter)?;
+            let channel = &self.support.channel;
+            let prepared = match NewestBlock::read(self.ledger.reader()) {
+                Ok(newest) => consenter.before_following_from(channel, &newest.block),
+                Err(ChannelError::Empty) => consenter.before_following(channel),
+                Err(error) => return Err(RoleError::Ledger(cause(error))),
+            };
+            prepared.map_err(RoleError::Consenter)?;
         }
         Ok(role)
     }

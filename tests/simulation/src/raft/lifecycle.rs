@@ -152,7 +152,12 @@ impl World<Raft> {
 
     /// Records in the log that the ledger will advance beyond the log, as a follower does before it pulls blocks.
     fn record_following(&mut self, run: Run) -> SimResult {
-        opening::note_pulls(&Material::get().channel, &self.wal(run.node)).or_else(|_| self.disk_failed(run))
+        let state = self.state(run);
+        let Ok(newest) = state.store.height().tip().map(|tip| state.block(tip)).transpose() else {
+            return self.disk_failed(run);
+        };
+        opening::note_pulls(&Material::get().channel, newest.as_ref(), &self.wal(run.node))
+            .or_else(|_| self.disk_failed(run))
     }
 
     /// After a rotation, an operator eventually installs the new certificate and restarts the node.
