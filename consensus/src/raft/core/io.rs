@@ -31,7 +31,6 @@ impl RaftCore {
                 ctx,
             );
         }
-        self.tracker.record_message(from, self.clock.now);
         match message {
             ClusterMessage::Consensus { payload, metadata } => {
                 let metadata = ClusterMetadata::decode(metadata).unwrap_or_else(|_| {
@@ -48,6 +47,9 @@ impl RaftCore {
                 config_seq,
                 mark,
             } => {
+                if mark.and_then(|mark| mark.sender).is_none_or(|id| id >= from) {
+                    self.tracker.record_message(from, self.clock.now);
+                }
                 let submission = Submission::forwarded(envelope, config_seq);
                 match mark {
                     Some(mark) => self.leadership.forwarded(view!(self), from, submission, mark),
@@ -65,11 +67,17 @@ impl RaftCore {
         taken_part: Option<&TakenPart>,
         ctx: &mut StepContext<'_>,
     ) {
+        let read = wire::read(from, payload, &self.node);
+        // A node that was added again may still use its former id. If it counted as active, it would no longer be known
+        // to be new, and would withhold its vote.
+        if !matches!(read, Err(Refusal::WrongSender { claimed, .. }) if claimed < from.0) {
+            self.tracker.record_message(from, self.clock.now);
+        }
         // Messages do not distinguish between two chains with the same name.
         if self.voting.status() == VotingStatus::CheckingIfRemoved {
             return;
         }
-        match wire::read(from, payload, &self.node) {
+        match read {
             Ok(incoming) => {
                 if incoming.contradicts {
                     self.tracker.suspect_fork(view!(self), from, ctx);

@@ -163,6 +163,32 @@ fn new_member_uses_ledger_index_above_leader_commit() {
 }
 
 #[test]
+fn messages_under_former_id_keep_member_new() {
+    let mut world = World::running(&[1, 2]);
+    let leader = world.leader().unwrap();
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "add 3");
+    world.tick(2);
+    let pre_vote = protos::wire::raftpb::Message {
+        r#type: protos::wire::raftpb::MessageType::PreVote as i32,
+        to: leader,
+        from: 3 - leader,
+        term: 9,
+        ..Default::default()
+    };
+    let from = ConsenterId(3);
+    for _ in 0..3 * ELECTION {
+        let message = ClusterMessage::Consensus {
+            payload: prost::Message::encode_to_vec(&pre_vote).into(),
+            metadata: bytes::Bytes::new(),
+        };
+        world.step(leader, Event::Received { from, message });
+        world.tick(1);
+    }
+    assert!(!world.core(leader).status().active.contains(&from));
+    assert!(world.core(3 - leader).seen.is_new(from));
+}
+
+#[test]
 fn member_added_immediately_by_new_leader_counts_as_new() {
     let mut world = World::running(&[1, 2]);
     for id in [1, 2] {
