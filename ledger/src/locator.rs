@@ -42,6 +42,19 @@ struct RecentLocations {
     recent_bytes: u64,
 }
 
+impl RecentLocations {
+    /// The block after the last one in `recent`.
+    fn end(&self) -> BlockNumber {
+        BlockNumber(self.first.0.saturating_add(self.recent.len() as u64))
+    }
+
+    fn restart_at(&mut self, first: BlockNumber) {
+        self.first = first;
+        self.recent.clear();
+        self.recent_bytes = 0;
+    }
+}
+
 impl RecordLocator {
     /// Creates a locator whose index covers the blocks before `first`.
     pub(crate) fn new(channel: ChannelId, index: Arc<dyn Index>, first: BlockNumber) -> Self {
@@ -94,6 +107,15 @@ impl RecordLocator {
         }
     }
 
+    /// Makes `number` the next block to [`add`](Self::add). Any blocks in between are missing, and have no location.
+    pub(crate) fn skip_to(&self, number: BlockNumber) {
+        if self.write().end() != number {
+            // If the index update fails, blocks are found by scanning from the beginning of their file.
+            self.flush_to_index();
+            self.write().restart_at(number);
+        }
+    }
+
     /// Adds the locations that the index lacks. If the update fails, the locations stay in memory.
     ///
     /// Only the one writer of the channel calls this, so nothing is added between the two locks.
@@ -106,9 +128,8 @@ impl RecordLocator {
             return;
         }
         let mut newest = self.write();
-        newest.first = BlockNumber(first.0.saturating_add(locations.len() as u64));
-        newest.recent.clear();
-        newest.recent_bytes = 0;
+        let end = newest.end();
+        newest.restart_at(end);
     }
 
     /// Returns the start of the record of block `number`, or of an earlier record in the same file. The block must be
@@ -118,20 +139,20 @@ impl RecordLocator {
         let recent = number.0.checked_sub(newest.first.0);
         let recent = recent.and_then(|position| usize::try_from(position).ok());
         if let Some(location) = recent.and_then(|position| newest.recent.get(position)) {
-            return RecordStart::of(number, location);
+            return RecordStart::at(number, location);
         }
         drop(newest);
-        let beginning = RecordStart::beginning(self.segment_of(number));
-        let is_on_the_way =
-            |start: &RecordStart| start.segment == beginning.segment && start.number <= number;
-        let read = last(self.recent_reads().iter().copied().filter(is_on_the_way));
+        let segment_start = RecordStart::segment_start(self.segment_containing(number));
+        let is_usable_start =
+            |start: &RecordStart| start.segment == segment_start.segment && start.number <= number;
+        let read = last(self.recent_reads().iter().copied().filter(is_usable_start));
         if let Some(start) = read.filter(|start| start.number == number) {
             return start;
         }
         let indexed = self.index.nearest(&self.channel, number).ok().flatten();
-        let indexed = indexed.map(|(number, location)| RecordStart::of(number, &location));
-        let indexed = indexed.filter(is_on_the_way);
-        last(read.into_iter().chain(indexed)).unwrap_or(beginning)
+        let indexed = indexed.map(|(number, location)| RecordStart::at(number, &location));
+        let indexed = indexed.filter(is_usable_start);
+        last(read.into_iter().chain(indexed)).unwrap_or(segment_start)
     }
 
     /// Notes where the record after a read block begins, for a read of the next block.
@@ -148,7 +169,7 @@ impl RecordLocator {
     }
 
     /// First block of the segment file that holds block `number`.
-    pub(crate) fn segment_of(&self, number: BlockNumber) -> BlockNumber {
+    pub(crate) fn segment_containing(&self, number: BlockNumber) -> BlockNumber {
         self.segments_around(number).0
     }
 

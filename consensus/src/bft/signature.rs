@@ -75,18 +75,26 @@ pub fn check_block_signature(
     if covered.identifier() != Some(signer) {
         return Err(SignatureError::SignerMismatch);
     }
-    let is_of_proposal = covered.block_header == proposal.header
+    let covers_proposal = covered.block_header == proposal.header
         && proposal::signed_value(proposal).is_ok_and(|value| value == covered.orderer_metadata);
-    if !is_of_proposal {
+    if !covers_proposal {
         return Err(SignatureError::WrongBlock);
     }
     check(sender, &covered.message(), &signature.value, config, keys)
 }
 
 /// Returns the view that a block signature was created for, if its nonce encodes one.
-pub(super) fn made_for(signature: &Signature) -> Option<u64> {
+pub(super) fn signed_view(signature: &Signature) -> Option<u64> {
     let header = SignedMessage::read(&signature.msg)?.identifier_header;
-    bft::made_for(&IdentifierHeader::decode(header).ok()?.nonce)
+    bft::signed_view(&IdentifierHeader::decode(header).ok()?.nonce)
+}
+
+/// Whether two block signatures cover the same header and metadata.
+pub(super) fn signs_same_block(one: &Signature, other: &Signature) -> bool {
+    let block = |signature: &Signature| {
+        SignedMessage::read(&signature.msg).map(|signed| (signed.block_header, signed.orderer_metadata))
+    };
+    block(one).is_some_and(|one| Some(one) == block(other))
 }
 
 /// Counts the distinct members with a valid signature in a decision. Only signatures created for the same view count
@@ -98,11 +106,11 @@ pub fn distinct_valid(decision: &Decision, config: &BftConfig, keys: &dyn Keys) 
         if !signers.contains_key(&signer)
             && check_block_signature(signature, signer, &decision.proposal, config, keys).is_ok()
         {
-            signers.insert(signer, made_for(signature));
+            signers.insert(signer, signed_view(signature));
         }
     }
     let views: Vec<_> = signers.into_values().collect();
-    let together = bft::made_together(&views);
+    let together = bft::proof_sets(&views);
     together.iter().map(Vec::len).max().unwrap_or(0)
 }
 

@@ -4,9 +4,8 @@ use std::io;
 
 use protos::{BlockNumber, Height};
 
-use super::RecordLocation;
 use super::record::{HEAD_BYTES, Head, RecordFault};
-use super::recover::{Damage, RecoverError, RecoveryScan};
+use super::recover::{CorruptRecord, RecoverError, RecoveryScan};
 use super::search::{next_head, search_start};
 use crate::disk::File;
 
@@ -14,7 +13,7 @@ use crate::disk::File;
 const GAP_BLOCKS_MAX: u64 = 10 << 20;
 /// Maximum number of damaged locations reported. A repair finds any others in the same file, and readers find those in
 /// other files.
-pub(crate) const DAMAGES_MAX: usize = 64;
+pub(crate) const CORRUPTIONS_MAX: usize = 64;
 
 impl RecoveryScan<'_> {
     /// Advances to the next intact head in a closed segment file, or to its end.
@@ -24,7 +23,6 @@ impl RecoveryScan<'_> {
         len: u64,
         fault: RecordFault,
         next_file: BlockNumber,
-        found: &mut dyn FnMut(RecordLocation),
     ) -> Result<(), RecoverError> {
         // On a read error, treat the rest of the file as missing.
         let next = next_head(file, self.at.offset, len, self.at.number).unwrap_or_default();
@@ -36,7 +34,7 @@ impl RecoveryScan<'_> {
             self.at.offset = len;
             return Ok(());
         }
-        self.skip_to(number, offset, fault, found)
+        self.skip_to(number, offset, fault)
     }
 
     /// Advances to the next intact head in the active file, if every block before it was durable.
@@ -45,41 +43,31 @@ impl RecoveryScan<'_> {
         file: &dyn File,
         len: u64,
         fault: RecordFault,
-        found: &mut dyn FnMut(RecordLocation),
     ) -> Result<(), RecoverError> {
         let next = next_head(file, self.at.offset, len, self.at.number);
         match next.map_err(|source| self.disk(source))? {
             Some((offset, head)) if head.number.0 <= self.known_durable.0 => {
-                self.skip_to(head.number, offset, fault, found)
+                self.skip_to(head.number, offset, fault)
             }
             _ => Err(self.damaged(fault)),
         }
     }
 
-    /// Resumes with block `number` at `offset`. Each skipped block is passed to `found` with the location of the first
-    /// skipped block, so that reading any of them reports the fault at that location.
+    /// Resumes with block `number` at `offset`. The skipped blocks are not indexed, so the cost does not depend on their
+    /// number. A reader that scans the file for one of them finds the same fault.
     pub(super) fn skip_to(
         &mut self,
         number: BlockNumber,
         offset: u64,
         fault: RecordFault,
-        found: &mut dyn FnMut(RecordLocation),
     ) -> Result<(), RecoverError> {
         let missing = number.0.saturating_sub(self.at.number.0);
         // An intact block that does not link to its predecessor is not disk corruption.
         if missing == 0 || missing > GAP_BLOCKS_MAX || fault == RecordFault::BrokenLink {
             return Err(self.damaged(fault));
         }
-        if self.damages.len() < DAMAGES_MAX {
-            self.damages.push(self.damage(fault));
-        }
-        for _ in 0..missing {
-            // This length is invalid for any file, so the next start also detects the corruption.
-            found(RecordLocation {
-                segment: self.at.segment,
-                offset: self.at.offset,
-                len: u64::MAX,
-            });
+        if self.corruptions.len() < CORRUPTIONS_MAX {
+            self.corruptions.push(self.corruption(fault));
         }
         (self.at.number, self.at.offset, self.at.previous) = (number, offset, None);
         Ok(())
@@ -87,8 +75,8 @@ impl RecoveryScan<'_> {
 
     /// The newest block must be readable, because the next block links to it.
     pub(super) fn check_end(&self) -> Result<(), RecoverError> {
-        match self.damages.last() {
-            Some(damage) if self.at.previous.is_none() => Err(RecoverError::Damaged(damage.clone())),
+        match self.corruptions.last() {
+            Some(corruption) if self.at.previous.is_none() => Err(RecoverError::Damaged(corruption.clone())),
             _ => Ok(()),
         }
     }
@@ -110,8 +98,8 @@ impl RecoveryScan<'_> {
         Ok(heads.map(|head| head.durable).max().unwrap_or(Height::EMPTY))
     }
 
-    fn damage(&self, fault: RecordFault) -> Damage {
-        Damage {
+    fn corruption(&self, fault: RecordFault) -> CorruptRecord {
+        CorruptRecord {
             file: self.path(),
             offset: self.at.offset,
             block: self.at.number,
@@ -120,6 +108,6 @@ impl RecoveryScan<'_> {
     }
 
     pub(super) fn damaged(&self, fault: RecordFault) -> RecoverError {
-        RecoverError::Damaged(self.damage(fault))
+        RecoverError::Damaged(self.corruption(fault))
     }
 }

@@ -57,6 +57,9 @@ pub enum RecordFault {
     /// The file ends inside the record.
     #[error("the record is truncated")]
     Short,
+    /// The record's file does not exist.
+    #[error("the file is missing")]
+    Missing,
     /// Version byte or checksum of the head are wrong.
     #[error("the record header is corrupt")]
     Head,
@@ -79,7 +82,7 @@ pub enum RecordFault {
 
 impl Head {
     /// Builds the head for a block. Returns `None` if the block is longer than [`BLOCK_BYTES_MAX`].
-    pub(crate) fn of(number: BlockNumber, durable: Height, block: &[u8]) -> Option<Self> {
+    pub(crate) fn for_block(number: BlockNumber, durable: Height, block: &[u8]) -> Option<Self> {
         if block.len() > BLOCK_BYTES_MAX {
             return None;
         }
@@ -157,7 +160,7 @@ mod tests {
     use super::*;
 
     fn sample() -> Head {
-        Head::of(BlockNumber(0x0102), Height(0x0100), b"block").unwrap()
+        Head::for_block(BlockNumber(0x0102), Height(0x0100), b"block").unwrap()
     }
 
     #[test]

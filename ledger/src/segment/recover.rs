@@ -24,6 +24,8 @@ use protos::{BlockNumber, Height, SealedBlock};
 use super::record::{HEAD_BYTES, Head, RECORD_BYTES_MAX, RecordFault};
 use super::{RecordLocation, file_name};
 use crate::disk::{Directory, File, read_exact_at};
+use crate::index::Entry;
+use crate::{kept, spare};
 
 /// The Linux error number for a failed disk read.
 const EIO: i32 = 5;
@@ -31,7 +33,7 @@ const EIO: i32 = 5;
 /// A record that was durable and cannot be read any more.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("block {block} is corrupt in {} at byte {offset}: {fault}", .file.display())]
-pub struct Damage {
+pub struct CorruptRecord {
     /// The segment file.
     pub file: PathBuf,
     /// Byte offset of the record.
@@ -54,7 +56,7 @@ pub struct TornTail {
 
 #[derive(Debug)]
 pub(crate) enum RecoverError {
-    Damaged(Damage),
+    Damaged(CorruptRecord),
     Disk { file: PathBuf, source: io::Error },
 }
 
@@ -128,7 +130,7 @@ pub(crate) struct ScanPosition {
 
 impl ScanPosition {
     /// The beginning of a chain's segment files: block `first`, which follows the hash `previous`.
-    pub(crate) fn beginning(first: BlockNumber, previous: Option<Hash>) -> Self {
+    pub(crate) fn chain_start(first: BlockNumber, previous: Option<Hash>) -> Self {
         Self {
             segment: first,
             offset: 0,
@@ -183,26 +185,26 @@ pub(crate) struct RecoveredFiles {
     pub(crate) last: Option<Arc<dyn File>>,
     /// The torn tail that was truncated.
     pub(crate) torn: Option<TornTail>,
-    /// The first [`DAMAGES_MAX`](super::gap::DAMAGES_MAX) locations of unreadable durable blocks.
-    pub(crate) damaged: Vec<Damage>,
+    /// The first [`CORRUPTIONS_MAX`](super::gap::CORRUPTIONS_MAX) locations of unreadable durable blocks.
+    pub(crate) damaged: Vec<CorruptRecord>,
 }
 
 /// Reads all records starting at `from`, truncates a torn tail, and makes the rest durable.
 ///
 /// `segments` lists all files of the folder in ascending order. `known_durable` is the durable height according to the
-/// index. Each location is passed to `found` in order, once it is durable.
+/// index. Each intact block is passed to `found` in order, once it is durable.
 pub(crate) fn recover(
     folder: &dyn Directory,
     segments: &[BlockNumber],
     from: ScanPosition,
     known_durable: Height,
-    found: &mut dyn FnMut(RecordLocation),
+    found: &mut dyn FnMut(Entry),
 ) -> Result<RecoveredFiles, RecoverError> {
     let mut scan = RecoveryScan {
         folder,
         at: from,
         known_durable,
-        damages: Vec::new(),
+        corruptions: Vec::new(),
     };
     let ahead: Vec<BlockNumber> = segments
         .iter()
@@ -223,7 +225,7 @@ pub(super) struct RecoveryScan<'a> {
     pub(super) at: ScanPosition,
     /// All blocks below this height are durable, according to the index or a record read so far.
     pub(super) known_durable: Height,
-    pub(super) damages: Vec<Damage>,
+    pub(super) corruptions: Vec<CorruptRecord>,
 }
 
 impl RecoveryScan<'_> {
@@ -232,7 +234,7 @@ impl RecoveryScan<'_> {
             end: self.at,
             last,
             torn,
-            damaged: self.damages,
+            damaged: self.corruptions,
         }
     }
 
@@ -241,11 +243,11 @@ impl RecoveryScan<'_> {
         &mut self,
         first: BlockNumber,
         next_file: BlockNumber,
-        found: &mut dyn FnMut(RecordLocation),
+        found: &mut dyn FnMut(Entry),
     ) -> Result<(), RecoverError> {
-        let (file, len) = self.enter(first, found)?;
+        let (file, len) = self.enter(first)?;
         while let Some(fault) = self.scan(&*file, len, next_file, found)? {
-            self.skip_in_complete_file(&*file, len, fault, next_file, found)?;
+            self.skip_in_complete_file(&*file, len, fault, next_file)?;
         }
         Ok(())
     }
@@ -254,50 +256,72 @@ impl RecoveryScan<'_> {
     fn last_file(
         mut self,
         first: BlockNumber,
-        found: &mut dyn FnMut(RecordLocation),
+        found: &mut dyn FnMut(Entry),
     ) -> Result<RecoveredFiles, RecoverError> {
-        let (file, len) = self.enter(first, found)?;
-        let first_read = self.at.number;
-        let mut locations = Vec::new();
-        let mut torn = None;
-        while let Some(fault) = self.scan(&*file, len, BlockNumber(u64::MAX), &mut |location| {
-            locations.push(location);
+        let (file, len) = self.enter(first)?;
+        let mut entries = Vec::new();
+        let mut is_torn = false;
+        while let Some(fault) = self.scan(&*file, len, BlockNumber(u64::MAX), &mut |entry| {
+            entries.push(entry);
         })? {
             if self.at.number.0 >= self.known_durable.0 {
                 let known = self.known_by_later_records(&*file, len);
                 self.known_durable = self.known_durable.max(known.map_err(|source| self.disk(source))?);
             }
             if self.at.number.0 >= self.known_durable.0 {
-                torn = Some(self.cut_torn_tail(&*file, len)?);
+                is_torn = true;
                 break;
             }
-            self.skip_in_last_file(&*file, len, fault, &mut |location| locations.push(location))?;
+            self.skip_in_last_file(&*file, len, fault)?;
         }
         if self.at.number.0 < self.known_durable.0 {
             return Err(self.damaged(RecordFault::Short));
         }
+        self.link_to_kept_tip()?;
+        let torn = is_torn.then(|| self.cut_torn_tail(&*file, len)).transpose()?;
         self.check_end()?;
-        self.make_durable(&*file, first_read, &locations)
+        self.make_durable(&*file, &entries)
             .map_err(|source| self.disk(source))?;
-        locations.into_iter().for_each(found);
+        entries.into_iter().for_each(found);
         Ok(self.finish(Some(file), torn))
     }
 
-    /// Writes the records that are not known to be durable again, and syncs. `locations` begins with block `first`.
-    fn make_durable(
-        &self,
-        file: &dyn File,
-        first: BlockNumber,
-        locations: &[RecordLocation],
-    ) -> io::Result<()> {
+    /// If the segment files of a pruned chain hold no block, its newest block is a kept one. That block or its spare
+    /// copy must be readable, because the next block links to it.
+    fn link_to_kept_tip(&mut self) -> Result<(), RecoverError> {
+        let is_unlinked = self.at.previous.is_none() && self.corruptions.is_empty();
+        let Some(block) = Height(self.at.number.0).tip().filter(|_| is_unlinked) else {
+            return Ok(());
+        };
+        let file = self.folder.path().join(kept::file_name(block));
+        let tip = match kept::read_file(self.folder, block) {
+            // Readers treat a block without a file as pruned, and do not look for its copy.
+            Err(ReadFault::Disk(error)) if error.kind() == io::ErrorKind::NotFound => {
+                Err(RecordFault::Missing.into())
+            }
+            read => read.or_else(|fault| spare::read_block(self.folder, block).ok_or(fault)),
+        };
+        let tip = tip.map_err(|fault| match fault {
+            ReadFault::Disk(source) => RecoverError::Disk { file, source },
+            ReadFault::Record(fault) => RecoverError::Damaged(CorruptRecord {
+                file,
+                offset: 0,
+                block,
+                fault,
+            }),
+        })?;
+        self.at.previous = Some(*tip.hash());
+        Ok(())
+    }
+
+    /// Writes the records that are not known to be durable again, and syncs.
+    fn make_durable(&self, file: &dyn File, entries: &[Entry]) -> io::Result<()> {
         if self.known_durable.0 <= self.at.segment.0 {
             // Even the file's name may not be durable yet.
             self.folder.sync_dir()?;
         }
-        let known_durable =
-            usize::try_from(self.known_durable.0.saturating_sub(first.0)).unwrap_or(usize::MAX);
-        let unsure = locations.get(known_durable..).unwrap_or_default();
-        for location in unsure {
+        let unsure = &entries[entries.partition_point(|(number, _)| number.0 < self.known_durable.0)..];
+        for (_, location) in unsure {
             let mut bytes = vec![0; usize::try_from(location.len).map_err(io::Error::other)?];
             read_exact_at(file, location.offset, &mut bytes)?;
             file.write_at(location.offset, &[&bytes])?;
@@ -306,14 +330,10 @@ impl RecoveryScan<'_> {
     }
 
     /// Opens the file that begins with `first`, which is the expected block unless an earlier file is missing.
-    fn enter(
-        &mut self,
-        first: BlockNumber,
-        found: &mut dyn FnMut(RecordLocation),
-    ) -> Result<(Arc<dyn File>, u64), RecoverError> {
+    fn enter(&mut self, first: BlockNumber) -> Result<(Arc<dyn File>, u64), RecoverError> {
         let continues = first == self.at.segment && self.at.offset > 0;
         if !continues && first != self.at.number {
-            self.skip_to(first, 0, RecordFault::Short, found)?;
+            self.skip_to(first, 0, RecordFault::Short)?;
         }
         if !continues {
             self.at.segment = first;
@@ -331,13 +351,14 @@ impl RecoveryScan<'_> {
         file: &dyn File,
         len: u64,
         end: BlockNumber,
-        found: &mut dyn FnMut(RecordLocation),
+        found: &mut dyn FnMut(Entry),
     ) -> Result<Option<RecordFault>, RecoverError> {
         while self.at.offset != len && self.at.number < end {
+            let number = self.at.number;
             match self.at.step(file, len) {
                 Ok((location, durable)) => {
                     self.known_durable = self.known_durable.max(durable);
-                    found(location);
+                    found((number, location));
                 }
                 Err(ReadFault::Record(fault)) => return Ok(Some(fault)),
                 Err(ReadFault::Disk(source)) => return Err(self.disk(source)),

@@ -16,7 +16,7 @@ use crate::index::Index;
 use crate::locator::RecordLocator;
 use crate::reader::{BlockReader, Shared};
 use crate::segment::record::{BLOCK_BYTES_MAX, Head, RecordFault};
-use crate::segment::recover::{Damage, RecoveredFiles, TornTail, links, recover};
+use crate::segment::recover::{CorruptRecord, RecoveredFiles, TornTail, links, recover};
 use crate::segment::{self, Listing, RecordLocation, SegmentWriter, WriteFault};
 use crate::{kept, spare};
 use recovery_start::RecoveryStart;
@@ -33,7 +33,7 @@ pub struct Recovery {
     /// Number of blocks that were reread because the index lacked them.
     pub reindexed: u64,
     /// The first 64 locations of unreadable durable blocks. The chain continues after each.
-    pub damaged: Vec<Damage>,
+    pub damaged: Vec<CorruptRecord>,
 }
 
 /// Storage limits of one channel.
@@ -77,21 +77,20 @@ impl BlockStore {
         let start = RecoveryStart::from_index(channel, &*folder, &*index, &listing);
         let locator = RecordLocator::new(channel.clone(), Arc::clone(&index), start.from.number);
         let reindexed_from = start.from.number;
-        let mut batch = Vec::new();
         let found = recover(
             &*folder,
             segments,
             start.from,
             start.known_durable,
-            &mut |location| {
-                batch.push(location);
-                if batch.len() == REINDEX_BATCH {
-                    locator.add(&batch);
-                    batch.clear();
-                }
+            &mut |(number, location)| {
+                locator.skip_to(number);
+                locator.add(&[location]);
             },
         )?;
-        locator.add(&batch);
+        kept::finish_pruning(&*folder, &listing).map_err(|source| StoreError::Disk {
+            file: folder.path(),
+            source,
+        })?;
         locator.set_segments(listing.first, segments.clone());
         let shared = Shared::new(
             channel.clone(),
@@ -157,7 +156,7 @@ impl BlockStore {
             return Err(AppendError::BrokenLink { number });
         }
         let bytes = block.bytes();
-        let head = Head::of(number, self.writer.durable(), bytes).ok_or(AppendError::TooLarge {
+        let head = Head::for_block(number, self.writer.durable(), bytes).ok_or(AppendError::TooLarge {
             number,
             bytes: bytes.len(),
             bytes_max: BLOCK_BYTES_MAX,
@@ -179,7 +178,7 @@ impl BlockStore {
         self.check_poison()?;
         let result = self.writer.sync();
         match result {
-            Ok(()) => self.show_durable(),
+            Ok(()) => self.publish_durable(),
             Err(fault) => return Err(self.write_error(fault)),
         }
         Ok(self.shared.height())
@@ -205,7 +204,7 @@ impl BlockStore {
     ///
     /// # Errors
     /// Fails on an I/O error or a full disk. The copy is not needed as long as the block itself is readable.
-    pub fn keep_copy(&self, block: &SealedBlock) -> io::Result<()> {
+    pub fn store_spare_copy(&self, block: &SealedBlock) -> io::Result<()> {
         spare::write(&*self.folder, block)
     }
 
@@ -230,7 +229,7 @@ impl BlockStore {
     }
 
     /// Publishes all durable blocks to readers.
-    fn show_durable(&mut self) {
+    fn publish_durable(&mut self) {
         let durable = self.writer.durable();
         let count = self
             .unsynced
@@ -281,26 +280,23 @@ impl BlockStore {
         }
         let next = self.writer.next();
         self.unsynced.retain(|(block, _)| block.number() < next);
-        self.show_durable();
+        self.publish_durable();
         WriteError::DiskFull { file, source }
     }
 }
 
-/// Finishes an interrupted pruning. A pruned chain always has a segment file. If there is none, the chain has lost its
-/// newest blocks and must not resume from an old block.
+/// A pruned chain always has a segment file. If there is none, the chain has lost its newest blocks and must not resume
+/// from an old block.
 fn check_pruned(folder: &dyn Directory, listing: &Listing) -> Result<(), StoreError> {
     if listing.first > BlockNumber::GENESIS && listing.segments.is_empty() {
-        return Err(StoreError::Damaged(Damage {
+        return Err(StoreError::Damaged(CorruptRecord {
             file: folder.path().join(segment::file_name(listing.first)),
             offset: 0,
             block: listing.first,
-            fault: RecordFault::Short,
+            fault: RecordFault::Missing,
         }));
     }
-    kept::finish_pruning(folder, listing).map_err(|source| StoreError::Disk {
-        file: folder.path(),
-        source,
-    })
+    Ok(())
 }
 
 /// Builds the reader state for the blocks before `damaged`, which recovery has read or the index lists as durable.
@@ -318,9 +314,6 @@ pub(crate) fn read_before(
     shared.publish(Height(damaged.0));
     Ok(Arc::new(shared))
 }
-
-/// Number of locations that recovery passes to the locator per batch.
-const REINDEX_BATCH: usize = 256;
 
 impl Drop for BlockStore {
     /// Updates the index so that the next start rereads nothing. The factory flushes it once for all channels.

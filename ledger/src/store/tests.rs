@@ -222,11 +222,11 @@ fn damage_before_tail_is_reported_with_location() {
         for at in [0, 10, 28, 29, 60] {
             disk.flip_bit(&file, offset + at, 3).unwrap();
             let store = open(&disk);
-            let [damage] = &store.recovery().damaged[..] else {
+            let [corruption] = &store.recovery().damaged[..] else {
                 panic!("block {number}, byte {at}: {:?}", store.recovery());
             };
-            assert_eq!((&damage.file, damage.offset), (&file, offset));
-            assert_eq!(damage.block, BlockNumber(number));
+            assert_eq!((&corruption.file, corruption.offset), (&file, offset));
+            assert_eq!(corruption.block, BlockNumber(number));
             for (other, block) in (0..).zip(chain(20)) {
                 let read = store.reader().check(BlockNumber(other));
                 assert_eq!(
@@ -273,7 +273,9 @@ fn truncated_durable_blocks_are_reported_on_every_open() {
     cut.truncate(offset + 20).unwrap();
     for start in 0..3 {
         match try_open(&disk, &index) {
-            Err(StoreError::Damaged(damage)) => assert_eq!(damage.block, BlockNumber(4), "start {start}"),
+            Err(StoreError::Damaged(corruption)) => {
+                assert_eq!(corruption.block, BlockNumber(4), "start {start}");
+            }
             other => panic!("start {start}: {other:?}"),
         }
     }
@@ -383,7 +385,7 @@ fn damaged_record_affects_only_its_own_block() {
 /// Blocks 0 to 4 in one file. Block 2 contains a forged record of block 3, as a client could submit it.
 fn chain_with_forged_record() -> (Vec<SealedBlock>, StoreLimits) {
     let forged = block(3, &[1; 32]);
-    let head = Head::of(forged.number(), Height(3), forged.bytes()).unwrap();
+    let head = Head::for_block(forged.number(), Height(3), forged.bytes()).unwrap();
     let forged = Bytes::from([&head.encode()[..], forged.bytes()].concat());
     let mut previous = [0; 32];
     let blocks = (0..5).map(|number| {
@@ -428,7 +430,7 @@ fn forged_record_inside_damaged_block_is_ignored() {
     disk.flip_bit(&file, offset + 40, 0).unwrap();
     let store = open();
     assert_eq!(store.height(), Height(5));
-    let damaged = store.recovery().damaged.iter().map(|damage| damage.block);
+    let damaged = store.recovery().damaged.iter().map(|corruption| corruption.block);
     assert_eq!(damaged.collect::<Vec<_>>(), [BlockNumber(2)]);
     assert_eq!(
         store.reader().get(BlockNumber(3)).unwrap().as_ref(),
@@ -457,4 +459,115 @@ fn forged_record_inside_torn_block_is_ignored() {
     let file = folder.open(&segment::file_name(BlockNumber::GENESIS)).unwrap();
     file.truncate(file.len().unwrap() - 1).unwrap();
     assert_eq!(read_all(&open()), blocks[..2]);
+}
+
+/// A pruned chain of five blocks without an index, whose only segment file holds `content`.
+fn pruned_chain(disk: &SimDisk, content: &[u8]) -> Arc<dyn Directory> {
+    let folder = disk.root().folder("one").unwrap();
+    kept::write(&*folder, &chain(5)[4]).unwrap();
+    let file = folder.create(&segment::file_name(BlockNumber(5))).unwrap();
+    file.write_at(0, &[content]).unwrap();
+    kept::mark(&*folder, BlockNumber::GENESIS, BlockNumber(5)).unwrap();
+    folder
+}
+
+fn record_of(block: &SealedBlock) -> Vec<u8> {
+    let head = Head::for_block(block.number(), Height(block.number().0), block.bytes()).unwrap();
+    [&head.encode()[..], block.bytes()].concat()
+}
+
+#[test]
+fn unreadable_kept_tip_is_reported_and_nothing_is_deleted() {
+    let name = kept::file_name(BlockNumber(4));
+    let torn = &record_of(&chain(6)[5])[..50];
+    for (content, is_missing) in [(&[][..], false), (&[], true), (torn, false), (torn, true)] {
+        let disk = SimDisk::new(1);
+        let folder = pruned_chain(&disk, content);
+        // An interrupted pruning has left another copy of the block.
+        let leftover = folder.create(&segment::file_name(BlockNumber(4))).unwrap();
+        leftover.write_at(0, &[&record_of(&chain(5)[4])]).unwrap();
+        let file = folder.path().join(&name);
+        let cause = if is_missing {
+            folder.remove_file(&name).unwrap();
+            "the file is missing"
+        } else {
+            disk.flip_bit(&file, 40, 0).unwrap();
+            "block checksum mismatch"
+        };
+        let files = || (folder.list().unwrap().len(), disk.used());
+        let before = files();
+        let Err(StoreError::Damaged(corruption)) = try_open(&disk, &Arc::default()) else {
+            panic!("no damage reported with {} bytes: {cause}", content.len());
+        };
+        let expected = format!("block 4 is corrupt in {} at byte 0: {cause}", file.display());
+        assert_eq!(corruption.to_string(), expected);
+        assert_eq!(files(), before);
+    }
+}
+
+#[test]
+fn corrupt_kept_tip_is_linked_through_its_spare_copy() {
+    let (disk, blocks) = (SimDisk::new(1), chain(6));
+    let folder = pruned_chain(&disk, &[]);
+    spare::write(&*folder, &blocks[4]).unwrap();
+    let file = folder.path().join(kept::file_name(BlockNumber(4)));
+    disk.flip_bit(&file, 40, 0).unwrap();
+    let mut store = open(&disk);
+    assert_eq!(store.reader().tip().unwrap().as_ref(), Some(&blocks[4]));
+    let fork = store.append(&block(5, &[9; 32]));
+    assert!(matches!(fork, Err(AppendError::BrokenLink { .. })), "{fork:?}");
+    store.append(&blocks[5]).unwrap();
+}
+
+#[test]
+fn pruned_chain_with_readable_tip_opens_without_kept_block() {
+    let (disk, blocks) = (SimDisk::new(1), chain(6));
+    let folder = pruned_chain(&disk, &record_of(&blocks[5]));
+    folder.remove_file(&kept::file_name(BlockNumber(4))).unwrap();
+    assert_eq!(open(&disk).reader().tip().unwrap().as_ref(), blocks.last());
+}
+
+/// Three blocks, and a later segment file that begins with block `first` and holds `content`.
+fn chain_with_gap(disk: &SimDisk, first: u64, content: &[u8]) -> Arc<dyn Directory> {
+    let mut store = open(disk);
+    append_all(&mut store, &chain(3));
+    store.sync().unwrap();
+    let folder = disk.root().folder("one").unwrap();
+    let file = folder.create(&segment::file_name(BlockNumber(first))).unwrap();
+    file.write_at(0, &[content]).unwrap();
+    folder
+}
+
+#[test]
+fn missing_blocks_are_reported_but_not_indexed() {
+    let (disk, index) = (SimDisk::new(1), Arc::default());
+    let tip = block(10_000, &[1; 32]);
+    chain_with_gap(&disk, 10_000, &record_of(&tip));
+    for start in 0..2 {
+        let store = try_open(&disk, &index).unwrap();
+        let damaged = store
+            .recovery()
+            .damaged
+            .iter()
+            .map(|corruption| corruption.block.0);
+        assert_eq!(damaged.collect::<Vec<_>>(), [3], "start {start}");
+        let reader = store.reader();
+        drop(store);
+        assert_eq!(reader.tip().unwrap().as_ref(), Some(&tip));
+        assert_eq!(reader.get(BlockNumber(2)).unwrap().as_ref(), chain(3).last());
+        let error = reader.get(BlockNumber(5_000)).unwrap_err();
+        assert_eq!(error.block(), Some(BlockNumber(3)));
+        let (indexed, _) = index.nearest(&channel(), BlockNumber(9_999)).unwrap().unwrap();
+        assert_eq!(indexed, BlockNumber(2));
+    }
+}
+
+#[test]
+fn chain_opens_again_after_stray_segment_file_is_removed() {
+    let (disk, index) = (SimDisk::new(1), Arc::default());
+    let folder = chain_with_gap(&disk, 10_000, &[]);
+    assert!(matches!(try_open(&disk, &index), Err(StoreError::Damaged(_))));
+    let stray = segment::file_name(BlockNumber(10_000));
+    folder.remove_file(&stray).unwrap();
+    assert_eq!(read_all(&try_open(&disk, &index).unwrap()), chain(3));
 }

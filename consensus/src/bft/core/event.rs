@@ -32,9 +32,9 @@ pub enum Event {
     Received { from: ConsenterId, payload: Bytes },
     /// The writes of all [`Action::Persist`](super::Action::Persist) up to `number` are durable.
     Persisted { number: u64 },
-    /// Result of [`Action::Judge`](super::Action::Judge): the requests in the proposal, or the reason why it is
+    /// Result of [`Action::Validate`](super::Action::Validate): the requests in the proposal, or the reason why it is
     /// invalid.
-    Judged {
+    Validated {
         token: u64,
         result: Result<Vec<RequestId>, String>,
     },
@@ -84,9 +84,10 @@ pub struct Start {
     /// The log is missing, a copy, or from an earlier membership in the channel, so this member may have cast votes
     /// that it has no record of. It sends no votes until the other members have decided the next sequence or view.
     pub may_have_forgotten: bool,
-    /// The most recent blocks, oldest first, up to a total of [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES).
-    /// Their requests are not ordered again.
+    /// The most recent blocks, oldest first, up to a total of `history_bytes`. Their requests are not ordered again.
     pub newest_blocks: Vec<Block>,
+    /// All members must use one value. Nodes use [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES).
+    pub history_bytes: usize,
     /// Requests that were accepted in the previous run and are not yet in a block.
     pub waiting: Vec<Request>,
     /// Time limit for a graceful shutdown.

@@ -38,6 +38,13 @@ pub(super) enum RequestError {
 }
 
 impl Pool {
+    pub(super) fn new(history_bytes: usize) -> Self {
+        Self {
+            history: RequestHistory::new(history_bytes),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn queue(&self) -> &RequestQueue {
         &self.queue
     }
@@ -234,7 +241,7 @@ impl Pool {
         if waiting == 0 || !log.is_durable(self.restore_write) {
             return None;
         }
-        ctx.notice(Notice::TakenUp { waiting });
+        ctx.notice(Notice::Restored { waiting });
         let (mut admitted, mut invalid) = (Vec::new(), Vec::new());
         for request in std::mem::take(&mut self.restored) {
             let id = request.id;

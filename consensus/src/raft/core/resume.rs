@@ -30,6 +30,8 @@ pub(super) enum LogLoss {
     BehindLeader { last: u64, commit: u64 },
     #[error("log entry {0} does not match the corresponding block in the ledger")]
     OtherBlock(u64),
+    #[error("the log is corrupt: the voters at entry {0} include the invalid id 0")]
+    InvalidVoter(u64),
 }
 
 pub(super) fn resume(
@@ -38,7 +40,7 @@ pub(super) fn resume(
     settings: &Settings,
 ) -> Result<InitialState, OpenError> {
     let (log, tip) = (&start.log, &start.tip);
-    let status = VotingStatus::of(identity);
+    let status = VotingStatus::from_identity(identity);
     let mut initial = InitialState {
         node: empty(settings, HardState::default())?,
         status,
@@ -71,7 +73,7 @@ pub(super) fn resume(
     }
     initial.hard_state = state;
     let window = Window::new(base, entries, state, voters);
-    initial.applied = window.place(applied).unwrap_or(base);
+    initial.applied = window.position(applied).unwrap_or(base);
     initial.block = newest_block(log, applied);
     initial.item = missing_blocks(initial.block.clone(), initial.applied, voters, tip);
     initial.node = Node::new(settings, window, applied).map_err(StateError::from)?;
@@ -116,8 +118,13 @@ fn newest_block(log: &LogState, index: u64) -> Option<Bytes> {
     newest.or_else(|| Some(log.checkpoint.as_ref()?.block.clone()))
 }
 
-/// Returns the base of the window and its entries, or an error if entries are missing.
+/// Returns the base of the window and its entries, or an error if entries are missing or a voter is invalid.
 fn layout(log: &LogState) -> Result<(LogPosition, Vec<LogEntry>), LogLoss> {
+    // raft-rs panics if it is started with this id among the voters.
+    let (index, voters) = applied(log);
+    if voters.contains(&ConsenterId(0)) {
+        return Err(LogLoss::InvalidVoter(index));
+    }
     let checkpoint = log.checkpoint.as_ref();
     let covered = checkpoint.map_or(0, |checkpoint| checkpoint.index);
     let mut entries = log.entries.clone();
@@ -162,12 +169,12 @@ fn number_at(entries: &[LogEntry], otherwise: u64) -> u64 {
         EntryKind::Normal => block_number(&entry.data),
         EntryKind::ConfChange => None,
     };
-    let of_first = entries.first().and_then(block);
+    let first_block = entries.first().and_then(block);
     let next = entries
         .iter()
         .find_map(block)
         .map(|number| number.saturating_sub(1));
-    of_first.or(next).unwrap_or(otherwise)
+    first_block.or(next).unwrap_or(otherwise)
 }
 
 /// Returns the reason if part of the log is lost.

@@ -56,7 +56,7 @@ impl World<Bft> {
             Action::Persist { number, write } => self.claim_and_persist(run, number, write)?,
             Action::Send { to, kind, message } => self.send(run, to, kind, &message)?,
             Action::SetPeers(peers) => self.with_member(run, |member| member.peers = peers),
-            Action::Judge {
+            Action::Validate {
                 token,
                 proposal,
                 expected,
@@ -88,7 +88,7 @@ impl World<Bft> {
             Action::Notice(Notice::ViewChanged { view }) if !self.nodes[run.node].is_byzantine => {
                 self.check_view_start(run.node, view)?;
             }
-            Action::Notice(Notice::VotesAgain) => self.check_may_vote(run.node)?,
+            Action::Notice(Notice::Silent { .. }) => self.note_target(run),
             // A simulated catch-up never waits for an unresponsive node, so there is nothing to cancel.
             Action::EndCatchUp | Action::Notice(_) => {}
             Action::Errored(error) => return Err(format!("node {} is broken: {error}", run.node)),
@@ -109,6 +109,7 @@ impl World<Bft> {
                 )
             });
         }
+        self.check_log_write(run.node, &write)?;
         self.with_member(run, |member| claim_log(&mut member.state.new_log, &mut write));
         self.persist(run, number, write)
     }
@@ -132,7 +133,7 @@ impl World<Bft> {
             }
             Ok(requests)
         });
-        self.step(run, Event::Judged { token, result })
+        self.step(run, Event::Validated { token, result })
     }
 
     fn send(&mut self, run: Run, to: ConsenterId, kind: MessageKind, message: &ClusterMessage) -> SimResult {
@@ -153,10 +154,10 @@ impl World<Bft> {
             self.transmit(run.node, receiver, kind, message);
         }
         if is_vote && self.fails_after_vote() {
-            if !self.rng.chance(300) {
+            if self.rng.chance(300) {
+                self.lose_data(run.node)?;
+            } else {
                 self.crash(run.node);
-            } else if let Some(wipe) = self.protocol.options.wipe {
-                self.lose_data(run.node, wipe)?;
             }
         }
         Ok(())
@@ -183,6 +184,7 @@ impl World<Bft> {
                 if payload.first() == Some(&NEW_VIEW_KEY) {
                     self.with_member(run, |member| member.state.new_views.push(payload.clone()));
                 }
+                self.note_received(run.node, sender, &payload);
                 self.step(run, Event::Received { from, payload })
             }
             // The driver validates a forwarded envelope before the core sees it.
@@ -213,5 +215,8 @@ impl World<Bft> {
 /// Extracts the requests and entries of a proposal without validating it.
 fn unchecked(proposal: &Proposal) -> Result<(Vec<RequestId>, Vec<Bytes>), BadProposal> {
     let entries = proposal::into_block(proposal, &[])?.data.unwrap_or_default().data;
-    Ok((entries.iter().filter_map(RequestId::of).collect(), entries))
+    Ok((
+        entries.iter().filter_map(RequestId::from_entry).collect(),
+        entries,
+    ))
 }

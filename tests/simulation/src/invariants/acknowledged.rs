@@ -3,10 +3,12 @@
 //! - An outcome `Ok(n)` (level `committed`) means that the envelope is permanently in block n.
 //! - An accepted submission (level `accepted`) gets such an outcome, unless the node crashed first, left the channel,
 //!   or reports that a config dropped it. If the node shut down gracefully first, the envelope must still end up in a
-//!   block. Only configs can be dropped here, because no simulated config invalidates a client envelope. No submission
-//!   times out, because faults end long before the timeout.
+//!   block. Only configs can be dropped here, because no simulated config invalidates a client envelope. A submission
+//!   times out only if a fault of the leader or its links lasts far into the quorum phase.
 //! - Only a deliberate resubmission may put the same envelope into a block again. On BFT channels, equal submissions
 //!   are one request, which appears once unless a Byzantine leader repeats it.
+//! - On Raft channels, the SDK reports `committed` only after such an outcome, and an envelope that it reports as safe to
+//!   resend is in no block.
 //!
 //! Source: `docs/spec/behaviour.md` §1.5; the two levels in `docs/architecture.md`.
 
@@ -26,6 +28,8 @@ use crate::kernel::Run;
 pub struct Acknowledged {
     /// Number of submissions of each envelope, keyed by [`identity`].
     sent: BTreeMap<Bytes, u64>,
+    /// Number of submissions of each envelope that the SDK has reported as not ordered.
+    not_ordered: BTreeMap<Bytes, u64>,
     promises: BTreeMap<(Run, TicketId), Promise>,
     /// Whether equal submissions count as one request.
     merges_duplicates: bool,
@@ -37,6 +41,7 @@ struct Promise {
     identity: Bytes,
     kind: SubmissionKind,
     state: State,
+    may_expire: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +72,7 @@ pub struct Counts {
 
 impl Acknowledged {
     /// Creates the checker for a BFT channel.
-    pub fn of_requests() -> Self {
+    pub fn for_requests() -> Self {
         Self {
             merges_duplicates: true,
             ..Self::default()
@@ -86,7 +91,15 @@ impl Acknowledged {
             identity,
             kind,
             state,
+            may_expire: false,
         });
+    }
+
+    /// Permits a timeout as the outcome of a submission.
+    pub fn allow_expiry(&mut self, run: Run, ticket: TicketId) {
+        if let Some(promise) = self.promises.get_mut(&(run, ticket)) {
+            promise.may_expire = true;
+        }
     }
 
     /// Records the outcome that a node reports for a submission.
@@ -115,9 +128,29 @@ impl Acknowledged {
             Ok(number) => State::InBlock(*number),
             Err(TicketError::Dropped { .. }) if promise.kind == SubmissionKind::Config => State::Dropped,
             Err(TicketError::Unknown { .. } | TicketError::Halted) if is_ending => State::Open,
+            Err(TicketError::Dropped { .. }) if promise.may_expire => State::Dropped,
+            Err(TicketError::Unknown { .. }) if promise.may_expire => State::Open,
             Err(error) => return wrong(error),
         };
         Ok(())
+    }
+
+    /// Checks that the SDK may report a submission as committed. Returns the block that must contain it.
+    pub fn reported_committed(&self, run: Run, ticket: TicketId) -> Result<BlockNumber, Violation> {
+        match self.promises.get(&(run, ticket)).map(|promise| &promise.state) {
+            Some(State::InBlock(number)) => Ok(*number),
+            state => Err(format!(
+                "acknowledged: node {}, ticket {}: the SDK reports it as committed, but its state is {state:?}",
+                run.node, ticket.0
+            )),
+        }
+    }
+
+    /// Records that the SDK reports a submission as not ordered, so that the client may resend it.
+    pub fn reported_not_ordered(&mut self, run: Run, ticket: TicketId) {
+        if let Some(promise) = self.promises.get(&(run, ticket)) {
+            *self.not_ordered.entry(promise.identity.clone()).or_default() += 1;
+        }
     }
 
     /// Records that a run crashed or left the channel. Its pending submissions may be lost, including those resumed
@@ -208,6 +241,16 @@ impl Acknowledged {
                 let name = name(entry);
                 return Err(format!(
                     "acknowledged: {name} was sent {sent} times but ordered {found} times: {blocks:?}"
+                ));
+            }
+            if self
+                .not_ordered
+                .get(entry)
+                .is_some_and(|count| found + count > sent)
+            {
+                return Err(format!(
+                    "acknowledged: the SDK reports {} as not ordered, but it is in a block: {blocks:?}",
+                    name(entry)
                 ));
             }
         }
@@ -398,6 +441,35 @@ mod tests {
         let mut crashed = left();
         crashed.run_ended(next);
         assert_eq!(crashed.check(with.iter()), Ok(()));
+    }
+
+    #[test]
+    fn false_reports_of_the_sdk_are_violations() {
+        let mut checker = checker(&["a", "b"], &[Ok(BlockNumber(1))]);
+        assert_eq!(checker.reported_committed(RUN, TicketId(1)), Ok(BlockNumber(1)));
+        assert!(checker.reported_committed(RUN, TicketId(2)).is_err());
+        checker.run_ended(RUN);
+        checker.reported_not_ordered(RUN, TicketId(2));
+        assert_eq!(checker.check(chain(&[&["genesis"], &["a"]]).iter()), Ok(()));
+        assert!(checker.check(chain(&[&["genesis"], &["a", "b"]]).iter()).is_err());
+    }
+
+    #[test]
+    fn timeout_is_a_violation_unless_expiry_is_allowed() {
+        let reason = "timeout";
+        for error in [
+            TicketError::Unknown {
+                reason: reason.into(),
+            },
+            TicketError::Dropped {
+                reason: reason.into(),
+            },
+        ] {
+            let (mut checker, outcome) = (checker(&["a", "b"], &[]), Err(error));
+            checker.allow_expiry(RUN, TicketId(1));
+            assert_eq!(checker.resolved(RUN, TicketId(1), &outcome), Ok(()));
+            assert!(checker.resolved(RUN, TicketId(2), &outcome).is_err());
+        }
     }
 
     #[test]

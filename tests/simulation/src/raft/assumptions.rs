@@ -1,7 +1,8 @@
-//! The assumptions of the fault model. Each one is a documented limit of ADR 017 or ADR 019, and no other code restricts
-//! the faults.
+//! The assumptions of the fault model. Each one is a documented limit of ADR 016, ADR 017 or ADR 019, and no
+//! other code restricts the faults.
 
 use consensus::raft::first_block_metadata;
+use consensus::ticket::TicketId;
 use ledger::disk::SimDisk;
 use protos::block::last_config;
 use protos::wire::common::Block;
@@ -10,8 +11,12 @@ use protos::{BlockNumber, ConsenterId, Height};
 use super::config::{ENDPOINT_NODE, consenters, nodes_of};
 use super::node::block_metadata;
 use super::operator::Change;
-use super::{NODES, Raft};
-use crate::kernel::{SimLog, World, block_number};
+use super::scenarios::PROGRESS_TIMEOUT;
+use super::{NODES, Raft, TICK_MILLIS};
+use crate::kernel::{Micros, Run, SimLog, World, block_number};
+
+/// A pending envelope expires after 60 seconds on its node's clock.
+const EXPIRY_TICKS: u64 = 60_000 / TICK_MILLIS;
 
 /// The members of one config, each with its id.
 pub(super) type Membership = Vec<(usize, ConsenterId)>;
@@ -67,46 +72,161 @@ impl World<Raft> {
             self.member_of(other)
                 .is_some_and(|member| member.core.leads() && member.core.status().term < term)
         };
-        let considers_new = |(other, _): &(usize, ConsenterId)| {
-            let seen = &self.nodes[*other].state.seen;
-            *other != node && id.0 >= seen.known_from && !seen.ids.contains(&id)
-        };
+        let considers_new =
+            |(other, _): &(usize, ConsenterId)| *other != node && self.considers_new(*other, id);
         !self.active_memberships().iter().flatten().any(considers_new) && !(0..NODES).any(is_replaced_leader)
     }
 
-    /// The channel starts again from scratch if a majority of the genesis consenters has only the genesis block, or if a
-    /// node that has removed the channel finds its blocks on none of the nodes that it queries.
-    pub(super) fn may_lose_blocks(&self, node: usize) -> bool {
-        let founders = &self.protocol.founders;
-        let is_empty = |other: &usize| {
-            (founders.contains(other) || *other == ENDPOINT_NODE)
-                && (*other == node || self.nodes[*other].state.synced <= Height(1))
-        };
-        let has_source = |rejoining: usize| {
-            let state = &self.nodes[rejoining].state;
-            state.has_all_blocks()
-                || state.queried.is_empty()
-                || self.has_blocks(&state.queried, node, state.former_height)
-        };
-        let has_empty_majority = (0..NODES).filter(is_empty).count() > founders.len() / 2;
-        (founders.len() == 1 || !has_empty_majority) && (0..NODES).all(has_source)
+    fn considers_new(&self, node: usize, id: ConsenterId) -> bool {
+        let seen = &self.nodes[node].state.seen;
+        id.0 >= seen.known_from && !seen.ids.contains(&id)
     }
 
-    /// Whether one of `nodes`, other than `except`, has at least this height.
-    pub(super) fn has_blocks(&self, nodes: &[usize], except: usize, height: Height) -> bool {
-        nodes
+    /// A leader of the previous release does not tell a new member that it is new. After the member has responded, it is
+    /// indistinguishable from a wiped member until it has caught up. Returns whether `nodes` have no leader, and are no
+    /// majority of `members` without such members.
+    pub(super) fn needs_withheld_vote(&self, members: &Membership, nodes: &[usize]) -> bool {
+        let mut voters = self.complete_members(members);
+        voters.retain(|node| nodes.contains(node));
+        let withholds_vote = |(node, id): &(usize, ConsenterId)| {
+            self.protocol.contacted_without_list.contains(id)
+                && self.nodes[*node].state.voter_id != Some(*id)
+                && !self.considers_new(*node, *id)
+                && !voters.iter().any(|voter| self.considers_new(*voter, *id))
+        };
+        let has_leader = |node: &usize| {
+            self.member_of(*node)
+                .is_some_and(|member| member.core.status().leader.is_some())
+        };
+        let present = members.iter().filter(|(node, _)| nodes.contains(node));
+        present.filter(|member| !withholds_vote(member)).count() <= members.len() / 2
+            && !self.even_count_permits_vote(members.len(), &voters)
+            && !nodes.iter().any(has_leader)
+    }
+
+    /// Returns whether a member without a complete log may vote for one of `candidates` because the newest config has an
+    /// even number of members.
+    fn even_count_permits_vote(&self, members: usize, candidates: &[usize]) -> bool {
+        let config = self.newest_config_block();
+        let metadata = self.invariants.no_fork.get(config).and_then(block_metadata);
+        let has_removed_any =
+            metadata.is_some_and(|metadata| metadata.next_consenter_id > members as u64 + 1);
+        let needed = members / 2 + usize::from(members > 2 && has_removed_any);
+        let has_later_block = |node: &usize| self.nodes[*node].state.synced > Height::of_tip(config);
+        members.is_multiple_of(2)
+            && (config == BlockNumber::GENESIS
+                || candidates.iter().any(has_later_block)
+                || candidates.len() >= needed)
+    }
+
+    /// The channel starts again from scratch if a majority of the genesis consenters has only the genesis block. A node that
+    /// has removed the channel also depends on the remaining copies of its blocks.
+    pub(super) fn may_lose_blocks(&self, node: usize) -> bool {
+        let founders = &self.protocol.founders;
+        let is_empty = |other: &usize| *other == node || self.nodes[*other].state.synced <= Height(1);
+        let has_copy = |rejoining: usize| {
+            let state = &self.nodes[rejoining].state;
+            state.has_all_blocks()
+                || !state.has_removed_channel
+                || self.other_member_has_blocks(node, state.former_height)
+        };
+        let has_empty_majority = self.genesis_orderers().filter(is_empty).count() > founders.len() / 2;
+        (founders.len() == 1 || !has_empty_majority) && (0..NODES).all(has_copy)
+    }
+
+    pub(super) fn genesis_orderers(&self) -> impl Iterator<Item = usize> {
+        (0..NODES).filter(|node| self.protocol.founders.contains(node) || *node == ENDPOINT_NODE)
+    }
+
+    /// A removal deletes the ledger and the log entries of its blocks. If no member has these blocks any more, every log
+    /// that contained them is lost.
+    pub(super) fn may_remove_channel(&self, node: usize) -> bool {
+        let height = self.height(node).max(self.nodes[node].state.former_height);
+        self.may_lose_blocks(node) && self.other_member_has_blocks(node, height)
+    }
+
+    fn other_member_has_blocks(&self, except: usize, height: Height) -> bool {
+        let members = self.active_memberships().into_iter().next().unwrap_or_default();
+        members
             .iter()
-            .any(|node| *node != except && self.nodes[*node].state.synced >= height)
+            .any(|(node, _)| *node != except && self.nodes[*node].state.synced >= height)
+    }
+
+    /// A node fetches blocks only from the orderers that it knows, so progress requires that one of them is reachable and has
+    /// the node's next config, or the blocks that the node has lost. Returns the nodes for which this does not hold among
+    /// `nodes`. The result is empty while any node that is behind can still advance, so a stall for another reason remains
+    /// a violation.
+    pub(super) fn stranded(&self, nodes: &[usize]) -> Vec<usize> {
+        // The ledger and the sources of a node are known only while it runs.
+        let is_down = |node: &usize| self.nodes[*node].runs > 0 && self.run_of(*node).is_none();
+        let is_starting = |node: &usize| self.nodes[*node].runs == 0 && self.quorum.contains(node);
+        if nodes.iter().any(|node| is_down(node) || is_starting(node)) {
+            return Vec::new();
+        }
+        let newest = nodes.iter().map(|node| self.config_of(*node)).max();
+        let newest = Height::of_tip(newest.unwrap_or_default());
+        let goal = |node: usize| newest.max(self.nodes[node].state.former_height);
+        let synced = |node: usize| self.nodes[node].state.synced.max(Height(1));
+        let is_behind = |node: &usize| self.nodes[*node].runs > 0 && synced(*node) < goal(*node);
+        let can_advance = |node: &usize| {
+            let can_supply = |source: usize| {
+                self.config_of(source) > self.config_of(*node) || synced(source) >= goal(*node)
+            };
+            let mut sources = self.sources(*node).into_iter();
+            sources.any(|source| nodes.contains(&source) && can_supply(source))
+                || self.has_voting_majority(self.config_of(*node), nodes)
+        };
+        let behind: Vec<_> = nodes.iter().copied().filter(is_behind).collect();
+        if behind.iter().any(can_advance) {
+            Vec::new()
+        } else {
+            behind
+        }
+    }
+
+    /// Such a majority has every entry that was committed under `config`, so it must write the blocks without a source.
+    fn has_voting_majority(&self, config: BlockNumber, nodes: &[usize]) -> bool {
+        let block = self.invariants.no_fork.get(config);
+        let members = block
+            .and_then(|block| self.membership_after(block))
+            .unwrap_or_default();
+        let mut voters = self.complete_members(&members);
+        voters.retain(|node| nodes.contains(node) && self.member_of(*node).is_some());
+        voters.len() > members.len() / 2
+    }
+
+    /// An operator intervenes only if a later config exists and no orderer that the node knows, reachable or not, has it.
+    pub(super) fn needs_newest_config_block(&self, node: usize) -> bool {
+        let own = self.config_of(node);
+        let has_next_config = |source: usize| self.config_of(source) > own;
+        self.source_config(node) < self.newest_config_block()
+            && !self.sources(node).into_iter().any(has_next_config)
     }
 
     /// The only consenter of the genesis block would start a second chain from that block, so it joins with the newest
     /// config block. Returns the height that the node must reach before it may be a consenter.
     pub(super) fn required_join_height(&self, node: usize) -> Height {
-        let tip = self.invariants.no_fork.chain().last();
-        let config = tip.and_then(|tip| last_config(tip).ok());
-        config
-            .filter(|_| self.protocol.founders == [node])
-            .map_or(Height(0), Height::of_tip)
+        if self.protocol.founders == [node] {
+            Height::of_tip(self.newest_config_block())
+        } else {
+            Height(0)
+        }
+    }
+
+    /// An envelope may reach its timeout if the quorum phase leaves the leader with a slow disk or cut off from the node, or if
+    /// the node has not had the usual time to make progress since then.
+    pub(super) fn may_expire(&self, run: Run, ticket: TicketId) -> bool {
+        let node = &self.nodes[run.node];
+        let accepted_at = self
+            .member_of(run.node)
+            .and_then(|member| member.state.accepted_at.get(&ticket));
+        // The first tick can follow the submission immediately.
+        let timeout = Micros(node.tick.0 * (EXPIRY_TICKS - 1));
+        accepted_at.is_some_and(|at| self.now >= *at + timeout)
+            && node
+                .state
+                .delayed_at
+                .is_some_and(|at| self.now < at + PROGRESS_TIMEOUT)
     }
 
     /// The previous release does not detect a copied log, so it never runs on a restored disk.

@@ -37,6 +37,9 @@ impl World<Raft> {
         let (run, height) = (process.run, process.state.store.height());
         self.nodes[node].process = Some(process);
         self.log(node, || format!("starts, run {}, height {height}", run.number));
+        if self.nodes[node].state.is_previous_release {
+            self.log(node, || "runs the previous release");
+        }
         // Unsynced blocks may have survived the crash.
         for number in self.nodes[node].state.synced.0..height.0 {
             let block = self.state(run).block(BlockNumber(number))?;
@@ -149,7 +152,12 @@ impl World<Raft> {
 
     /// Records in the log that the ledger will advance beyond the log, as a follower does before it pulls blocks.
     fn record_following(&mut self, run: Run) -> SimResult {
-        opening::note_pulls(&Material::get().channel, &self.wal(run.node)).or_else(|_| self.disk_failed(run))
+        let state = self.state(run);
+        let Ok(newest) = state.store.height().tip().map(|tip| state.block(tip)).transpose() else {
+            return self.disk_failed(run);
+        };
+        opening::note_pulls(&Material::get().channel, newest.as_ref(), &self.wal(run.node))
+            .or_else(|_| self.disk_failed(run))
     }
 
     /// After a rotation, an operator eventually installs the new certificate and restarts the node.
@@ -186,6 +194,7 @@ impl World<Raft> {
         let Some(id) = self.member(run).map(|member| member.id) else {
             return Ok(()); // the node crashed while flushing
         };
+        self.break_streams(run.node);
         match ended {
             Ended::Halted => {
                 self.reconnect_all(run.node);

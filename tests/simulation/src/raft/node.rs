@@ -7,7 +7,8 @@ use bytes::Bytes;
 use consensus::raft::responses::ChannelQuery;
 use consensus::raft::{ChannelState, first_block_metadata, read_block_metadata};
 use consensus::support::BlockReadError;
-use consensus::wal::{LogWrite, TakenPart};
+use consensus::ticket::TicketId;
+use consensus::wal::{LogWrite, Participants};
 use consensus::{BatchConfig, ConsenterMetadata, Member};
 use ledger::disk::SimDisk;
 use ledger::index::MemoryIndex;
@@ -19,7 +20,7 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Height, SealedBlock
 
 use super::block_writer::{AppendedBlock, QueuedBlock};
 use super::config::{Checks, Configs, consenters};
-use crate::kernel::{Material, Run, SimResult, violation};
+use crate::kernel::{Material, Micros, Run, SimResult, violation};
 
 /// An upper bound on the size of the header that the ledger writes before each block.
 const RECORD_HEADER_BYTES: u64 = 40;
@@ -42,16 +43,20 @@ pub struct NodeState {
     pub(super) lost_id: Option<ConsenterId>,
     /// The highest ledger height before a loss of blocks.
     pub(super) former_height: Height,
-    /// The nodes that this node queries after it has removed the channel.
-    pub(super) queried: Vec<usize>,
+    /// The node has removed the channel at least once.
+    pub(super) has_removed_channel: bool,
+    /// The config block that the node has joined with. Until its ledger has that block, a follower uses its sources.
+    pub(super) join_block: BlockNumber,
     /// The durable term and list of participants.
     pub(super) term: u64,
-    pub(super) seen: TakenPart,
+    pub(super) seen: Participants,
     /// An id that the node has learned it must no longer use.
     pub(super) stale_id: Option<ConsenterId>,
     /// The index of the TLS certificate in use.
     pub(super) certificate: usize,
     pub(super) is_previous_release: bool,
+    /// The last time in the quorum phase at which the leader was cut off from the node or had a slow disk.
+    pub(super) delayed_at: Option<Micros>,
 }
 
 impl NodeState {
@@ -64,7 +69,7 @@ impl NodeState {
             self.voter_id = (identity.votes_from == 0 && identity.lost.is_none()).then_some(identity.id);
             self.has_lost_log &= self.voter_id.is_none();
         }
-        if let Some(seen) = write.taken_part.as_deref() {
+        if let Some(seen) = write.participants.as_deref() {
             self.seen = seen.clone();
         }
         self.term = write.hard_state.map_or(self.term, |state| state.term);
@@ -97,6 +102,7 @@ pub struct MemberState {
     /// The last block that the core has requested to be pulled.
     pub(super) catch_up: Option<BlockNumber>,
     pub(super) channel_query: Option<ChannelQuery>,
+    pub(super) accepted_at: BTreeMap<TicketId, Micros>,
 }
 
 impl ProcessState {
@@ -232,7 +238,7 @@ impl ChannelState for ProcessState {
             .clone()
     }
 
-    fn own_place(&self, members: &[Member]) -> Option<usize> {
+    fn own_index(&self, members: &[Member]) -> Option<usize> {
         members
             .iter()
             .position(|member| member.client_tls_cert == *self.certificate)

@@ -10,8 +10,8 @@ use consensus::raft::responses::{ChannelQuery, candidate_height, newest_config};
 use protos::Height;
 use protos::block::Hash;
 
+use super::Raft;
 use super::config::ENDPOINT_NODE;
-use super::{NODES, Raft};
 use crate::Bug;
 use crate::kernel::{Material, Micros, Run, SimResult, World, block_number};
 
@@ -44,7 +44,9 @@ impl World<Raft> {
                 .collect(),
             consenters: query.others.iter().map(of_member).collect(),
         };
-        let first_blocks: Vec<_> = (0..NODES)
+        let first_blocks: Vec<_> = self
+            .sources(run.node)
+            .into_iter()
             .filter(|other| query.needs_first_blocks(&heights) && self.responds(run.node, *other))
             .filter_map(|other| origin(self.state_of(other)?).ok()?.first)
             .collect();
@@ -57,7 +59,10 @@ impl World<Raft> {
     }
 
     pub(super) fn fetch_newest_config(&mut self, run: Run) -> SimResult {
-        let others = (0..NODES).filter(|other| self.responds(run.node, *other));
+        let others = self
+            .sources(run.node)
+            .into_iter()
+            .filter(|other| self.responds(run.node, *other));
         let states = others.filter_map(|other| self.state_of(other));
         let durable = states.filter(|state| state.last_config.0 < state.store.height().0);
         let newest = durable.max_by_key(|state| state.last_config);

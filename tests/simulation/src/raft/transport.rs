@@ -9,6 +9,7 @@ use prost::Message as _;
 use protos::ConsenterId;
 use protos::wire::raftpb::{self, MessageType};
 
+use super::limits::pass_through_stream;
 use super::{NODES, Raft};
 use crate::kernel::{LinkEvent, Material, Micros, Run, SimResult, Stream, World, violation};
 
@@ -24,6 +25,7 @@ impl World<Raft> {
             return Ok(());
         };
         let (id, members) = (member.id, member.core.status().members.len());
+        let is_leader = member.core.leads();
         let receiver = member.peers.iter().find(|peer| peer.id == to).and_then(node_of);
         let mut is_vote = false;
         if let ClusterMessage::Consensus { payload, .. } = message {
@@ -35,11 +37,20 @@ impl World<Raft> {
         let Some(receiver) = receiver else {
             return Ok(());
         };
-        if self.nodes[run.node].state.is_previous_release {
-            self.transmit(run.node, receiver, kind, &as_previous_release(message)?);
+        let mut message = if self.nodes[run.node].state.is_previous_release {
+            if is_leader && self.nodes[receiver].state.voter_id != Some(to) {
+                self.protocol.contacted_without_list.insert(to);
+            }
+            as_previous_release(message)?
         } else {
-            self.transmit(run.node, receiver, kind, message);
+            message.clone()
+        };
+        if self.protocol.options.has_tight_limits {
+            message = pass_through_stream(message).map_err(|error| {
+                format!("node {receiver} refuses a message of node {}: {error}", run.node)
+            })?;
         }
+        self.transmit(run.node, receiver, kind, &message);
         if is_vote && self.fails_after_vote() {
             self.crash(run.node);
         }
@@ -124,7 +135,7 @@ impl World<Raft> {
                 run,
                 Event::SubmitStreamOpened {
                     to: id,
-                    takes_marks: true,
+                    supports_marks: true,
                 },
             );
         }

@@ -1,6 +1,6 @@
 //! Members that restart from the state of an earlier run.
 
-use protos::wire::smartbftprotos::PrePrepare;
+use protos::wire::smartbftprotos::{PrePrepare, Prepare, ViewChange};
 
 use super::forging::{pre_prepare, state};
 use super::world::*;
@@ -148,6 +148,46 @@ fn restored_member_does_not_vote_twice() {
 }
 
 #[test]
+fn silent_leader_does_not_propose_again_after_delayed_new_view() {
+    let mut world = World::running(1..=4);
+    world.loses = |_, _, content| matches!(content, Content::HeartBeat(_) | Content::NewView(_));
+    for _ in 0..20 * SECOND {
+        if world.core(2).snapshot().running == 0 {
+            world.ticks(1);
+        }
+    }
+    world.cut_off(2);
+    world.submit(2, request("a"));
+    world.run();
+    let voted = world.node(2).votes(1);
+    assert_eq!(voted.len(), 1);
+    let is_new_view = |content: &&Content| matches!(content, Content::NewView(_));
+    let new_view = world.node(2).sent.iter().find(is_new_view).unwrap().clone();
+
+    // The leader of view 1 loses its log, and nothing tells it that this view is starting.
+    world.crash(2);
+    let node = world.node(2);
+    node.log = crate::wal::LogState::default();
+    node.may_have_forgotten = true;
+    world.cut.clear();
+    world.loses = |_, _, content| matches!(content, Content::ViewChange(_) | Content::ViewData(_));
+    world.start(2);
+    world.ticks(2 * SECOND);
+    for id in [1, 3, 4] {
+        world.forge(2, id, new_view.clone());
+    }
+    world.submit(2, request("b"));
+    world.ticks(10 * SECOND);
+    assert_eq!(world.core(2).snapshot().running, 1);
+    assert_eq!(world.node(2).votes(1), voted);
+
+    world.loses = |_, _, _| false;
+    world.ticks(60 * SECOND);
+    assert!(world.node(2).notices.contains(&Notice::VotesAgain));
+    assert!(world.nodes.values().all(|node| node.height() == 2));
+}
+
+#[test]
 fn log_is_initialized_before_the_first_vote() {
     let mut world = World::running(1..=4);
     for id in 1..=4 {
@@ -287,6 +327,65 @@ fn wiped_member_joined_with_genesis_does_not_vote_twice() {
     order_two_blocks(&mut world);
     assert_eq!(world.node(4).votes(5).len(), 2);
     assert_eq!(world.node(4).log.identity.clone().unwrap().lost, None);
+}
+
+/// Member 4 has signed block 1 and prepared sequence 2. It rejoins with the genesis block, handles `messages` while it is
+/// partitioned, restarts, and fetches block 1.
+fn assert_silent_after_rejoining(messages: fn(&World) -> Vec<(u64, Content)>) {
+    let mut world = signed_by_4(1);
+    let [first, second] = ["first", "second"].map(|name| proposal_for_4(&world, name));
+    world.forge(1, 4, first);
+    world.run();
+    let voted = world.node(4).votes(2);
+
+    lose_disk_of_4(&mut world, 1, false);
+    world.cut_off(4);
+    world.start(4);
+    for (from, content) in messages(&world) {
+        world.forge(from, 4, content);
+        world.run();
+    }
+    assert!(world.node(4).records().len() > 1 || !world.node(4).votes(1).is_empty());
+    world.crash(4);
+    world.start(4);
+    world.cut.clear();
+    world.ticks(20 * SECOND);
+    assert_eq!(world.node(4).height(), 2);
+    assert!(world.core(4).snapshot().is_silent);
+    world.forge(1, 4, second);
+    world.run();
+    assert_eq!(world.node(4).votes(2), voted);
+}
+
+#[test]
+fn new_prepare_does_not_hide_a_lost_signature() {
+    assert_silent_after_rejoining(|world| vec![(1, proposal_for_4(world, "other"))]);
+}
+
+#[test]
+fn new_commit_does_not_hide_a_lost_signature() {
+    assert_silent_after_rejoining(|world| {
+        let entry = request("other").submission.envelope.into_entry();
+        let proposal = build(&world.core(4).expected(), vec![entry]);
+        let prepare = Content::Prepare(Prepare {
+            seq: 1,
+            digest: digest(&proposal),
+            ..Prepare::default()
+        });
+        let proposal = Content::PrePrepare(pre_prepare(&proposal));
+        vec![(1, proposal), (1, prepare.clone()), (2, prepare)]
+    });
+}
+
+#[test]
+fn new_view_change_does_not_hide_a_lost_signature() {
+    assert_silent_after_rejoining(|_| {
+        let request = Content::ViewChange(ViewChange {
+            next_view: 1,
+            ..ViewChange::default()
+        });
+        vec![(1, request.clone()), (2, request)]
+    });
 }
 
 #[test]

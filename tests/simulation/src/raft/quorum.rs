@@ -1,0 +1,98 @@
+//! Chooses the nodes that the quorum phase heals: a minimal random set that must be able to make progress.
+
+use protos::Height;
+
+use super::assumptions::Membership;
+use super::{NODES, Raft};
+use crate::kernel::{SimResult, World};
+
+impl World<Raft> {
+    /// Returns the nodes that the healthy quorum lacks: a majority of each active config or, once it has those, a node
+    /// that a [stranded](Self::stranded) node depends on, or that replaces a [withheld vote](Self::needs_withheld_vote).
+    pub(super) fn missing_quorum_nodes(&mut self) -> SimResult<Vec<usize>> {
+        let mut quorum = self.quorum.clone();
+        for members in self.active_memberships() {
+            self.add_majority(&members, &mut quorum);
+        }
+        let added = quorum.split_off(self.quorum.len());
+        if !added.is_empty() {
+            return Ok(added);
+        }
+        let stranded = self.stranded(&quorum);
+        let needed = self
+            .highest_outside_source(&stranded)
+            .or_else(|| self.founder_that_prevents_rejoin(&stranded));
+        if needed.is_none() {
+            self.rejoin_stranded_node(&quorum)?;
+        }
+        Ok(needed.or_else(|| self.substitute_voter()).into_iter().collect())
+    }
+
+    /// Returns `None` if the quorum already has all members, so a channel that halts permanently remains a violation.
+    fn substitute_voter(&self) -> Option<usize> {
+        let members = self.active_memberships().into_iter().next()?;
+        if !self.needs_withheld_vote(&members, &self.quorum) {
+            return None;
+        }
+        let nodes = members.iter().map(|(node, _)| *node);
+        nodes
+            .filter(|node| !self.quorum.contains(node))
+            .min_by_key(|node| self.nodes[*node].state.has_lost_log)
+    }
+
+    /// The leader may be outside the quorum, so its faults can delay even the quorum's envelopes for the whole phase.
+    pub(super) fn record_delayed_nodes(&mut self) {
+        if self.quorum.is_empty() {
+            return; // no node has been healed yet
+        }
+        let leader_term = |node: usize| {
+            let member = self.member_of(node).filter(|member| member.core.leads())?;
+            Some((member.core.status().term, node))
+        };
+        let Some((_, leader)) = (0..NODES).filter_map(leader_term).max() else {
+            return;
+        };
+        for node in 0..NODES {
+            if self.has_slow_disk(leader) || (node != leader && !self.network.connects(node, leader)) {
+                self.nodes[node].state.delayed_at = Some(self.now);
+            }
+        }
+    }
+
+    fn highest_outside_source(&mut self, stranded: &[usize]) -> Option<usize> {
+        let sources = stranded.iter().flat_map(|node| self.sources(*node));
+        let mut outside: Vec<_> = sources.filter(|source| !self.quorum.contains(source)).collect();
+        let synced = |source: &usize| self.nodes[*source].state.synced;
+        let highest = outside.iter().map(synced).max();
+        outside.retain(|source| Some(synced(source)) == highest);
+        self.rng.try_pick(&outside)
+    }
+
+    /// A rejoin must not leave a majority of the founders without blocks, so an empty founder has to catch up first.
+    fn founder_that_prevents_rejoin(&self, stranded: &[usize]) -> Option<usize> {
+        let must_wait = |node: &usize| self.needs_newest_config_block(*node) && !self.may_lose_blocks(*node);
+        let is_empty = |node: &usize| self.nodes[*node].state.synced <= Height(1);
+        self.genesis_orderers()
+            .find(|node| !self.quorum.contains(node) && is_empty(node))
+            .filter(|_| stranded.iter().any(must_wait))
+    }
+
+    /// Adds random voters. If the voters are no majority, as on a new channel, adds members that have not lost their log, and
+    /// then any members.
+    fn add_majority(&mut self, members: &Membership, quorum: &mut Vec<usize>) {
+        let voters = self.complete_members(members);
+        let rank = |node: &usize| {
+            (
+                !voters.contains(node),
+                self.nodes[*node].state.has_lost_log,
+                !quorum.contains(node),
+            )
+        };
+        let mut candidates = self.rng.permutation(NODES);
+        candidates.retain(|node| members.iter().any(|(member, _)| member == node));
+        candidates.sort_by_key(rank);
+        candidates.truncate(members.len() / 2 + 1);
+        candidates.retain(|node| !quorum.contains(node));
+        quorum.extend(candidates);
+    }
+}
