@@ -141,7 +141,7 @@ impl GenesisSpec {
         Self::of_tree_with(ConsensusKind::Etcdraft, channel, root, tree, address_of)
     }
 
-    /// Like [`from_tree`](Self::from_tree), with a different consensus type.
+    /// Like [`of_tree`](Self::of_tree), with a different consensus type.
     pub fn of_tree_with<E>(
         consensus: ConsensusKind,
         channel: ChannelId,
