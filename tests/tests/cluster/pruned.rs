@@ -150,7 +150,7 @@ pub(crate) async fn unavailable_archive_stops_pruning_and_is_reported() {
     ended_with(0, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));
     cluster.until_pruned(0, first + 6).await;
     cluster
-        .until_retention(0, "no trouble", |retention| retention.trouble.is_none())
+        .until_retention(0, "no failure", |retention| retention.trouble.is_none())
         .await;
     let chain = cluster.assert_converged(&[0], &oracle).await;
     let fetched = cluster
@@ -228,7 +228,7 @@ pub(crate) async fn archive_corruption_is_reported_until_blocks_are_readable() {
     fs::write(&object, good).expect("restored");
     cluster.agree(&[0], &oracle).await;
     cluster
-        .until_retention(0, "no trouble", |retention| retention.trouble.is_none())
+        .until_retention(0, "no failure", |retention| retention.trouble.is_none())
         .await;
 }
 
@@ -345,7 +345,7 @@ pub(crate) async fn absent_member_delays_pruning_and_is_reported() {
     cluster.launch(&[2]);
     cluster.assert_converged(&THREE, &oracle).await;
     cluster
-        .until_retention(0, "going on", |retention| {
+        .until_retention(0, "progress", |retention| {
             retention.first_block >= 16 && retention.held_back.is_none()
         })
         .await;

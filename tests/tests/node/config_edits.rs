@@ -132,7 +132,7 @@ fn two_membership_changes_in_one_update_are_rejected() {
         let edited = remove_consenter(current.config().clone(), &members[2])
             .expect("the first removal should succeed");
         let edited = remove_consenter(edited, &members[1]).expect("the second removal should succeed");
-        let error = vectors.validate(&edited).expect_err("two at once");
+        let error = vectors.validate(&edited).expect_err("two changes");
         assert!(error.contains("one at a time"), "{error}");
     }
 }

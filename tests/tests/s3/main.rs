@@ -51,7 +51,7 @@ async fn assert_catches_up(cluster: &Cluster) {
     };
     cluster.wait_for_some("a pruning that succeeds", pruned).await;
     cluster
-        .until_retention(0, "no trouble", |retention| {
+        .until_retention(0, "no failure", |retention| {
             retention.first_block + 5 >= height && retention.trouble.is_none()
         })
         .await;

@@ -100,7 +100,7 @@ fn threads_start_on_demand_and_exit_with_pool() {
     drop(pool);
     let started_at = Instant::now();
     while shared.strong_count() > 0 {
-        assert!(started_at.elapsed() < WAIT_MAX, "threads go on");
+        assert!(started_at.elapsed() < WAIT_MAX, "threads remain");
         std::thread::sleep(Duration::from_millis(1));
     }
 }

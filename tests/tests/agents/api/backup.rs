@@ -9,7 +9,7 @@ use super::*;
 /// Waits until several more payments have completed.
 async fn pays_on(books: &Books) {
     let before = books.count();
-    until("payments go on", async || {
+    until("payments resume", async || {
         books.count() > before + 2 * PAYMENTS_PER_REQUEST
     })
     .await;
