@@ -52,6 +52,20 @@ impl ClusterMessage {
     }
 }
 
+/// A [`ClusterMessage::Consensus`] whose payload is in several buffers, so that messages can share a block.
+#[derive(Clone, Debug, PartialEq)]
+pub struct VectoredMessage {
+    pub payload: Vec<Bytes>,
+    pub metadata: Bytes,
+}
+
+impl From<VectoredMessage> for ClusterMessage {
+    fn from(VectoredMessage { payload, metadata }: VectoredMessage) -> Self {
+        let payload = payload.concat().into();
+        Self::Consensus { payload, metadata }
+    }
+}
+
 /// A sequence number for the envelopes that one run of a sender's chain forwards to the leader of one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForwardMark {
@@ -91,6 +105,16 @@ pub trait Transport: Send + Sync {
     /// [`MessageKind::Append`] and [`MessageKind::Heartbeat`] messages, and the core retransmits
     /// [`MessageKind::Submit`] messages.
     fn send(&self, to: ConsenterId, kind: MessageKind, message: ClusterMessage) -> Result<(), SendError>;
+
+    /// Like [`send`](Self::send). The default implementation copies the payload into one buffer.
+    fn send_vectored(
+        &self,
+        to: ConsenterId,
+        kind: MessageKind,
+        message: VectoredMessage,
+    ) -> Result<(), SendError> {
+        self.send(to, kind, message.into())
+    }
 
     /// Discards queued [`MessageKind::Heartbeat`] messages after this node loses leadership. A peer that received them
     /// on reconnecting would treat this node as its leader and wait for it.

@@ -1,11 +1,9 @@
 //! Converts messages between `raftpb` on the wire and raft-rs, and checks incoming ones.
 //!
 //! raft-rs trusts its input: an invalid message can make it panic. So each message is decoded and checked against the
-//! state of this member ([`check`]) first. Formats: `docs/spec/wire.md` §12. Received block bytes are shared, not
-//! copied; sending copies them once per receiver, since receiver and commit index precede them.
+//! state of this member ([`check`]) first. Formats: `docs/spec/wire.md` §12. Block bytes are shared, not copied.
 
 use bytes::Bytes;
-use prost::Message as _;
 use protos::wire::raftpb;
 use protos::{BlockNumber, ConsenterId};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
@@ -18,6 +16,7 @@ use crate::wal::Checkpoint;
 mod check;
 #[cfg(test)]
 mod tests;
+mod vectored;
 
 pub(super) use check::{Refusal, read};
 
@@ -27,7 +26,7 @@ pub(super) struct Outgoing {
     pub(super) to: ConsenterId,
     pub(super) kind: MessageKind,
     /// Serialized `raftpb.Message`.
-    pub(super) payload: Bytes,
+    pub(super) payload: Vec<Bytes>,
     pub(super) is_snapshot: bool,
     /// A vote or pre-vote request.
     pub(super) is_vote_request: bool,
@@ -97,7 +96,7 @@ pub(super) fn encode(message: Message) -> Outgoing {
     Outgoing {
         to,
         kind,
-        payload: to_wire(message).encode_to_vec().into(),
+        payload: vectored::encode(to_wire(message)),
         is_snapshot: message_type == MessageType::MsgSnapshot,
         is_vote_request: matches!(
             message_type,

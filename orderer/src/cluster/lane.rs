@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use consensus::transport::{ClusterMessage, MessageKind, SendError};
+use consensus::transport::{MessageKind, SendError};
 use parking_lot::Mutex;
 use protos::{ChannelId, ConsenterId};
 use tokio::sync::{Notify, watch};
 
 use super::counters::Counters;
 use super::link::Shared;
-use super::message::{self, Outgoing};
+use super::message::{self, Outgoing, QueuedMessage};
 use super::protocol::Protocol;
 use crate::metrics::family::Lease;
 use crate::metrics::instrument::GaugeGuard;
@@ -51,7 +51,7 @@ pub(super) struct Lane {
 #[derive(Debug)]
 struct State {
     phase: Phase,
-    queue: VecDeque<ClusterMessage>,
+    queue: VecDeque<QueuedMessage>,
     bytes: usize,
     /// The link serves this lane.
     is_registered: bool,
@@ -102,7 +102,7 @@ impl Lane {
     }
 
     /// Queues a message, as [`Transport::send`](consensus::Transport::send).
-    pub(super) fn send(self: &Arc<Self>, message: ClusterMessage) -> Result<(), SendError> {
+    pub(super) fn send(self: &Arc<Self>, message: QueuedMessage) -> Result<(), SendError> {
         let mut state = self.state.lock();
         self.request_stream_locked(&mut state);
         let is_connected = match state.phase {

@@ -2,7 +2,7 @@
 //! (`docs/spec/wire.md` §9), without copying large payloads.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use consensus::transport::{ClusterMessage, ForwardMark};
+use consensus::transport::{ClusterMessage, ForwardMark, VectoredMessage};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 use protos::limits::LimitError;
@@ -104,6 +104,37 @@ pub(super) fn decode_node(bytes: Bytes) -> Result<ClusterMessage, MessageError> 
     }
 }
 
+/// A message in a send queue.
+#[derive(Debug)]
+pub enum QueuedMessage {
+    Consensus(VectoredMessage),
+    Submit {
+        envelope: Envelope,
+        config_seq: ConfigSeq,
+        mark: Option<ForwardMark>,
+    },
+}
+
+impl From<ClusterMessage> for QueuedMessage {
+    fn from(message: ClusterMessage) -> Self {
+        match message {
+            ClusterMessage::Consensus { payload, metadata } => {
+                let payload = vec![payload];
+                Self::Consensus(VectoredMessage { payload, metadata })
+            }
+            ClusterMessage::Submit {
+                envelope,
+                config_seq,
+                mark,
+            } => Self::Submit {
+                envelope,
+                config_seq,
+                mark,
+            },
+        }
+    }
+}
+
 /// Framed messages to send, in pieces.
 #[derive(Debug, Default)]
 pub struct Outgoing {
@@ -116,19 +147,19 @@ pub struct Outgoing {
 
 impl Outgoing {
     /// Adds a `StepRequest` with its gRPC prefix.
-    pub fn push(&mut self, channel: &str, message: ClusterMessage) {
+    pub fn push(&mut self, channel: &str, message: impl Into<QueuedMessage>) {
         let channel = channel.to_owned();
         self.count += 1;
-        match message {
-            ClusterMessage::Consensus { payload, metadata } => {
+        match message.into() {
+            QueuedMessage::Consensus(VectoredMessage { payload, metadata }) => {
                 let rest = ConsensusRequest {
                     channel,
                     payload: Bytes::new(),
                     metadata,
                 };
-                self.push_request(CONSENSUS_REQUEST, &rest, CONSENSUS_PAYLOAD, payload);
+                self.push_request(CONSENSUS_REQUEST, &rest, CONSENSUS_PAYLOAD, &payload);
             }
-            ClusterMessage::Submit {
+            QueuedMessage::Submit {
                 envelope,
                 config_seq,
                 mark,
@@ -139,26 +170,31 @@ impl Outgoing {
                     payload: Bytes::new(),
                     mark: mark.map(mark_to_wire),
                 };
-                self.push_request(SUBMIT_REQUEST, &rest, SUBMIT_PAYLOAD, envelope.into_entry());
+                self.push_request(SUBMIT_REQUEST, &rest, SUBMIT_PAYLOAD, &[envelope.into_entry()]);
             }
         }
     }
 
     /// Adds a `ClusterNodeServiceStepRequest` with its gRPC prefix.
-    pub(super) fn push_node(&mut self, message: ClusterMessage) {
+    pub(super) fn push_node(&mut self, message: impl Into<QueuedMessage>) {
         self.count += 1;
-        match message {
-            ClusterMessage::Consensus { payload, metadata } => {
+        match message.into() {
+            QueuedMessage::Consensus(VectoredMessage { payload, metadata }) => {
                 let rest = NodeConsensusRequest {
                     payload: Bytes::new(),
                     metadata,
                 };
-                self.push_request(CONSENSUS_REQUEST, &rest, NODE_CONSENSUS_PAYLOAD, payload);
+                self.push_request(CONSENSUS_REQUEST, &rest, NODE_CONSENSUS_PAYLOAD, &payload);
             }
             // Other implementations send no config sequence either, and their receivers verify every envelope.
-            ClusterMessage::Submit { envelope, .. } => {
+            QueuedMessage::Submit { envelope, .. } => {
                 let rest = NodeTransactionOrderRequest::default();
-                self.push_request(SUBMIT_REQUEST, &rest, NODE_SUBMIT_PAYLOAD, envelope.into_entry());
+                self.push_request(
+                    SUBMIT_REQUEST,
+                    &rest,
+                    NODE_SUBMIT_PAYLOAD,
+                    &[envelope.into_entry()],
+                );
             }
         }
     }
@@ -178,8 +214,9 @@ impl Outgoing {
     }
 
     /// `rest` is the request without its payload. The payload is encoded last, since protobuf allows any field order.
-    fn push_request(&mut self, request: u32, rest: &impl prost::Message, field: u32, payload: Bytes) {
-        let payload_len = match payload.len() {
+    fn push_request(&mut self, request: u32, rest: &impl prost::Message, field: u32, payload: &[Bytes]) {
+        let payload_bytes = total_len(payload);
+        let payload_len = match payload_bytes {
             0 => 0,
             bytes => key_len(field) + encoded_len_varint(bytes as u64) + bytes,
         };
@@ -191,16 +228,18 @@ impl Outgoing {
         encode_key(request, WireType::LengthDelimited, out);
         encode_varint(request_len as u64, out);
         rest.encode_raw(out);
-        if payload.is_empty() {
+        if payload_bytes == 0 {
             return;
         }
         encode_key(field, WireType::LengthDelimited, out);
-        encode_varint(payload.len() as u64, out);
-        if payload.len() < COPIED_BYTES_MAX {
-            out.put_slice(&payload);
-        } else {
-            self.close_piece();
-            self.pieces.push(payload);
+        encode_varint(payload_bytes as u64, out);
+        for buffer in payload {
+            if buffer.len() < COPIED_BYTES_MAX {
+                self.open.put_slice(buffer);
+            } else {
+                self.close_piece();
+                self.pieces.push(buffer.clone());
+            }
         }
     }
 
@@ -212,11 +251,17 @@ impl Outgoing {
 }
 
 /// Size of a message in a bounded queue, in bytes.
-pub(super) fn size(message: &ClusterMessage) -> usize {
+pub(super) fn size(message: &QueuedMessage) -> usize {
     match message {
-        ClusterMessage::Consensus { payload, metadata } => payload.len() + metadata.len(),
-        ClusterMessage::Submit { envelope, .. } => envelope.entry().len(),
+        QueuedMessage::Consensus(VectoredMessage { payload, metadata }) => {
+            total_len(payload) + metadata.len()
+        }
+        QueuedMessage::Submit { envelope, .. } => envelope.entry().len(),
     }
+}
+
+fn total_len(buffers: &[Bytes]) -> usize {
+    buffers.iter().map(Bytes::len).sum()
 }
 
 fn mark_from_wire(mark: orderer::ForwardMark) -> ForwardMark {

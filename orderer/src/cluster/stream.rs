@@ -163,11 +163,11 @@ fn stall_max(lane: &Lane, link: &Shared) -> Duration {
     }
 }
 
-fn request(ca: &Uri, path: &'static str) -> Request<()> {
+fn request(authority: &Uri, path: &'static str) -> Request<()> {
     let mut request = Request::new(());
     *request.method_mut() = Method::POST;
     *request.version_mut() = Version::HTTP_2;
-    let mut parts = ca.clone().into_parts();
+    let mut parts = authority.clone().into_parts();
     parts.path_and_query = Some(http::uri::PathAndQuery::from_static(path));
     if let Ok(uri) = Uri::from_parts(parts) {
         *request.uri_mut() = uri;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::transport::{ClusterMessage, MessageKind, Peer, SendError, Transport};
+use consensus::transport::{ClusterMessage, MessageKind, Peer, SendError, Transport, VectoredMessage};
 use parking_lot::Mutex;
 use protos::{ChannelId, ConsenterId};
 use tokio::sync::watch;
@@ -14,6 +14,7 @@ use super::dial::Target;
 use super::directory::{Caller, CallerKey, Callers, weak};
 use super::lane::{Lane, SubmitStreams};
 use super::link::Link;
+use super::message::QueuedMessage;
 use super::protocol::{Protocol, UnusablePeer};
 use super::tls_key::describe_pem;
 use super::{Cluster, LOGGER};
@@ -58,6 +59,17 @@ impl ChannelTransport {
             lingering: Mutex::default(),
             submit_streams: Arc::default(),
         }
+    }
+
+    fn enqueue(&self, to: ConsenterId, kind: MessageKind, message: QueuedMessage) -> Result<(), SendError> {
+        let routes = self.routes.lock();
+        let route = routes.get(&to).ok_or(SendError::UnknownPeer(to))?;
+        let lane = match kind {
+            MessageKind::Heartbeat => &route.lanes[0],
+            MessageKind::Append => &route.lanes[1],
+            MessageKind::Submit => &route.lanes[2],
+        };
+        lane.send(message)
     }
 
     /// Returns the route to `peer`, reusing `old` if the target is unchanged.
@@ -170,14 +182,16 @@ impl Transport for ChannelTransport {
     }
 
     fn send(&self, to: ConsenterId, kind: MessageKind, message: ClusterMessage) -> Result<(), SendError> {
-        let routes = self.routes.lock();
-        let route = routes.get(&to).ok_or(SendError::UnknownPeer(to))?;
-        let lane = match kind {
-            MessageKind::Heartbeat => &route.lanes[0],
-            MessageKind::Append => &route.lanes[1],
-            MessageKind::Submit => &route.lanes[2],
-        };
-        lane.send(message)
+        self.enqueue(to, kind, message.into())
+    }
+
+    fn send_vectored(
+        &self,
+        to: ConsenterId,
+        kind: MessageKind,
+        message: VectoredMessage,
+    ) -> Result<(), SendError> {
+        self.enqueue(to, kind, QueuedMessage::Consensus(message))
     }
 
     fn forget_heartbeats(&self) {

@@ -203,7 +203,8 @@ impl Member {
                         self.log.apply(&write);
                         events.push_back(Event::Persisted { number });
                     }
-                    Action::Send { to, message, .. } => self.sent.push((to, message)),
+                    Action::Send { to, message, .. } => self.sent.push((to, message.into())),
+                    Action::Forward { to, message } => self.sent.push((to, message)),
                     Action::WriteBlock { number, .. } => events.push_back(Event::Written { number }),
                     Action::ArmBatchTimer { token, .. } => self.timer = Some(token),
                     Action::CheckIfNew => events.push_back(Event::ChannelIsNew),

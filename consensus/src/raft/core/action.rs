@@ -13,7 +13,7 @@ use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
 use crate::support::WriteError;
 use crate::ticket::{Outcome, TicketId, TimerToken};
-use crate::transport::{ClusterMessage, MessageKind, Peer};
+use crate::transport::{ClusterMessage, MessageKind, Peer, VectoredMessage};
 use crate::wal::LogWrite;
 
 /// The driver starts actions in order, before it passes the next event. Long-running actions report completion with an
@@ -28,10 +28,15 @@ pub enum Action {
         number: u64,
         write: LogWrite,
     },
-    /// Send a message. Writes that it depends on are durable already.
+    /// Send a Raft message. The writes that it depends on are already durable.
     Send {
         to: ConsenterId,
         kind: MessageKind,
+        message: VectoredMessage,
+    },
+    /// Send an envelope to the leader, as [`MessageKind::Submit`].
+    Forward {
+        to: ConsenterId,
         message: ClusterMessage,
     },
     /// Replace the list of peers. The first action of a member, and repeated after changes.

@@ -15,7 +15,7 @@ use super::{Action, Notice, RaftCore};
 use crate::chain::Submission;
 use crate::raft::node::Ready;
 use crate::raft::wire::{self, Incoming, MessageClass, Refusal};
-use crate::transport::ClusterMessage;
+use crate::transport::{ClusterMessage, VectoredMessage};
 use crate::wal::{LogWrite, MembersAt};
 
 impl RaftCore {
@@ -172,7 +172,7 @@ impl RaftCore {
             ctx.push(Action::Send {
                 to: outgoing.to,
                 kind: outgoing.kind,
-                message: ClusterMessage::Consensus {
+                message: VectoredMessage {
                     payload: outgoing.payload,
                     metadata,
                 },

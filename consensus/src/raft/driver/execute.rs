@@ -16,7 +16,7 @@ use crate::raft::block_metadata::wrap;
 use crate::raft::core::{Action, Event, Notice};
 use crate::raft::responses::{ChannelQuery, config_applied};
 use crate::support::WriteError;
-use crate::transport::{ClusterMessage, MessageKind};
+use crate::transport::{ClusterMessage, MessageKind, VectoredMessage};
 
 impl Driver {
     pub(super) fn execute_actions(&mut self) {
@@ -44,6 +44,7 @@ impl Driver {
                 self.io.write_log(number, write);
             }
             Action::Send { to, kind, message } => self.send(to, kind, message),
+            Action::Forward { to, message } => self.forward(to, message),
             Action::SetPeers(peers) => {
                 self.io.transport.set_peers(peers);
                 self.io.has_changed = true;
@@ -111,17 +112,19 @@ impl Driver {
         }
     }
 
-    /// Sends a message. If sending fails, raft recovers once the peer is reported as unreachable, and forwarded
-    /// envelopes are retransmitted by number.
-    fn send(&mut self, to: ConsenterId, kind: MessageKind, message: ClusterMessage) {
-        let number = message.number();
-        if self.io.transport.send(to, kind, message).is_ok() {
-            return;
-        }
-        if let Some(number) = number {
-            self.unsent.entry(to).or_default().push(number);
-        } else if kind == MessageKind::Append && self.unreachable.insert(to) {
+    /// If sending fails, Raft recovers once the peer is reported as unreachable.
+    fn send(&mut self, to: ConsenterId, kind: MessageKind, message: VectoredMessage) {
+        let sent = self.io.transport.send_vectored(to, kind, message);
+        if sent.is_err() && kind == MessageKind::Append && self.unreachable.insert(to) {
             self.follow_ups.push(Event::Unreachable { to });
+        }
+    }
+
+    /// If sending fails, the envelope is retransmitted by number.
+    fn forward(&mut self, to: ConsenterId, message: ClusterMessage) {
+        let number = message.number();
+        if self.io.transport.send(to, MessageKind::Submit, message).is_err() {
+            self.unsent.entry(to).or_default().extend(number);
         }
     }
 

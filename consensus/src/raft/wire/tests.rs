@@ -251,8 +251,8 @@ fn sent_messages_round_trip() {
     let output = node.take_ready();
     let sent = output.messages.iter().find(|sent| sent.to == PEER).unwrap();
     assert_eq!(sent.kind, MessageKind::Append);
-    let wire = raftpb::Message::decode(sent.payload.clone()).unwrap();
-    assert_eq!(wire.encode_to_vec(), sent.payload);
+    let wire = raftpb::Message::decode(&sent.payload.concat()[..]).unwrap();
+    assert_eq!(wire.encode_to_vec(), sent.payload.concat());
     assert_eq!(wire.entries.last().unwrap().data, Some(block_bytes(4)));
 }
 
@@ -489,7 +489,7 @@ fn append_ack_carries_entry_term() {
     let [response] = &output.persisted_messages[..] else {
         panic!("{output:?}");
     };
-    let response = raftpb::Message::decode(response.payload.clone()).unwrap();
+    let response = raftpb::Message::decode(&response.payload.concat()[..]).unwrap();
     assert_eq!(
         (response.r#type(), response.index, response.log_term),
         (Type::AppResp, 7, 2)
@@ -549,7 +549,7 @@ fn reject_hint_beyond_leader_log_retries_earlier_entry() {
     let [append] = &sent[..] else {
         panic!("{sent:?}");
     };
-    let append = raftpb::Message::decode(append.payload.clone()).unwrap();
+    let append = raftpb::Message::decode(&append.payload.concat()[..]).unwrap();
     assert_eq!((append.to, append.index, append.entries.len()), (PEER.0, 5, 2));
 }
 

@@ -1,9 +1,9 @@
 //! Steps the Raft core and executes its actions.
 
 use bytes::Bytes;
-use consensus::Ended;
 use consensus::raft::core::{Action, Event, Notice};
 use consensus::wal::LogWrite;
+use consensus::{Ended, MessageKind};
 
 use super::Raft;
 use super::queries::QUERY_LATENCY;
@@ -61,7 +61,8 @@ impl World<Raft> {
     pub(super) fn execute(&mut self, run: Run, action: Action) -> SimResult {
         match action {
             Action::Persist { number, write } => self.check_and_persist(run, number, write)?,
-            Action::Send { to, kind, message } => self.send(run, to, kind, &message)?,
+            Action::Send { to, kind, message } => self.send(run, to, kind, &message.into())?,
+            Action::Forward { to, message } => self.send(run, to, MessageKind::Submit, &message)?,
             Action::SetPeers(peers) => self.set_peers(run, &peers),
             Action::WriteBlock { block, metadata, .. } => self.write_block(run, block, metadata, false)?,
             Action::WriteConfigBlock { block, metadata, .. } => {

@@ -24,7 +24,10 @@ pub(super) fn event(event: &Event) -> String {
 pub(super) fn action(action: &Action) -> String {
     match action {
         Action::Persist { number, write } => format!("Persist {number}: {}", format_write(write)),
-        Action::Send { to, kind, message } => format!("to {to} ({kind:?}): {}", format_message(message)),
+        Action::Send { to, kind, message } => {
+            format!("to {to} ({kind:?}): {}", format_message(&message.clone().into()))
+        }
+        Action::Forward { to, message } => format!("to {to}: {}", format_message(message)),
         Action::SetPeers(peers) => format!("SetPeers {}", format_ids(peers)),
         Action::FetchCandidateHeight { candidate, .. } => format!("FetchCandidateHeight {candidate:?}"),
         Action::WriteBlock { number, .. } => format!("WriteBlock {number}"),

@@ -15,7 +15,7 @@ use super::Action;
 use super::context::{StepContext, View};
 use super::lead::{Leadership, QueuedEnvelope};
 use super::pending::{Arrival, PendingQueue};
-use crate::transport::{ClusterMessage, ForwardMark, MessageKind};
+use crate::transport::{ClusterMessage, ForwardMark};
 
 mod saved;
 
@@ -112,11 +112,7 @@ impl ForwardQueue {
             config_seq: sent.config_seq,
             mark: Some(mark),
         };
-        Action::Send {
-            to: leader,
-            kind: MessageKind::Submit,
-            message,
-        }
+        Action::Forward { to: leader, message }
     }
 
     /// Retransmits envelopes that the leader may lack. Other implementations get only those that were never

@@ -7,6 +7,7 @@ use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ConsenterId, Height};
 
 use super::world::*;
+use crate::transport::MessageKind;
 
 impl World {
     pub(super) fn execute(&mut self, id: u64, actions: Vec<Action>) {
@@ -14,7 +15,10 @@ impl World {
             let node = self.nodes.get_mut(&id).unwrap();
             match action {
                 Action::Persist { number, write } => node.log_writes.push_back((number, write)),
-                Action::Send { to, kind, message } => self.wire.push_back((id, to.0, kind, message)),
+                Action::Send { to, kind, message } => self.wire.push_back((id, to.0, kind, message.into())),
+                Action::Forward { to, message } => {
+                    self.wire.push_back((id, to.0, MessageKind::Submit, message))
+                }
                 Action::SetPeers(peers) => node.peers = peers,
                 Action::WriteBlock { block, metadata, .. } => {
                     node.writes
