@@ -1,10 +1,12 @@
 //! `PendingQueue`: accepted envelopes that were not yet seen in a block, in order of arrival.
 //!
-//! Envelopes are matched with block entries by hash and content. Among identical envelopes, the oldest is matched
-//! first. Config envelopes are matched by the update that they contain, because each leader wraps the update again.
+//! Envelopes are matched with block entries by content. Among identical envelopes, the oldest is matched first. Config
+//! envelopes are matched by the update that they contain, because each leader wraps the update again.
+//!
+//! Envelopes are usually ordered in order of arrival, so they are hashed only when an entry is not the oldest envelope.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::hash::{BuildHasher, Hasher};
+use std::hash::BuildHasher;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,7 +45,8 @@ pub(super) struct PendingEnvelope {
 /// Key for matching an envelope against block entries.
 #[derive(Clone, Debug)]
 struct EnvelopeKey {
-    hash: u64,
+    /// Set once the envelope is in `by_hash`.
+    hash: Option<u64>,
     /// Set for config envelopes: the serialized update, or the entry if it cannot be read.
     update: Option<Bytes>,
 }
@@ -53,6 +56,9 @@ pub(super) struct PendingQueue {
     slots: VecDeque<Option<PendingEnvelope>>,
     first: Arrival,
     by_hash: BTreeSet<(u64, Arrival)>,
+    /// Envelopes from this position on are not in `by_hash`.
+    unindexed_from: Arrival,
+    count: usize,
     bytes: usize,
     hasher: FixedState,
     /// Position from which envelopes must be revalidated.
@@ -67,6 +73,8 @@ impl PendingQueue {
             slots: VecDeque::new(),
             first: 0,
             by_hash: BTreeSet::new(),
+            unindexed_from: 0,
+            count: 0,
             bytes: 0,
             hasher: FixedState::with_seed(seed),
             recheck_from: None,
@@ -84,7 +92,7 @@ impl PendingQueue {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.by_hash.len()
+        self.count
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -129,8 +137,7 @@ impl PendingQueue {
                 Some(facts.map_or_else(|| envelope.entry().clone(), |facts| facts.update))
             }
         };
-        let hash = self.hash(update.as_ref().unwrap_or(envelope.entry()));
-        self.by_hash.insert((hash, self.end()));
+        self.count += 1;
         self.bytes += envelope.entry().len();
         self.slots.push_back(Some(PendingEnvelope {
             ticket,
@@ -139,7 +146,7 @@ impl PendingQueue {
             config_seq,
             since,
             forwarded_at,
-            key: EnvelopeKey { hash, update },
+            key: EnvelopeKey { hash: None, update },
         }));
     }
 
@@ -191,7 +198,10 @@ impl PendingQueue {
     pub(super) fn remove(&mut self, position: Arrival) -> Option<PendingEnvelope> {
         let at = self.at(position)?;
         let waiting = self.slots.get_mut(at)?.take()?;
-        self.by_hash.remove(&(waiting.key.hash, position));
+        if let Some(hash) = waiting.key.hash {
+            self.by_hash.remove(&(hash, position));
+        }
+        self.count -= 1;
         self.bytes -= waiting.envelope.entry().len();
         while self.slots.front().is_some_and(Option::is_none) {
             self.slots.pop_front();
@@ -226,24 +236,33 @@ impl PendingQueue {
         &mut self,
         key: &Bytes,
         number: BlockNumber,
-        is_it: impl Fn(&PendingEnvelope) -> bool,
+        is_equal: impl Fn(&PendingEnvelope) -> bool,
     ) -> Option<(Arrival, PendingEnvelope)> {
-        if self.slots.is_empty() {
-            return None;
-        }
-        let hash = self.hash(key);
-        let mut positions = self.by_hash.range((hash, 0)..=(hash, Arrival::MAX));
-        let may_be =
-            |waiting: &PendingEnvelope| waiting.forwarded_at.is_some_and(|at| at < number) && is_it(waiting);
-        let found = positions.find(|(_, position)| self.get(*position).is_some_and(may_be));
-        let (_, position) = *found?;
+        let matches = |waiting: &PendingEnvelope| {
+            waiting.forwarded_at.is_some_and(|at| at < number) && is_equal(waiting)
+        };
+        let position = if matches(self.get(self.first)?) {
+            self.first
+        } else {
+            self.update_index();
+            let hash = self.hasher.hash_one(key);
+            let candidates = self.by_hash.range((hash, 0)..=(hash, Arrival::MAX));
+            let mut positions = candidates.map(|(_, position)| *position);
+            positions.find(|position| self.get(*position).is_some_and(matches))?
+        };
         self.remove(position).map(|waiting| (position, waiting))
     }
 
-    fn hash(&self, bytes: &[u8]) -> u64 {
-        let mut hasher = self.hasher.build_hasher();
-        hasher.write(bytes);
-        hasher.finish()
+    fn update_index(&mut self) {
+        let start = self.at(self.unindexed_from).unwrap_or(0);
+        let slots = (self.first + start as u64..).zip(self.slots.range_mut(start..));
+        for (position, waiting) in slots.filter_map(|(position, slot)| Some((position, slot.as_mut()?))) {
+            let key = waiting.key.update.as_ref().unwrap_or(waiting.envelope.entry());
+            let hash = self.hasher.hash_one(key);
+            waiting.key.hash = Some(hash);
+            self.by_hash.insert((hash, position));
+        }
+        self.unindexed_from = self.end();
     }
 
     /// Removes envelopes older than `bound` ticks. Returns two lists of tickets: one for the envelopes that were
@@ -272,7 +291,7 @@ impl PendingQueue {
     fn take_all(&mut self) -> Vec<PendingEnvelope> {
         self.first = self.end();
         self.by_hash.clear();
-        self.bytes = 0;
+        (self.count, self.bytes) = (0, 0);
         self.slots.drain(..).flatten().collect()
     }
 
