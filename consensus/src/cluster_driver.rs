@@ -10,6 +10,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 
 use crate::backlog::{Backlog, SUBMITTED_AT_ONCE_MAX};
 use crate::batch_timer::{BatchTimer, halt_requested};
+use crate::builds::Builds;
 use crate::chain::{ChainFailure, Ended, Submission, SubmissionKind};
 use crate::lifecycle::{DriverExit, NO_CONSENTER, OTHER_TYPE};
 use crate::shell::DriverLink;
@@ -25,7 +26,7 @@ const LINGER_TIME: Duration = Duration::from_millis(200);
 
 /// The protocol's part of a driver.
 pub(crate) trait ClusterDriver {
-    type Event;
+    type Event: Send + 'static;
 
     fn io(&mut self) -> &mut DriverIo<Self::Event>;
 
@@ -62,6 +63,7 @@ pub(crate) struct DriverIo<E> {
     pub(crate) backlog: Backlog,
     pub(crate) stopwatch: Stopwatch,
     pub(crate) timer: BatchTimer,
+    pub(crate) builds: Builds<E>,
     /// In-flight block writes.
     pub(crate) writing: FuturesOrdered<BoxFuture<'static, E>>,
     pub(crate) log: ChannelLog,
@@ -78,7 +80,7 @@ pub(crate) struct DriverIo<E> {
     pub(crate) exit: Option<DriverExit>,
 }
 
-impl<E> DriverIo<E> {
+impl<E: Send + 'static> DriverIo<E> {
     pub(crate) fn new<P>(support: Arc<dyn ConsenterSupport>, wal: &SharedWal, link: DriverLink<P>) -> Self {
         let meter = support.meter();
         Self {
@@ -86,6 +88,7 @@ impl<E> DriverIo<E> {
             backlog: Backlog::new(link.mailbox, Arc::clone(&meter)),
             stopwatch: Stopwatch::new(meter),
             timer: BatchTimer::stopped(),
+            builds: Builds::new(),
             writing: FuturesOrdered::new(),
             log: wal.writer.channel(support.channel_id().clone()),
             written: 0,

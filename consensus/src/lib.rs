@@ -20,6 +20,7 @@
 //! | `lifecycle` | [`Lifecycle`]: the observable phase of a chain |
 //! | `shell` | the [`Chain`] of solo, Raft and BFT: start, halt and status |
 //! | `cluster_driver` | the event loop and the shutdown of Raft and BFT |
+//! | `builds` | [`BuildJob`]: hashes and encodes blocks outside the driver's task |
 //! | `batch_timer`, `block_log_limiter` | the batch timer; the rate limit for log lines about blocks |
 //! | [`consenter`] | [`Consenter`], [`MetadataValidator`]: the interface of consensus types |
 //! | [`table`] | [`ConsenterTable`]: the consensus types by name; [`register_consenter`] adds one |
@@ -44,6 +45,7 @@ mod batch_timer;
 pub mod bft;
 mod block_log_limiter;
 pub mod block_source;
+mod builds;
 pub mod chain;
 mod cluster_driver;
 pub mod consenter;
@@ -67,6 +69,7 @@ pub mod transport;
 pub mod wal;
 
 pub use block_source::BlockSource;
+pub use builds::BuildJob;
 pub use chain::{Chain, ChainFailure, ChainStatus, ClusterStatus, Ended, EnqueueError, Phase, ReceiveError};
 pub use chain::{Submission, SubmissionKind};
 pub use consenter::{

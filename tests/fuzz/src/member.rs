@@ -14,7 +14,7 @@ use consensus::raft::core::{self as raft, RaftCore};
 use consensus::raft::first_block_metadata;
 use consensus::ticket::{TicketId, TimerToken};
 use consensus::wal::{Identity, LogState};
-use consensus::{ClusterMessage, Keys, MemberIdentity, Members, Revalidate, RevalidateError};
+use consensus::{BuildJob as _, ClusterMessage, Keys, MemberIdentity, Members, Revalidate, RevalidateError};
 use consensus::{Submission, SubmissionKind};
 use prost::Message;
 use protos::block::header_hash;
@@ -207,6 +207,7 @@ impl Member {
                     Action::Forward { to, message } => self.sent.push((to, message)),
                     Action::WriteBlock { number, .. } => events.push_back(Event::Written { number }),
                     Action::ArmBatchTimer { token, .. } => self.timer = Some(token),
+                    Action::Build(job) => events.push_back(job.run()),
                     Action::CheckIfNew => events.push_back(Event::ChannelIsNew),
                     Action::SetPeers(peers) => {
                         events.extend(peers.iter().map(|peer| Event::SubmitStreamOpened {

@@ -7,6 +7,7 @@ use protos::block::Hash;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
+use super::block_queue::BlockJob;
 use super::event::Candidate;
 use crate::chain::Ended;
 use crate::consenter::ConsenterMetadata;
@@ -39,6 +40,8 @@ pub enum Action {
         to: ConsenterId,
         message: ClusterMessage,
     },
+    /// Run the job, and report its event.
+    Build(BlockJob),
     /// Replace the list of peers. The first action of a member, and repeated after changes.
     SetPeers(Vec<Peer>),
     /// Write this committed block; report [`Event::Written`](super::Event::Written) or

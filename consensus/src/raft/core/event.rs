@@ -9,6 +9,7 @@ use protos::wire::common::Block;
 use protos::wire::etcdraft::{BlockMetadata, Consenter};
 use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Height};
 
+use super::block_queue::BuiltBlock;
 use crate::chain::Submission;
 use crate::raft::error::StateError;
 use crate::support::{BatchConfig, WriteError};
@@ -49,6 +50,8 @@ pub enum Event {
     Unreachable { to: ConsenterId },
     /// This node's disk is nearly full: transfer leadership if possible.
     TransferLeadership,
+    /// The result of [`Action::Build`](super::Action::Build).
+    Built(BuiltBlock),
     /// The timer of [`Action::ArmBatchTimer`](super::Action::ArmBatchTimer) expired.
     BatchTimerFired { token: TimerToken },
     /// The writes of all [`Action::Persist`](super::Action::Persist) up to `number` are durable.

@@ -3,17 +3,16 @@
 //! ```text
 //! own envelopes, forwarded ones ─> queue ─> still valid? ─> cutter ─> block n+1 ─> raft
 //!                                    │ paused while: MaxInflightBlocks are not committed, the ledger is behind,
-//!                                    │ a config or membership change is on its way, leadership is being transferred
+//!                                    │ a config or membership change is in flight, leadership is being transferred
 //! ```
 
 use std::collections::{BTreeMap, VecDeque};
 
 use blockcutter::Receiver;
-use prost::Message as _;
-use protos::block::{self, header_hash};
 use protos::{ConfigSeq, ConsenterId, Envelope};
 
 use super::apply::{ApplyState, Link};
+use super::block_queue::{BlockQueue, BuiltBlock};
 use super::config_facts::ConfigFacts;
 use super::context::{Clock, StepContext, View, view};
 use super::event::ActiveConfig;
@@ -63,8 +62,7 @@ struct LeaderState {
     is_ready: bool,
     cutter: Receiver,
     queue: VecDeque<QueuedEnvelope>,
-    /// The newest block proposed.
-    link: Link,
+    blocks: BlockQueue,
     /// Indexes of blocks that are proposed and not committed.
     proposed: VecDeque<u64>,
     /// Index of the config block or membership change that is not applied yet.
@@ -85,13 +83,26 @@ impl LeaderState {
             is_ready: false,
             cutter,
             queue: VecDeque::new(),
-            link,
+            blocks: BlockQueue::new(term, link),
             proposed: VecDeque::new(),
             change_at: None,
             last_accepted: BTreeMap::new(),
             timer: None,
             is_overdue: false,
             transfer_at: None,
+        }
+    }
+
+    /// The number of batches that are cut and not committed.
+    fn in_flight(&self) -> usize {
+        self.blocks.len() + self.proposed.len()
+    }
+
+    fn cut(&mut self) {
+        self.is_overdue = false;
+        let batch = self.cutter.cut();
+        if !batch.is_empty() {
+            self.blocks.push(batch, SubmissionKind::Normal);
         }
     }
 
@@ -132,7 +143,7 @@ impl Leadership {
     pub(super) fn is_idle(&self) -> bool {
         self.leading.as_ref().is_none_or(|leading| {
             let has_envelopes = !leading.queue.is_empty() || leading.cutter.is_pending();
-            !has_envelopes && leading.proposed.is_empty() && leading.change_at.is_none()
+            !has_envelopes && leading.in_flight() == 0 && leading.change_at.is_none()
         })
     }
 
@@ -162,9 +173,9 @@ impl Leadership {
             return false;
         };
         leading.is_ready = true;
-        leading.link = view.apply.tip();
+        leading.blocks = BlockQueue::new(leading.term, view.apply.tip());
         leading.cutter.set_limits(view.config.batch.limits);
-        let tip = leading.link.number;
+        let tip = view.apply.tip().number;
         ctx.notice(Notice::Leading { tip });
         true
     }
@@ -219,6 +230,12 @@ impl Leadership {
         }
     }
 
+    pub(super) fn block_built(&mut self, block: BuiltBlock) {
+        if let Some(leading) = &mut self.leading {
+            leading.blocks.finish_job(block);
+        }
+    }
+
     pub(super) fn timer_fired(&mut self, token: TimerToken) {
         if let Some(leading) = &mut self.leading
             && leading.timer == Some(token)
@@ -252,8 +269,10 @@ impl Proposer<'_> {
         };
         if leading.is_ready {
             self.follow_progress(&mut leading);
+            self.propose(&mut leading);
             self.change_members(&mut leading, ctx);
             self.drain(&mut leading, ctx);
+            ctx.actions.extend(leading.blocks.next_job().map(Action::Build));
         }
         self.retime(&mut leading, ctx);
         self.leadership.leading = Some(leading);
@@ -297,7 +316,8 @@ impl Proposer<'_> {
     fn may_order(&self, leading: &LeaderState) -> bool {
         leading.is_ready
             && self.members.is_raft()
-            && leading.proposed.len() < self.inflight_max
+            && leading.in_flight() < self.inflight_max
+            && !leading.blocks.ends_with_config()
             && leading.change_at.is_none()
             && !self.apply.is_held()
             && self.node.transferee().is_none()
@@ -310,12 +330,12 @@ impl Proposer<'_> {
         let mut checks = 0;
         while self.may_order(leading) && checks < CHECKS_MAX {
             if std::mem::take(&mut leading.is_overdue) {
-                self.cut(leading);
+                leading.cut();
                 continue;
             }
             let Some(mut queued) = leading.queue.pop_front() else {
-                if self.config.batch.cut_when_idle && leading.proposed.is_empty() {
-                    self.cut(leading);
+                if self.config.batch.cut_when_idle && leading.in_flight() == 0 {
+                    leading.cut();
                 }
                 return;
             };
@@ -341,7 +361,7 @@ impl Proposer<'_> {
         } // otherwise the envelope's owner revalidates it too
     }
 
-    /// Returns false if the queue must wait for another leader.
+    /// Returns false if the queue must wait for a leadership transfer.
     fn order(
         &mut self,
         leading: &mut LeaderState,
@@ -353,7 +373,7 @@ impl Proposer<'_> {
         }
         let ordered = leading.cutter.ordered(queued.envelope);
         for batch in ordered.batches {
-            self.propose(leading, batch);
+            leading.blocks.push(batch, SubmissionKind::Normal);
         }
         true
     }
@@ -365,11 +385,11 @@ impl Proposer<'_> {
         queued: QueuedEnvelope,
         ctx: &mut StepContext<'_>,
     ) -> bool {
-        self.cut(leading);
+        leading.cut();
         let facts = ConfigFacts::read(queued.envelope.entry());
         let own = self.node.id();
         if facts.is_some_and(|facts| self.members.displaces(own, &facts)) && self.node.voters() != [own] {
-            if self.offer_leadership(leading, ctx) {
+            if !leading.blocks.is_empty() || self.offer_leadership(leading, ctx) {
                 leading.queue.push_front(queued);
                 return false;
             }
@@ -377,33 +397,26 @@ impl Proposer<'_> {
             self.drop_queued(&queued, reason.to_owned(), ctx);
             return true;
         }
-        let index = self.propose(leading, vec![queued.envelope]);
-        leading.change_at = index;
+        leading.blocks.push(vec![queued.envelope], SubmissionKind::Config);
         true
     }
 
-    fn cut(&mut self, leading: &mut LeaderState) {
-        leading.is_overdue = false;
-        let batch = leading.cutter.cut();
-        if !batch.is_empty() {
-            self.propose(leading, batch);
+    /// Proposes the next block if it is built. Raft rejects proposals during a leadership transfer.
+    fn propose(&mut self, leading: &mut LeaderState) {
+        if self.node.transferee().is_some() {
+            return;
         }
-    }
-
-    /// Creates and proposes the next block. Returns its index.
-    fn propose(&mut self, leading: &mut LeaderState, batch: Vec<Envelope>) -> Option<u64> {
-        let number = leading.link.number.next();
-        let entries = batch.into_iter().map(Envelope::into_entry).collect();
-        let block = block::next(number, &leading.link.hash, entries);
-        let hash = block.header.as_ref().map(header_hash)?;
-        let Some(index) = self.node.propose(block.encode_to_vec().into()) else {
-            // The batch is lost, so no block may link to it. Its owners forward it to the next leader.
-            self.node.step_down();
-            return None;
+        let Some((block, kind)) = leading.blocks.pop_built() else {
+            return;
         };
-        leading.link = Link { number, hash };
+        let Some(index) = self.node.propose(block) else {
+            // The batch is lost, so no block may link to it. Its owners forward it to the next leader.
+            return self.node.step_down();
+        };
         leading.proposed.push_back(index);
-        Some(index)
+        if kind == SubmissionKind::Config {
+            leading.change_at = Some(index);
+        }
     }
 
     /// Transfers leadership to the active member with the longest log. Returns false after too many attempts.

@@ -15,7 +15,7 @@
 //! |---|---|
 //! | `pending` | envelopes of this node until they are seen in a block |
 //! | `forwarding` | envelopes forwarded to the leader; saved at shutdown |
-//! | `lead` | the leader's queue, cutter and proposals |
+//! | `lead`, `block_queue` | the leader's queue, cutter and proposals |
 //! | `persist`, `compact` | log writes in flight; checkpoints |
 //! | `apply`, `catch_up` | committed entries that become blocks; fetching blocks from other orderers |
 //! | `member` | consenter ids |
@@ -33,6 +33,7 @@ use protos::ChannelId;
 pub mod action;
 mod active;
 mod apply;
+mod block_queue;
 mod catch_up;
 mod compact;
 mod config_facts;
@@ -61,6 +62,7 @@ mod tests;
 mod voting;
 
 pub use action::{Action, Notice};
+pub use block_queue::{BlockJob, BuiltBlock};
 pub use event::{ActiveConfig, Candidate, Event, Origin, Start, Tip};
 pub use open::OpenError;
 pub(super) use resume::find_loss;
@@ -159,6 +161,7 @@ impl RaftCore {
             }
             Event::Unsent { to, numbers } => self.forwarding.unsent(view!(self), to, &numbers),
             Event::Unreachable { to } => self.node.unreachable(to),
+            Event::Built(block) => self.leadership.block_built(block),
             Event::BatchTimerFired { token } => self.leadership.timer_fired(token),
             Event::Persisted { number } => self.persisted(number, ctx),
             Event::Written { number } => self.written(number, ctx),

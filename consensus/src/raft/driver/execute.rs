@@ -45,6 +45,7 @@ impl Driver {
             }
             Action::Send { to, kind, message } => self.send(to, kind, message),
             Action::Forward { to, message } => self.forward(to, message),
+            Action::Build(job) => self.io.builds.start(job),
             Action::SetPeers(peers) => {
                 self.io.transport.set_peers(peers);
                 self.io.has_changed = true;

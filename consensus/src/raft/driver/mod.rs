@@ -4,7 +4,7 @@
 //! mailbox ─ submissions ─┐                       ┌─> log writer ── Persisted ──┐
 //! inbox ── messages ─────┤                       ├─> support (ledger) ─ Written┤
 //! ticks, batch timer ────┼──> core ── actions ───┼─> transport                 │
-//! answers ───────────────┘      ^                └─> block source ── CaughtUp ─┤
+//! results ───────────────┘      ^                └─> block source ── CaughtUp ─┤
 //!                               └──────────────────────────────────────────────┘
 //! ```
 //!
@@ -227,6 +227,7 @@ impl ClusterDriver for Driver {
             progress = self.io.log.progress() => self.log_progress(progress),
             Some(event) = self.io.writing.next(), if !self.io.writing.is_empty() => self.step(event),
             _ = ticks.tick() => self.tick(),
+            event = self.io.builds.next() => self.step(event),
             token = self.io.timer.fired() => self.step(Event::BatchTimerFired { token }),
             () = self.shared.protocol.inbox.ready(self.core.has_capacity()) => self.receive(),
             Ok(()) = self.submit_streams.changed() => self.streams_changed(),

@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use consensus::ticket::{Outcome, TicketId, TimerToken};
 use consensus::wal::LogWrite;
-use consensus::{ClusterMessage, MessageKind};
+use consensus::{BuildJob, ClusterMessage, MessageKind};
 
 use super::network::Delivery;
 use super::{Input, Micros, Protocol, Run, SimResult, World};
 use crate::Bug;
+
+/// Per mille.
+const SLOW_BUILDS: u64 = 20;
 
 impl<P: Protocol> World<P> {
     pub fn schedule_start(&mut self, node: usize, delay: Micros) {
@@ -68,6 +71,17 @@ impl<P: Protocol> World<P> {
             }
         }
         Ok(())
+    }
+
+    /// Runs a job of the core. Some jobs are slow enough for elections and timeouts to overtake them.
+    pub fn build(&mut self, run: Run, job: impl BuildJob<Event = P::Event>) {
+        let is_slow = self.in_fault_phase && self.rng.chance(SLOW_BUILDS);
+        let delay = if is_slow {
+            self.rng.millis(1, 1_000)
+        } else {
+            Micros(50)
+        };
+        self.schedule_for(run, delay, move |world, run| world.step(run, job.run()));
     }
 
     pub fn arm_batch_timer(&mut self, run: Run, token: TimerToken, delay: Duration) {

@@ -63,6 +63,7 @@ impl World<Raft> {
             Action::Persist { number, write } => self.check_and_persist(run, number, write)?,
             Action::Send { to, kind, message } => self.send(run, to, kind, &message.into())?,
             Action::Forward { to, message } => self.send(run, to, MessageKind::Submit, &message)?,
+            Action::Build(job) => self.build(run, job),
             Action::SetPeers(peers) => self.set_peers(run, &peers),
             Action::WriteBlock { block, metadata, .. } => self.write_block(run, block, metadata, false)?,
             Action::WriteConfigBlock { block, metadata, .. } => {

@@ -15,6 +15,7 @@ pub(super) fn event(event: &Event) -> String {
         Event::ConfigApplied { number, config } => {
             format!("ConfigApplied {number}, sequence {}", config.sequence)
         }
+        Event::Built(_) => "Built".to_owned(),
         Event::Pulled { block } => format!("Pulled {}", block_number(block)),
         Event::CaughtUp { tip, .. } => format!("CaughtUp {}", tip.number),
         other => format!("{other:?}"),
@@ -28,6 +29,7 @@ pub(super) fn action(action: &Action) -> String {
             format!("to {to} ({kind:?}): {}", format_message(&message.clone().into()))
         }
         Action::Forward { to, message } => format!("to {to}: {}", format_message(message)),
+        Action::Build(_) => "Build".to_owned(),
         Action::SetPeers(peers) => format!("SetPeers {}", format_ids(peers)),
         Action::FetchCandidateHeight { candidate, .. } => format!("FetchCandidateHeight {candidate:?}"),
         Action::WriteBlock { number, .. } => format!("WriteBlock {number}"),

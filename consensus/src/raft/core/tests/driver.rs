@@ -7,7 +7,7 @@ use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ConsenterId, Height};
 
 use super::world::*;
-use crate::transport::MessageKind;
+use crate::BuildJob as _;
 
 impl World {
     pub(super) fn execute(&mut self, id: u64, actions: Vec<Action>) {
@@ -19,6 +19,7 @@ impl World {
                 Action::Forward { to, message } => {
                     self.wire.push_back((id, to.0, MessageKind::Submit, message))
                 }
+                Action::Build(job) => node.builds.push_back(job),
                 Action::SetPeers(peers) => node.peers = peers,
                 Action::WriteBlock { block, metadata, .. } => {
                     node.writes
@@ -51,6 +52,15 @@ impl World {
                 }
             }
         }
+        self.build(id);
+    }
+
+    /// Completes one build.
+    pub(super) fn build(&mut self, id: u64) -> bool {
+        let node = self.nodes.get_mut(&id).unwrap();
+        let is_due = !node.is_build_slow && node.core.is_some();
+        let job = node.builds.pop_front_if(|_| is_due);
+        job.map(|job| self.step(id, job.run())).is_some()
     }
 
     /// Runs all work that does not require a tick.
@@ -73,6 +83,7 @@ impl World {
             || self.check_if_removed(id)
             || self.fetch_newest_config(id)
             || self.fetch_candidate_height(id)
+            || self.build(id)
             || self.sync(id)
             || self.write(id)
             || self.pull(id)

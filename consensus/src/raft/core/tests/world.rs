@@ -45,6 +45,8 @@ pub(super) struct TestNode {
     /// Writes to the log wait here while the disk is slow.
     pub(super) log_writes: VecDeque<(u64, LogWrite)>,
     pub(super) is_log_slow: bool,
+    pub(super) builds: VecDeque<BlockJob>,
+    pub(super) is_build_slow: bool,
     /// Writes to the ledger that are not durable yet.
     pub(super) writes: VecDeque<(Block, BlockMetadata, bool)>,
     pub(super) is_ledger_slow: bool,
@@ -154,6 +156,8 @@ impl World {
             timer: None,
             log_writes: VecDeque::new(),
             is_log_slow: false,
+            builds: VecDeque::new(),
+            is_build_slow: false,
             writes: VecDeque::new(),
             is_ledger_slow: false,
             catch_up: None,
@@ -246,6 +250,7 @@ impl World {
         node.timer = None;
         node.log_writes.clear();
         node.writes.clear();
+        node.builds.clear();
         node.catch_up = None;
         self.wire.retain(|(from, to, ..)| *from != id && *to != id);
     }

@@ -1,0 +1,52 @@
+//! Runs the jobs that hash and encode blocks outside the driver's task.
+
+use std::future::{pending, ready};
+use std::panic::resume_unwind;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt};
+use futures::stream::{FuturesUnordered, StreamExt};
+use tokio::task::{JoinError, spawn_blocking};
+
+/// A smaller block is built in less time than it takes to wake another thread.
+const INLINE_BYTES_MAX: usize = 32 << 10;
+
+/// A pure computation that a core requests from its driver.
+pub trait BuildJob: Send + 'static {
+    /// The event type of the core.
+    type Event;
+
+    /// The entries of the block.
+    fn entries(&self) -> &[Bytes];
+
+    /// Returns the event that reports the result.
+    fn run(self) -> Self::Event;
+}
+
+/// The running jobs. A leader starts one at a time.
+pub(crate) struct Builds<E>(FuturesUnordered<BoxFuture<'static, Result<E, JoinError>>>);
+
+impl<E: Send + 'static> Builds<E> {
+    pub(crate) fn new() -> Self {
+        Self(FuturesUnordered::new())
+    }
+
+    pub(crate) fn start(&self, job: impl BuildJob<Event = E>) {
+        let bytes: usize = job.entries().iter().map(Bytes::len).sum();
+        self.0.push(if bytes <= INLINE_BYTES_MAX {
+            ready(Ok(job.run())).boxed()
+        } else {
+            spawn_blocking(|| job.run()).boxed()
+        });
+    }
+
+    /// Returns the next result, and propagates a job's panic. Cancel safe.
+    pub(crate) async fn next(&mut self) -> E {
+        match self.0.next().await {
+            Some(Ok(event)) => event,
+            Some(Err(error)) if error.is_panic() => resume_unwind(error.into_panic()),
+            // A job is cancelled only when the runtime shuts down.
+            Some(Err(_)) | None => pending().await,
+        }
+    }
+}

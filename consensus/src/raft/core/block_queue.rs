@@ -1,0 +1,123 @@
+//! The batches that a leader has cut but not yet proposed. The driver builds their blocks one at a time, because each
+//! block contains the hash of the previous one.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use prost::Message as _;
+use protos::Envelope;
+use protos::block::{self, header_hash};
+
+use super::Event;
+use super::apply::Link;
+use crate::builds::BuildJob;
+use crate::chain::SubmissionKind;
+
+/// Builds the block of a batch.
+#[derive(Debug, PartialEq)]
+pub struct BlockJob {
+    term: u64,
+    previous: Link,
+    entries: Vec<Bytes>,
+}
+
+/// The result of a [`BlockJob`].
+#[derive(Debug)]
+pub struct BuiltBlock {
+    term: u64,
+    link: Link,
+    bytes: Bytes,
+}
+
+impl BuildJob for BlockJob {
+    type Event = Event;
+
+    fn entries(&self) -> &[Bytes] {
+        &self.entries
+    }
+
+    fn run(self) -> Event {
+        let number = self.previous.number.next();
+        let block = block::next(number, &self.previous.hash, self.entries);
+        let hash = block.header.as_ref().map(header_hash).unwrap_or_default();
+        Event::Built(BuiltBlock {
+            term: self.term,
+            link: Link { number, hash },
+            bytes: block.encode_to_vec().into(),
+        })
+    }
+}
+
+#[derive(Debug)]
+enum Stage {
+    Cut(Vec<Envelope>),
+    Building,
+    Built(Bytes),
+}
+
+#[derive(Debug)]
+pub(super) struct BlockQueue {
+    term: u64,
+    /// The newest block that was built.
+    link: Link,
+    batches: VecDeque<(Stage, SubmissionKind)>,
+}
+
+impl BlockQueue {
+    pub(super) fn new(term: u64, tip: Link) -> Self {
+        Self {
+            term,
+            link: tip,
+            batches: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.batches.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    pub(super) fn ends_with_config(&self) -> bool {
+        matches!(self.batches.back(), Some((_, SubmissionKind::Config)))
+    }
+
+    pub(super) fn push(&mut self, batch: Vec<Envelope>, kind: SubmissionKind) {
+        self.batches.push_back((Stage::Cut(batch), kind));
+    }
+
+    /// Returns the job for the oldest batch, once.
+    pub(super) fn next_job(&mut self) -> Option<BlockJob> {
+        let (stage, _) = self.batches.front_mut()?;
+        let Stage::Cut(batch) = stage else {
+            return None;
+        };
+        let entries = batch.drain(..).map(Envelope::into_entry).collect();
+        *stage = Stage::Building;
+        Some(BlockJob {
+            term: self.term,
+            previous: self.link,
+            entries,
+        })
+    }
+
+    /// Ignores a block of an earlier term.
+    pub(super) fn finish_job(&mut self, block: BuiltBlock) {
+        if let Some((stage, _)) = self.batches.front_mut().filter(|_| block.term == self.term) {
+            self.link = block.link;
+            *stage = Stage::Built(block.bytes);
+        }
+    }
+
+    /// Removes the oldest batch if its block is built.
+    pub(super) fn pop_built(&mut self) -> Option<(Bytes, SubmissionKind)> {
+        let (Stage::Built(bytes), kind) = self.batches.front()? else {
+            return None;
+        };
+        let built = (bytes.clone(), *kind);
+        self.batches.pop_front();
+        Some(built)
+    }
+}
