@@ -3,7 +3,7 @@
 //! ```text
 //! entries ── build ──> Proposal ── check ──> requests, entries
 //!                         │
-//!                         └── into_block (with signatures) ──> Block ── Decision::of_block ──> the same proposal
+//!                         └── into_block (with signatures) ──> Block ── Decision::from_block ──> the same proposal
 //! ```
 //!
 //! Members compare proposals and last decisions byte for byte, so each has one canonical encoding, and other encodings
@@ -46,6 +46,32 @@ pub struct ExpectedBlock {
     pub count_max: usize,
     /// Maximum total size of the requests.
     pub bytes_max: usize,
+}
+
+impl ExpectedBlock {
+    /// The block that follows if `proposal` is decided for this block, in the same view and without a config change.
+    pub(super) fn successor(mut self, proposal: &Proposal) -> Self {
+        self.number = self.number.next();
+        self.previous_hash = Sha256::digest(&proposal.header);
+        self.metadata.latest_sequence = self.metadata.latest_sequence.saturating_add(1);
+        self.metadata.decisions_in_view = self.metadata.decisions_in_view.saturating_add(1);
+        self
+    }
+}
+
+/// The hashes that identify a proposal and its requests. They are computed outside the core.
+#[derive(Clone, Debug)]
+pub struct ProposalSummary {
+    /// In entry order.
+    pub requests: Vec<RequestId>,
+    pub(super) digest: String,
+}
+
+impl ProposalSummary {
+    pub fn new(proposal: &Proposal, requests: Vec<RequestId>) -> Self {
+        let digest = digest(proposal);
+        Self { requests, digest }
+    }
 }
 
 /// A proposal that has passed [`check`].

@@ -237,12 +237,14 @@ impl Member {
                         events.push_back(Event::Persisted { number });
                     }
                     Action::Send { to, message, .. } => self.sent.push((to, message)),
+                    Action::Build(job) => events.push_back(job.run()),
                     Action::Validate {
                         token,
                         proposal,
                         expected,
                     } => {
-                        let result = proposal::check(&proposal, &expected).map(|checked| checked.requests);
+                        let result = proposal::check(&proposal, &expected)
+                            .map(|checked| proposal::ProposalSummary::new(&proposal, checked.requests));
                         let result = result.map_err(|error| error.to_string());
                         events.push_back(Event::Validated { token, result });
                     }

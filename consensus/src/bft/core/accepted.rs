@@ -11,7 +11,7 @@ use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Proposal};
 
 use super::votes::Position;
-use crate::bft::proposal;
+use crate::bft::proposal::ProposalSummary;
 use crate::bft::records::Record;
 use crate::bft::request::RequestId;
 
@@ -85,11 +85,21 @@ impl Lock {
 
 impl AcceptedProposal {
     pub(super) fn new(at: Position, for_view: u64, proposal: Proposal) -> Self {
+        let summary = ProposalSummary::new(&proposal, Vec::new());
+        Self::with_summary(at, for_view, proposal, summary)
+    }
+
+    pub(super) fn with_summary(
+        at: Position,
+        for_view: u64,
+        proposal: Proposal,
+        summary: ProposalSummary,
+    ) -> Self {
         Self {
             at,
-            digest: proposal::digest(&proposal),
+            digest: summary.digest,
             proposal,
-            requests: Vec::new(),
+            requests: summary.requests,
             for_view,
             lock: None,
             earlier: None,

@@ -6,6 +6,7 @@ use protos::wire::common::Block;
 use protos::wire::smartbftprotos::Proposal;
 use protos::{BlockNumber, ConsenterId};
 
+use super::batcher::ProposalJob;
 use crate::bft::proposal::ExpectedBlock;
 use crate::bft::request::RequestInfo;
 use crate::chain::Ended;
@@ -34,6 +35,8 @@ pub enum Action {
     },
     /// Replace the list of peers. This is a member's first action, and is repeated whenever the peers change.
     SetPeers(Vec<Peer>),
+    /// Run the job, and report its event. One at a time.
+    Build(ProposalJob),
     /// Validate a proposal with [`proposal::check`](crate::bft::proposal::check), then its entries, and report
     /// [`Event::Validated`](super::Event::Validated). At most two validations are in flight.
     Validate {

@@ -12,7 +12,7 @@ use super::new_view::own_view_data;
 use super::shutdown::RunState;
 use super::step::Step;
 use super::{Action, BftCore, Notice};
-use crate::bft::proposal::{self, Decision, ExpectedBlock, view_metadata};
+use crate::bft::proposal::{self, Decision, ExpectedBlock, ProposalSummary, view_metadata};
 use crate::bft::request::RequestId;
 
 impl BftCore {
@@ -75,26 +75,29 @@ impl BftCore {
 
     fn propose(&mut self, ctx: &mut Step<'_>) -> bool {
         let state = self.snapshot();
-        let is_idle = !self.verifier.is_busy() && self.round.accepted_at(state.position()).is_none();
         // A leader that is shutting down leaves other members' requests to its successor.
         let has_work =
             *self.shutdown.state() == RunState::Running || self.pool.queue().has_pending_from(state.own);
-        if !(state.leads() && self.may_vote() && is_idle && has_work) {
+        if !state.leads() || !has_work {
             return false;
         }
-        let batch = self.batcher.next_batch(self.pool.queue(), self.members.config());
-        if batch.is_empty() {
+        let (expected, queue, config) = (self.expected(), self.pool.queue(), self.members.config());
+        if let Some(accepted) = self.round.accepted_at(state.position()) {
+            self.batcher.build_ahead(expected, accepted, queue, config, ctx);
             return false;
         }
-        let entries = batch.iter().map(|one| one.submission.envelope.entry().clone());
-        let proposal = proposal::build(&self.expected(), entries.collect());
+        if !self.may_vote() || self.verifier.is_busy() {
+            return false;
+        }
+        let Some(draft) = self.batcher.next_draft(expected, queue, config, ctx) else {
+            return false;
+        };
         let (view, sequence) = (state.running, state.sequence());
         ctx.notice(Notice::Proposing { view, sequence });
-        if batch.iter().all(|request| request.is_checked()) {
-            let requests = batch.iter().map(|request| request.id).collect();
-            self.on_valid_proposal(proposal, requests, ctx);
+        if draft.is_checked {
+            self.on_valid_proposal(draft.proposal, draft.summary, ctx);
         } else {
-            self.verifier.start(proposal, self.expected(), ctx);
+            self.verifier.start(draft.proposal, self.expected(), ctx);
         }
         self.batcher.arm_timer(self.members.config(), ctx);
         true
@@ -107,7 +110,7 @@ impl BftCore {
     pub(super) fn on_valid_proposal(
         &mut self,
         proposal: Proposal,
-        requests: Vec<RequestId>,
+        summary: ProposalSummary,
         ctx: &mut Step<'_>,
     ) {
         let state = self.snapshot();
@@ -122,7 +125,7 @@ impl BftCore {
         if from != to {
             ctx.notice(Notice::ConfigAdvanced { from, to });
         }
-        self.round.accept(state, proposal, requests, &mut self.log, ctx);
+        self.round.accept(state, proposal, summary, &mut self.log, ctx);
     }
 
     /// Handles an invalid proposal. The position stays open, because a correct leader may resend a proposal that was

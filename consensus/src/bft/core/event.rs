@@ -7,10 +7,11 @@ use protos::block::Hash;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
+use super::batcher::Draft;
 use crate::bft::options::BftConfig;
-use crate::bft::proposal::Decision;
+use crate::bft::proposal::{Decision, ProposalSummary};
 use crate::bft::records::Record;
-use crate::bft::request::{Request, RequestId};
+use crate::bft::request::Request;
 use crate::support::WriteError;
 use crate::ticket::{TicketId, TimerToken};
 
@@ -32,11 +33,12 @@ pub enum Event {
     Received { from: ConsenterId, payload: Bytes },
     /// The writes of all [`Action::Persist`](super::Action::Persist) up to `number` are durable.
     Persisted { number: u64 },
-    /// Result of [`Action::Validate`](super::Action::Validate): the requests in the proposal, or the reason why it is
-    /// invalid.
+    /// The result of [`Action::Build`](super::Action::Build).
+    Built(Box<Draft>),
+    /// The result of [`Action::Validate`](super::Action::Validate). An error explains why the proposal is invalid.
     Validated {
         token: u64,
-        result: Result<Vec<RequestId>, String>,
+        result: Result<ProposalSummary, String>,
     },
     /// The block of [`Action::WriteBlock`](super::Action::WriteBlock) is durable.
     Written { number: BlockNumber },

@@ -1,7 +1,7 @@
 //! The BFT core: a pure function from events to actions for one member of a channel.
 //!
 //! ```text
-//! Submitted, Forwarded ──> pool ──> leader: propose ──> Judge ──> log ──> Prepare ──> log ──> Commit ──> WriteBlock
+//! Submitted, Forwarded ──> pool ──> leader: Build ─> Validate ──> log ──> Prepare ──> log ──> Commit ──> WriteBlock
 //!                            │                            ^                                                │
 //!                            └── follower: Send           └── PrePrepare <── Received                      │
 //!                                                                                                          │
@@ -60,6 +60,7 @@ mod view_change;
 mod votes;
 
 pub use action::{Action, Notice};
+pub use batcher::{Draft, ProposalJob};
 pub use event::{Event, Start, Tip};
 pub use status::ViewStatus;
 
@@ -215,8 +216,9 @@ impl BftCore {
             Event::Forwarded { from, request } => self.receive_request(from, request, ctx),
             Event::Received { from, payload } => self.receive(from, &payload, ctx),
             Event::Persisted { number } => self.log.note_durable(number),
+            Event::Built(draft) => self.batcher.finish_build(draft),
             Event::Validated { token, result } => match (self.verifier.finish(token), result) {
-                (Some(proposal), Ok(requests)) => self.on_valid_proposal(proposal, requests, ctx),
+                (Some(proposal), Ok(summary)) => self.on_valid_proposal(proposal, summary, ctx),
                 (Some(proposal), Err(reason)) => self.on_invalid_proposal(&proposal, reason, ctx),
                 (None, _) => {}
             },

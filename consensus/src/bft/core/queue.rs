@@ -188,18 +188,27 @@ impl RequestQueue {
         self.pending.get_mut(self.by_id.get(id)?).map(Pending::timed)
     }
 
-    /// Whether enough requests are pending to fill a batch.
-    pub(super) fn fills_batch(&self, config: &BftConfig) -> bool {
-        let bytes: usize = self.shares.values().map(|share| share.bytes).sum();
-        self.len() >= config.batch_count_max || bytes >= config.batch_bytes_max
+    /// Whether these are the oldest requests, in order.
+    pub(super) fn starts_with(&self, ids: &[RequestId]) -> bool {
+        self.iter()
+            .map(|pending| &pending.request.id)
+            .take(ids.len())
+            .eq(ids)
     }
 
-    /// Returns the requests for the next block: the oldest ones within the limits, up to the first config request. A
-    /// config request gets its own block.
-    pub(super) fn next_batch(&self, config: &BftConfig) -> Vec<&Request> {
+    /// Whether enough requests are pending to fill a batch, besides the `proposed` requests.
+    pub(super) fn fills_batch(&self, proposed: Share, config: &BftConfig) -> bool {
+        let bytes: usize = self.shares.values().map(|share| share.bytes).sum();
+        self.len().saturating_sub(proposed.count) >= config.batch_count_max
+            || bytes.saturating_sub(proposed.bytes) >= config.batch_bytes_max
+    }
+
+    /// Returns the requests for a block: the oldest ones after the first `skipped`, within the limits and up to the
+    /// first config request. A config request gets its own block.
+    pub(super) fn next_batch(&self, skipped: usize, config: &BftConfig) -> Vec<&Request> {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        for pending in self.iter() {
+        for pending in self.iter().skip(skipped) {
             bytes += pending.size();
             let needs_own_batch = pending.is_config() && !batch.is_empty();
             if needs_own_batch || batch.len() >= config.batch_count_max || bytes > config.batch_bytes_max {

@@ -20,9 +20,8 @@ use super::nonces::Nonces;
 use super::step::{Snapshot, Step, ticks};
 use super::votes::{Position, Votes};
 use crate::bft::options::BftConfig;
-use crate::bft::proposal::{Decision, view_metadata};
+use crate::bft::proposal::{Decision, ProposalSummary, view_metadata};
 use crate::bft::records::Record;
-use crate::bft::request::RequestId;
 use crate::bft::signature::{check_block_signature, sign_block, signed_view};
 use crate::support::Keys;
 
@@ -158,13 +157,12 @@ impl Round {
         &mut self,
         state: Snapshot,
         proposal: Proposal,
-        requests: Vec<RequestId>,
+        summary: ProposalSummary,
         log: &mut Log,
         ctx: &mut Step<'_>,
     ) {
-        self.batch_size = requests.len();
-        let mut accepted = AcceptedProposal::new(state.position(), state.running, proposal);
-        accepted.requests = requests;
+        self.batch_size = summary.requests.len();
+        let mut accepted = AcceptedProposal::with_summary(state.position(), state.running, proposal, summary);
         accepted.phase = Phase::LoggingProposal(log.append(state, &accepted.records(), true, ctx));
         self.accepted = Some(accepted);
     }

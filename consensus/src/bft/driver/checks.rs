@@ -9,8 +9,8 @@ use protos::wire::smartbftprotos::Proposal;
 use tokio::task::{JoinError, spawn_blocking};
 
 use crate::bft::core::Event;
-use crate::bft::proposal::{self, BadProposal, ExpectedBlock};
-use crate::bft::request::{Request, RequestId};
+use crate::bft::proposal::{self, BadProposal, ExpectedBlock, ProposalSummary};
+use crate::bft::request::Request;
 use crate::chain::SubmissionKind;
 use crate::consenter::Members;
 use crate::support::{ConsenterSupport, RevalidateError};
@@ -97,10 +97,21 @@ async fn validate(
     proposal: Proposal,
     expected: ExpectedBlock,
     members: Members,
-) -> Result<Vec<RequestId>, CheckError> {
+) -> Result<ProposalSummary, CheckError> {
     // A panic indicates a local bug, and must not lead to a vote.
-    let checked = spawn_blocking(move || proposal::check(&proposal, &expected)).await??;
-    let entries = support.check_entries(checked.entries, members);
-    entries.await.map_err(CheckError::Entry)?;
-    Ok(checked.requests)
+    let (to_check, to_hash) = (proposal.clone(), proposal);
+    let checked = spawn_blocking(move || proposal::check(&to_check, &expected));
+    let digest = spawn_blocking(move || proposal::digest(&to_hash));
+    let requests = async {
+        let checked = checked.await??;
+        let entries = support.check_entries(checked.entries, members);
+        entries.await.map_err(CheckError::Entry)?;
+        Ok::<_, CheckError>(checked.requests)
+    };
+    // The digest is awaited even for an invalid proposal, so that the limit on running validations covers it.
+    let (requests, digest) = (requests.await, digest.await?);
+    Ok(ProposalSummary {
+        requests: requests?,
+        digest,
+    })
 }

@@ -40,6 +40,7 @@ impl Driver {
                 self.io.transport.set_peers(peers);
                 self.io.has_changed = true;
             }
+            Action::Build(job) => self.io.builds.start(job),
             Action::Validate {
                 token,
                 proposal,

@@ -4,7 +4,7 @@
 //! mailbox ─ submissions ─┐                       ┌─> log writer ── Persisted ───┐
 //! inbox ── messages ─────┤                       ├─> support (ledger) ─ Written ┤
 //! ticks, batch timer ────┼──> core ── actions ───┼─> transport                  │
-//! answers ───────────────┘      ^                ├─> checks ── Judged ──────────┤
+//! results ───────────────┘      ^                ├─> checks ── Validated ───────┤
 //!                               │                └─> block source ── Pulled ────┤
 //!                               └───────────────────────────────────────────────┘
 //! ```
@@ -206,6 +206,7 @@ impl ClusterDriver for Driver {
             progress = self.io.log.progress() => self.log_progress(progress),
             Some(event) = self.io.writing.next(), if !self.io.writing.is_empty() => self.step(event),
             _ = ticks.tick() => self.tick(),
+            event = self.io.builds.next() => self.step(event),
             token = self.io.timer.fired() => self.step(Event::BatchTimerFired { token }),
             event = self.checks.next() => self.checked(event),
             () = self.shared.protocol.inbox.ready(wants_forwarded), if !has_received => self.receive(wants_forwarded),

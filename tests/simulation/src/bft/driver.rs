@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use consensus::bft::core::{Action, Event, Notice};
 use consensus::bft::opening::claim_log;
-use consensus::bft::proposal::{self, BadProposal};
+use consensus::bft::proposal::{self, BadProposal, ProposalSummary};
 use consensus::bft::records::Record;
 use consensus::bft::request::{Request, RequestId};
 use consensus::wal::LogWrite;
@@ -56,6 +56,7 @@ impl World<Bft> {
             Action::Persist { number, write } => self.claim_and_persist(run, number, write)?,
             Action::Send { to, kind, message } => self.send(run, to, kind, &message)?,
             Action::SetPeers(peers) => self.with_member(run, |member| member.peers = peers),
+            Action::Build(job) => self.build(run, job),
             Action::Validate {
                 token,
                 proposal,
@@ -131,7 +132,7 @@ impl World<Bft> {
             if !self.has_bug(Bug::UncheckedEntries) {
                 self.state(run).check_entries(&entries)?;
             }
-            Ok(requests)
+            Ok(ProposalSummary::new(&proposal, requests))
         });
         self.step(run, Event::Validated { token, result })
     }

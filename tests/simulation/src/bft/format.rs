@@ -19,7 +19,7 @@ pub(super) fn event(event: &Event) -> String {
         Event::Submitted { ticket, request } => format!("Submitted {}: {}", ticket.0, short(&request.id.id)),
         Event::Forwarded { from, request } => format!("from {from}: request {}", short(&request.id.id)),
         Event::Validated { token, result } => {
-            let result = result.as_ref().map(Vec::len);
+            let result = result.as_ref().map(|summary| summary.requests.len());
             format!("Validated {token}: {result:?}")
         }
         Event::ConfigApplied { number, config } => {
@@ -29,6 +29,7 @@ pub(super) fn event(event: &Event) -> String {
                 config.sequence
             )
         }
+        Event::Built(_) => "Built".to_owned(),
         Event::Pulled { block } => format!("Pulled {}", block_number(block)),
         Event::CaughtUp { tip, .. } => format!("CaughtUp {}", tip.number),
         other => format!("{other:?}"),
@@ -44,6 +45,7 @@ pub(super) fn action(action: &Action) -> String {
             }
             ClusterMessage::Submit { .. } => format!("to {to}: a request"),
         },
+        Action::Build(_) => "Build".to_owned(),
         Action::SetPeers(peers) => format!("SetPeers {}", format_ids(peers)),
         Action::Validate { token, proposal, .. } => {
             format!("Validate {token}: {}", self::proposal(Some(proposal)))

@@ -194,7 +194,7 @@ fn view_data_replaced_during_validation_does_not_stop_leader() {
     for (id, records) in [(1, Vec::new()), (3, Vec::new()), (4, locked(&valid, 4, 0))] {
         restart_with(&mut world, id, records, 4);
     }
-    world.node(1).is_judging_slow = true;
+    world.node(1).is_validation_slow = true;
     let invented = view_data(&world, 2, 1, 4, Some(&invalid));
     send(&mut world, 2, &[1], &Content::ViewData(invented));
     world.ticks(2 * SECOND);
@@ -202,7 +202,7 @@ fn view_data_replaced_during_validation_does_not_stop_leader() {
 
     let replaced = view_data(&world, 2, 1, 4, None);
     send(&mut world, 2, &[1], &Content::ViewData(replaced));
-    world.node(1).is_judging_slow = false;
+    world.node(1).is_validation_slow = false;
     world.ticks(15 * SECOND);
     assert_eq!(world.core(1).view().view, 4, "the leader has sent no NewView");
 }

@@ -133,14 +133,14 @@ fn expired_request_can_be_resubmitted() {
 #[test]
 fn lagging_member_receives_missed_votes() {
     let mut world = World::running(1..=4);
-    world.node(4).is_judging_slow = true;
+    world.node(4).is_validation_slow = true;
     world.submit(1, request("a"));
     world.run();
     assert_eq!(world.node(1).height(), 2);
     // The restart discards the messages that member 4 has received so far.
     world.crash(4);
     world.start(4);
-    world.node(4).is_judging_slow = false;
+    world.node(4).is_validation_slow = false;
     assert_eq!(world.node(4).height(), 1);
     world.ticks(60 * SECOND);
     assert_eq!(world.node(4).height(), 2);
@@ -228,19 +228,50 @@ fn state_reports_position_and_counters() {
 #[test]
 fn leader_validates_own_proposal_only_after_config_change() {
     let mut world = World::running(1..=4);
-    world.node(1).is_judging_slow = true;
+    world.node(1).is_validation_slow = true;
     world.submit(1, request("a"));
     world.run();
     assert_eq!(world.node(4).height(), 2);
-    world.node(1).is_judging_slow = false;
+    world.node(1).is_validation_slow = false;
     world.submit(1, config_request("c"));
     world.ticks(2);
     assert_eq!(world.node(4).height(), 3);
-    world.node(1).is_judging_slow = true;
+    world.node(1).is_validation_slow = true;
     world.submit(1, request("b")); // validated under the previous config
     world.ticks(1);
     assert_eq!(world.node(4).height(), 3);
-    world.node(1).is_judging_slow = false;
+    world.node(1).is_validation_slow = false;
     world.run();
     assert_eq!(world.node(4).height(), 4);
+}
+
+fn one_request_per_block() -> World {
+    World::with(&BftConfig {
+        batch_count_max: 1,
+        ..config(1..=4)
+    })
+}
+
+#[test]
+fn next_proposal_is_built_before_the_decision() {
+    let mut world = one_request_per_block();
+    world.node(1).is_log_slow = true;
+    world.submit(1, request("a"));
+    world.submit(1, request("b"));
+    world.run();
+    assert_eq!(world.node(1).height(), 1);
+    world.node(1).is_build_slow = true;
+    world.node(1).is_log_slow = false;
+    world.run();
+    assert_eq!(world.node(4).height(), 3);
+}
+
+#[test]
+fn draft_from_before_a_config_change_is_discarded() {
+    let mut world = one_request_per_block();
+    world.submit(1, config_request("c"));
+    world.submit(1, request("a"));
+    world.run();
+    assert_eq!(world.node(4).height(), 3);
+    assert_eq!(world.node(4).tip().decision.proposal.verification_sequence, 1);
 }

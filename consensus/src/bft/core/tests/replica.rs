@@ -12,6 +12,7 @@ use protos::wire::common::Block;
 use protos::wire::smartbftprotos::Message;
 
 use super::world::*;
+use crate::BuildJob as _;
 use crate::bft::testing::{TestKeys, genesis};
 use crate::transport::ClusterMessage;
 use crate::wal::LogState;
@@ -122,12 +123,14 @@ impl Replica {
                 self.log.apply(&write);
                 return Some(Event::Persisted { number });
             }
+            Action::Build(job) => return Some(job.run()),
             Action::Validate {
                 token,
                 proposal,
                 expected,
             } => {
-                let result = check(&proposal, &expected).map(|checked| checked.requests);
+                let result = check(&proposal, &expected)
+                    .map(|checked| ProposalSummary::new(&proposal, checked.requests));
                 let result = result.map_err(|error| error.to_string());
                 return Some(Event::Validated { token, result });
             }

@@ -320,15 +320,15 @@ fn invalid_proposal_causes_complaint_without_stopping_members() {
 #[test]
 fn proposal_validated_after_leaving_view_gets_no_vote() {
     let mut world = World::running(1..=4);
-    world.node(4).is_judging_slow = true;
-    world.node(3).is_judging_slow = true;
+    world.node(4).is_validation_slow = true;
+    world.node(3).is_validation_slow = true;
     world.submit(1, request("a"));
     world.run();
     world.crash(1);
     world.ticks(8 * SECOND);
     assert_eq!(world.core(4).view().view, 1);
-    world.node(3).is_judging_slow = false;
-    world.node(4).is_judging_slow = false;
+    world.node(3).is_validation_slow = false;
+    world.node(4).is_validation_slow = false;
     world.ticks(SECOND);
     let former = world
         .node(4)

@@ -13,8 +13,9 @@ pub(super) use protos::{BlockNumber, ConsenterId};
 use protos::{ConfigSeq, Envelope};
 
 pub(super) use super::super::*;
+use crate::BuildJob as _;
 pub(super) use crate::bft::options::BftConfig;
-pub(super) use crate::bft::proposal::{Decision, build, check, digest, into_block};
+pub(super) use crate::bft::proposal::{Decision, ProposalSummary, build, check, digest, into_block};
 pub(super) use crate::bft::records::Record;
 pub(super) use crate::bft::request::Request;
 use crate::bft::testing::{self, TestKeys};
@@ -44,11 +45,13 @@ pub(super) struct Node {
     /// Writes are queued here while the disk is slow.
     log_writes: VecDeque<(u64, LogWrite)>,
     pub(super) is_log_slow: bool,
+    pub(super) build: Option<ProposalJob>,
+    pub(super) is_build_slow: bool,
     /// The block being written, and its config if it has one.
     written: Option<(Block, Option<BftConfig>)>,
     pub(super) is_ledger_slow: bool,
     validated: VecDeque<Event>,
-    pub(super) is_judging_slow: bool,
+    pub(super) is_validation_slow: bool,
     fetches: bool,
     /// Fetches make no progress until they are cancelled or this flag is cleared.
     pub(super) is_fetching_slow: bool,
@@ -194,6 +197,7 @@ impl World {
         node.log_writes.clear();
         node.written = None;
         node.validated.clear();
+        node.build = None;
         node.fetches = false;
         self.wire.retain(|(from, to, _)| *from != id && *to != id);
     }
@@ -374,12 +378,14 @@ impl World {
         let node = self.nodes.get_mut(&id).unwrap();
         match action {
             Action::Persist { number, write } => node.log_writes.push_back((number, write)),
+            Action::Build(job) => node.build = Some(job),
             Action::Validate {
                 token,
                 proposal,
                 expected,
             } => {
-                let result = check(&proposal, &expected).map(|checked| checked.requests);
+                let result = check(&proposal, &expected)
+                    .map(|checked| ProposalSummary::new(&proposal, checked.requests));
                 let result = result.map_err(|error| error.to_string());
                 node.validated.push_back(Event::Validated { token, result });
             }
@@ -439,10 +445,12 @@ impl Node {
             sent: Vec::new(),
             log_writes: VecDeque::new(),
             is_log_slow: false,
+            build: None,
+            is_build_slow: false,
             written: None,
             is_ledger_slow: false,
             validated: VecDeque::new(),
-            is_judging_slow: false,
+            is_validation_slow: false,
             fetches: false,
             is_fetching_slow: false,
             timer: None,
@@ -489,13 +497,16 @@ impl Node {
 
     fn next_event(&mut self) -> Option<Event> {
         self.core.as_ref()?;
+        if let Some(job) = self.build.take_if(|_| !self.is_build_slow) {
+            return Some(job.run());
+        }
         if !self.is_log_slow
             && let Some((number, write)) = self.log_writes.pop_front()
         {
             self.log.apply(&write);
             return Some(Event::Persisted { number });
         }
-        if !self.is_judging_slow
+        if !self.is_validation_slow
             && let Some(event) = self.validated.pop_front()
         {
             return Some(event);
