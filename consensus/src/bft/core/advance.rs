@@ -22,6 +22,10 @@ impl BftCore {
             return;
         }
         let state = self.snapshot();
+        // A silent member sees no proposals, and a stopping member has no time to wait for them.
+        if state.is_silent || self.shutdown.has_deadline() {
+            self.forwarder.release_all();
+        }
         self.forwarder.flush(state, &mut self.pool, ctx);
         let has_requests = self.pool.queue().has_pending_from(state.own) || !self.pool.restored().is_empty();
         // The others may need this member's votes for the proposal in flight.
@@ -125,6 +129,8 @@ impl BftCore {
         if from != to {
             ctx.notice(Notice::ConfigAdvanced { from, to });
         }
+        self.forwarder
+            .note_proposal(&summary.requests, proposal.payload.len(), self.members.config());
         self.round.accept(state, proposal, summary, &mut self.log, ctx);
     }
 

@@ -1,7 +1,14 @@
 //! Request forwarding and request timeouts (`docs/spec/bft.md` §3.2).
 //!
-//! A follower forwards a request to the leader immediately, and again after each forward timeout. After the complain timeout it
-//! also sends the request to the other members, because a single complaint does not replace the leader.
+//! Clients usually send a request to all members, so the leader does not need a copy from each follower. A follower therefore
+//! forwards one request immediately, as a *probe*, and holds later requests back until the probe is ordered. It forwards the
+//! held requests early if a proposal has free capacity but omits them, and at the latest after [`HOLD_TIME_MAX`].
+//!
+//! A request is forwarded again after each forward timeout. After the complain timeout it is also sent to the other members,
+//! because a single complaint does not replace the leader.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use protos::ConsenterId;
 
@@ -10,13 +17,20 @@ use super::pool::Pool;
 use super::queue::Timer;
 use super::step::{Snapshot, Step, ticks};
 use super::{Action, Notice};
+use crate::bft::options::BftConfig;
 use crate::bft::request::{Request, RequestId};
 use crate::transport::{ClusterMessage, MessageKind};
 
+/// Longer than a request waits in the backlog of an overloaded leader. Capped at half of the forward timeout.
+const HOLD_TIME_MAX: Duration = Duration::from_secs(2);
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Forwarder {
-    /// Requests that the leader is not known to have.
+    /// Requests to forward as soon as there is a leader.
     unsent: Vec<RequestId>,
+    /// Requests that the leader may have received from their clients, with their tick of arrival. Oldest first.
+    held: VecDeque<(RequestId, u64)>,
+    probe: Option<RequestId>,
     has_overdue: bool,
 }
 
@@ -30,10 +44,43 @@ impl Forwarder {
         self.unsent.extend(ids);
     }
 
+    pub(super) fn hold(&mut self, id: RequestId, now: u64) {
+        self.held.push_back((id, now));
+    }
+
+    pub(super) fn release_all(&mut self) {
+        self.unsent.extend(self.held.drain(..).map(|(id, _)| id));
+    }
+
+    /// A proposal with free capacity shows that the leader has no other requests.
+    pub(super) fn note_proposal(&mut self, requests: &[RequestId], bytes: usize, config: &BftConfig) {
+        let is_full = requests.len() >= config.batch_count_max || bytes > config.batch_bytes_max / 2;
+        if !is_full && !self.held.is_empty() {
+            let proposed: BTreeSet<_> = requests.iter().collect();
+            self.held.retain(|(id, _)| !proposed.contains(id));
+            self.release_all();
+        }
+    }
+
+    fn release_expired(&mut self, config: &BftConfig, now: u64) {
+        let hold_ticks = ticks(HOLD_TIME_MAX.min(config.forward_timeout / 2));
+        while let Some((id, _)) = self.held.pop_front_if(|(_, since)| now - *since >= hold_ticks) {
+            self.unsent.push(id);
+        }
+    }
+
+    fn release_probe(&mut self, pool: &Pool) {
+        let is_pending = |id: &RequestId| pool.queue().contains(id);
+        if !self.probe.as_ref().is_some_and(is_pending) {
+            let held = std::iter::from_fn(|| self.held.pop_front());
+            self.probe = held.map(|(id, _)| id).find(is_pending);
+            self.unsent.extend(self.probe);
+        }
+    }
+
     /// Restarts all timeouts for a new leader, which has none of this member's requests.
     pub(super) fn restart(&mut self, own: ConsenterId, pool: &mut Pool, now: u64) {
-        self.has_overdue = false;
-        self.unsent.clear();
+        *self = Self::default();
         for (request, origin, timer) in pool.timers() {
             *timer = Timer::new(now);
             self.unsent.extend((origin == own).then_some(request.id));
@@ -44,9 +91,13 @@ impl Forwarder {
         if !state.is_in_view() {
             return;
         }
+        if state.is_leader() {
+            self.held.clear();
+            return self.unsent.clear();
+        }
+        self.release_probe(pool);
         for id in std::mem::take(&mut self.unsent) {
             if let Some((request, _, timer)) = pool.timer(&id)
-                && !state.is_leader()
                 && timer.forwarded_at.is_none()
             {
                 timer.forwarded_at = Some(ctx.now);
@@ -68,6 +119,7 @@ impl Forwarder {
             return share_between_views(pool, members, ctx);
         }
         let config = members.config();
+        self.release_expired(config, ctx.now);
         let (resend, complain) = (ticks(config.forward_timeout), ticks(config.complain_timeout));
         let remove = complain.saturating_add(ticks(config.remove_timeout));
         let (mut late, mut overdue, mut expired) = (Vec::new(), Vec::new(), Vec::new());

@@ -210,7 +210,7 @@ impl BftCore {
             Event::Submitted { ticket, request } => {
                 let id = request.id;
                 if self.pool.submit(ticket, request, &self.members, ctx) {
-                    self.forwarder.enqueue([id]);
+                    self.forwarder.hold(id, ctx.now);
                 }
             }
             Event::Forwarded { from, request } => self.receive_request(from, request, ctx),

@@ -5,6 +5,7 @@ mod boundaries;
 mod configs;
 mod evidence;
 mod forging;
+mod forwarding;
 mod locks;
 mod ordering;
 mod others;
