@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use crate::chain::Submission;
-use crate::mailbox::{MailboxReceiver, Offer};
+use crate::mailbox::{MailboxItem, MailboxReceiver, Offer};
 use crate::meter::ChainMeter;
 use crate::open_tickets::OpenTickets;
 use crate::stopwatch::Stopwatch;
@@ -19,12 +19,12 @@ const OFFERS_TAKEN_MAX: usize = 64;
 pub(crate) const SUBMITTED_AT_ONCE_MAX: usize = 256;
 
 /// Submissions in order of arrival.
-pub(crate) struct Backlog {
-    mailbox: MailboxReceiver,
+pub(crate) struct Backlog<T = Submission> {
+    mailbox: MailboxReceiver<T>,
     /// Offers from the mailbox, the newest first.
-    offers: Vec<Offer>,
+    offers: Vec<Offer<T>>,
     /// The rest of the current offer.
-    submissions: std::vec::IntoIter<Submission>,
+    submissions: std::vec::IntoIter<T>,
     /// Time at which the current offer entered the mailbox.
     offered_at: Option<Instant>,
     /// Ticket of the next submission.
@@ -34,8 +34,8 @@ pub(crate) struct Backlog {
     pub(crate) open: OpenTickets,
 }
 
-impl Backlog {
-    pub(crate) fn new(mailbox: MailboxReceiver, meter: Arc<dyn ChainMeter>) -> Self {
+impl<T: MailboxItem> Backlog<T> {
+    pub(crate) fn new(mailbox: MailboxReceiver<T>, meter: Arc<dyn ChainMeter>) -> Self {
         Self {
             mailbox,
             offers: Vec::new(),
@@ -60,7 +60,7 @@ impl Backlog {
     }
 
     /// The next submission for the core.
-    pub(crate) fn next(&mut self, stopwatch: &mut Stopwatch) -> Option<(TicketId, Submission)> {
+    pub(crate) fn next(&mut self, stopwatch: &mut Stopwatch) -> Option<(TicketId, T)> {
         let (ticket, submission) = self.take_next()?;
         if let Some(offered) = self.offered_at {
             stopwatch.submitted(offered);
@@ -70,7 +70,7 @@ impl Backlog {
     }
 
     /// Returns the next submission, opening all tickets of an offer when its first submission is reached.
-    fn take_next(&mut self) -> Option<(TicketId, Submission)> {
+    fn take_next(&mut self) -> Option<(TicketId, T)> {
         loop {
             if let Some(submission) = self.submissions.next() {
                 let ticket = TicketId(self.next);
@@ -99,7 +99,7 @@ impl Backlog {
         let waiting: Vec<_> = std::iter::from_fn(|| self.mailbox.try_recv()).collect();
         self.offers.splice(0..0, waiting.into_iter().rev());
         std::iter::from_fn(|| self.take_next())
-            .map(|(_, submission)| submission)
+            .map(|(_, submission)| submission.borrow().clone())
             .collect()
     }
 

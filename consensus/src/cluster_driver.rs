@@ -1,5 +1,6 @@
 //! The event loop and the shutdown of a driver whose channel has other members and a write-ahead log.
 
+use std::borrow::Borrow as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::batch_timer::{BatchTimer, halt_requested};
 use crate::builds::Builds;
 use crate::chain::{ChainFailure, Ended, Submission, SubmissionKind};
 use crate::lifecycle::{DriverExit, NO_CONSENTER, OTHER_TYPE};
-use crate::shell::DriverLink;
+use crate::mailbox::MailboxItem;
+use crate::shell::{DriverLink, Protocol};
 use crate::stopwatch::Stopwatch;
 use crate::support::ConsenterSupport;
 use crate::ticket::{TicketError, TicketId};
@@ -27,8 +29,9 @@ const LINGER_TIME: Duration = Duration::from_millis(200);
 /// The protocol's part of a driver.
 pub(crate) trait ClusterDriver {
     type Event: Send + 'static;
+    type Item: MailboxItem;
 
-    fn io(&mut self) -> &mut DriverIo<Self::Event>;
+    fn io(&mut self) -> &mut DriverIo<Self::Event, Self::Item>;
 
     /// Executes the core's first actions. Returns the tick interval.
     fn begin(&mut self) -> Duration;
@@ -39,7 +42,7 @@ pub(crate) trait ClusterDriver {
     /// Whether the core accepts another submission.
     fn accepts(&self) -> bool;
 
-    fn submit(&mut self, ticket: TicketId, submission: Submission);
+    fn submit(&mut self, ticket: TicketId, submission: Self::Item);
 
     /// Publishes changed state for the chain.
     fn publish(&mut self);
@@ -57,10 +60,10 @@ pub(crate) trait ClusterDriver {
 }
 
 /// The inputs and outputs of a driver. `E` is the event type of its core.
-pub(crate) struct DriverIo<E> {
+pub(crate) struct DriverIo<E, T = Submission> {
     pub(crate) support: Arc<dyn ConsenterSupport>,
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) backlog: Backlog,
+    pub(crate) backlog: Backlog<T>,
     pub(crate) stopwatch: Stopwatch,
     pub(crate) timer: BatchTimer,
     pub(crate) builds: Builds<E>,
@@ -80,8 +83,12 @@ pub(crate) struct DriverIo<E> {
     pub(crate) exit: Option<DriverExit>,
 }
 
-impl<E: Send + 'static> DriverIo<E> {
-    pub(crate) fn new<P>(support: Arc<dyn ConsenterSupport>, wal: &SharedWal, link: DriverLink<P>) -> Self {
+impl<E: Send + 'static, T: MailboxItem> DriverIo<E, T> {
+    pub(crate) fn new<P: Protocol<Item = T>>(
+        support: Arc<dyn ConsenterSupport>,
+        wal: &SharedWal,
+        link: DriverLink<P>,
+    ) -> Self {
         let meter = support.meter();
         Self {
             transport: support.transport(),
@@ -170,7 +177,7 @@ fn submit_backlog(driver: &mut impl ClusterDriver) {
         let Some((ticket, submission)) = io.backlog.next(&mut io.stopwatch) else {
             break;
         };
-        match submission.kind {
+        match submission.borrow().kind {
             SubmissionKind::Normal => normal += 1,
             SubmissionKind::Config => config += 1,
         }

@@ -1,5 +1,6 @@
 //! The chain's mailbox: lists of submissions, bounded by their bytes.
 
+use std::borrow::Borrow;
 use std::sync::Arc;
 
 use tokio::sync::{Semaphore, mpsc};
@@ -15,8 +16,13 @@ pub(crate) const MAILBOX_BYTES_MAX: u32 = 1 << 20;
 /// Overhead added to each envelope's size, so that the number of small submissions is also bounded.
 const SUBMISSION_OVERHEAD_BYTES: usize = 256;
 
+/// A submission in the form that a driver needs. The conversion runs in the caller's task, so it scales with the cores.
+pub(crate) trait MailboxItem: From<Submission> + Borrow<Submission> + Send + 'static {}
+
+impl MailboxItem for Submission {}
+
 /// Creates the sending and receiving halves of a mailbox.
-pub(crate) fn mailbox() -> (Mailbox, MailboxReceiver) {
+pub(crate) fn mailbox<T>() -> (Mailbox<T>, MailboxReceiver<T>) {
     let (sender, receiver) = mpsc::unbounded_channel();
     let capacity = Arc::new(Semaphore::new(MAILBOX_BYTES_MAX as usize));
     let ours = Arc::clone(&capacity);
@@ -31,15 +37,15 @@ pub(crate) fn mailbox() -> (Mailbox, MailboxReceiver) {
 
 /// The sending half. The channel is unbounded; the `capacity` semaphore enforces the limit.
 #[derive(Debug)]
-pub(crate) struct Mailbox {
-    sender: mpsc::UnboundedSender<Offer>,
+pub(crate) struct Mailbox<T> {
+    sender: mpsc::UnboundedSender<Offer<T>>,
     capacity: Arc<Semaphore>,
 }
 
 /// The submissions of one call.
 #[derive(Debug)]
-pub(crate) struct Offer {
-    pub(crate) submissions: Vec<Submission>,
+pub(crate) struct Offer<T> {
+    pub(crate) submissions: Vec<T>,
     pub(crate) completion: Completion,
     /// Time at which the offer was enqueued.
     pub(crate) at: Instant,
@@ -49,10 +55,11 @@ pub(crate) struct Offer {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Closed;
 
-impl Mailbox {
+impl<T: MailboxItem> Mailbox<T> {
     /// Enqueues all submissions atomically, waiting for capacity.
     pub(crate) async fn offer(&self, submissions: Vec<Submission>) -> Result<Tickets, Closed> {
         let charge = charge(&submissions);
+        let submissions: Vec<_> = submissions.into_iter().map(T::from).collect();
         let permit = self.capacity.acquire_many(charge).await.map_err(|_| Closed)?;
         let (completion, tickets) = ticket::tickets(submissions.len());
         let offer = Offer {
@@ -65,9 +72,7 @@ impl Mailbox {
         permit.forget(); // the receiver releases the permits
         Ok(tickets)
     }
-}
 
-impl Mailbox {
     /// Returns the queued bytes, including per-submission overhead.
     pub(crate) fn waiting_bytes(&self) -> u64 {
         let available = u64::try_from(self.capacity.available_permits()).unwrap_or(u64::MAX);
@@ -86,24 +91,24 @@ fn charge(submissions: &[Submission]) -> u32 {
 
 /// The receiving half. Closing or dropping it rejects waiting callers.
 #[derive(Debug)]
-pub(crate) struct MailboxReceiver {
-    receiver: mpsc::UnboundedReceiver<Offer>,
+pub(crate) struct MailboxReceiver<T> {
+    receiver: mpsc::UnboundedReceiver<Offer<T>>,
     capacity: Arc<Semaphore>,
 }
 
-impl MailboxReceiver {
+impl<T> MailboxReceiver<T> {
     /// Appends between one and `count_max` offers to `offers`, or none if the mailbox is closed and empty. Cancel safe.
-    pub(crate) async fn recv_many(&mut self, offers: &mut Vec<Offer>, count_max: usize) {
+    pub(crate) async fn recv_many(&mut self, offers: &mut Vec<Offer<T>>, count_max: usize) {
         self.receiver.recv_many(offers, count_max).await;
     }
 
     /// Returns a queued offer without waiting.
-    pub(crate) fn try_recv(&mut self) -> Option<Offer> {
+    pub(crate) fn try_recv(&mut self) -> Option<Offer<T>> {
         self.receiver.try_recv().ok()
     }
 
     /// Releases the space of an offer that is being processed.
-    pub(crate) fn release(&self, offer: &Offer) {
+    pub(crate) fn release(&self, offer: &Offer<T>) {
         self.capacity.add_permits(offer.charge as usize);
     }
 
@@ -114,7 +119,7 @@ impl MailboxReceiver {
     }
 }
 
-impl Drop for MailboxReceiver {
+impl<T> Drop for MailboxReceiver<T> {
     fn drop(&mut self) {
         self.capacity.close();
     }

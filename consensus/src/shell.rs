@@ -14,13 +14,15 @@ use crate::chain::{
 };
 use crate::consenter::{HandleChainError, Members};
 use crate::lifecycle::{DriverExit, Lifecycle, panic_text, panicked};
-use crate::mailbox::{Closed, Mailbox, MailboxReceiver, mailbox};
+use crate::mailbox::{Closed, Mailbox, MailboxItem, MailboxReceiver, mailbox};
 use crate::meter::{BftState, ChainLoad};
 use crate::ticket::Tickets;
 use crate::transport::ClusterMessage;
 
 /// The state and the [`Chain`] methods that differ between consensus types.
 pub(crate) trait Protocol: Send + Sync + 'static {
+    type Item: MailboxItem;
+
     /// Runs `offer`, which puts submissions into the mailbox. A protocol may delay or cancel it.
     fn admit(
         &self,
@@ -92,18 +94,18 @@ impl<P> SharedState<P> {
 }
 
 /// The driver's handles to a chain.
-pub(crate) struct DriverLink<P> {
+pub(crate) struct DriverLink<P: Protocol> {
     pub(crate) shared: Arc<SharedState<P>>,
-    pub(crate) mailbox: MailboxReceiver,
+    pub(crate) mailbox: MailboxReceiver<P::Item>,
     /// Becomes true, or loses its sender, when the driver must halt.
     pub(crate) halt: watch::Receiver<bool>,
 }
 
 type SpawnDriver = Box<dyn FnOnce() -> JoinHandle<DriverExit> + Send>;
 
-pub(crate) struct ChainShell<P> {
+pub(crate) struct ChainShell<P: Protocol> {
     shared: Arc<SharedState<P>>,
-    mailbox: Mailbox,
+    mailbox: Mailbox<P::Item>,
     halt: watch::Sender<bool>,
     /// None once the chain was started or halted.
     spawn: Mutex<Option<SpawnDriver>>,

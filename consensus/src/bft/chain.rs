@@ -7,10 +7,10 @@ use protos::{ConsenterId, Envelope};
 
 use super::core::BftCore;
 use super::driver::Driver;
+use super::identified::{IdentifiedSubmission, submitted_id};
 use super::inbox::Inbox;
 use super::opening::InitialState;
 use super::ordered::{ALREADY_PROCESSED, OrderedRequests};
-use super::request::{CreatorCache, RequestId};
 use crate::chain::ReceiveError;
 use crate::cluster_driver;
 use crate::consenter::HandleChainError;
@@ -26,7 +26,6 @@ pub(super) struct BftProtocol {
     pub(super) message_bytes_max: AtomicUsize,
     pub(super) ordered: OrderedRequests,
     pub(super) state: Mutex<BftState>,
-    creators: Mutex<CreatorCache>,
 }
 
 /// Creates a chain without starting it.
@@ -41,7 +40,6 @@ pub(super) fn open(
         message_bytes_max: AtomicUsize::new(core.message_bytes_max()),
         ordered: OrderedRequests::default(),
         state: Mutex::new(core.state()),
-        creators: Mutex::default(),
     };
     Ok(ChainShell::new(protocol, |link| {
         link.shared.publish(core.status(), core.members(), core.load());
@@ -51,8 +49,10 @@ pub(super) fn open(
 }
 
 impl Protocol for BftProtocol {
+    type Item = IdentifiedSubmission;
+
     fn refusal(&self, envelope: &Envelope) -> Option<&'static str> {
-        let request = RequestId::from_submitted(envelope.entry(), &mut lock(&self.creators))?;
+        let request = submitted_id(envelope)?;
         self.ordered.contains(&request).then_some(ALREADY_PROCESSED)
     }
 

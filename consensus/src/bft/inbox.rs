@@ -10,11 +10,12 @@ use std::pin::pin;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use protos::{ConsenterId, Envelope};
+use protos::ConsenterId;
 use tokio::sync::Notify;
 
 use super::fields::first_field;
-use crate::chain::ReceiveError;
+use super::identified::IdentifiedSubmission;
+use crate::chain::{ReceiveError, Submission};
 use crate::shell::lock;
 use crate::transport::ClusterMessage;
 
@@ -23,7 +24,7 @@ const MESSAGES_BYTES_MAX: usize = 32 << 20;
 /// Maximum queued bytes of envelopes per member.
 const ENVELOPES_BYTES_MAX: usize = 8 << 20;
 /// Added to the size of each message.
-const MESSAGE_OVERHEAD_BYTES: usize = 128;
+const MESSAGE_OVERHEAD_BYTES: usize = 256;
 
 /// The field numbers of `smartbftprotos.Message`. Each message has exactly one of these fields.
 const KINDS: RangeInclusive<u32> = 1..=10;
@@ -44,8 +45,26 @@ pub(super) struct Inbox {
 struct PeerQueues {
     /// Contains only non-empty queues.
     messages: BTreeMap<ConsenterId, Queue<Bytes>>,
-    envelopes: BTreeMap<ConsenterId, Queue<Envelope>>,
+    envelopes: BTreeMap<ConsenterId, Queue<IdentifiedSubmission>>,
     is_closed: bool,
+}
+
+/// A message after the work that needs neither the lock nor the driver.
+#[derive(Clone)]
+enum Received {
+    Consensus(Bytes),
+    Envelope(IdentifiedSubmission),
+}
+
+impl Received {
+    fn read(message: ClusterMessage) -> Result<Self, ReceiveError> {
+        match message {
+            ClusterMessage::Consensus { payload, .. } => check(&payload).map(|()| Self::Consensus(payload)),
+            ClusterMessage::Submit {
+                envelope, config_seq, ..
+            } => Ok(Self::Envelope(Submission::forwarded(envelope, config_seq).into())),
+        }
+    }
 }
 
 /// A queue bounded by its total size in bytes.
@@ -67,9 +86,10 @@ impl<T> Default for Queue<T> {
 impl Inbox {
     /// Queues a message. Rejects malformed messages.
     pub(super) fn put(&self, from: ConsenterId, message: ClusterMessage) -> Result<(), ReceiveError> {
-        if let ClusterMessage::Consensus { payload, .. } = &message {
-            check(payload)?;
-        }
+        self.push(from, Received::read(message)?)
+    }
+
+    fn push(&self, from: ConsenterId, message: Received) -> Result<(), ReceiveError> {
         lock(&self.waiting).put(from, message)?;
         self.arrived.notify_one();
         Ok(())
@@ -81,10 +101,11 @@ impl Inbox {
         from: ConsenterId,
         message: ClusterMessage,
     ) -> Result<(), ReceiveError> {
+        let message = Received::read(message)?;
         loop {
             let mut emptied = pin!(self.emptied.notified());
             emptied.as_mut().enable(); // register before trying, or a concurrent dequeue would be missed
-            match self.put(from, message.clone()) {
+            match self.push(from, message.clone()) {
                 Err(ReceiveError::Full) => emptied.await,
                 done => return done,
             }
@@ -104,7 +125,7 @@ impl Inbox {
     }
 
     /// Dequeues about `count` envelopes, shared equally among the members.
-    pub(super) fn take_envelopes(&self, count: usize) -> Vec<(ConsenterId, Envelope)> {
+    pub(super) fn take_envelopes(&self, count: usize) -> Vec<(ConsenterId, IdentifiedSubmission)> {
         let mut taken = Vec::new();
         let mut waiting = lock(&self.waiting);
         let senders = waiting.envelopes.len();
@@ -136,20 +157,20 @@ fn check(payload: &Bytes) -> Result<(), ReceiveError> {
 }
 
 impl PeerQueues {
-    fn put(&mut self, from: ConsenterId, message: ClusterMessage) -> Result<(), ReceiveError> {
+    fn put(&mut self, from: ConsenterId, message: Received) -> Result<(), ReceiveError> {
         if self.is_closed {
             return Err(ReceiveError::Stopped);
         }
         let has_capacity = match message {
-            ClusterMessage::Consensus { payload, .. } => {
+            Received::Consensus(payload) => {
                 let bytes = payload.len();
                 let queue = self.messages.entry(from).or_default();
                 queue.push(payload, bytes, MESSAGES_BYTES_MAX)
             }
-            ClusterMessage::Submit { envelope, .. } => {
-                let bytes = envelope.size();
+            Received::Envelope(forwarded) => {
+                let bytes = forwarded.submission.envelope.size();
                 let queue = self.envelopes.entry(from).or_default();
-                queue.push(envelope, bytes, ENVELOPES_BYTES_MAX)
+                queue.push(forwarded, bytes, ENVELOPES_BYTES_MAX)
             }
         };
         if has_capacity {
@@ -245,9 +266,10 @@ mod tests {
         }
     }
 
-    fn names(taken: &[(ConsenterId, Envelope)]) -> Vec<(u64, String)> {
-        let name =
-            |(from, envelope): &(ConsenterId, Envelope)| (from.0, crate::testing::name(envelope.entry()));
+    fn names(taken: &[(ConsenterId, IdentifiedSubmission)]) -> Vec<(u64, String)> {
+        let name = |(from, taken): &(ConsenterId, IdentifiedSubmission)| {
+            (from.0, crate::testing::name(taken.submission.envelope.entry()))
+        };
         taken.iter().map(name).collect()
     }
 

@@ -33,6 +33,7 @@ pub mod consenter;
 pub mod core;
 mod driver;
 mod fields;
+mod identified;
 mod inbox;
 pub mod ledger_only;
 mod members;

@@ -126,16 +126,8 @@ impl Identity {
 
 impl Request {
     pub fn new(submission: Submission) -> Result<Self, UnreadableRequest> {
-        Self::with_cache(submission, &mut CreatorCache::default())
-    }
-
-    pub(super) fn with_cache(
-        submission: Submission,
-        creators: &mut CreatorCache,
-    ) -> Result<Self, UnreadableRequest> {
-        let identity = Identity::from_entry(submission.envelope.entry()).ok_or(UnreadableRequest)?;
         Ok(Self {
-            id: identity.id(creators),
+            id: RequestId::from_entry(submission.envelope.entry()).ok_or(UnreadableRequest)?,
             submission,
             is_renewed: false,
         })
@@ -155,7 +147,11 @@ impl Request {
 impl RequestId {
     /// Returns the id of a block entry, or `None` if its headers cannot be read.
     pub fn from_entry(entry: &Bytes) -> Option<Self> {
-        Some(Identity::from_entry(entry)?.id(&mut CreatorCache::default()))
+        Self::with_cache(entry, &mut CreatorCache::default())
+    }
+
+    pub(super) fn with_cache(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
+        Some(Identity::from_entry(entry)?.id(creators))
     }
 
     /// Returns the ids of the entries whose headers can be read.

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::core::{Intake, OpenError, RaftCore, Start};
 use super::driver::Driver;
 use super::inbox::Inbox;
-use crate::chain::{EnqueueError, ReceiveError};
+use crate::chain::{EnqueueError, ReceiveError, Submission};
 use crate::cluster_driver;
 use crate::consenter::HandleChainError;
 use crate::lifecycle::Lifecycle;
@@ -106,6 +106,8 @@ impl RaftProtocol {
 }
 
 impl Protocol for RaftProtocol {
+    type Item = Submission;
+
     async fn admit(
         &self,
         offer: impl Future<Output = Result<Tickets, EnqueueError>> + Send,

@@ -9,7 +9,7 @@ use protos::ConsenterId;
 
 use super::SOLO;
 use super::driver::Driver;
-use crate::chain::{Chain, ReceiveError};
+use crate::chain::{Chain, ReceiveError, Submission};
 use crate::consenter::{
     ConfigChange, Consenter, ConsenterMetadata, HandleChainError, MetadataError, MetadataValidator,
 };
@@ -83,6 +83,8 @@ pub(super) fn validate(old: Option<&ConsensusType>, new: &ConsensusType) -> Resu
 pub(super) struct SoloProtocol;
 
 impl Protocol for SoloProtocol {
+    type Item = Submission;
+
     fn receive(&self, _: &Lifecycle, _: ConsenterId, _: ClusterMessage) -> Result<(), ReceiveError> {
         Err(ReceiveError::NoCluster { consenter: SOLO })
     }

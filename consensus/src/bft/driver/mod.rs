@@ -35,10 +35,11 @@ use self::forwards::Forwards;
 use self::pull::Pull;
 use super::chain::BftProtocol;
 use super::core::{Action, BftCore, Event, TICK};
+use super::identified::IdentifiedSubmission;
 use super::notices::Notices;
-use super::request::{CreatorCache, Request, RequestId};
+use super::request::RequestId;
 use crate::batch_timer::halt_requested;
-use crate::chain::{Ended, Submission};
+use crate::chain::Ended;
 use crate::cluster_driver::{ClusterDriver, DriverIo};
 use crate::lifecycle::DriverExit;
 use crate::shell::{DriverLink, SharedState, lock};
@@ -53,13 +54,12 @@ mod forwards;
 mod pull;
 
 pub(super) struct Driver {
-    io: DriverIo<Event>,
+    io: DriverIo<Event, IdentifiedSubmission>,
     core: BftCore,
     notices: Notices,
     shared: Arc<SharedState<BftProtocol>>,
     /// The request of each unresolved ticket.
     requests: BTreeMap<TicketId, RequestId>,
-    creators: CreatorCache,
     /// Written together with the first record.
     new_log: Option<LogWrite>,
     /// When the in-flight proposal was submitted to the log.
@@ -96,7 +96,6 @@ impl Driver {
             core,
             notices,
             requests: BTreeMap::new(),
-            creators: CreatorCache::default(),
             new_log,
             proposed_at: None,
             forwards: Forwards::default(),
@@ -129,11 +128,10 @@ impl Driver {
         if wants_forwarded {
             let members = self.core.members();
             let config_seq = self.io.support.config_seq();
-            for (from, envelope) in self.shared.protocol.inbox.take_envelopes(self.checks.capacity()) {
+            for (from, mut forwarded) in self.shared.protocol.inbox.take_envelopes(self.checks.capacity()) {
                 self.notices.received_request(from);
-                let submission = Submission::forwarded(envelope, config_seq);
-                match Request::with_cache(submission, &mut self.creators) {
-                    // Clients send a request to all members, and each member forwards it.
+                forwarded.submission.config_seq = config_seq; // the sender's value is not trusted
+                match forwarded.into_request() {
                     Ok(request) if self.core.knows(&request.id) => {}
                     Ok(request) => self.checks.check_forwarded(from, request, members.clone()),
                     Err(error) => self.notices.invalid_entry(&error.to_string()),
@@ -181,8 +179,9 @@ impl Driver {
 
 impl ClusterDriver for Driver {
     type Event = Event;
+    type Item = IdentifiedSubmission;
 
-    fn io(&mut self) -> &mut DriverIo<Event> {
+    fn io(&mut self) -> &mut DriverIo<Event, IdentifiedSubmission> {
         &mut self.io
     }
 
@@ -226,8 +225,8 @@ impl ClusterDriver for Driver {
         self.core.accepts()
     }
 
-    fn submit(&mut self, ticket: TicketId, submission: Submission) {
-        match Request::with_cache(submission, &mut self.creators) {
+    fn submit(&mut self, ticket: TicketId, submission: IdentifiedSubmission) {
+        match submission.into_request() {
             Ok(request) => {
                 self.requests.insert(ticket, request.id);
                 self.step(Event::Submitted { ticket, request });

@@ -203,6 +203,7 @@ impl Driver {
 
 impl ClusterDriver for Driver {
     type Event = Event;
+    type Item = Submission;
 
     fn io(&mut self) -> &mut DriverIo<Event> {
         &mut self.io
