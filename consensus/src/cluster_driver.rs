@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 
 use crate::backlog::{Backlog, SUBMITTED_AT_ONCE_MAX};
+use crate::backlog_limit::{BacklogLimit, BacklogState};
 use crate::batch_timer::{BatchTimer, halt_requested};
 use crate::builds::Builds;
 use crate::chain::{ChainFailure, Ended, Submission, SubmissionKind};
@@ -39,7 +40,9 @@ pub(crate) trait ClusterDriver {
     /// Waits for the next event and passes it to the core.
     fn next_event(&mut self, ticks: &mut Interval) -> impl Future<Output = ()> + Send;
 
-    /// Whether the core accepts another submission.
+    fn backlog(&self) -> BacklogState;
+
+    /// Whether the core and the backlog limit admit another submission.
     fn accepts(&self) -> bool;
 
     fn submit(&mut self, ticket: TicketId, submission: Self::Item);
@@ -64,6 +67,7 @@ pub(crate) struct DriverIo<E, T = Submission> {
     pub(crate) support: Arc<dyn ConsenterSupport>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) backlog: Backlog<T>,
+    pub(crate) backlog_limit: BacklogLimit,
     pub(crate) stopwatch: Stopwatch,
     pub(crate) timer: BatchTimer,
     pub(crate) builds: Builds<E>,
@@ -93,6 +97,7 @@ impl<E: Send + 'static, T: MailboxItem> DriverIo<E, T> {
         Self {
             transport: support.transport(),
             backlog: Backlog::new(link.mailbox, Arc::clone(&meter)),
+            backlog_limit: BacklogLimit::default(),
             stopwatch: Stopwatch::new(meter),
             timer: BatchTimer::stopped(),
             builds: Builds::new(),
@@ -164,6 +169,8 @@ pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
         }
         driver.next_event(&mut ticks).await;
         submit_backlog(&mut driver);
+        let backlog = driver.backlog();
+        driver.io().backlog_limit.update(backlog, Instant::now());
     }
 }
 

@@ -16,6 +16,7 @@
 //! | [`support`] | [`ConsenterSupport`], [`Revalidate`], [`Keys`]: services that the orderer provides to a chain |
 //! | [`transport`], [`block_source`] | the other orderers: messages to and from them, and their blocks |
 //! | `mailbox`, `open_tickets`, `backlog` | the byte-bounded submission queue, and unresolved tickets |
+//! | `backlog_limit` | bounds the pending envelopes in time |
 //! | `stopwatch` | latency measurements of a driver |
 //! | `lifecycle` | [`Lifecycle`]: the observable phase of a chain |
 //! | `shell` | the [`Chain`] of solo, Raft and BFT: start, halt and status |
@@ -41,6 +42,7 @@
 //! The ledger, signatures, filters and policies are provided by the support.
 
 mod backlog;
+mod backlog_limit;
 mod batch_timer;
 pub mod bft;
 mod block_log_limiter;

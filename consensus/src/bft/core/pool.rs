@@ -27,6 +27,8 @@ pub(super) struct Pool {
     restore_write: u64,
     /// Number of requests dropped because of config changes.
     dropped: u64,
+    /// Number of requests in the blocks that were added since startup.
+    ordered: u64,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +65,10 @@ impl Pool {
 
     pub(super) fn dropped(&self) -> u64 {
         self.dropped
+    }
+
+    pub(super) fn ordered(&self) -> u64 {
+        self.ordered
     }
 
     pub(super) fn knows(&self, id: &RequestId) -> bool {
@@ -133,6 +139,7 @@ impl Pool {
             removed.push(pending.request.info());
             tickets.extend(pending.tickets);
         }
+        self.ordered += block.ids.len() as u64;
         tickets.sort_unstable();
         ctx.resolve(tickets, Ok(block.number));
         if !removed.is_empty() {

@@ -6,6 +6,7 @@ use super::BftCore;
 use super::accepted::Phase;
 use super::shutdown::RunState;
 use super::step::Snapshot;
+use crate::backlog_limit::BacklogState;
 use crate::bft::request::RequestId;
 use crate::chain::{ClusterStatus, Ended, Submission};
 use crate::consenter::Members;
@@ -104,6 +105,20 @@ impl BftCore {
             pending: (own.count + self.pool.restored().len()) as u64,
             pending_bytes: own.bytes as u64,
             behind: u64::from(self.ledger.is_writing()),
+        }
+    }
+
+    /// Counts the ordered requests of the whole channel, because all members usually hold the same requests.
+    pub(crate) fn backlog(&self) -> BacklogState {
+        let (own, config) = (
+            self.pool.queue().share_of(self.members.own()),
+            self.members.config(),
+        );
+        BacklogState {
+            pending: own.count as u64,
+            ordered: self.pool.ordered(),
+            fills_two_batches: own.count / 2 >= config.batch_count_max
+                || own.bytes / 2 >= config.batch_bytes_max,
         }
     }
 

@@ -38,6 +38,7 @@ use super::core::{Action, BftCore, Event, TICK};
 use super::identified::IdentifiedSubmission;
 use super::notices::Notices;
 use super::request::RequestId;
+use crate::backlog_limit::BacklogState;
 use crate::batch_timer::halt_requested;
 use crate::chain::Ended;
 use crate::cluster_driver::{ClusterDriver, DriverIo};
@@ -192,7 +193,7 @@ impl ClusterDriver for Driver {
     }
 
     async fn next_event(&mut self, ticks: &mut Interval) {
-        let wants_more = self.core.accepts() && self.io.backlog.is_empty();
+        let wants_more = self.accepts() && self.io.backlog.is_empty();
         // The pool reserves capacity for each member's pending requests.
         let wants_forwarded = self.checks.capacity() > 0;
         let has_received = std::mem::take(&mut self.has_received);
@@ -217,12 +218,16 @@ impl ClusterDriver for Driver {
                 }
             }
             () = self.shared.protocol.inbox.ready(wants_forwarded), if has_received => self.receive(wants_forwarded),
-            () = yield_now(), if self.core.accepts() && !self.io.backlog.is_empty() => {}
+            () = yield_now(), if self.accepts() && !self.io.backlog.is_empty() => {}
         }
     }
 
+    fn backlog(&self) -> BacklogState {
+        self.core.backlog()
+    }
+
     fn accepts(&self) -> bool {
-        self.core.accepts()
+        self.core.accepts() && self.io.backlog_limit.admits(self.backlog())
     }
 
     fn submit(&mut self, ticket: TicketId, submission: IdentifiedSubmission) {

@@ -4,6 +4,7 @@ use super::RaftCore;
 use super::context::view;
 use super::shutdown::RunState;
 use super::voting::VotingStatus;
+use crate::backlog_limit::BacklogState;
 use crate::chain::ClusterStatus;
 use crate::consenter::Members;
 use crate::meter::ChainLoad;
@@ -12,8 +13,6 @@ use crate::meter::ChainLoad;
 const PENDING_BYTES_MAX: usize = 16 << 20;
 /// The limit for a single member, which waits only for its own disk: one batch is being filled, one synced and one
 /// queued. More would only add latency.
-///
-/// The limit is in bytes rather than time, because slow disks need larger batches.
 const SINGLE_MEMBER_PENDING_BYTES_MAX: usize = 8 << 20;
 
 /// Whether the chain accepts submissions.
@@ -72,6 +71,17 @@ impl RaftCore {
             } else {
                 self.apply.behind()
             },
+        }
+    }
+
+    /// Counts only this node's envelopes, because each node has its own backlog.
+    pub(crate) fn backlog(&self) -> BacklogState {
+        let (count, limits) = (self.pending.len(), self.config.batch.limits);
+        BacklogState {
+            pending: count as u64,
+            ordered: self.pending.end() - count as u64,
+            fills_two_batches: count / 2 >= limits.max_message_count()
+                || self.pending.bytes() / 2 >= limits.preferred_max_bytes(),
         }
     }
 

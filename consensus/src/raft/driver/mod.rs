@@ -32,6 +32,7 @@ use super::chain::{RaftProtocol, Timing};
 use super::core::{Action, Event, Intake, Notice, RaftCore};
 use super::inbox::InboxMessage;
 use super::notices::Notices;
+use crate::backlog_limit::BacklogState;
 use crate::batch_timer::halt_requested;
 use crate::chain::{Ended, Submission};
 use crate::cluster_driver::{ClusterDriver, DriverIo};
@@ -218,7 +219,7 @@ impl ClusterDriver for Driver {
     }
 
     async fn next_event(&mut self, ticks: &mut Interval) {
-        let wants_more = self.core.accepts() && self.io.backlog.is_empty();
+        let wants_more = self.accepts() && self.io.backlog.is_empty();
         tokio::select! {
             biased; // durable writes before new input, and ticks before messages
             () = halt_requested(&mut self.io.halt), if !self.io.is_halting => {
@@ -238,12 +239,16 @@ impl ClusterDriver for Driver {
                     self.step(Event::AllSubmitted);
                 }
             }
-            () = yield_now(), if self.core.accepts() && !self.io.backlog.is_empty() => {}
+            () = yield_now(), if self.accepts() && !self.io.backlog.is_empty() => {}
         }
     }
 
+    fn backlog(&self) -> BacklogState {
+        self.core.backlog()
+    }
+
     fn accepts(&self) -> bool {
-        self.core.accepts()
+        self.core.accepts() && self.io.backlog_limit.admits(self.backlog())
     }
 
     fn submit(&mut self, ticket: TicketId, submission: Submission) {

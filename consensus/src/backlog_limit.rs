@@ -1,0 +1,115 @@
+//! Bounds a chain's pending envelopes in time, so that overload causes backpressure instead of a long queue.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A chain may hold as many envelopes as it orders in this time. It must exceed the latency of a distant follower,
+/// which is about two round trips.
+const BACKLOG_TIME: Duration = Duration::from_secs(1);
+
+/// The progress of a core, in envelopes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BacklogState {
+    pub(crate) pending: u64,
+    /// The total since startup.
+    pub(crate) ordered: u64,
+    /// A smaller backlog may be waiting for the batch timer, so it is neither measured nor limited.
+    pub(crate) fills_two_batches: bool,
+}
+
+/// Repeatedly measures how long the chain needs for its backlog. A stalled chain keeps its last limit.
+#[derive(Debug, Default)]
+pub(crate) struct BacklogLimit {
+    pending_max: Option<u128>,
+    /// The start of the current measurement.
+    start: Option<(Instant, BacklogState)>,
+}
+
+impl BacklogLimit {
+    pub(crate) fn admits(&self, state: BacklogState) -> bool {
+        !state.fills_two_batches || self.pending_max.is_none_or(|max| u128::from(state.pending) < max)
+    }
+
+    pub(crate) fn update(&mut self, state: BacklogState, now: Instant) {
+        if let Some((started_at, before)) = self.start {
+            let ordered = state.ordered.saturating_sub(before.ordered);
+            if ordered < before.pending && state.pending > 0 {
+                return;
+            }
+            let elapsed = (now - started_at).as_micros();
+            self.pending_max = (u128::from(ordered) * BACKLOG_TIME.as_micros()).checked_div(elapsed);
+        }
+        self.start = state.fills_two_batches.then_some((now, state));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BATCH: u64 = 10;
+    const CAPACITY: u64 = 5_000;
+
+    /// An overloaded chain.
+    struct Chain {
+        limit: BacklogLimit,
+        now: Instant,
+        pending: u64,
+        ordered: u64,
+    }
+
+    impl Chain {
+        fn new() -> Self {
+            Self {
+                limit: BacklogLimit::default(),
+                now: Instant::now(),
+                pending: 0,
+                ordered: 0,
+            }
+        }
+
+        fn state(&self) -> BacklogState {
+            BacklogState {
+                pending: self.pending,
+                ordered: self.ordered,
+                fills_two_batches: self.pending >= 2 * BATCH,
+            }
+        }
+
+        /// Orders up to `rate` envelopes per second, and returns the final backlog.
+        fn run(&mut self, seconds: u64, rate: u64) -> u64 {
+            for _ in 0..10 * seconds {
+                let ordered = self.pending.min(rate / 10);
+                (self.pending, self.ordered) = (self.pending - ordered, self.ordered + ordered);
+                self.now += Duration::from_millis(100);
+                while self.pending < CAPACITY && self.limit.admits(self.state()) {
+                    self.pending += 1;
+                }
+                self.limit.update(self.state(), self.now);
+            }
+            self.pending
+        }
+    }
+
+    #[test]
+    fn backlog_follows_the_throughput() {
+        let mut chain = Chain::new();
+        assert_eq!(chain.run(30, 500), 500);
+        assert_eq!(chain.run(3, 2_000), 2_000);
+        assert_eq!(chain.run(60, 100), 100);
+    }
+
+    #[test]
+    fn slow_chain_still_admits_two_batches() {
+        assert_eq!(Chain::new().run(1_100, 10), 2 * BATCH);
+    }
+
+    #[test]
+    fn limit_recovers_quickly_after_an_outage() {
+        let mut chain = Chain::new();
+        chain.run(15, 1_000);
+        assert_eq!(chain.run(600, 0), 1_000);
+        assert_eq!(chain.run(3, 1_000), 1_000);
+    }
+}
