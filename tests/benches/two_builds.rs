@@ -15,6 +15,7 @@
 //! | `ORDAIN_ORDERER` | built by cargo | the binary under test |
 //! | `ORDAIN_BENCH_NODES` | 1 | cluster size for each build; the CPU time of its nodes is summed |
 //! | `ORDAIN_BENCH_CONSENSUS` | `etcdraft` | or `bft`, which is useful with 4 or more nodes |
+//! | `ORDAIN_BENCH_RTT_MS` | 0 | round-trip time between nodes, added by a TCP relay whose CPU time counts as load |
 //! | `ORDAIN_BENCH_PAIRS` | 8 | number of pairs |
 //! | `ORDAIN_BENCH_LOAD` | `one-by-one` | a stream per envelope, or `streams` for persistent streams |
 //! | `ORDAIN_BENCH_KEY` | `ed25519` | or `p256` |
@@ -73,14 +74,15 @@ impl Options {
     fn describe(&self) -> String {
         let Self { terms, load, .. } = self;
         let streams = if load.one_by_one {
-            "a stream for each"
+            "one stream per envelope"
         } else {
-            "long streams"
+            "persistent streams"
         };
         format!(
-            "{} node(s) each with {:?}, {} envelopes of {} bytes a run, {:?} keys, {streams}, {} connections with {} in flight",
+            "{} node(s) each with {:?}, round trip {:?}, {} envelopes of {} bytes per run, {:?} keys, {streams}, {} connections with {} in flight",
             terms.nodes,
             terms.consensus,
+            terms.round_trip,
             load.envelopes,
             load.payload_bytes,
             terms.key,
