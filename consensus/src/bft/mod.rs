@@ -18,6 +18,7 @@
 //! | [`signature`] | signatures over blocks and view data |
 //! | [`records`] | [`Record`]: an entry in a member's log |
 //! | [`request`] | [`Request`]: a pending envelope and its identity |
+//! | `identified` | computes request ids outside the driver |
 //! | [`validator`], `members` | [`BftValidator`]: the consenter's part of a config, and the members in it |
 //! | [`consenter`] | [`BftConsenter`]: creates the chains of a node |
 //! | [`opening`] | loads the initial state of a chain |

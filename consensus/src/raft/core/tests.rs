@@ -5,6 +5,7 @@ mod configs;
 mod driver;
 mod world;
 
+mod builds;
 mod elections;
 mod eviction;
 mod forks;
