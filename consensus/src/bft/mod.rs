@@ -18,7 +18,7 @@
 //! | [`signature`] | signatures over blocks and view data |
 //! | [`records`] | [`Record`]: an entry in a member's log |
 //! | [`request`] | [`Request`]: a pending envelope and its identity |
-//! | `identified` | computes request ids outside the driver |
+//! | `identified`, `request_map` | computes request ids outside the driver; lookups by id |
 //! | [`validator`], `members` | [`BftValidator`]: the consenter's part of a config, and the members in it |
 //! | [`consenter`] | [`BftConsenter`]: creates the chains of a node |
 //! | [`opening`] | loads the initial state of a chain |
@@ -46,6 +46,7 @@ pub mod proposal;
 mod reach;
 pub mod records;
 pub mod request;
+mod request_map;
 pub mod signature;
 #[cfg(test)]
 mod testing;

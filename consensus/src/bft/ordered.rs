@@ -2,10 +2,11 @@
 //! If an envelope was ordered before it first reached this node, the client gets no error, because the client is not at
 //! fault (`docs/spec/bft.md` §3.2).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use super::request::RequestId;
+use super::request_map::RequestMap;
 use crate::shell::lock;
 
 /// Clients match on this text.
@@ -18,7 +19,7 @@ pub(super) struct OrderedRequests(Mutex<RecentRequests>);
 
 #[derive(Debug, Default)]
 struct RecentRequests {
-    known: BTreeSet<RequestId>,
+    known: RequestMap<()>,
     /// Oldest first.
     order: VecDeque<RequestId>,
 }
@@ -26,7 +27,7 @@ struct RecentRequests {
 impl OrderedRequests {
     pub(super) fn add(&self, request: RequestId) {
         let mut remembered = lock(&self.0);
-        if !remembered.known.insert(request) {
+        if remembered.known.insert(request, ()).is_some() {
             return;
         }
         remembered.order.push_back(request);
@@ -38,7 +39,7 @@ impl OrderedRequests {
     }
 
     pub(super) fn contains(&self, request: &RequestId) -> bool {
-        lock(&self.0).known.contains(request)
+        lock(&self.0).known.contains_key(request)
     }
 }
 

@@ -3,13 +3,13 @@
 //! All members remember the requests of the same blocks, even after a restart. Otherwise a follower could wait for a
 //! request that its leader considers ordered.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use protos::BlockNumber;
 use protos::wire::common::Block;
 
 use crate::bft::request::RequestId;
+use crate::bft::request_map::RequestMap;
 use crate::requirements::data_bytes;
 
 /// The requests of one block.
@@ -38,7 +38,7 @@ impl BlockRequests {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RequestHistory {
-    newest: BTreeMap<RequestId, BlockNumber>,
+    newest: RequestMap<BlockNumber>,
     /// Oldest first.
     blocks: VecDeque<BlockRequests>,
     bytes: usize,
@@ -59,7 +59,9 @@ impl RequestHistory {
     }
 
     pub(super) fn add(&mut self, block: BlockRequests) {
-        self.newest.extend(block.ids.iter().map(|id| (*id, block.number)));
+        for id in &block.ids {
+            self.newest.insert(*id, block.number);
+        }
         self.bytes += block.bytes;
         self.blocks.push_back(block);
         while self.bytes > self.bytes_max && self.blocks.len() > 1 {
@@ -74,10 +76,8 @@ impl RequestHistory {
         self.bytes -= oldest.bytes;
         for id in oldest.ids {
             // A later block may contain the same request.
-            if let Entry::Occupied(entry) = self.newest.entry(id)
-                && *entry.get() == oldest.number
-            {
-                entry.remove();
+            if self.block_of(&id) == Some(oldest.number) {
+                self.newest.remove(&id);
             }
         }
     }

@@ -6,6 +6,7 @@ use protos::ConsenterId;
 
 use crate::bft::options::BftConfig;
 use crate::bft::request::{Request, RequestId};
+use crate::bft::request_map::RequestMap;
 use crate::chain::SubmissionKind;
 use crate::ticket::TicketId;
 
@@ -18,7 +19,7 @@ type Arrival = u64;
 #[derive(Clone, Debug, Default)]
 pub(super) struct RequestQueue {
     pending: BTreeMap<Arrival, Pending>,
-    by_id: BTreeMap<RequestId, Arrival>,
+    by_id: RequestMap<Arrival>,
     next: Arrival,
     /// Pool usage per member, including this one, so that no member can fill the pool for the others.
     shares: BTreeMap<ConsenterId, Share>,
