@@ -3,7 +3,7 @@
 //!
 //! When *all* members of a channel are stopped, have the same blocks, and never use their old logs again, they may
 //! start new logs that contain only a checkpoint with the latest block. The rules in
-//! `docs/adr/017-a-member-that-lost-its-log-only-follows.md` protect members that rely on an old log, and in this case
+//! `docs/adr/017-raft-log-loss.md` protect members that rely on an old log, and in this case
 //! there are none.
 //!
 //! The new log starts above all old logs: its checkpoint's index and term are both the latest block's Raft index plus

@@ -1,5 +1,5 @@
 //! Messages between orderers: `orderer.Cluster/Step` and `orderer.ClusterNodeService/Step`, as client and as server
-//! (`docs/spec/behaviour.md` §6, `docs/adr/018-one-connection-for-each-kind.md`).
+//! (`docs/spec/behaviour.md` §6, `docs/adr/018-peer-connections.md`).
 //!
 //! ```text
 //! chain ─> Transport ─> lane: one bounded queue      link: one connection      ~~ TLS, key pinned ~~>  the other

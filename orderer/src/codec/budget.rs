@@ -8,7 +8,7 @@
 //! While other messages are waiting, a message that arrives too slowly is aborted ([`TransferRate`]).
 //!
 //! Small messages are bounded for each stream instead. Decision and figures:
-//! `docs/adr/015-a-budget-for-large-messages.md`.
+//! `docs/adr/015-large-message-budget.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

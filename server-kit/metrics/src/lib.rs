@@ -18,7 +18,7 @@
 //!
 //! A lookup by labels takes a lock, so frequent callers keep the handle. Counting with it takes no lock and allocates nothing.
 //!
-//! `docs/adr/022-metrics-are-counted-by-own-code.md` explains why no metrics library is used, and the cost of counting.
+//! `docs/adr/022-custom-metrics.md` explains why no metrics library is used, and the cost of counting.
 //!
 //! Out of scope: application metrics. Each application registers its own families.
 

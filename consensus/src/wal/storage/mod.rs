@@ -32,7 +32,7 @@
 //! entries lose only the logs of their channels. Structural corruption in an older file loses all logs, and
 //! [`EngineLog::open`] starts a new log next to the corrupt files. In the newest file, the engine cannot distinguish
 //! structural corruption from a torn tail and truncates there; a member detects this if its ledger contains the lost
-//! entries (`docs/adr/017-a-member-that-lost-its-log-only-follows.md`).
+//! entries (`docs/adr/017-raft-log-loss.md`).
 //!
 //! # Sizes
 //! Each file is 32 MiB. Every 10 s, old files are purged if the total exceeds 256 MiB. Their live data is rewritten to

@@ -9,7 +9,7 @@
 //! never wait for each other: each share shrinks as their number grows. Bytes shared by several readers are counted
 //! once.
 //!
-//! Decision and figures: `docs/adr/026-readers-share-the-memory-for-blocks.md`.
+//! Decision and figures: `docs/adr/026-deliver-memory-budget.md`.
 
 use std::collections::HashMap;
 use std::sync::Arc;

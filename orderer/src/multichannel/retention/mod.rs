@@ -13,7 +13,7 @@
 //! | `scan` | reads all archived objects slowly |
 //! | `task` | the thread that schedules the channels' turns |
 //!
-//! Decision: `docs/adr/028-old-blocks-go-to-an-archive.md`.
+//! Decision: `docs/adr/028-block-archive.md`.
 
 mod archiving;
 mod plan;
