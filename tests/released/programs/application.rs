@@ -1,4 +1,4 @@
-//! Submits a transaction, and follows the channel up to it.
+//! Submits a transaction, and reads the channel until the transaction appears.
 
 use std::error::Error;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Starts a member with a resolver and logs of its own, opens a payment channel, closes it without the partner, and follows what becomes
-//! of its money.
+//! Starts a member with a custom resolver and custom logs, opens a payment channel, closes it unilaterally, and
+//! tracks the settlement of its funds.
 
 use std::error::Error;
 use std::path::Path;

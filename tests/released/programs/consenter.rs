@@ -1,5 +1,5 @@
-//! A consensus type of one's own, `first`: the first consenter in the config orders and signs, and all other nodes follow. This is the
-//! whole program `orderer`, with one type more.
+//! A custom consensus type, `first`: the first consenter in the config orders and signs, and all other nodes follow. This is the
+//! complete `orderer` binary with one additional consensus type.
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -21,7 +21,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId, block};
 use tokio::sync::{mpsc, watch};
 
-/// Calls whose envelopes wait.
+/// Maximum number of queued calls.
 const JOBS_MAX: usize = 100;
 
 struct First;
@@ -33,7 +33,7 @@ impl Membership for First {
 }
 
 impl MetadataValidator for First {
-    /// The consenters of a channel stay, and so does its type.
+    /// A channel's consenters and consensus type cannot change.
     fn validate(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         let new = change.new.orderer();
         let stays = change.old.map(Bundle::orderer).is_none_or(|old| {
@@ -42,7 +42,7 @@ impl MetadataValidator for First {
         if stays && !new.consenters.is_empty() {
             return Ok(());
         }
-        let reason = "a channel of type first keeps its consenters, and has at least one".to_owned();
+        let reason = "type first needs a fixed, non-empty set of consenters".to_owned();
         Err(MetadataError::Settings { reason })
     }
 }
@@ -71,7 +71,7 @@ impl Consenter for First {
     }
 }
 
-/// The envelopes of a call, and who waits for their outcomes.
+/// The envelopes of one call, and the sender for their outcomes.
 type Job = (Vec<Submission>, Completion);
 
 struct FirstChain {
@@ -145,7 +145,7 @@ impl Chain for FirstChain {
     }
 }
 
-/// Writes one block for each envelope, and each is durable before the next one is made.
+/// Writes one block per envelope. Each block is durable before the next block is created.
 struct Writer {
     support: Arc<dyn ConsenterSupport>,
     signer: MemberIdentity,
@@ -165,7 +165,7 @@ impl Writer {
                         break Phase::Failed(error.into());
                     },
                 },
-                // What was accepted by then is still ordered.
+                // Envelopes that were already accepted are still ordered.
                 _ = self.life.wait_until(|phase| *phase != Phase::Running) => jobs.close(),
             }
         };
@@ -182,7 +182,7 @@ impl Writer {
 
     async fn write(&self, submission: Submission) -> Result<Outcome, WriteError> {
         let is_config = submission.kind == SubmissionKind::Config;
-        // An envelope was checked when it came. Another config may be in force now.
+        // The config may have changed since the envelope was validated.
         let checked = if submission.config_seq == self.support.config_seq() {
             Ok(submission.envelope)
         } else {
@@ -204,10 +204,10 @@ impl Writer {
         Ok(Ok(number))
     }
 
-    /// The number of the newest config block, which each block names.
+    /// The number of the newest config block, which every block references.
     fn last_config(&self) -> Result<BlockNumber, String> {
         let newest = self.support.height().tip().ok_or("the channel has no block")?;
-        let block = self.support.block(newest)?.ok_or("it is not there")?;
+        let block = self.support.block(newest)?.ok_or("block not found")?;
         block::last_config(&block).map_err(|error| error.to_string())
     }
 

@@ -1,5 +1,5 @@
-//! The program `ordain-agent` with a listener of one's own, which tells the channel of parcels that have arrived, and with a module that
-//! keeps them until a member collects them.
+//! `ordain-agent` with a custom listener that reports parcel arrivals to the channel, and a module that
+//! stores the parcels until a member collects them.
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -21,7 +21,7 @@ impl Module for Parcels {
         "parcels"
     }
 
-    /// A message is the name of a parcel that has arrived, which its sender collects.
+    /// The message contains the name of the parcel that the sender collects.
     fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code {
         if state.read::<u64>(&key(&[b"arrived/", &message.data])).is_none() {
             return Code::Unknown;
@@ -39,7 +39,7 @@ impl Module for Parcels {
     }
 }
 
-/// A real one looks somewhere. To tell the same again changes nothing.
+/// A real listener would poll an external source. Reporting an event is idempotent.
 async fn listen(ct: Ct, store: Arc<dyn EventStore>) -> Result<(), ListenError> {
     loop {
         store.broadcast("arrival", b"parcel 17").await?;
@@ -48,7 +48,7 @@ async fn listen(ct: Ct, store: Arc<dyn EventStore>) -> Result<(), ListenError> {
     }
 }
 
-/// All members of the channel have the same.
+/// All members of the channel must use the same rules.
 pub fn rules() -> Result<Rules, Box<dyn Error>> {
     let mut rules = Rules::default().with(Parcels);
     let arrival = ResolutionConfig::new(

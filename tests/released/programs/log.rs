@@ -1,4 +1,4 @@
-//! Logs of one's own for the arbitrator: a file for each payment channel that is being closed.
+//! Custom arbitrator logs: one file for each payment channel that is being closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -14,10 +14,10 @@ use services::arbitrator::{
 use services::modules::settlement::states::Id;
 use services::store::StoreError;
 
-/// Resolvers of one payment channel write at the same time.
+/// The resolvers of a payment channel write concurrently.
 static WRITING: Mutex<()> = Mutex::new(());
 
-/// With the folder of the files.
+/// Holds the directory that contains the files.
 pub struct Files(pub PathBuf);
 
 struct FileLog {
@@ -76,7 +76,7 @@ fn read(file: &Path) -> Result<Option<Content>, LogError> {
     }
 }
 
-/// Atomic and durable, as each write of a log has to be.
+/// Every log write must be atomic and durable.
 fn replace(file: &Path, bytes: &[u8]) -> io::Result<()> {
     let new = file.with_extension("new");
     let mut written = File::create(&new)?;
@@ -149,7 +149,7 @@ impl ArbitratorLog for FileLog {
         self.change(|content| drop(content.contracts.remove(&hex(key))))
     }
 
-    /// The file stays, under another name, for whoever audits the member.
+    /// Renames the file and keeps it for audits.
     async fn wipe_history(&self) -> Result<(), LogError> {
         Ok(fs::rename(&self.file, self.file.with_extension("closed")).map_err(failed(&self.file))?)
     }

@@ -1,5 +1,5 @@
-//! Has a channel watched that holds money of two ordering channels. The watcher refutes old states, and copies to each ledger the
-//! disputes and states of the other one.
+//! Watches a channel that holds funds on two ordering channels. The watcher refutes old states, and copies to each ledger the
+//! disputes and states of the other ledger.
 
 use std::error::Error;
 
@@ -10,7 +10,7 @@ use services::swaps::{SwapError, SwapLedger, Swaps};
 use services::watch::{AdjudicatorEventKind, Ct, MultiLedgerState, Transaction, Watcher as _};
 use services::wire::settlement::{Balances, Signed};
 
-/// The members have one account, and each follows one ordering channel.
+/// The members share one account, and each follows one ordering channel.
 pub fn connect(members: &[Member]) -> Result<Swaps, SwapError> {
     let ledger = |member: &Member| SwapLedger::new(member.channel().as_str(), member.payments(), &[]);
     Swaps::start(members.iter().map(ledger).collect())

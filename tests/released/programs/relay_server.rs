@@ -1,7 +1,7 @@
 //! `ordain-agent` with a relay server that sells a stream of numbers over plain TCP.
 //!
 //! A connection carries one request: a frame with the `Signed` message, and one with the payload. Each frame has a 4-byte length.
-//! Frames of the answer begin with `D` (data), `M` (signature; more pieces follow), `E` (signature; the end) or `X` (refusal).
+//! Response frames begin with `D` (data), `M` (signature; more pieces follow), `E` (signature; the end) or `X` (refusal).
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl StartStop for Counter {
         Ok(())
     }
 
-    /// Waits for the answers in flight, so that they are paid.
+    /// Waits for the responses in flight, so that they are paid.
     async fn stop(&self, ct: Ct) -> Result<(), RelayError> {
         self.stop.cancel();
         let idle = ct.run_until_cancelled(self.connections.acquire_many(CONNECTIONS_MAX));
@@ -81,7 +81,7 @@ async fn accept(listener: TcpListener, context: ServerContext, connections: Arc<
     }
 }
 
-/// The payload is how many numbers to send, or `next NUMBER` for the piece after the answer to that request.
+/// The payload is how many numbers to send, or `next NUMBER` for the piece after the response to that request.
 async fn serve(context: &ServerContext, socket: &mut TcpStream) -> Result<(), ServerError> {
     let signed = Signed::decode(&receive(socket).await?[..])?;
     let payload = String::from_utf8(receive(socket).await?)?;

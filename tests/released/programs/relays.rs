@@ -1,4 +1,4 @@
-//! Sells what a program does by the request. How the requests come is its own affair: over a queue, as here, or over gRPC.
+//! Charges for a service per request. The application chooses the transport, such as a queue (as here) or gRPC.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,7 +11,7 @@ use services::watch::Ct;
 use services::wire::relay::Signed;
 use tokio::sync::oneshot;
 
-/// What is served lies in `folder` until it is paid.
+/// Served requests are stored in `folder` until they are paid.
 pub async fn start(member: &Member, folder: &Path) -> Result<(RelayMiner, Arc<Admission>), RelayError> {
     let prices = BTreeMap::from([("capitals".to_owned(), 1)]);
     let (miner, admission) = RelayMiner::of_member(member, folder, prices);
@@ -19,7 +19,7 @@ pub async fn start(member: &Member, folder: &Path) -> Result<(RelayMiner, Arc<Ad
     Ok((miner, admission))
 }
 
-/// Answers in capital letters. The application has signed the request for this payload.
+/// Responds with the payload in upper case. The application has signed the request for this payload.
 pub fn serve(
     admission: &Arc<Admission>,
     signed: Signed,

@@ -1,4 +1,4 @@
-//! A resolver of one's own: once a dispute is paid out, it leaves a file for the accountants.
+//! A custom resolver that writes an accounting file after a dispute is paid out.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use services::modules::settlement::states::Id;
 use services::store::StoreError;
 use services::watch::Ct;
 
-/// With the folder of the files.
+/// Holds the directory that contains the files.
 pub struct Receipts(pub PathBuf);
 
 struct Receipt {

@@ -1,5 +1,5 @@
-//! Has a payment channel watched. Whoever closes it with an older state than the last one published is answered, while there is a
-//! connection to the channel and time left in the window.
+//! Watches a payment channel. The watcher refutes any close with a state older than the last published state, provided
+//! that it can reach the ordering channel before the dispute window ends.
 
 use std::error::Error;
 
@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use services::member::Member;
 use services::watch::{AdjudicatorEvent, AdjudicatorEventKind, Ct, SignedState, Transaction, Watcher as _};
 
-/// Returns what happened, once the money is paid out.
+/// Returns the events after the funds are paid out.
 pub async fn run(
     member: &Member,
     first: SignedState,

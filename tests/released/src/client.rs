@@ -1,4 +1,4 @@
-//! What `client` made public when it was released.
+//! The released public API of `client`.
 
 use client::Address as _;
 use client::Connection as _;

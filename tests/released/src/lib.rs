@@ -1,4 +1,4 @@
-//! Every public item, field and method that programs may use since the first release. What does not compile here breaks them:
+//! Every public item, field and method of the first release. A compile error here indicates a breaking change:
 //! keep the old name beside the new one. Nothing is removed from these files; a release may add to them.
 
 #![allow(deprecated, irrefutable_let_patterns, unused_imports, reason = "old names stay usable, and only their presence counts")]

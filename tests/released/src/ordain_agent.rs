@@ -1,4 +1,4 @@
-//! What `ordain_agent` made public when it was released.
+//! The released public API of `ordain_agent`.
 
 use ordain_agent::api as _;
 use ordain_agent::api::AgentClient as _;

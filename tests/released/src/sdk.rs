@@ -1,4 +1,4 @@
-//! What `sdk` made public when it was released.
+//! The released public API of `sdk`.
 
 use sdk::Address as _;
 use sdk::Blocks as _;

@@ -1,4 +1,4 @@
-//! What `services` made public when it was released.
+//! The released public API of `services`.
 
 use services::Account as _;
 use services::AccountKey as _;

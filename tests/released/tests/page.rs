@@ -1,4 +1,4 @@
-//! The code of `docs/build-on-ordain.md` stands in the programs as it is shown there.
+//! Checks that the code in `docs/build-on-ordain.md` appears verbatim in the programs.
 
 const PAGE: &str = include_str!("../../../docs/build-on-ordain.md");
 const PROGRAMS: &[&str] = &[
@@ -24,14 +24,14 @@ fn the_page_shows_the_programs_that_are_compiled() {
     for program in PROGRAMS {
         assert!(
             shown.iter().any(|code| program.contains(code)),
-            "the page shows nothing of:\n{program}"
+            "the page has no excerpt of:\n{program}"
         );
     }
     for code in shown {
         let is_there = PROGRAMS.iter().any(|program| program.contains(code));
         assert!(
             is_there,
-            "no program has these lines; copy them anew into the page:\n{code}"
+            "no program has these lines; update the excerpt in the page:\n{code}"
         );
     }
 }

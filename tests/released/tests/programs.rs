@@ -1,4 +1,4 @@
-//! The programs of `docs/build-on-ordain.md`, together: the first of them orders the channel that the others use.
+//! Runs the programs of `docs/build-on-ordain.md` together. The custom consenter orders the channel that the others use.
 
 #[path = "../programs/application.rs"]
 mod application;
@@ -58,13 +58,13 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 const CHANNEL: &str = "demo";
-/// Bank and shop have their agents in this process, and the dock's is the program `listener`.
+/// The bank's and the shop's agents run in this process. The dock runs the `listener` binary.
 const MEMBERS: [&str; 3] = ["bank", "shop", "dock"];
 const EUR: &str = "eur";
 const INTERVAL: Duration = Duration::from_millis(200);
-/// How long members have to answer an old state.
+/// How long members have to refute an old state.
 const WINDOW: Duration = Duration::from_secs(5);
-/// For whatever is waited for, on a busy machine.
+/// Timeout for every wait, long enough for a busy machine.
 const TIME_MAX: Duration = Duration::from_secs(60);
 
 async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
@@ -73,7 +73,7 @@ async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
             sleep(Duration::from_millis(20)).await;
         }
     });
-    waiting.await.unwrap_or_else(|_| panic!("{what} does not happen"));
+    waiting.await.unwrap_or_else(|_| panic!("timed out: {what}"));
 }
 
 /// Replaces the genesis block of the network in `folder`.
@@ -100,7 +100,7 @@ async fn start(folder: &Path, node: &str) -> Node {
     Node::start(program, node, &folder.join(node)).await.unwrap()
 }
 
-/// The first node orders, is started again and goes on; the second one follows, and verifies what the first has signed.
+/// The first node orders blocks before and after a restart. The second node replicates and verifies them.
 async fn order(folder: &Path) -> [Node; 2] {
     make_genesis(folder);
     let [first, second] = [start(folder, "orderer1").await, start(folder, "orderer2").await];
@@ -148,7 +148,7 @@ fn settings(files: &MemberFiles, partners: &[MemberFiles]) -> MemberSettings {
     }
 }
 
-/// The bank issues euros, and the dock alone decides what has arrived.
+/// The bank issues euros, and the dock is the only voter on arrivals.
 fn setup_of(member: &Member, files: &[MemberFiles]) -> SignedSetup {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap();
     let issuer = Issuer {
@@ -195,7 +195,7 @@ fn setup_of(member: &Member, files: &[MemberFiles]) -> SignedSetup {
     }
 }
 
-/// Starts the agent of the dock, which hears of a parcel, and waits until the others know of it. Then it collects the parcel
+/// Starts the dock's agent, which reports a parcel, and waits until the other members see it. Then collects the parcel
 /// through its API.
 async fn hear_of_a_parcel(dock: &MemberFiles, other: &Member) {
     let text = format!(
@@ -353,7 +353,7 @@ async fn sell(bank: &Member, shop: &Member, folder: &Path) -> (SessionHeader, Re
     (session, miner)
 }
 
-/// A payment channel between two accounts that no agent has.
+/// A payment channel between two accounts that belong to no agent.
 struct Pair {
     leader: AccountKey,
     follower: AccountKey,
@@ -421,7 +421,7 @@ async fn submit(member: &Member, kind: Kind) -> Code {
     submitted.await.unwrap()
 }
 
-/// The leader closes with state 1, in which it has more, although there is state 40.
+/// The leader closes with state 1, which favours it, although state 40 exists.
 async fn answer_an_old_state(bank: &Member, shop: &Member) {
     let pair = Pair::open(bank).await;
     let id = channel_id(&pair.params);
@@ -455,7 +455,7 @@ async fn answer_an_old_state(bank: &Member, shop: &Member) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_program_of_the_page_does_what_it_says() {
+async fn example_programs_work_as_documented() {
     let folder = tempfile::tempdir().unwrap();
     let channel = ChannelId::parse(CHANNEL).unwrap();
     let files = members::make_with_nodes(folder.path(), &channel, &MEMBERS, 2).unwrap();
