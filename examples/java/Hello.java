@@ -225,6 +225,6 @@ public final class Hello {
     String txId = channel.submit(arguments.length > 1 ? arguments[1] : "hello");
     System.out.println("submitted " + txId);
     channel.follow(txId);
-    System.exit(0); // the connection's threads would go on
+    System.exit(0); // the connection's threads would keep the JVM alive
   }
 }

@@ -315,7 +315,7 @@ mod tests {
             match found.unwrap() {
                 InspectedRecord::Block { block, .. } => blocks.push(block.number().0),
                 InspectedRecord::Damaged(part) => others.push(format!(
-                    "{} goes on with {:?}",
+                    "{} continues with {:?}",
                     part.corruption,
                     part.resumes_at.map(|number| number.0)
                 )),

@@ -8,7 +8,7 @@
 //!               shared <-------------------- BlockReader ---> cursor steps ---> deliver streams
 //!                  |
 //!                  v  locations in batches
-//!                index (sled; only ever saves time)
+//!                index (sled; a rebuildable cache)
 //! ```
 //!
 //! | module | contents |

@@ -1,7 +1,7 @@
 //! Blocks as a sequence of records: Fabric's block files, and Ordain's portable copies.
 //!
 //! ```text
-//! record = length, header, data, metadata      length: bytes of what follows it
+//! record = length, header, data, metadata      length: size of the rest, in bytes
 //! header = number, data hash, previous hash    numbers: base 128, least significant group first
 //! data, metadata = count, then each entry      hashes, entries: length-prefixed bytes
 //! ```

@@ -3,7 +3,7 @@
 //! ```text
 //! any HTTP client ─> gateway: numbers, signs, checks ─────> proxy: checks, counts, signs ─> back end
 //!                       │                                      └─> miner ─> sessions: log, tree
-//!                       └── opens sessions, challenges ──> channel <── claims, shows leaves ──┘
+//!                       └── opens sessions, challenges ──> channel <── claims, proves leaves ─┘
 //! ```
 //!
 //! | module | used by | contents |

@@ -3,7 +3,7 @@
 //! ```text
 //! config block -> ConfigBlock -> Bundle::new -> structure (rules.md 8.1), MSPs, policies
 //!                                    |
-//!                                    `-> check_supported (8.2): can this program act on it?
+//!                                    `-> check_supported (8.2): does this build support it?
 //! ```
 //!
 //! A node holds the current config as an `Arc<Bundle>`, and swaps the pointer when a config block is written.

@@ -20,7 +20,7 @@ pub struct PolicyState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Requirement {
     Signatures {
-        /// The rule in words, like `1 of [Org1MSP.admin]`.
+        /// The rule as text, such as `1 of [Org1MSP.admin]`.
         rule: String,
         /// The signers that match one of the principals.
         signed: Vec<SignerName>,

@@ -36,7 +36,7 @@ const SHOWN_MAX: usize = 200;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyRuleError {
     /// The type is neither `ImplicitMeta` nor `Signature`.
-    #[error("unknown policy type {found:?}: it is ImplicitMeta or Signature")]
+    #[error("unknown policy type {found:?}: expected ImplicitMeta or Signature")]
     Type { found: String },
     /// The rule is not two words separated by one space.
     #[error(
@@ -44,7 +44,7 @@ pub enum PolicyRuleError {
     )]
     ImplicitWords { rule: String },
     /// The first word of an implicit rule is not ANY, ALL or MAJORITY.
-    #[error("implicit rule {rule:?} begins with {found:?}: it is ANY, ALL or MAJORITY")]
+    #[error("implicit rule {rule:?} begins with {found:?}: expected ANY, ALL or MAJORITY")]
     ImplicitQuantity {
         rule: String,
         /// Its first word.

@@ -165,7 +165,7 @@ fn policy_types_are_exact() {
     let error = parse_policy("implicitmeta", "ANY Readers").unwrap_err();
     assert_eq!(
         error.to_string(),
-        "unknown policy type \"implicitmeta\": it is ImplicitMeta or Signature"
+        "unknown policy type \"implicitmeta\": expected ImplicitMeta or Signature"
     );
 }
 

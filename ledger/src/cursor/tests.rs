@@ -57,7 +57,7 @@ fn execute(request: &str) -> String {
     assert_eq!(
         cursor.step(Height(8)),
         cursor.step(Height(9)),
-        "{request}: goes on"
+        "{request}: continues"
     );
     first
 }

@@ -1,7 +1,7 @@
 //! [`LedgerFactory`]: the data folder of a node.
 //!
 //! ```text
-//! <location>/ordain.lock                        held while the process lives
+//! <location>/ordain.lock                        held while the process runs
 //!            chains/<channel>/                  a channel's segment files
 //!            chains/.import-<channel>/          an import that is not finished
 //!            index-v2/                          block locations, one database for all channels

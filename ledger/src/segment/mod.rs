@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! chains/<channel>/blocks-00000000000000000000.v1   blocks 0..n
-//!                  blocks-0000000000000000<n>.v1    blocks n.., the one that grows
+//!                  blocks-0000000000000000<n>.v1    blocks n.., the active segment
 //! ```
 //!
 //! A file's name has its first block and the record format version. The file contains only a sequence of records

@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::Status;
 
-/// Longest message, in bytes, that needs no budget.
+/// Maximum size in bytes of a message that is exempt from the budget.
 pub const LARGE_BYTES_MIN: usize = 256 << 10;
 
 /// Budget of a process: slightly more than two maximum-size messages at the default settings.

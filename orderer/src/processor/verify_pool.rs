@@ -1,7 +1,7 @@
 //! Thread pool that validates received envelopes, mainly their signatures.
 //!
 //! ```text
-//! stream ──┐                              ┌─> thread ─> its share, worked on together
+//! stream ──┐                              ┌─> thread ─> its share, verified as a batch
 //! stream ──┼─ put ─> queue, in its order ─┤
 //! stream ──┘                              └─> thread
 //! ```

@@ -53,7 +53,7 @@ pub(super) struct ListenerContext {
     pub(super) metrics: Arc<Metrics>,
     /// Memory for large messages.
     pub(super) budget: ReceiveBudget,
-    /// Memory for blocks that are sent.
+    /// Memory budget for outgoing blocks.
     pub(super) memory: MemoryBudget,
     /// Certificates of this node.
     pub(super) own: OwnPairs,

@@ -1,12 +1,12 @@
 //! Starts a node from its settings, and stops it.
 //!
 //! ```text
-//! Config -> operations listener, which stays to the end
+//! Config -> operations listener, which runs until exit
 //!        -> identity, Cluster, Manager (all channels) -> gRPC listener -> routes -> Broadcast, Deliver, health
 //!                                                     -> cluster listener, or the same one -> Step
 //!                                                     -> admin listener -> channel participation
 //! signal -> shutdown: health NOT_SERVING, intake, chains, streams, listeners
-//! SIGHUP -> TLS files again
+//! SIGHUP -> reload the TLS files
 //! ```
 //!
 //! | module | contents |

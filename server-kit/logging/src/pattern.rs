@@ -60,7 +60,7 @@ struct Text {
     is_quoted: bool,
 }
 
-/// Longest width or precision. Bounds the length of lines.
+/// Maximum width or precision. Bounds the length of lines.
 const WIDTH_MAX: usize = 256;
 
 const NUMBERS: &str = "a Go number format, such as 04x";

@@ -1,4 +1,4 @@
-//! Instruments of one name that differ in their labels.
+//! Instruments that share a name and differ in their labels.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub struct Description {
     /// The statsd name, with dots where Prometheus has `_`.
     pub path: &'static str,
     pub help: &'static str,
-    /// Names of the labels, in the order of statsd.
+    /// Label names, in the order used for statsd.
     pub labels: &'static [&'static str],
 }
 
@@ -38,7 +38,7 @@ pub enum Value {
     Histogram(Snapshot),
 }
 
-/// The values of an instrument's labels, and its own value.
+/// An instrument's label values and its current value.
 pub type Sample = (Vec<String>, Value);
 
 pub trait Instrument: Clone + Send + Sync {

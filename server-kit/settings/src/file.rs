@@ -7,7 +7,7 @@ use yaml::{Entry, Map, Node, Value, YamlError, YamlFault, blanks};
 
 use crate::SettingsError;
 
-/// Deepest nesting; real files need about five.
+/// Maximum nesting depth; real files need about five.
 const DEPTH_MAX: usize = 16;
 
 pub(crate) const NO_TEXTS: &str = "expected all list elements to be strings";

@@ -1,4 +1,4 @@
-//! Merges file and environment, and types the values by the table of keys.
+//! Merges the file and the environment, and parses each value according to the key table.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -95,7 +95,7 @@ impl<'a> Cursor<'a> {
             .filter(|cursor| !cursor.is_null()))
     }
 
-    /// All keys with their values, nulls too, in the order of the file.
+    /// All keys with their values, including nulls, in file order.
     pub fn entries(&self) -> Result<Vec<(&'a str, Self)>, YamlError> {
         let entries = &self.map()?.entries;
         Ok(entries
@@ -104,7 +104,7 @@ impl<'a> Cursor<'a> {
             .collect())
     }
 
-    /// All elements of a list, nulls too.
+    /// All elements of a list, including nulls.
     pub fn elements(&self) -> Result<Vec<Self>, YamlError> {
         match &self.node.value {
             Value::List(elements) => Ok(elements

@@ -65,7 +65,10 @@ async fn orders_through_fabric(cluster: &Cluster, node: usize, oracle: &Oracle) 
         chain.iter().any(has_it).then_some(())
     };
     cluster
-        .wait_for_some("what Fabric's node took is in a block", ordered)
+        .wait_for_some(
+            "the envelopes that Fabric's node accepted are in a block",
+            ordered,
+        )
         .await;
 }
 

@@ -222,7 +222,10 @@ pub(crate) async fn crash_at_each_join_step_is_recovered() {
             cluster.join_with(NODE, &genesis).await;
         }
         orders_everywhere(&cluster, step, &genesis, &there).await;
-        assert!(!file.exists(), "{step}: the join is done and its file is there");
+        assert!(
+            !file.exists(),
+            "{step}: the join has completed but its file remains"
+        );
     }
     assert_first_channel_progresses(&cluster, &oracle).await;
 }

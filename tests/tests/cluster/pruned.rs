@@ -309,7 +309,7 @@ pub(crate) async fn members_without_archives_never_prune_the_last_copy() {
         let last = retention
             .iter()
             .position(|retention| !is_done(retention.first_block) && retention.trouble.is_some());
-        assert!(done < 3, "nobody has the old blocks");
+        assert!(done < 3, "no node has the old blocks");
         last.filter(|_| done == 2)
     };
     cluster

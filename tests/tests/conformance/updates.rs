@@ -214,7 +214,7 @@ fn compare_text(expected: &Expected, ours: &str, findings: &mut Findings) {
     let is_compared = COMPARED.iter().any(|mark| reference.contains(mark));
     if is_compared && !ours.starts_with(reference.as_str()) {
         findings.note(format!(
-            "the text begins otherwise than in the reference: {ours:?}, expected {reference:?}"
+            "the text has a different prefix from Fabric's: {ours:?}, expected {reference:?}"
         ));
     }
 }
@@ -339,8 +339,8 @@ fn again(
     let update = config_update::last_update(&checked.envelope).map_err(|error| error.to_string())?;
     match propose(update.clone(), rules, node, members) {
         Ok(checked) if open_config(&checked, &update, findings)?.config == made.config => {}
-        Ok(_) => findings.note("made anew from its last update it is another config".to_owned()),
-        Err(error) => findings.note(format!("made anew: expected acceptance, got: {error}")),
+        Ok(_) => findings.note("recomputing the last update gives a different config".to_owned()),
+        Err(error) => findings.note(format!("recomputed: expected acceptance, got: {error}")),
     }
     Ok(())
 }

@@ -106,7 +106,7 @@ impl Anvil {
         let data = [bytecode, &head, &voters.concat()].concat();
         let transaction = json!([{"from": DEPOSITOR, "data": data}]);
         let hash = self.rpc.request("eth_sendTransaction", transaction).await;
-        until("the contract is there", async || {
+        until("the contract is deployed", async || {
             self.receipt(&hash).await.is_some()
         })
         .await;

@@ -1,7 +1,7 @@
 //! Ether deposits and redemptions, with a real Ethereum node and a cluster of orderers.
 //!
 //! ```text
-//! 1,000 deposits ─► anvil ─► four voters, processes of their own ─► three orderers ─► accounts
+//! 1,000 deposits ─► anvil ─► four voters, as separate processes  ─► three orderers ─► accounts
 //! 200 addresses  ◄─ anvil ◄─ signatures of the voters            ◄─ redemptions ◄────────┘
 //! ```
 //!

@@ -466,7 +466,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
 
     let junk = "-----BEGIN PRIVATE KEY-----\nbm8ga2V5IGF0IGFsbA==\n-----END PRIVATE KEY-----\n";
     fs::write(world.tls().join("server.key"), junk).expect("written");
-    until("the bad key is told", TIMEOUT, || {
+    until("the bad key is logged", TIMEOUT, || {
         is_logged("TLS files for the general listener could not be reloaded; the old files remain in use")
     })
     .await;

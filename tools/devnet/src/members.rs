@@ -18,7 +18,7 @@ use crate::ports::{self, Ports};
 const ORDERERS: &str = "orderers";
 /// Host name of the members' programs in their certificates.
 const HOST: &str = "agent";
-/// Timeout of an incomplete block: short, for demos.
+/// Batch timeout: short, for demos.
 const BATCH_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The files of one member.

@@ -4,7 +4,7 @@
 //!  bytes ──protobuf──▶ message ──show──▶ JSON ──text──▶ text       decode
 //!  bytes ◀────wire──── message ◀──read── JSON ◀──text── text       encode
 //!                        │
-//!                  schema: descriptors; opaque, config_tree: what lies in bytes
+//!                  schema: descriptors; opaque, config_tree: messages nested in bytes fields
 //! ```
 //!
 //! | module | contents |

@@ -147,7 +147,7 @@ async fn different_chain_replaces_index_but_broken_chain_does_not() {
             Err(FillError::Index(IndexError::BrokenLink { number: 1 }))
         );
         assert!(is_named, "{broken:?}");
-        assert_eq!(index.range().unwrap(), Some((0, 1)), "what links is kept");
+        assert_eq!(index.range().unwrap(), Some((0, 1)), "linked blocks are kept");
     }
 }
 
@@ -208,7 +208,7 @@ async fn index_fills_to_newest_block_and_resumes() {
     let index = Arc::new(open_for(&reader, folder.path()).await.unwrap());
     let broken = fill(&index, &reader, Some(49), |_| {}).await;
     assert!(matches!(broken, Err(FillError::Deliver(_))), "{broken:?}");
-    assert_eq!(index.range().unwrap(), Some((0, 30)), "what came is kept");
+    assert_eq!(index.range().unwrap(), Some((0, 30)), "received blocks are kept");
     let mut progress = Vec::new();
     fill(&index, &reader, Some(49), |next| progress.push(next))
         .await

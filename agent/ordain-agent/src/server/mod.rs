@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Config ─► operations listener, which runs until the end
-//!        ─► channels: a member of the crate `services` each
+//!        ─► channels: one `services` member per channel
 //!        ─► API listener ─► service, streams, pay
 //! signal ─► health NOT_SERVING, API, channels, operations listener
 //! ```

@@ -317,7 +317,7 @@ mod tests {
         drop(alarms);
         let queue = clock.0.queue.lock();
         let left = [queue.beats.len(), queue.channels.len(), queue.waiting.len()];
-        assert_eq!(left, [0; 3], "who does not wait takes no room");
+        assert_eq!(left, [0; 3], "only waiting callers use capacity");
     }
 
     #[tokio::test]

@@ -83,7 +83,7 @@ enum FundsStatus {
     Released,
     /// In a lock of the registered state.
     Locked,
-    /// In a lock that is left after the balances were paid.
+    /// The funds are in a lock that remains after the balances were paid.
     Undecided,
     Paid,
 }

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! task ──newest states──> GuardedChannel ──┬──> the watcher of this agent
-//! routes ──preimages──────────^              └──> an informer for each remote guard: compares, then sends what the guard lacks
+//! routes ──preimages──────────^              └──> an informer for each remote guard: compares, then sends the missing data
 //! ```
 
 mod informer;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! follower: Ask ──> leader: a state with pending requests ──Propose──> follower: Sign ──> complete for both
-//!                                                              └──> Refuse ──> leader: a void in its place ──> Sign
+//!                                                              └──> Refuse ──> leader: a void state instead ──> Sign
 //! ```
 //!
 //! Only the leader proposes states, so no version has two signed states. The caller first stores the records if

@@ -238,7 +238,7 @@ pub enum WatchError {
     /// Only one level of sub-channels is possible.
     #[error("the parent is itself a sub-channel, and sub-channels cannot be nested")]
     ParentIsSub,
-    /// The params are not those of the parent.
+    /// The params differ from the parent's params.
     #[error("the sub-channel belongs to another payment channel")]
     Virtual,
     /// The payment channel or sub-channel is not watched.

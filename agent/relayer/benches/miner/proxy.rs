@@ -217,7 +217,7 @@ impl Nginx {
         let mut nginx = Self { process, address };
         while TcpStream::connect(address).await.is_err() {
             let ended = nginx.process.try_wait().expect("the process status is readable");
-            assert!(ended.is_none(), "nginx has ended; it says why above");
+            assert!(ended.is_none(), "nginx has ended; see its output above");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Some(nginx)

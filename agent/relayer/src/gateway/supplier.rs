@@ -282,10 +282,10 @@ mod tests {
     fn unreachable_supplier_is_probed_less_often_after_a_relapse() {
         let supplier = Supplier::new(Account([1; 32]));
         assert_eq!(supplier.lose(), Some(PROBE_INTERVAL));
-        assert_eq!(supplier.lose(), None, "somebody looks for it");
+        assert_eq!(supplier.lose(), None, "a lookup is running");
         supplier.accept(); // a request that was already in flight
         assert!(supplier.is_lost());
-        assert_eq!(supplier.lose(), None, "somebody still looks for it");
+        assert_eq!(supplier.lose(), None, "the lookup is still running");
         supplier.find();
         assert!(!supplier.is_lost() && supplier.was_lost());
         assert_eq!(supplier.lose(), Some(PROBE_INTERVAL_MAX));
@@ -320,7 +320,7 @@ mod tests {
         }
         assert_eq!(chosen[1], 0);
         assert!(chosen[0] > 300 && chosen[2] > 2 * chosen[0], "{chosen:?}");
-        assert_eq!(choose(vec![(None, 5)]), Some(5), "better than nobody");
+        assert_eq!(choose(vec![(None, 5)]), Some(5), "used as a last resort");
         assert_eq!(choose::<u8>(Vec::new()), None);
     }
 }

@@ -1,7 +1,7 @@
 //! The HTTP proxy of a supplier: serves signed requests and counts them.
 //!
 //! ```text
-//! request ─> admission: session, signature, number, share ─> back end ─> response, hashed on its way ─> signature as trailer
+//! request ─> admission: session, signature, number, share ─> back end ─> response, hashed in transit ─> signature as trailer
 //!                                                                                                       │ written in full
 //!                                                                                   RelaysObservable <──┘
 //! ```

@@ -131,7 +131,7 @@ fn expected(session: &SessionHeader, numbers: std::ops::Range<u64>) -> Root {
 
 async fn claimed(agent: &Agent, session: &SessionHeader) -> Root {
     let account = supplier().account();
-    wait_until("the claim is there", async || {
+    wait_until("the claim exists", async || {
         agent.channel.claimed_by(session, account).is_some()
     })
     .await;

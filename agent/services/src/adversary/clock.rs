@@ -244,7 +244,7 @@ impl Episode {
         let beat = self.chain.beat();
         holds(
             beat == before + u64::from(is_new),
-            "a beat comes from a majority of those who tick",
+            "a beat requires a majority of the tickers",
         )?;
         if is_new {
             holds(
@@ -263,15 +263,15 @@ impl Episode {
             let is_due = beat >= window.due;
             holds(
                 times(&self.chain, window.key) == u64::from(is_due),
-                "what is due runs once, neither early nor late",
+                "each due entry runs once, at its beat",
             )?;
             if is_due && !window.is_over {
                 window.is_over = true;
                 let elapsed = self.now - window.since;
-                holds(elapsed >= window.millis, "a window lasts at least its time")?;
+                holds(elapsed >= window.millis, "a window never ends early")?;
                 // Allow for one interval of a slow clock, plus the delay until the block.
                 let is_short = elapsed <= window.beats * (1020 + DELAY + 2 * STEP);
-                holds(is_short || !self.is_fault_free, "a window ends when it is time")?;
+                holds(is_short || !self.is_fault_free, "a window ends on time")?;
             }
         }
         Ok(())

@@ -117,7 +117,7 @@ impl Episode {
             }
             self.now += 1;
         }
-        Err("every deposit is credited in the end".to_owned())
+        Err("every deposit is eventually credited".to_owned())
     }
 
     /// Randomly takes a voter offline or online, or moves it out of or back into the config.
@@ -293,7 +293,7 @@ impl Episode {
             let is_possible = 3 * deceived.count() >= 2 * seats.count();
             holds(
                 is_possible,
-                "nothing false passes while fewer than two thirds believe in it",
+                "no false event passes with less than two thirds of the votes",
             )?;
             return Ok(false);
         }
@@ -315,7 +315,7 @@ impl Episode {
                 if attempt.is_open(beat) && has_opened && self.now > since + MARGIN {
                     holds(
                         cast.is_vote(attempt.number, term) == voter.listener.believes(id),
-                        "a vote stands as long as its voter believes in the event",
+                        "a vote remains until its voter retracts the event",
                     )?;
                 }
             }

@@ -97,7 +97,7 @@ impl Episode {
             self.world.tick();
             let now = self.world.beat();
             self.world
-                .check(now < LAST_BEAT, "every payment channel comes to an end");
+                .check(now < LAST_BEAT, "every payment channel eventually closes");
         }
     }
 
@@ -214,7 +214,7 @@ impl Episode {
         for (account, amount) in expected {
             let has = i128::from(self.world.chain.balance(account));
             self.world
-                .check(has == amount, "what was shown in time is paid, and nothing else");
+                .check(has == amount, "the payout matches the evidence submitted in time");
         }
     }
 
@@ -257,7 +257,7 @@ impl Episode {
             are_won &= in_time || !is_known || !family.is_guaranteed(lock);
         }
         self.world
-            .check(is_new, "nothing older is paid than what the guard has");
+            .check(is_new, "no state older than the guard's is paid out");
         self.world
             .check(are_won, "a lock whose preimage the guard has is won");
         paid

@@ -108,7 +108,10 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
         println!("{} signed, {count} claimed, answers: {responses:?}", signed.len());
     }
     let is_full = count == signed.len() as u64 && responses.values().all(|numbers| numbers.len() == 1);
-    holds(is_full || !is_honest, "all leaves of an honest tree can be shown")?;
+    holds(
+        is_full || !is_honest,
+        "all leaves of an honest tree can be proven",
+    )?;
     let is_single = responses.values().all(|numbers| numbers.len() <= 1);
     holds(is_single, "a request answers one number")
 }

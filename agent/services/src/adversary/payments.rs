@@ -375,7 +375,7 @@ impl Episode {
             let decided = self.lines[at].member.decided;
             let is_late = decided.is_some_and(|decided| now > decided + longest);
             let is_gone = !is_late || self.on_chain(at).is_none();
-            self.world.check(is_gone, "closing alone ends in time");
+            self.world.check(is_gone, "a unilateral close ends in time");
         }
     }
 
@@ -394,7 +394,7 @@ impl Episode {
             self.pass_beat();
             let now = self.world.beat();
             self.world
-                .check(now < LAST_BEAT, "every payment channel comes to an end");
+                .check(now < LAST_BEAT, "every payment channel eventually closes");
         }
     }
 

@@ -94,7 +94,7 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
         episode.block()?;
     }
     let is_idle = !episode.chain.read(clock::is_needed);
-    holds(is_idle, "the clock rests when nobody can wait for anything")
+    holds(is_idle, "the clock pauses when no deadline is pending")
 }
 
 /// Creates a channel on which the administrators of these organisations vote.
@@ -168,7 +168,7 @@ impl Episode {
         let counted = codes.iter().map(|code| *code == Code::Ok);
         holds(
             counted.take(words.len()).eq(expected),
-            "a word counts once, and only in its term and attempt",
+            "a vote counts once, and only in its term and attempt",
         )?;
         self.old.extend(words);
         self.decide(beat);
@@ -355,7 +355,7 @@ impl Episode {
             let is_done = self.chain.read(|state| done_in(state, &id)).is_some();
             holds(
                 is_done == poll.is_done,
-                "what has enough votes is done in that block, and nothing else",
+                "a resolution executes exactly when it has enough votes",
             )?;
             let waits = !poll.is_done && poll.number > 0 && beat < poll.next_from;
             holds(
@@ -370,7 +370,7 @@ impl Episode {
         };
         holds(
             self.voters.iter().all(same),
-            "power and terms are what was decided",
+            "voting power and terms match the decisions",
         )
     }
 }

@@ -138,7 +138,7 @@ impl Episode {
         if self.random.random_bool(0.15) {
             let next = next(&self.chain, &self.present());
             let code = self.chain.activate(&next);
-            holds(code == Code::Ok, "those who are there can be the voters")?;
+            holds(code == Code::Ok, "the remaining members can become the voters")?;
         }
         Ok(())
     }
@@ -156,7 +156,7 @@ impl Episode {
         let left = asset::sums(&self.chain.state).map_or(0, |sums| sums[ETHER].0);
         holds(
             !is_out || (left == 0 && self.unpaid().is_empty()),
-            "no setup leaves money behind",
+            "no setup strands funds",
         )?;
         Ok(is_out)
     }

@@ -154,7 +154,7 @@ impl World {
             self.check(is_same, "a refused message changes nothing");
         } else if self.random.random_ratio(1, 8) {
             self.fold(message);
-            self.check(!self.chain.has_changed, "the same message again changes nothing");
+            self.check(!self.chain.has_changed, "a repeated message changes nothing");
         }
         code
     }
@@ -167,7 +167,7 @@ impl World {
             self.order(&impostor.sign("bank", &issue));
         }
         let made = asset::sums(&self.chain.state).map(|sums| sums[EURO].0);
-        self.check(made == Ok(3 * MONEY), "nobody but the bank makes money");
+        self.check(made == Ok(3 * MONEY), "only the bank issues money");
     }
 
     /// Replays an earlier message, either unchanged or with some bytes modified.
@@ -229,7 +229,7 @@ impl World {
     fn check_money(&mut self) {
         if self.chain.has_moved_money && !self.chain.asserts_money {
             let wrong = sums::check(&self.chain.state);
-            self.check(wrong.is_ok_and(|wrong| wrong.is_empty()), "all money is there");
+            self.check(wrong.is_ok_and(|wrong| wrong.is_empty()), "money is conserved");
         }
     }
 }

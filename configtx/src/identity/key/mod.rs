@@ -1,6 +1,6 @@
 //! Keys: verifying one signature or a batch, and signing.
 //!
-//! - Ed25519 over the message itself, ECDSA over its SHA-256 (SHA3-256 where the MSP says so) with low `s`
+//! - Ed25519 over the message itself, ECDSA over its SHA-256 (SHA3-256 if the MSP specifies it) with low `s`
 //!   (`docs/spec/rules.md` §10.3).
 //! - [`PublicKey::verify`] and [`verify_each`] give the result that all nodes agree on. A [`BatchVerifier`] may accept
 //!   a crafted Ed25519 signature that they reject, so it is only for checks that other nodes need not repeat: the

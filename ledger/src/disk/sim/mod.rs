@@ -46,7 +46,7 @@ impl SimDisk {
         })
     }
 
-    /// Simulates a power loss: the seed decides what survives of the unsynced changes.
+    /// Simulates a power loss: the seed decides which unsynced changes survive.
     pub fn crash(&self) {
         self.state().crash();
     }

@@ -407,7 +407,7 @@ fn survivor(file: &FileState, chance: &mut SplitMix64) -> Vec<u8> {
         0 => file.durable.clone(),
         1 => file.content.clone(),
         2 => {
-            // A clean prefix of what was appended.
+            // An intact prefix of the appended data.
             let grown = file.content.len().saturating_sub(file.dirty_from);
             let mut left = file.content.clone();
             left.truncate(file.dirty_from + chance.up_to(grown));

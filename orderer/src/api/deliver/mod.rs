@@ -75,7 +75,7 @@ pub struct Deliver {
     pub recv_bytes_max: usize,
     /// Memory for large messages; requests need none.
     pub budget: ReceiveBudget,
-    /// Memory for blocks that are sent.
+    /// Memory budget for outgoing blocks.
     pub memory: MemoryBudget,
     /// Set on shutdown. Streams then close after sending all available blocks.
     pub stopping: watch::Receiver<bool>,

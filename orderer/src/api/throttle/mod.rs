@@ -1,7 +1,7 @@
 //! Limits the rate of each client (`General.Throttling`, `docs/spec/behaviour.md` §1.5).
 //!
 //! ```text
-//! TLS client certificate ─> Client: its key, its authority's key
+//! TLS client certificate ─> Client: its key and its CA's key
 //! stream: batch received ─> Throttle::pace ─> shares of the client, of its organisation ─> sleep ─> the checks
 //! ```
 //!

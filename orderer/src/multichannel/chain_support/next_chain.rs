@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::ChannelRole;
 use crate::multichannel::health::{Health, HealthCell};
 
-/// Longest wait of a submission. Two election timeouts are ten seconds by default.
+/// Maximum time that a submission waits. Two election timeouts are ten seconds by default.
 const WAIT_MAX: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -233,7 +233,7 @@ mod tests {
             (4, vec![Status::Success]),
         ];
         assert_eq!(reported(&manager, &batches), expected);
-        assert_eq!(reported(&manager, &batches), expected, "each stream by itself");
+        assert_eq!(reported(&manager, &batches), expected, "each stream separately");
     }
 
     #[tokio::test]

@@ -17,7 +17,7 @@ use crate::multichannel::node_context::NodeContext;
 use crate::processor::verify_pool::{VerifyPool, Work, panic_text};
 use crate::telemetry::{EnvelopeTrace, TraceParent};
 
-/// Batches in the pool for each thread. More would only add latency.
+/// Maximum number of queued batches per thread. More would only add latency.
 const BATCHES_PER_THREAD_MAX: usize = 16;
 
 /// Checks envelopes and hands them to their chains.

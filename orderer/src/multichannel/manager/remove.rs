@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! intake closes ─> chain or follower halts ─> marker ─> consenter's log, join file ─> index, files ─> marker gone ─> 204
-//!                   what it owes is kept       from here on, a crash only delays it
+//!                   Raft state is retained     from here on, a crash only delays it
 //! ```
 //!
 //! A removal that fails leaves the channel half removed, with the reason. Another request, or the next start, finishes it.

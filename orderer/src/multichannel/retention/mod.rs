@@ -1,7 +1,7 @@
 //! Copies closed segments to the archive, deletes old ones from the disk, and reads them back (`FileLedger.Retain`, `Archive`).
 //!
 //! ```text
-//! task, admin API ──> Pruning: archive ──> plan: what may go ──> a copy elsewhere? ──> ledger
+//! task, admin API ──> Pruning: archive ──> plan: prunable blocks ──> a copy elsewhere? ──> ledger
 //! Deliver, repair ──> ChannelRetention::read ──> archive
 //! ```
 //!
@@ -127,7 +127,7 @@ pub struct ChannelRetention {
 struct State {
     /// Blocks that are not served while other orderers are queried for them, and the subset that is kept.
     leaving: Option<(Range<BlockNumber>, BTreeSet<BlockNumber>)>,
-    /// The next turn is due now.
+    /// Whether the next pass should start immediately.
     is_turn_requested: bool,
     /// The heights that other consenters last reported, by their addresses.
     heights: Vec<(String, u64)>,

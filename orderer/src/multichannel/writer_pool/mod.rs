@@ -4,7 +4,7 @@
 //! BlockWriter ── schedule ──> ready ──> a thread: Work::run ─┬─ Idle
 //!                              ^  ^                          ├─ Again: to the end of the queue
 //!                              │  └──────────────────────────┘
-//!                              └── when the pause is over ── paused <── After(pause)
+//!                              └── after the delay ───────── paused <── After(pause)
 //! ```
 //!
 //! A channel is queued at most once and served by one thread at a time, so its blocks stay in order. Threads never

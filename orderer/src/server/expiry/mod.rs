@@ -1,9 +1,9 @@
 //! Warns when a certificate that this node depends on is about to expire (`docs/spec/behaviour.md` §6.3).
 //!
 //! ```text
-//! settings ──> files: own certificates, authorities, administrators ─┐
-//!                                                                    ├─> ExpiringCertificate ──> warnings: what is due? ──> log
-//! channels ──> configs in force: certificates of the consenters ─────┘
+//! settings ──> files: own certificates, CAs, administrators ─────────┐
+//!                                                                    ├─> ExpiringCertificate ──> due warnings ──> log
+//! channels ──> current configs: certificates of the consenters ──────┘
 //! ```
 //!
 //! | module | contents |

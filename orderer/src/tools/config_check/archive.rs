@@ -64,7 +64,7 @@ fn try_folder(folder: &Path) -> Finding {
     unusable.unwrap_or_else(|| resources::folder(KEY, folder))
 }
 
-/// The check never asks a metadata service for credentials: it may run on another machine than the node.
+/// The check never asks a metadata service for credentials: it may run on a different machine from the node.
 fn not_tried(location: &ArchiveLocation, cloud: Cloud, environment: &Environment) -> Finding {
     let text = format!(
         "{KEY}: {location} was not checked because the environment has no credentials; the node will use the \

@@ -2,8 +2,8 @@
 //! them.
 //!
 //! ```text
-//! places searched ─> Config (all problems at once) ─> settings with their origins ─┐
-//!                                  └─> trials: files, keys, folders, addresses ────┴─> Report ─> text, JSON
+//! places searched ─> Config (reports all problems) ─> settings with their origins ─┐
+//!                                  └─> checks: files, keys, folders, addresses ────┴─> Report ─> text, JSON
 //! ```
 //!
 //! | module | holds |

@@ -3,8 +3,8 @@
 //! ```text
 //! chains/<channel>/blockfile_* ──> FabricBlocks ──> verified ──> a channel here
 //!                                                          └─ this node is a consenter, all members stopped ──> a raft log
-//! pendingops/join/<channel>.join ─ no block of it yet ──> named, to be joined again
-//! chains/<system channel>/ ─ left out, and named
+//! pendingops/join/<channel>.join ─ no block of it yet ──> reported; must be joined again
+//! chains/<system channel>/ ─ skipped and reported
 //! ```
 
 use std::mem;

@@ -167,7 +167,7 @@ async fn order(orderer: &OrdererClient, channel: &str, checks: &mut Checks) {
         number += 1;
     }
     for (sent, found) in envelopes.iter().zip(&found) {
-        checks.that(sent.encode_to_vec() == *found, "what was sent is in a block, in its order, unchanged");
+        checks.that(sent.encode_to_vec() == *found, "all envelopes are in blocks, in order and unchanged");
     }
     let oldest = orderer.fetch_block(channel, BlockPosition::Oldest).await.expect("the oldest block");
     checks.that(oldest.encode_to_vec() == file("GENESIS"), "block 0 is the one that was joined");

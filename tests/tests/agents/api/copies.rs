@@ -89,7 +89,7 @@ fn stale_copy_closes_with_newest_state_and_pays_again() {
     runtime.block_on(async {
         let north = &agents[1];
         let is_reported = async || findings(north).await.contains("an old copy");
-        until("the agent says that its records were old", is_reported).await;
+        until("the agent reports outdated records", is_reported).await;
         assert!(pay_five(north, &id).await.contains("payment open"));
         let id = open(north, "south", [DEPOSIT / 2, 0]).await;
         assert_eq!(pay_five(north, &id).await, "");
@@ -123,7 +123,7 @@ fn concurrent_copy_is_reported_and_cannot_pay() {
                 .await
                 .contains("another agent with this account's key is connected to")
         };
-        until("the copy says that the original runs", is_reported).await;
+        until("the copy detects the running original", is_reported).await;
         assert!(pay_five(&second, &id).await.contains("another agent"));
         assert_eq!(
             pay_five(&agents[1], &id).await,
@@ -135,7 +135,7 @@ fn concurrent_copy_is_reported_and_cannot_pay() {
                 .await
                 .contains("another agent with this account's key")
         };
-        until("the original says that there is a copy", is_reported).await;
+        until("the original detects the copy", is_reported).await;
     });
 }
 
@@ -160,7 +160,7 @@ fn trial_restore_closes_nothing_while_original_runs() {
                 .await
                 .contains("this agent will not make payments or close channels with that partner")
         };
-        until("the restored agent says that the other one runs", is_reported).await;
+        until("the restored agent detects the other instance", is_reported).await;
         assert_eq!(pay_five(&agents[1], &id).await, "", "nothing was closed");
     });
 }

@@ -1,7 +1,7 @@
 //! Agents that are killed at random moments neither lose nor duplicate payments.
 //!
 //! ```text
-//! bank <──payments── north ──payments──> south        an agent each, and a node, all processes of their own
+//! bank <──payments── north ──payments──> south        one process for each agent and for the node
 //! ```
 //!
 //! North pays in two payment channels: its own, where north creates the states, and one opened by the bank, where north

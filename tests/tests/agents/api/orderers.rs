@@ -1,8 +1,8 @@
 //! Transfers and payments count once even if the leader and the agents are killed repeatedly.
 //!
 //! ```text
-//! bank ──> north ──> south ──> bank        transfers, each with a note of its own, over three nodes with Raft
-//!          north ··> south                 payments beside the channel
+//! bank ──> north ──> south ──> bank        transfers, each with a unique note, over three Raft nodes
+//!          north ··> south                 off-chain payments
 //! ```
 
 use std::collections::BTreeSet;

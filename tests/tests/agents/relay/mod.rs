@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! HTTP client ─> north: gateway ─> south: miner ─> back end
-//!                        └── channel of the nodes ──┘ <── bank: sees what is claimed and paid
+//!                        └── channel of the nodes ──┘ <── bank: observes claims and payouts
 //! ```
 //!
 //! | file | scenario |

@@ -172,7 +172,7 @@ impl Members {
     }
 }
 
-/// Whether the config is that of a BFT channel.
+/// Whether the config belongs to a BFT channel.
 pub(super) fn is_bft(config: &mut Config) -> Result<bool, EditError> {
     let consensus: ConsensusType = Group::orderer(config)?.value(keys::CONSENSUS_TYPE)?;
     Ok(consensus.r#type == BFT)

@@ -41,7 +41,7 @@ pub enum CryptoError {
     /// The crypto library cannot create a key or a signature.
     #[error("cannot generate a key or a signature")]
     Key,
-    /// The clock is outside the range of certificates.
+    /// The system time cannot be represented in a certificate.
     #[error("cannot set the certificate's validity period: the system time is out of range")]
     Clock,
     /// A host name has characters that are invalid in certificates.

@@ -1,4 +1,4 @@
-//! Folders and files in memory, and writing them.
+//! An in-memory directory tree that can be written to disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions};

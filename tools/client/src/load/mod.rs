@@ -2,7 +2,7 @@
 //! acknowledged one.
 //!
 //! ```text
-//! prepare (all cores) ──> streams ──broadcast──> node ──deliver──> followers, one a channel ──> report
+//! prepare (all cores) ──> streams ──broadcast──> node ──deliver──> one follower per channel ──> report
 //!                           └── sent, acknowledged ──> tally <── delivered ──┘
 //! ```
 //!

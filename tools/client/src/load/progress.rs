@@ -1,4 +1,4 @@
-//! Progress of a run, and ending it early.
+//! Progress reporting and early termination of a run.
 
 use std::sync::atomic::AtomicU64;
 

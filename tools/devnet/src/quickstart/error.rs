@@ -147,7 +147,9 @@ fn broken(report: &LoadReport) -> String {
         ..
     } = report;
     let mut text = if *missing > 0 || *duplicated > 0 {
-        format!("of {acknowledged} acknowledged envelopes {missing} are missing and {duplicated} came twice")
+        format!(
+            "of {acknowledged} acknowledged envelopes, {missing} are missing and {duplicated} are duplicated"
+        )
     } else {
         format!("{acknowledged} of {sent} envelopes were acknowledged")
     };

@@ -286,7 +286,7 @@ fn describe(consensus: &Consensus) -> String {
         ),
     };
     let numbers = |ids: &[u64]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
-    // Scripts search for `this is 4 of` and `active: 1 2 3`.
+    // Scripts based on the 0.1.0 manual search for `this is 4 of` and `active: 1 2 3`.
     let mut text = format!(
         "{kind} member {id} (this is {id} of {}), {leads}",
         numbers(members)

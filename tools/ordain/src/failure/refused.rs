@@ -19,7 +19,7 @@ pub(crate) fn is_above_absolute_max(reason: &str) -> bool {
     reason.contains(ENVELOPE_TOO_LARGE)
 }
 
-/// Advice for unanswered envelopes after a stream broke with this error.
+/// Advice for in-flight envelopes after a stream broke with this error.
 fn after_break(text: &str) -> &'static str {
     if text.contains(MESSAGE_TOO_LARGE) {
         "the first unacknowledged envelope is too large, so neither it nor any later envelope was ordered. \

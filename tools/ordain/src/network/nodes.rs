@@ -12,11 +12,11 @@ use devnet::ports::is_free;
 
 use crate::Failure;
 
-/// Where nodes of this machine listen.
+/// Listen address of local nodes.
 const HOST: &str = "127.0.0.1";
 /// Port of the first node on this machine, if it is free.
 const PORT: u16 = 7050;
-/// Distance between the ports of two nodes.
+/// Port offset between consecutive nodes.
 const STEP: usize = 10;
 /// Distance between a node's port and its admin port.
 const TO_ADMIN: u16 = 3;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! BroadcastSender ──envelopes──> orderer ──one answer each, in order──> BroadcastAnswers
-//!        └──────────── waits while `in_flight_max` are unanswered ─────────────┘
+//!        └──────────── waits while `in_flight_max` are pending ────────────────┘
 //! ```
 //!
 //! The server closes the stream after the first response other than SUCCESS, without reading subsequent envelopes.

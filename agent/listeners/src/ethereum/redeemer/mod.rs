@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Redeemed ─► this voter's signature ─► channel ─► all voters' signatures ─► contract, agents take turns
-//!    all, in their order                                           the largest first
+//!    all, in order                                                  the largest first
 //! ```
 //!
 //! | module | contents |

@@ -1,8 +1,8 @@
 //! JSON-RPC client for a provider: a self-hosted or public Ethereum node.
 //!
 //! ```text
-//! Provider::call ──┬── http(s) ─► Http: bounded answers
-//!                  └── ws(s) ──► Websocket: one connection, opened again when it is lost or silent
+//! Provider::call ──┬── http(s) ─► Http: bounded responses
+//!                  └── ws(s) ──► Websocket: one connection, reopened when it is lost or unresponsive
 //! ```
 //!
 //! After a rate limit, the client backs off for as long as the provider requests, up to five minutes.

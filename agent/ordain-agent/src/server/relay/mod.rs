@@ -5,7 +5,7 @@
 //!                                └─► claims, proofs ─┐
 //!                                                    ├─► channel
 //!                                ┌─► challenges ─────┘
-//! applications of this one ─► Gateways ─► suppliers elsewhere
+//! local applications ───────► Gateways ─► remote suppliers
 //! ```
 //!
 //! Every agent has a relay miner, even with no services to sell, because earlier requests must still be claimed.

@@ -102,7 +102,7 @@ async fn requests_fail_fast_until_a_supplier_recovers() {
         }
     };
     let responded = timeout(Duration::from_secs(30), asking).await;
-    assert!(responded.is_ok(), "requests wait although there is nobody");
+    assert!(responded.is_ok(), "requests wait although there is no supplier");
 
     tokio::spawn(pass_on(socket.listen(16).unwrap(), shop.proxy.addresses()[0]));
     let is_served = async || get(&relays, "/echo").await == Ok(StatusCode::OK);
@@ -135,7 +135,7 @@ async fn moved_supplier_is_reached_at_its_latest_offer() {
     market.channel.offer(shop.account, &address);
     let is_served = async || get(&relays, "/echo").await == Ok(StatusCode::OK);
     wait_until("the supplier is found", is_served).await;
-    assert_eq!(market.channel.opened(), 1, "its session goes on");
+    assert_eq!(market.channel.opened(), 1, "its session continues");
 }
 
 /// The supplier recovers while the gateway is still probing another one.
@@ -174,7 +174,7 @@ async fn unreachable_supplier_gets_no_further_session() {
     let session = session(&relays);
     market.channel.settle(&session, shop.account, Outcome::Unclaimed);
     let is_left = async || !relays.0.supplier(shop.account).is_lost();
-    wait_until("nobody looks for it any more", is_left).await;
+    wait_until("the lookup has stopped", is_left).await;
     get(&relays, "/echo").await.unwrap_err();
     assert_eq!(market.channel.opened(), 1);
 }

@@ -353,7 +353,7 @@ async fn request_numbers_continue_after_a_restart() {
         for _ in 0..10 {
             assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));
         }
-        assert_eq!(market.channel.opened(), 1, "run {run} goes on with the session");
+        assert_eq!(market.channel.opened(), 1, "run {run} reuses the session");
         if run == 2 {
             drop(relays); // simulates a crash
         } else {

@@ -150,7 +150,7 @@ impl Episode {
             self.world.tick();
             self.check_stakes();
             let now = self.world.beat();
-            self.world.check(now < LAST_BEAT, "every session comes to an end");
+            self.world.check(now < LAST_BEAT, "every session eventually ends");
         }
     }
 
@@ -208,9 +208,9 @@ impl Episode {
         });
         let total: u64 = stakes.iter().map(|(_, staked)| staked.total).sum();
         self.world
-            .check(total == held, "stakes are what accounts have put in");
+            .check(total == held, "stakes equal the accounts' deposits");
         let exists = stakes.iter().all(|(_, staked)| staked.reserved <= staked.total);
-        self.world.check(exists, "what is reserved is there");
+        self.world.check(exists, "reserved funds are covered");
         for supplier in &self.suppliers {
             let account = supplier.key.account();
             let (reserved, claimed) = self.world.chain.read(|state| {
@@ -227,7 +227,7 @@ impl Episode {
             });
             let is_little = reserved <= claimed.saturating_mul(RESERVED_MAX);
             self.world
-                .check(is_little, "cheap sessions block little of a stake");
+                .check(is_little, "cheap sessions lock only a small part of a stake");
         }
     }
 
@@ -266,7 +266,7 @@ impl Episode {
         for (part, how) in settled {
             let header = &headers[&part.0];
             self.world
-                .check(how.paid <= header.share, "nobody gets more than the share");
+                .check(how.paid <= header.share, "no supplier gets more than its share");
             if let Some(claimed) = claims.get(&(part.0.clone(), part.1.to_bytes())) {
                 self.check_bond(header, part.1, claimed, how);
             }
@@ -333,7 +333,7 @@ impl Episode {
                 .map(|application| application.signed_for(account));
             let is_left = signed.max() <= Some(UNSERVED_MAX);
             self.world
-                .check(is_left, "a supplier that serves nothing is left");
+                .check(is_left, "a supplier that serves nothing is dropped");
         }
         for supplier in &self.suppliers {
             let staked = self
@@ -341,7 +341,7 @@ impl Episode {
                 .chain
                 .read(|state| staked(state, supplier.key.account(), EURO));
             self.world
-                .check(staked.reserved == 0, "all bonds are free in the end");
+                .check(staked.reserved == 0, "all bonds are eventually released");
             let forfeited = self
                 .forfeited
                 .get(&supplier.key.account())
@@ -360,7 +360,7 @@ impl Episode {
                 .chain
                 .read(|state| staked(state, application.key.account(), EURO));
             self.world
-                .check(staked.reserved == 0, "all shares are free in the end");
+                .check(staked.reserved == 0, "all shares are eventually released");
         }
     }
 }

@@ -339,7 +339,7 @@ impl Episode {
             self.pass_beat();
             let now = self.world.beat();
             self.world
-                .check(now < LAST_BEAT, "every payment channel comes to an end");
+                .check(now < LAST_BEAT, "every payment channel eventually closes");
         }
     }
 

@@ -187,7 +187,7 @@ fn deposit_expired_without_resolution_module_is_credited_later() {
     };
     assert_eq!(chain.activate(&back), Code::Ok);
     let open = chain.read(|state| resolution::opened_by(state, "bank"));
-    assert_eq!(open, 0, "what has expired takes no place");
+    assert_eq!(open, 0, "expired entries use no capacity");
     credit(&mut chain, 2);
     let balance = chain.read(|state| asset::balance(state, key(1).account(), ETHER));
     assert_eq!(balance, 10);

@@ -205,7 +205,7 @@ mod tests {
         }
         assert!(
             (0..UNSERVED_MAX).all(|_| allowance.sign(now)),
-            "so many are under way"
+            "too many are in flight"
         );
     }
 }

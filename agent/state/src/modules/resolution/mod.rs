@@ -24,7 +24,7 @@
 //! (none) ────────> open attempt ──┬──> done
 //!                    ^            ├──> failed ───┐
 //!                    │            └──> expired ──┤
-//!                    └────── a pause later ──────┘
+//!                    └────── after a delay ──────┘
 //! ```
 //!
 //! Source: `docs/spec/services.md` §3.

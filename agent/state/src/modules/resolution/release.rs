@@ -1,7 +1,7 @@
 //! Withdrawals: voters authorise an asset's external contract to pay a redemption, and keep its voter list up to date.
 //!
 //! ```text
-//! a redemption ─────> SignRelease of each voter ─────> signatures in the state ──> anybody takes them to the contract
+//! a redemption ─────> SignRelease of each voter ─────> signatures in the state ──> anyone submits them to the contract
 //! other voters ─────> SignVoters of each old voter ───────^
 //! ```
 //!

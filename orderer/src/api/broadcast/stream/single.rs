@@ -1,7 +1,7 @@
 //! Fast path for a stream with a single envelope, as opened by Fabric's gateway and SDKs for each transaction.
 //!
 //! ```text
-//! envelope ─> checked, and enqueued by the same thread ─> answer, with all that the reply still lacks
+//! envelope ─> checked, and enqueued by the same thread ─> response, with the rest of the reply
 //!                                             └─ more envelopes ─> the three stages, behind it
 //! ```
 //!

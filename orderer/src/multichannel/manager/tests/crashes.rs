@@ -69,7 +69,7 @@ const JOINS: [State; 10] = [
         expected: None,
     },
     State {
-        what: "the join file is there",
+        what: "the join file exists",
         make: |folder| folder.put_join_file(0),
         host: MEMBER,
         expected: Some((1, true)),
@@ -192,7 +192,7 @@ type Removal = (&'static str, fn(&Folder));
 
 /// Every step of a removal after its marker, in the order of the steps.
 const REMOVALS: [Removal; 4] = [
-    ("the marker is there", |folder| {
+    ("the marker exists", |folder| {
         folder.put_join_file(0);
         folder.put_blocks(5);
     }),

@@ -148,7 +148,7 @@ fn channel_not_ordered_here_reports_the_reason() {
     };
     let onboarding = info(Relation::Follower, ChannelStatus::Onboarding);
     let stuck = ChannelInfo {
-        reason: Some("nobody has block 7".to_owned()),
+        reason: Some("no node has block 7".to_owned()),
         ..follower()
     };
     for (info, health, expected) in [

@@ -105,7 +105,7 @@ impl ReadyzQuery {
         Ok(query)
     }
 
-    /// Reduces `report` to what the query selects, and returns the verdict.
+    /// Filters `report` by the query, and returns the verdict.
     fn apply(&self, report: &mut Report) -> Verdict {
         let is_joined = |name: &String| {
             let mut channels = report.channels.iter();

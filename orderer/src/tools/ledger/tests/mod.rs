@@ -418,7 +418,7 @@ fn every_verified_backup_can_be_imported() {
     assert_eq!(
         world.kinds(),
         [("raft-metadata", Some(1))],
-        "who checks a folder is told"
+        "verifying the folder reports it"
     );
 }
 

@@ -6,7 +6,7 @@ use crate::yaml::{Cursor, YamlError};
 
 /// Default host name of nodes in a template.
 const HOSTNAME: &str = "{{.Prefix}}{{.Index}}";
-/// Default common name of nodes and authorities.
+/// Default common name of nodes and CAs.
 const COMMON_NAME: &str = "{{.Hostname}}.{{.Domain}}";
 /// Valid keys without effect on nodes.
 const SUBJECT_KEYS: [&str; 6] = [

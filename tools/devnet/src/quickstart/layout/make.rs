@@ -15,7 +15,7 @@ use crate::arguments::NetworkKeys;
 use crate::network::{self, ChannelCapability, ConsensusKind, NetworkSpec, Organisation};
 use crate::ports::{Ports, address};
 
-/// Timeout of an incomplete block: short, since users send single envelopes here.
+/// Batch timeout: short, since users send single envelopes here.
 pub(in super::super) const BATCH_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The connection file is written last.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! ask all nodes ─▶ check all updates ─▶ confirm ─▶ for each node:
-//!                                        its channels can spare it ─▶ update each ─▶ it switches keys ─▶ it orders again
+//!                                        its channels can spare it ─▶ update each ─▶ it switches keys ─▶ it resumes ordering
 //! ```
 //!
 //! Each step is derived from the nodes' current state, so the command is stateless and can be repeated.

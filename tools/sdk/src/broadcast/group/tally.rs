@@ -222,7 +222,7 @@ mod tests {
         {
             let mut tally = new_tally(orderers, consenters);
             if orderers > needed {
-                tally.object(0, 0, refused("as a liar says"));
+                tally.object(0, 0, refused("a false reason"));
             }
             for orderer in 1..needed {
                 tally.accept(orderer, 0);

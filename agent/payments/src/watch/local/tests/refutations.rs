@@ -116,7 +116,7 @@ fn sub_channel_states_are_registered_with_their_parent() {
         (Registered(Ledger, 5), None),
         (Registered(SubChannel, 0), Some((5, 5))),
     ];
-    check("only that of the sub-channel is older", true, &only_sub);
+    check("only the sub-channel's state is older", true, &only_sub);
     check("progressed", true, &[(Progressed(4), None)]);
     check("concluded", true, &[(Concluded, None)]);
 }

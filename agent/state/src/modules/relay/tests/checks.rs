@@ -252,7 +252,7 @@ fn proof_signatures_are_verified_in_the_block_batch() {
         assert!(claims.iter().all(Claim::verify));
         claims.len()
     };
-    assert_eq!(signatures(&market), 1, "nobody has asked for leaves");
+    assert_eq!(signatures(&market), 1, "no leaves were challenged");
     market.chain.wait_until(8);
     assert_eq!(market.claim(&tree), Code::Ok);
     market.chain.wait_until(14);
