@@ -42,7 +42,7 @@ fn the_shipped_sample_has_every_key_once_and_no_other() {
 }
 
 #[test]
-fn the_shipped_sample_has_the_defaults_except_where_it_says_packaged() {
+fn sample_has_defaults_except_for_packaged_values() {
     let (path, text) = sample();
     let read = |text: &str| Config::parse(&path, text, &Environment::new()).expect("a configuration");
     let (shipped, defaults) = (read(&text), read(""));

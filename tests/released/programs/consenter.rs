@@ -60,7 +60,7 @@ impl Consenter for First {
         let writer = Writer {
             support,
             signer: signer.ok_or(HandleChainError::NotMember)?,
-            life: Lifecycle::new(),
+            lifecycle: Lifecycle::new(),
             dropped: AtomicU64::new(0),
         };
         Ok(Arc::new(FirstChain {
@@ -93,14 +93,14 @@ impl Chain for FirstChain {
             let (completion, tickets) = tickets(submissions.len());
             match self.jobs.send((submissions, completion)).await {
                 Ok(()) => Ok(tickets),
-                Err(_) => Err(self.writer.life.refusal().await),
+                Err(_) => Err(self.writer.lifecycle.refusal().await),
             }
         }
         .boxed()
     }
 
     fn errored(&self) -> watch::Receiver<bool> {
-        self.writer.life.errored()
+        self.writer.lifecycle.errored()
     }
 
     fn receive(&self, _: ConsenterId, _: ClusterMessage) -> Result<(), ReceiveError> {
@@ -109,7 +109,7 @@ impl Chain for FirstChain {
 
     fn status(&self) -> ChainStatus {
         ChainStatus {
-            phase: self.writer.life.phase(),
+            phase: self.writer.lifecycle.phase(),
             dropped: self.writer.dropped.load(Ordering::Relaxed),
             cluster: None,
         }
@@ -117,8 +117,8 @@ impl Chain for FirstChain {
 
     fn start(&self) {
         if let Some(jobs) = self.take_waiting() {
-            self.writer.life.enter(Phase::Running);
-            self.writer.life.set_errored(false);
+            self.writer.lifecycle.enter(Phase::Running);
+            self.writer.lifecycle.set_errored(false);
             tokio::spawn(Arc::clone(&self.writer).run(jobs));
         }
     }
@@ -127,8 +127,8 @@ impl Chain for FirstChain {
         async move {
             let never_ran = self.take_waiting().is_some();
             let next = if never_ran { Phase::Halted } else { Phase::Halting };
-            self.writer.life.enter(next);
-            self.writer.life.wait_until(Phase::is_over).await;
+            self.writer.lifecycle.enter(next);
+            self.writer.lifecycle.wait_until(Phase::is_over).await;
         }
         .boxed()
     }
@@ -136,7 +136,7 @@ impl Chain for FirstChain {
     fn ended(&self) -> BoxFuture<'static, Result<Ended, ChainFailure>> {
         let writer = Arc::clone(&self.writer);
         async move {
-            match writer.life.wait_until(Phase::is_over).await {
+            match writer.lifecycle.wait_until(Phase::is_over).await {
                 Phase::Failed(failure) => Err(failure),
                 _ => Ok(Ended::Halted),
             }
@@ -149,7 +149,7 @@ impl Chain for FirstChain {
 struct Writer {
     support: Arc<dyn ConsenterSupport>,
     signer: MemberIdentity,
-    life: Lifecycle,
+    lifecycle: Lifecycle,
     /// Envelopes that a later config has made invalid.
     dropped: AtomicU64,
 }
@@ -166,10 +166,10 @@ impl Writer {
                     },
                 },
                 // Envelopes that were already accepted are still ordered.
-                _ = self.life.wait_until(|phase| *phase != Phase::Running) => jobs.close(),
+                _ = self.lifecycle.wait_until(|phase| *phase != Phase::Running) => jobs.close(),
             }
         };
-        self.life.enter(last);
+        self.lifecycle.enter(last);
     }
 
     async fn write_all(&self, (submissions, completion): Job) -> Result<(), WriteError> {

@@ -237,8 +237,8 @@ Channel: {{Connection: {}, Listeners: {{parcels: {{}}}}}}
         ("parcel 18", "UNKNOWN"),
     ] {
         fs::write(&message, parcel).unwrap();
-        let told = module(&["send", "parcels", message.to_str().unwrap()]);
-        assert!(told.contains(code), "{told}");
+        let printed = module(&["send", "parcels", message.to_str().unwrap()]);
+        assert!(printed.contains(code), "{printed}");
     }
     let collected = module(&["get", "parcels", "collected/parcel 17"]);
     assert_eq!(String::decode(collected.as_bytes()).unwrap(), "dock");

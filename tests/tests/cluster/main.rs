@@ -13,9 +13,9 @@
 //! | `wiped` | nodes that lost their data or their log |
 //! | `copied` | nodes on copies of their data folders |
 //! | `cutting` | blocks that do not wait for the batch timeout |
-//! | `damaged` | corrupt blocks on one disk |
+//! | `corrupt_blocks` | corrupt blocks on one disk |
 //! | `pruned` | pruning, with and without archives |
-//! | `damaged_log` | corrupt Raft logs |
+//! | `corrupt_log` | corrupt Raft logs |
 //! | `random_damage` | random corruption of a member's files |
 //! | `bft` | four members, one of which is crashed, slow or Byzantine |
 //! | `bft_clients` | clients of a BFT channel with one crashed and one slow member |
@@ -29,7 +29,7 @@
 //! | `shutdown` | graceful shutdown |
 //! | `listeners` | separate cluster and client listeners |
 //! | `refused` | invalid cluster messages |
-//! | `relied_on` | other behaviour specified in `docs/spec/dropin.md` §3 and §5 |
+//! | `tool_compatibility` | other behaviour specified in `docs/spec/dropin.md` §3 and §5 |
 //! | `log_texts` | the log messages of `docs/spec/dropin.md` §2 |
 //! | `restarts` | twenty simultaneous restarts of three nodes under load |
 //! | `renewal` | certificates of all nodes renewed with new keys |
@@ -48,9 +48,9 @@ mod bft_fabric;
 mod bft_stalled;
 mod channels;
 mod copied;
+mod corrupt_blocks;
+mod corrupt_log;
 mod cutting;
-mod damaged;
-mod damaged_log;
 mod failover;
 mod faults;
 mod listeners;
@@ -63,12 +63,12 @@ mod quorum;
 mod random_damage;
 mod recent;
 mod refused;
-mod relied_on;
 mod renewal;
 mod restarts;
 mod rotation;
 mod sdk;
 mod shutdown;
+mod tool_compatibility;
 mod wiped;
 
 use std::process::ExitCode;
@@ -166,22 +166,22 @@ fn main() -> ExitCode {
         archive::gap_stops_only_pruning_until_it_is_accepted,
         archive::lost_and_corrupt_objects_are_restored_from_another_node,
         pruned::last_copy_is_pruned_only_on_operator_confirmation,
-        damaged::member_with_corrupt_block_serves_the_whole_chain,
-        damaged::unread_corrupt_block_is_detected_and_replaced,
-        damaged::bft_member_votes_despite_corrupt_recent_block,
-        damaged::member_votes_despite_corruption_found_at_startup,
-        damaged::lost_newest_blocks_are_fetched_again,
-        damaged::member_without_blocks_reports_it_and_can_rejoin,
-        damaged::channel_only_in_raft_log_is_reported_and_rejoinable,
+        corrupt_blocks::member_with_corrupt_block_serves_the_whole_chain,
+        corrupt_blocks::unread_corrupt_block_is_detected_and_replaced,
+        corrupt_blocks::bft_member_votes_despite_corrupt_recent_block,
+        corrupt_blocks::member_votes_despite_corruption_found_at_startup,
+        corrupt_blocks::lost_newest_blocks_are_fetched_again,
+        corrupt_blocks::member_without_blocks_reports_it_and_can_rejoin,
+        corrupt_blocks::channel_only_in_raft_log_is_reported_and_rejoinable,
         copied::stale_copy_does_not_vote_until_repaired,
         copied::stale_copy_restored_in_place_does_not_vote,
         copied::relocated_members_resume_ordering_after_accept_copy,
         copied::bft_channel_with_two_lost_logs_orders_after_accept_copy,
         copied::proven_fork_halts_the_channel,
-        damaged_log::corrupt_log_entry_affects_one_channel_until_repaired,
-        damaged_log::channel_with_corrupt_log_is_removed_and_rejoined,
-        damaged_log::sole_member_with_corrupt_log_starts_a_new_log,
-        damaged_log::unopenable_log_is_moved_aside_for_all_channels,
+        corrupt_log::corrupt_log_entry_affects_one_channel_until_repaired,
+        corrupt_log::channel_with_corrupt_log_is_removed_and_rejoined,
+        corrupt_log::sole_member_with_corrupt_log_starts_a_new_log,
+        corrupt_log::unopenable_log_is_moved_aside_for_all_channels,
         random_damage::corrupt_blocks_are_repaired_automatically_or_by_advice,
         random_damage::corrupt_raft_log_is_repaired_automatically_or_by_advice,
         random_damage::other_corrupt_files_are_repaired_automatically_or_by_advice,
@@ -211,10 +211,10 @@ fn main() -> ExitCode {
         refused::oversized_messages_are_refused,
         refused::replayed_messages_change_nothing,
         refused::services_of_other_consensus_types_are_refused,
-        relied_on::leaderless_member_still_serves_administrators,
-        relied_on::one_update_adds_organisation_ca_and_member,
-        relied_on::member_joins_with_genesis_after_all_peers_rotated,
-        relied_on::five_of_seven_form_quorum_with_one_outdated_member,
+        tool_compatibility::leaderless_member_still_serves_administrators,
+        tool_compatibility::one_update_adds_organisation_ca_and_member,
+        tool_compatibility::member_joins_with_genesis_after_all_peers_rotated,
+        tool_compatibility::five_of_seven_form_quorum_with_one_outdated_member,
         log_texts::leaders_and_active_nodes_are_logged_in_order,
         log_texts::leaders_are_logged_again_after_restart,
         log_texts::channel_name_determines_the_first_leader,

@@ -224,7 +224,7 @@ impl Repair<'_> {
             self.start_from_scratch().await;
         }
         let started_at = Instant::now();
-        while !self.takes_part().await {
+        while !self.is_participating().await {
             assert!(
                 started_at.elapsed() < 2 * TIMEOUT,
                 "the member did not recover: {}",
@@ -270,7 +270,7 @@ impl Repair<'_> {
         self.cluster.join(&[self.member]).await;
     }
 
-    async fn takes_part(&self) -> bool {
+    async fn is_participating(&self) -> bool {
         let Some(info) = self.cluster.info(self.member).await else {
             return false;
         };

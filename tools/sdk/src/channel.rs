@@ -254,8 +254,8 @@ impl Rotation {
             (self.best_effort, self.has_idle, self.refusals) = (true, false, 0);
             return Ok(());
         }
-        let is_for_good = is_round && self.refusals == count;
-        if is_for_good || self.since.elapsed() >= channel.options.patience {
+        let is_permanent = is_round && self.refusals == count;
+        if is_permanent || self.since.elapsed() >= channel.options.patience {
             (self.failures, self.refusals) = (0, 0);
             return Err(error.into());
         }

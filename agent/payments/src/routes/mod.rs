@@ -10,14 +10,14 @@
 //! | `registry` | the locks of all payment channels, by hash |
 //! | `next` | a pure function that chooses the next action for a lock |
 //! | `driver` | the loop that executes the actions |
-//! | `forgetting` | how long preimages and invoices are kept |
+//! | `cleanup` | how long preimages and invoices are kept |
 //! | `invoice` | payment requests |
 //!
 //! The loop derives each action from the records and the state of the ordering channel, so it continues after a restart
 //! (`docs/spec/services.md` §2.6, §7.3).
 
+mod cleanup;
 mod driver;
-mod forgetting;
 mod invoice;
 pub mod next;
 pub mod registry;
@@ -42,7 +42,7 @@ use state::modules::settlement::states::Id;
 use state::modules::{clock, setup};
 use state::store::StoreError;
 
-use forgetting::unused_key;
+use cleanup::unused_key;
 pub use invoice::{Invoice, InvoiceError};
 
 const INVOICES: &[u8] = b"invoice/";

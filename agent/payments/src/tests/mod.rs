@@ -224,7 +224,7 @@ async fn failed_guard_start_is_retried_with_next_state() {
     let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
     events.break_off();
     guarded.begin(None, &[]).await.unwrap_err();
-    events.mend();
+    events.recover();
     let newest = pair.sign(LEDGER_STATE, &pair.state(1, 5, 15));
     guarded.publish_locally(Some(&newest), &[]).await.unwrap();
     let kept = guards.own.kept(&pair.id()).await.unwrap();

@@ -57,7 +57,7 @@ impl EventSubscriber {
         });
     }
 
-    /// Ends all streams. New subscriptions fail until [`mend`](Self::mend) is called.
+    /// Ends all streams. New subscriptions fail until [`recover`](Self::recover) is called.
     pub fn break_off(&self) {
         self.0.send_modify(|log| {
             log.breaks += 1;
@@ -66,7 +66,7 @@ impl EventSubscriber {
     }
 
     /// Allows new subscriptions again.
-    pub fn mend(&self) {
+    pub fn recover(&self) {
         self.0.send_modify(|log| log.is_broken = false);
     }
 

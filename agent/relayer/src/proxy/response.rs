@@ -97,7 +97,7 @@ impl RequestContext {
     }
 
     /// Signs a response that has no body, putting the signature in the headers.
-    pub(super) fn respond_at_once(self, response: Response<Incoming>) -> Response<Body> {
+    pub(super) fn respond_immediately(self, response: Response<Incoming>) -> Response<Body> {
         let hash = PayloadHash::of_response(response.status()).end();
         let (mut head, _) = response.into_parts();
         drop_connection_headers(&mut head.headers);

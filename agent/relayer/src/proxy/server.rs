@@ -140,7 +140,7 @@ impl RelayHandler {
             let response = response.map(|body| (Bytes::new(), passed_on(body)));
             serving.respond(response, back_end.idle_time())
         } else {
-            serving.respond_at_once(response)
+            serving.respond_immediately(response)
         })
     }
 

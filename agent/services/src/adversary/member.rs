@@ -129,7 +129,7 @@ impl Member {
     }
 
     /// Continues from the backup, which a member must never do after losing its disk.
-    pub(super) fn go_on_from_backup(&mut self) {
+    pub(super) fn resume_from_backup(&mut self) {
         let record = Record {
             is_over: self.pair.record().is_over,
             ..self.backup.clone()

@@ -196,7 +196,7 @@ macro_rules! noticed {
 
 noticed! {
     an_order_without_a_number: Fault::OrderAgain, payments, 1_000;
-    a_window_that_begins_anew: Fault::WindowRestarts, payments, 1_000;
+    a_restarted_dispute_window: Fault::WindowRestarts, payments, 1_000;
     version_0_that_needs_signatures: Fault::ZeroNeedsSignatures, payments, 1_000;
     a_closed_id_that_is_forgotten: Fault::ClosedIsForgotten, payments, 1_000;
     two_signed_states_of_a_version: Fault::SignsTwice, payments, 3_000;
@@ -204,42 +204,42 @@ noticed! {
     a_signature_in_a_dispute: Fault::SignsInDispute, payments, 1_000;
     a_refused_state_accepted_after_its_void: Fault::AcceptsRefused, payments, 5_000;
     a_void_of_a_final_state: Fault::VoidsLast, payments, 5_000;
-    a_signature_on_what_was_not_agreed: Fault::SignsUnchecked, payments, 1_000;
+    a_signature_on_an_unchecked_state: Fault::SignsUnchecked, payments, 1_000;
     money_counted_before_the_guard_has_it: Fault::GuardIsBehind, payments, 1_000;
-    a_guard_that_looks_too_late: Fault::GuardChecksLate, payments, 5_000;
-    a_restored_member_that_goes_on: Fault::RestoredMemberContinues, payments, 1_000;
+    a_guard_that_checks_too_late: Fault::GuardChecksLate, payments, 5_000;
+    a_restored_member_that_keeps_signing: Fault::RestoredMemberContinues, payments, 1_000;
     a_payment_accepted_without_new_blocks: Fault::AcceptsOutdated, payments, 3_000;
 
     an_old_state_that_refuses_all: Fault::OldRefusesAll, families, 1_000;
     a_sub_state_that_needs_a_newer_ledger_state: Fault::SubNeedsLedger, families, 1_000;
     a_shorter_window_for_sub_channels: Fault::ShortSubWindow, families, 1_000;
-    a_final_state_with_locks_paid_at_once: Fault::LockedPaysAtOnce, families, 1_000;
+    a_final_state_with_locks_paid_immediately: Fault::LockedPaysAtOnce, families, 1_000;
     balances_paid_twice: Fault::PaidTwice, families, 1_000;
     a_reveal_at_the_expiry: Fault::LateReveal, families, 1_000;
     a_guard_without_preimages: Fault::GuardLacksPreimages, families, 1_000;
-    a_guard_that_answers_in_part: Fault::GuardRespondsPartially, families, 5_000;
+    a_partial_refutation_by_a_guard: Fault::GuardRespondsPartially, families, 5_000;
 
-    money_that_a_stolen_certificate_makes: Fault::AnyCertificate, payments, 1_000;
-    a_beat_that_a_stolen_certificate_makes: Fault::AnyCertificate, clock, 1_000;
+    money_issued_with_a_stolen_certificate: Fault::AnyCertificate, payments, 1_000;
+    a_tick_with_a_stolen_certificate: Fault::AnyCertificate, clock, 1_000;
     a_vote_with_a_stolen_certificate: Fault::AnyCertificate, polls, 1_000;
 
     a_beat_without_a_majority: Fault::FewerTicks, clock, 1_000;
-    a_tick_of_who_does_not_tick_any_more: Fault::RemovedTick, clock, 1_000;
+    a_tick_from_a_removed_ticker: Fault::RemovedTick, clock, 1_000;
     a_window_that_is_too_short: Fault::ShortWindow, clock, 1_000;
     an_entry_that_runs_too_early: Fault::DueEarly, clock, 1_000;
 
     a_supplier_with_two_shares: Fault::SameSupplier, relays, 1_000;
     a_claim_that_changes: Fault::NewRoot, relays, 1_000;
     a_claim_of_any_sum: Fault::AnySum, relays, 1_000;
-    a_challenge_that_keeps_others_away: Fault::OneChallenge, relays, 1_000;
+    a_challenge_that_blocks_other_challenges: Fault::OneChallenge, relays, 1_000;
     a_leaf_of_another_session: Fault::AnySession, relays, 3_000;
     a_bond_lost_by_silence: Fault::SilentBond, relays, 1_000;
     a_bond_kept_despite_silence: Fault::SilentIsFree, relays, 1_000;
     a_secret_chosen_after_the_requests: Fault::AnySecret, samples, 100;
-    a_closest_leaf_of_choice: Fault::AnyClosest, samples, 100;
+    an_arbitrary_closest_leaf: Fault::AnyClosest, samples, 100;
     a_claim_paid_in_full: Fault::PaysOverShare, relays, 1_000;
-    a_share_that_is_not_all_free_again: Fault::ShareKept, relays, 1_000;
-    a_whole_bond_for_little: Fault::WholeBond, relays, 1_000;
+    a_share_that_is_not_fully_released: Fault::ShareKept, relays, 1_000;
+    a_full_bond_for_a_cheap_session: Fault::WholeBond, relays, 1_000;
     an_application_that_never_leaves_a_supplier: Fault::SignsOn, relays, 1_000;
     a_count_of_signed_requests_by_the_supplier: Fault::BelievesSupplier, relays, 1_000;
     a_supplier_without_enough_bonds: Fault::ServesUncovered, relays, 1_000;
@@ -247,30 +247,30 @@ noticed! {
     an_offer_without_a_stake: Fault::FreeOffers, relays, 100;
     a_supplier_of_leaves_that_are_too_long: Fault::ServesLong, relays, 1_000;
     a_supplier_below_its_price: Fault::ServesCheap, relays, 1_000;
-    a_claim_of_what_is_not_on_disk: Fault::ClaimsUnsynced, relays, 1_000;
-    a_proof_that_was_not_looked_at: Fault::ShowsUnchecked, relays, 3_000;
+    a_claim_of_unsynced_relays: Fault::ClaimsUnsynced, relays, 1_000;
+    an_unchecked_proof: Fault::ShowsUnchecked, relays, 3_000;
 
-    a_leaf_with_a_key_of_choice: Fault::AnyKey, leaves, 1_000;
+    a_leaf_with_an_arbitrary_key: Fault::AnyKey, leaves, 1_000;
     a_leaf_for_any_number: Fault::AnyNumber, leaves, 1_000;
 
     a_threshold_that_is_rounded_down: Fault::RoundedDown, polls, 1_000;
     a_decision_without_any_voter: Fault::PassesWithoutVoters, polls, 1_000;
     a_vote_of_an_old_term: Fault::OldTermCounts, polls, 1_000;
-    an_old_word_that_counts_again: Fault::OldTurnCounts, polls, 1_000;
-    power_of_who_has_left: Fault::AwayInTotal, polls, 1_000;
-    an_old_term_of_who_comes_back: Fault::ReturnsWithOldTerm, polls, 1_000;
-    a_first_term_of_who_was_removed: Fault::TermIsForgotten, polls, 1_000;
+    a_replayed_vote_that_counts: Fault::OldTurnCounts, polls, 1_000;
+    voting_power_of_a_departed_voter: Fault::AwayInTotal, polls, 1_000;
+    a_returning_voter_with_its_old_term: Fault::ReturnsWithOldTerm, polls, 1_000;
+    a_forgotten_term_of_a_removed_voter: Fault::TermIsForgotten, polls, 1_000;
     a_vote_that_cannot_be_taken_back: Fault::TakeBackIgnored, polls, 1_000;
     votes_that_are_not_counted_again: Fault::NotCountedAgain, polls, 1_000;
-    a_clock_that_rests_too_early: Fault::ClockStopsBeforeRetry, polls, 1_000;
-    what_is_done_again: Fault::DoneIsForgotten, polls, 1_000;
+    a_clock_that_pauses_too_early: Fault::ClockStopsBeforeRetry, polls, 1_000;
+    a_resolution_executed_twice: Fault::DoneIsForgotten, polls, 1_000;
 
-    a_vote_on_its_way_that_is_not_taken_back: Fault::InFlightIgnored, deposits, 1_000;
+    an_in_flight_vote_that_is_not_retracted: Fault::InFlightIgnored, deposits, 1_000;
     a_voter_who_votes_once_for_all_terms: Fault::VotesOnce, deposits, 1_000;
     a_redemption_of_dust: Fault::SmallRedemptions, redemptions, 100;
     a_signature_that_counts_from_members_only: Fault::LeaversAreSilent, redemptions, 200;
     a_setup_that_forgets_redemptions: Fault::UnpaidIsForgotten, redemptions, 1_000;
 
-    a_cursor_that_is_kept_before_the_events: Fault::CursorFirst, deposits, 1_000;
-    an_event_that_is_not_wanted_again: Fault::TakenBackIsKnown, deposits, 1_000;
+    a_cursor_stored_before_the_events: Fault::CursorFirst, deposits, 1_000;
+    a_retracted_event_that_cannot_be_resubmitted: Fault::TakenBackIsKnown, deposits, 1_000;
 }

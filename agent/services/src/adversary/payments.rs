@@ -284,7 +284,7 @@ impl Episode {
         self.world.trace(|| "the member loses its disk".to_owned());
         for Line { member, .. } in &mut self.lines {
             if self.fault == Fault::RestoredMemberContinues {
-                member.go_on_from_backup();
+                member.resume_from_backup();
             } else {
                 member.pair.stop();
             }

@@ -16,9 +16,9 @@ use crate::multichannel::{ChannelRole, Manager};
 use crate::processor::Rules;
 
 /// Maximum number of blocks per read.
-const BLOCKS_AT_ONCE: usize = 16;
+const BATCH_BLOCKS_MAX: usize = 16;
 /// A read ends after this many bytes.
-const BYTES_AT_ONCE: usize = 1 << 20;
+const BATCH_BYTES_MAX: usize = 1 << 20;
 
 impl Channels for Manager {
     fn find(&self, channel: &str) -> Result<Arc<dyn Source>, WireStatus> {
@@ -84,7 +84,7 @@ impl Source for ChannelSource {
 
     fn archived(&self, first: BlockNumber, end: BlockNumber) -> BoxFuture<'static, Vec<SealedBlock>> {
         let count = usize::try_from(end.0.saturating_sub(first.0)).unwrap_or(usize::MAX);
-        let serving = Arc::clone(self.view.retention()).serve(first, count.min(BLOCKS_AT_ONCE));
+        let serving = Arc::clone(self.view.retention()).serve(first, count.min(BATCH_BLOCKS_MAX));
         async move { gather(serving.await.into_iter().map(Ok), end).unwrap_or_default() }.boxed()
     }
 
@@ -111,7 +111,7 @@ fn gather(
         bytes += block.bytes().len();
         let is_last = block.number().next() >= end;
         blocks.push(block);
-        if is_last || blocks.len() >= BLOCKS_AT_ONCE || bytes >= BYTES_AT_ONCE {
+        if is_last || blocks.len() >= BATCH_BLOCKS_MAX || bytes >= BATCH_BYTES_MAX {
             break;
         }
     }

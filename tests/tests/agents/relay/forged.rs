@@ -3,7 +3,7 @@
 use relayer::relay::{RelayRequest, RelayResponse, relay as kept};
 use services::account::{AccountKey, ChannelTag, Purpose};
 use services::modules::relay::{CLAIM, OFFER, PROOF, SET_SERVICE, STAKE as STAKING};
-use services::wire::relay::relay_message::Kind as Said;
+use services::wire::relay::relay_message::Kind as RelayKind;
 use services::wire::relay::{
     Claim, LeafProof, Offer, Proof, RelayMessage, Request, SessionHeader, SetService, Signed, Stake,
 };
@@ -32,7 +32,7 @@ fn signed(key: &AccountKey, purpose: Purpose, tag: &ChannelTag, body: &impl pros
 }
 
 impl Forger {
-    async fn submit(&self, key: &[u8], kind: Said) {
+    async fn submit(&self, key: &[u8], kind: RelayKind) {
         let message = RelayMessage { kind: Some(kind) };
         let code = self.bank.submitter().submit(key, relay::NAME, &message).await;
         assert_eq!(
@@ -65,11 +65,11 @@ impl Forger {
         let message = |kind| RelayMessage { kind: Some(kind) };
         let bank = &self.bank;
         let codes = [
-            bank.order(SET_SERVICE, set, |order| message(Said::SetService(order)))
+            bank.order(SET_SERVICE, set, |order| message(RelayKind::SetService(order)))
                 .await,
-            bank.order(STAKING, stake, |order| message(Said::Stake(order)))
+            bank.order(STAKING, stake, |order| message(RelayKind::Stake(order)))
                 .await,
-            bank.order(OFFER, offer, |order| message(Said::Offer(order)))
+            bank.order(OFFER, offer, |order| message(RelayKind::Offer(order)))
                 .await,
         ];
         for code in codes {
@@ -109,7 +109,7 @@ impl Forger {
             root: Bytes::copy_from_slice(&tree.root().0),
         };
         let message = signed(self.bank.key(), CLAIM, &self.tag, &claim);
-        self.submit(b"claim", Said::Claim(message)).await;
+        self.submit(b"claim", RelayKind::Claim(message)).await;
         let to_leaf_proof = |leaf: smst::LeafProof| {
             let path: [u8; 32] = Sha256::digest(&leaf.key).into();
             let number = tree.number_of(&path).expect("the leaf should be in the tree");
@@ -250,7 +250,7 @@ async fn forged_proof_forfeits_the_suppliers_bond() {
             .collect(),
     };
     let message = signed(forger.bank.key(), PROOF, &forger.tag, &proof);
-    forger.submit(b"proof", Said::Proof(message)).await;
+    forger.submit(b"proof", RelayKind::Proof(message)).await;
 
     let parts = parts(&forger.bank);
     assert_eq!((parts.len(), parts[0].count), (1, CLAIMED));

@@ -1,7 +1,7 @@
 //! Tests Bob's payment channels with a real replica. The replica and his guards may be stale or unreachable.
 
+mod cleanup;
 mod closing;
-mod forgetting;
 mod gate;
 mod offers;
 mod restored;

@@ -121,13 +121,13 @@ impl Node {
     /// Returns the sort key for rotation. A node that is already down comes first, because no other node can be taken
     /// down until it is back. Leaders come last to minimise elections.
     pub(super) fn rotation_order(&self) -> (bool, usize) {
-        let taking_part = || {
+        let participating = || {
             self.channels
                 .iter()
                 .filter_map(|channel| channel.consensus.as_ref())
         };
-        let led = taking_part().filter(|consensus| consensus.leader == consensus.id);
-        (taking_part().count() == self.channels.len(), led.count())
+        let led = participating().filter(|consensus| consensus.leader == consensus.id);
+        (participating().count() == self.channels.len(), led.count())
     }
 
     /// Describes the step that follows the config updates.
@@ -182,7 +182,7 @@ impl Node {
                     channel.id
                 ));
             }
-            self.check(&all, takes_part).await
+            self.check(&all, check_participation).await
         };
         wait_for(
             &format!("{} to participate again", self.address),
@@ -263,7 +263,7 @@ fn is_spared(info: &ChannelInfo) -> Result<(), String> {
     ))
 }
 
-fn takes_part(info: &ChannelInfo) -> Result<(), String> {
+fn check_participation(info: &ChannelInfo) -> Result<(), String> {
     let Some(consensus) = &info.consensus else {
         let state = format!("the node is {} and {}", info.consensus_relation, info.status);
         return Err(info.reason.clone().unwrap_or(state));
@@ -342,8 +342,8 @@ mod tests {
 
     #[test]
     fn node_is_back_once_leader_reports_it_active() {
-        assert!(takes_part(&info("etcdraft", 3, 0, &[])).is_err());
-        assert!(takes_part(&info("etcdraft", 3, 2, &[2, 3])).is_err());
-        assert_eq!(takes_part(&info("etcdraft", 3, 2, &[1, 2, 3])), Ok(()));
+        assert!(check_participation(&info("etcdraft", 3, 0, &[])).is_err());
+        assert!(check_participation(&info("etcdraft", 3, 2, &[2, 3])).is_err());
+        assert_eq!(check_participation(&info("etcdraft", 3, 2, &[1, 2, 3])), Ok(()));
     }
 }

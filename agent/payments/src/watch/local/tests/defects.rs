@@ -64,7 +64,7 @@ async fn broken_subscription_is_reported_and_renewed() {
     let resumed = case.watcher.resume(Ct::new(), case.id()).await;
     assert!(matches!(resumed.err(), Some(WatchError::Subscription(_))));
     case.registered(&case.id(), 3);
-    case.events.mend();
+    case.events.recover();
     assert_eq!(
         case.shown(1).await,
         [[Some(case.ledger(5))]],
