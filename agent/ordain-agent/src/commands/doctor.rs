@@ -191,7 +191,7 @@ async fn check_other_agents(channel: &ChannelConfig) -> Vec<Finding> {
             tls: Some(tls.clone()),
         };
         findings.push(match target.connect().await {
-            Ok(_) => Finding::ok(location, "answers"),
+            Ok(_) => Finding::ok(location, "reachable"),
             Err(error) => Finding::warning(Code::PeerUnreachable, location, error.to_string()),
         });
     }
