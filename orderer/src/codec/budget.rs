@@ -8,7 +8,7 @@
 //! While other messages are waiting, a message that arrives too slowly is aborted ([`TransferRate`]).
 //!
 //! Small messages are bounded for each stream instead. Decision and figures:
-//! `docs/adr/015-a-budget-for-large-messages.md`.
+//! `docs/adr/015-large-message-budget.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::Status;
 
-/// Longest message, in bytes, that needs no budget.
+/// Maximum size in bytes of a message that is exempt from the budget.
 pub const LARGE_BYTES_MIN: usize = 256 << 10;
 
 /// Budget of a process: slightly more than two maximum-size messages at the default settings.
