@@ -1,12 +1,10 @@
 //! Runs the jobs that hash and encode blocks outside the driver's task.
 
 use std::future::{pending, ready};
-use std::panic::resume_unwind;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
-use tokio::task::{JoinError, spawn_blocking};
 
 /// A smaller block is built in less time than it takes to wake another thread.
 const INLINE_BYTES_MAX: usize = 32 << 10;
@@ -24,7 +22,7 @@ pub trait BuildJob: Send + 'static {
 }
 
 /// The running jobs. A leader starts one at a time.
-pub(crate) struct Builds<E>(FuturesUnordered<BoxFuture<'static, Result<E, JoinError>>>);
+pub(crate) struct Builds<E>(FuturesUnordered<BoxFuture<'static, E>>);
 
 impl<E: Send + 'static> Builds<E> {
     pub(crate) fn new() -> Self {
@@ -34,19 +32,17 @@ impl<E: Send + 'static> Builds<E> {
     pub(crate) fn start(&self, job: impl BuildJob<Event = E>) {
         let bytes: usize = job.entries().iter().map(Bytes::len).sum();
         self.0.push(if bytes <= INLINE_BYTES_MAX {
-            ready(Ok(job.run())).boxed()
+            ready(job.run()).boxed()
         } else {
-            spawn_blocking(|| job.run()).boxed()
+            supervisor::run_blocking(|| job.run()).boxed()
         });
     }
 
     /// Returns the next result, and propagates a job's panic. Cancel safe.
     pub(crate) async fn next(&mut self) -> E {
         match self.0.next().await {
-            Some(Ok(event)) => event,
-            Some(Err(error)) if error.is_panic() => resume_unwind(error.into_panic()),
-            // A job is cancelled only when the runtime shuts down.
-            Some(Err(_)) | None => pending().await,
+            Some(event) => event,
+            None => pending().await,
         }
     }
 }

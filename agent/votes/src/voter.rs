@@ -159,8 +159,7 @@ impl Voter {
         loop {
             position.mark_unchanged();
             let (voter, begin) = (self.clone(), from.clone());
-            let checked = tokio::task::spawn_blocking(move || voter.check(&begin)).await;
-            let checked = checked.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
+            let checked = supervisor::run_blocking(move || voter.check(&begin)).await;
             let sent = match checked {
                 Ok(found) => self.send_votes(found).await,
                 Err(error) => Err(error),

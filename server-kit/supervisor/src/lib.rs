@@ -8,11 +8,11 @@
 //! A server awaits [`first_failure`] together with its stop signal. Permanent tasks also return during a normal
 //! shutdown, but by then the server is no longer waiting for a failure.
 //!
-//! A task that belongs to one channel of an orderer quarantines that channel instead, and does not use this crate.
+//! A task that belongs to one channel of an orderer quarantines that channel instead, and is not a [`Task`].
 
 use std::any::Any;
 use std::borrow::Cow;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::LazyLock;
 use std::{io, thread};
 
@@ -41,6 +41,18 @@ pub enum Cause {
 /// Waits until a supervised task of this process has failed.
 pub async fn first_failure() -> TaskFailure {
     FIRST_FAILURE.wait().await.clone()
+}
+
+/// Starts `work` on a blocking thread. The future propagates its panic, and stays pending if the runtime shuts down.
+pub fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> {
+    let task = tokio::task::spawn_blocking(work);
+    async {
+        match task.await {
+            Ok(result) => result,
+            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+            Err(_) => std::future::pending().await,
+        }
+    }
 }
 
 /// A supervised task or thread that has not started yet. Cancellation is never a failure.
@@ -160,6 +172,16 @@ mod tests {
         running.abort();
         assert!(running.await.unwrap_err().is_cancelled());
         assert_eq!(failure(), None);
+    }
+
+    #[test]
+    fn blocking_work_after_shutdown_stays_pending() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        assert_eq!(runtime.block_on(async { run_blocking(|| 1).await }), 1);
+        let handle = runtime.handle().clone();
+        drop(runtime);
+        let _context = handle.enter();
+        assert_eq!(run_blocking(|| 1).now_or_never(), None);
     }
 
     #[test]

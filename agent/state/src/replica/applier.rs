@@ -298,10 +298,7 @@ impl BlockApplier {
         };
         let before = Arc::clone(&last.writes);
         // Signature verification is CPU-intensive.
-        let folding = tokio::task::spawn_blocking(move || applier.fold(&blocks, &before));
-        folding
-            .await
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
+        supervisor::run_blocking(move || applier.fold(&blocks, &before)).await
     }
 
     /// Applies as many of these blocks as possible.
