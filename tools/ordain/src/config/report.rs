@@ -48,6 +48,13 @@ impl Report {
 
     /// Fails if signatures are missing. The node would refuse the update too, with a less helpful message.
     pub(super) fn refuse_incomplete(&self) -> Result<(), Failure> {
+        self.require_signatures(
+            "--sign-as, or write the update to a file with --output and have others sign it with ordain config sign",
+        )
+    }
+
+    /// Like `refuse_incomplete`. The hint advises to add the missing signatures with `method`.
+    pub(super) fn require_signatures(&self, method: &str) -> Result<(), Failure> {
         if self.update.explanation.is_allowed() {
             return Ok(());
         }
@@ -57,8 +64,7 @@ impl Report {
             return Err(failure.hint("no signature can satisfy the policies above"));
         }
         Err(failure.hint(format!(
-            "add signatures from {} with --sign-as, or write the update to a file with --output and have \
-             others sign it with ordain config sign",
+            "add signatures from {} with {method}",
             missing.join(", ")
         )))
     }

@@ -47,7 +47,7 @@ impl Args {
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
         consenters::check(&current, &update, Some(&session.file)).await?;
-        report.refuse_incomplete()?;
+        report.require_signatures("ordain config sign, and submit the update again")?;
         if !self.yes {
             send::confirm(&format!("submit this to channel {}", update.channel()))?;
         }
