@@ -1,7 +1,7 @@
 //! One connection to one peer for one kind of message, replaced when it breaks.
 //!
 //! ```text
-//! lanes that ask ──> waiting ──first──> dialling ──ok──> serving: one stream for each lane
+//! stream request ──> waiting ──first──> dialling ──ok──> serving: one stream for each lane
 //!                                        ^   │failed             │ broken, or this node's certificate changed
 //!                                        └ pause (shorter if the peer calls) <──────┘
 //! ```

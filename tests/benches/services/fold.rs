@@ -64,7 +64,7 @@ pub(crate) async fn run() {
     let (different, all) = different_verdicts(&chain.tag);
     let found = format!("{different} of {all}");
     row(
-        "signatures whose verdict in a batch is another one than alone",
+        "signatures whose batch and individual verdicts differ",
         &found,
         "0",
     );

@@ -125,6 +125,6 @@ async fn stale_raft_log_prevents_voting_after_migration() {
     let cluster = until("its status", || world.chain(4).status().cluster).await;
     assert!(
         cluster.trouble.is_some(),
-        "4 votes at once, although its log lacks its votes"
+        "4 votes immediately, although its log lacks its votes"
     );
 }

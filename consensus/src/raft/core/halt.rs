@@ -1,8 +1,8 @@
 //! Graceful shutdown: a member orders its pending envelopes and transfers leadership, within a time limit.
 //!
 //! ```text
-//! Halt ──> what was taken in is submitted ──> AllSubmitted ──> nothing waits here, and another one leads ──> the end
-//!   └────> the time is up ──> a leader offers leadership all the same, and gets some more time ───────────────┘
+//! Halt ──> submit the backlog ──> AllSubmitted ──> nothing is pending, and leadership is transferred ──> End
+//!   └────> timeout ──> a leader transfers leadership anyway, with an extended deadline ───────────────────┘
 //! ```
 //!
 //! Envelopes that are not in a block by the deadline are saved for the next run (`saved`). A single member has no

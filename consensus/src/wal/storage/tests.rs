@@ -624,7 +624,7 @@ fn failed_engine_requests_restart_once_disk_recovers() {
     maintenance.run_once();
     let reason = maintenance.needs_restart.get().unwrap();
     assert!(reason.ends_with("sync failed"), "{reason}");
-    assert_ne!(inode(&newest), before, "it was written anew");
+    assert_ne!(inode(&newest), before, "the file should be rewritten");
     drop(maintenance);
     world.open().unwrap();
     world.write("ch1", entries(41..=41, 1));

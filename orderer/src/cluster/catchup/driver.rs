@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! sources ──Read──> plan ──Verify──> blocking thread ──> Appender ──durable──> plan
-//!                                                           └ config in force ──> watcher ──> verified ──> plan
+//!                                                           └ active config ────> watcher ──> verified ──> plan
 //! ```
 //!
 //! Blocks after a config block are not verified until that config is active and the [`Watcher`] has been notified.

@@ -37,7 +37,7 @@ async fn blocks_from_byzantine_source_are_not_stored() {
     for honest in [&orderers[0], &orderers[2]] {
         assert!(honest.sent() > 100, "both give blocks: {}", honest.sent());
     }
-    assert!(orderers[1].sent() > 0, "the liar was asked");
+    assert!(orderers[1].sent() > 0, "the faulty source should be queried");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -246,7 +246,7 @@ async fn mark_support_follows_the_peers_last_user_agent() {
 async fn leaderless_stream_closes_after_last_unmarked_envelope() {
     let mut server = Server::start().await;
     let member = server.member.clone();
-    let reason = "an election is under way".to_owned();
+    let reason = "an election is in progress".to_owned();
     server
         .node
         .chains
@@ -259,7 +259,7 @@ async fn leaderless_stream_closes_after_last_unmarked_envelope() {
     let mut outgoing = Outgoing::default();
     (0..100).for_each(|_| outgoing.push("ch", envelope.clone()));
     let body = vec![outgoing.take().concat().into()];
-    let (code, text) = (Code::Unavailable, "no Raft leader: an election is under way");
+    let (code, text) = (Code::Unavailable, "no Raft leader: an election is in progress");
     server
         .expect(Some(&member), body, code, text, RefusalReason::NoLeader)
         .await;

@@ -496,7 +496,7 @@ fn halting_leader_orders_pending_and_transfers_leadership() {
     assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&leader].ended, Some(Action::End(Ended::Halted)));
     world.crash(leader);
-    assert!(world.leader().is_some(), "at once");
+    assert!(world.leader().is_some(), "a leader should be elected immediately");
 }
 
 #[test]

@@ -139,7 +139,7 @@ fn new_leader_completes_pending_membership_change() {
     assert_eq!(
         voters(&world, other),
         [1, 2, 3],
-        "the leader does not have its config in force yet"
+        "the leader has not applied its config yet"
     );
     world.crash(leader);
     world.elect();

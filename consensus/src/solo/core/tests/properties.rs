@@ -173,7 +173,7 @@ impl Model {
         assert!(!batch.is_empty() && number.0 == self.next_number);
         assert!(
             !self.unreported.back().is_some_and(|cut| cut.is_config),
-            "a block was cut before the config was in force"
+            "a block was cut before the config was applied"
         );
         self.next_number += 1;
         for envelope in batch {

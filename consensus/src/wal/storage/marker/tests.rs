@@ -218,12 +218,7 @@ fn marker_matches_by_either_timestamp_or_inode() {
             [7, 30, 30],
             false,
         ),
-        (
-            "without time of creation, mounted anew",
-            [7, 0, 21],
-            [8, 0, 21],
-            true,
-        ),
+        ("no creation time, remounted", [7, 0, 21], [8, 0, 21], true),
         (
             "without time of creation, after `chown`",
             [7, 0, 21],

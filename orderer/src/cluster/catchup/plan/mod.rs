@@ -70,7 +70,7 @@ pub enum Goal {
     Follow,
 }
 
-/// What the driver must do. A source does one thing at a time. After [`Close`](Self::Close), results of earlier actions
+/// An action for the driver. A source runs one request at a time. After [`Close`](Self::Close), results of earlier actions
 /// are not reported.
 #[derive(Clone, Debug)]
 #[must_use]

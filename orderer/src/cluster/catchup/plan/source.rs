@@ -124,7 +124,7 @@ pub(super) struct Fetch {
     pub(super) progress: Duration,
 }
 
-/// What a source is doing.
+/// The current activity of a source.
 #[derive(Clone, Debug)]
 pub(super) enum State {
     /// Paused after a failure.

@@ -179,7 +179,7 @@ impl World {
                 self.execute(action);
             }
             let wake = plan.wake(self.now);
-            assert!(wake > self.now, "time goes on");
+            assert!(wake > self.now, "time should advance");
             let next_event = self.events.keys().next().map(|(at, _)| *at);
             if next_event.is_some_and(|at| at <= wake) {
                 let ((at, _), (generation, event)) = self.events.pop_first().unwrap();
