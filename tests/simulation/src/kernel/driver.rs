@@ -221,7 +221,9 @@ impl<P: Protocol> World<P> {
             self.invariants.acknowledged.run_finished(run);
         }
         self.nodes[run.node].process = None;
-        let delay = self.rng.millis(50, 2_000);
+        // After a fast restart, the leader may still hold the envelopes that the node has saved.
+        let (min, max) = self.rng.pick(&[(1, 20), (50, 2_000)]);
+        let delay = self.rng.millis(min, max);
         self.schedule_start(run.node, delay);
     }
 }
