@@ -9,7 +9,9 @@ use protos::block::{Hash, last_config};
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
 
+use super::block_metadata::read_block_metadata;
 use super::channel_state::ChannelState;
+use super::core::event::LastConfig;
 use super::core::{Candidate, Event};
 use super::error::StateError;
 use super::opening::{active_config, tip};
@@ -163,11 +165,20 @@ pub fn candidate_height(
     height: Height,
 ) -> Option<Event> {
     let newest = support.read_block(support.height().tip()?).ok()?;
+    let number = last_config(&newest).ok()?;
     Some(Event::CandidateHeight {
         candidate,
         height,
-        last_config: last_config(&newest).ok()?,
+        last_config: LastConfig {
+            number,
+            previous_members: members_before(support, number),
+        },
     })
+}
+
+fn members_before(support: &(impl ChannelState + ?Sized), config: BlockNumber) -> Option<usize> {
+    let previous = support.read_block(BlockNumber(config.0.checked_sub(1)?)).ok()?;
+    Some(read_block_metadata(&previous).ok()??.consenter_ids.len())
 }
 
 /// Whether the genesis block has more than one address for clients.

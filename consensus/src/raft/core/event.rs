@@ -103,8 +103,7 @@ pub enum Event {
     CandidateHeight {
         candidate: Candidate,
         height: Height,
-        /// The newest config block in this node's ledger.
-        last_config: BlockNumber,
+        last_config: LastConfig,
     },
     /// A block could not be written, or the channel has forked. The last event of a core.
     WriteFailed(WriteError),
@@ -120,6 +119,14 @@ pub struct Candidate {
     pub id: ConsenterId,
     pub last_index: u64,
     pub last_term: u64,
+}
+
+/// The newest config block in this node's ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastConfig {
+    pub number: BlockNumber,
+    /// The number of members before that block. `None` if the preceding block is unreadable or has no raft metadata.
+    pub previous_members: Option<usize>,
 }
 
 /// The parts of the current config that a chain uses.

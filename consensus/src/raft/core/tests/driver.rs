@@ -7,6 +7,7 @@ use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ConsenterId, Height};
 
 use super::world::*;
+use crate::raft::core::event::LastConfig;
 
 impl World {
     pub(super) fn execute(&mut self, id: u64, actions: Vec<Action>) {
@@ -161,10 +162,15 @@ impl World {
             return false;
         };
         if self.responds(candidate.id.0, id) {
+            let number = self.last_config(id);
+            let previous = self.nodes[&id].ledger[..usize::try_from(number.0).unwrap()].last();
             let height = Event::CandidateHeight {
                 candidate,
                 height: Height(self.nodes[&candidate.id.0].ledger.len() as u64),
-                last_config: self.last_config(id),
+                last_config: LastConfig {
+                    number,
+                    previous_members: previous.map(|(_, metadata)| metadata.consenter_ids.len()),
+                },
             };
             self.step(id, height);
         }

@@ -187,6 +187,28 @@ fn fourth_member_votes_once_two_others_campaign() {
     world.elect();
 }
 
+/// Only two of the four members have a log, so there can never be a third candidate.
+#[test]
+fn earlier_removal_does_not_block_election_after_addition() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(ELECTION);
+    world.reconfigure(1, consenters(&[1, 2]), "remove 3");
+    world.tick(3 * ELECTION);
+    world.crash(3);
+    for (members, name) in [(&[1, 2, 4][..], "add 4"), (&[1, 2, 4, 5], "add 5")] {
+        let leader = world.elect();
+        world.reconfigure(leader, consenters(members), name);
+        world.tick(3);
+    }
+    assert_eq!(world.metadata(1).consenter_ids, [1, 2, 4, 5]);
+    restart_without_lists(&mut world, &[1, 2]);
+    for id in [4, 5] {
+        world.join_behind(id, 1);
+        world.start(id).unwrap();
+    }
+    world.elect();
+}
+
 /// The candidate has the config block of four members, but still counts votes among three.
 #[test]
 fn wiped_member_refuses_candidate_with_unapplied_member_change() {

@@ -12,7 +12,7 @@
 //! | is longer | this member fetches the blocks, and compares again at the next request |
 //! | lacks this member's newest config block | no vote |
 //! | has a later block, or that config block is the genesis block | this member votes at the next request, if the candidate's log is unchanged |
-//! | ends with that config block | raft may still use the previous membership, so this member checks the count: it votes only if k members, including the candidate, have requested votes with logs no newer than the candidate's (k + 1 if there are four or more members and one was ever removed) |
+//! | ends with that config block | raft may still use the previous membership, so this member checks the count: it votes only if k members, including the candidate, have requested votes with logs no newer than the candidate's (k + 1 if there are four or more members and that block removed a member) |
 //!
 //! Source: ADR 017.
 
@@ -23,7 +23,7 @@ use protos::{BlockNumber, ConfigSeq, ConsenterId, Height};
 use super::VotingState;
 use crate::raft::core::Action;
 use crate::raft::core::context::{StepContext, View};
-use crate::raft::core::event::Candidate;
+use crate::raft::core::event::{Candidate, LastConfig};
 use crate::raft::core::member::Membership;
 use crate::raft::core::peer_tracker::PeerTracker;
 
@@ -35,8 +35,8 @@ pub(super) struct VerifiedCandidates(BTreeMap<ConsenterId, Verified>);
 struct Verified {
     candidate: Candidate,
     sequence: ConfigSeq,
-    /// Whether the candidate's raft node is known to have applied the membership of that config.
-    has_applied_members: bool,
+    /// How many candidates, including this one, must have logs that are no newer than this candidate's.
+    candidates_needed: usize,
 }
 
 impl VerifiedCandidates {
@@ -62,9 +62,7 @@ impl VotingState {
         let found = verified.0.get(&candidate.id);
         if let Some(found) = found.filter(|found| found.candidate == candidate && found.sequence == sequence)
         {
-            if found.has_applied_members
-                || verified.count_up_to(candidate, sequence) >= candidates_needed(view.members)
-            {
+            if verified.count_up_to(candidate, sequence) >= found.candidates_needed {
                 return true;
             }
             self.refuse_vote(view, candidate.id, ctx);
@@ -83,7 +81,7 @@ impl VotingState {
         tracker: &PeerTracker,
         candidate: Candidate,
         height: Height,
-        last_config: BlockNumber,
+        last_config: LastConfig,
         ctx: &mut StepContext<'_>,
     ) -> Option<BlockNumber> {
         let is_needed = !tracker.has_leader() && !view.apply.is_held();
@@ -91,14 +89,14 @@ impl VotingState {
         if tip > view.apply.tip().number {
             return Some(tip);
         }
-        if tip < last_config {
+        if tip < last_config.number {
             self.refuse_vote(view, candidate.id, ctx);
             return None;
         }
         let verified = Verified {
             candidate,
             sequence: view.config.sequence,
-            has_applied_members: tip > last_config || last_config == BlockNumber::GENESIS,
+            candidates_needed: candidates_needed(view.members, last_config, tip),
         };
         self.verified.0.insert(candidate.id, verified);
         self.verified.0.retain(|id, _| view.members.ids().contains(id));
@@ -106,9 +104,16 @@ impl VotingState {
     }
 }
 
-/// Number of candidates that must be compared if the ledger ends with a config block. If that block removed a member,
-/// this member and k of the 2k others were a majority. With two members, there is no third that could disagree.
-fn candidates_needed(members: &Membership) -> usize {
-    let half = members.ids().len() / 2;
-    half + usize::from(half > 1 && members.has_removed_any())
+/// Number of candidates that must be compared before a vote for a candidate whose newest block is `tip`.
+fn candidates_needed(members: &Membership, config: LastConfig, tip: BlockNumber) -> usize {
+    if tip > config.number || config.number == BlockNumber::GENESIS {
+        return 1; // raft has applied the membership
+    }
+    let count = members.ids().len();
+    let may_be_removal = config
+        .previous_members
+        .map_or(members.has_removed_any(), |previous| previous > count);
+    // Before a removal, this member and k of the 2k others were a majority. With two members, there is no third that
+    // could disagree.
+    count / 2 + usize::from(count > 2 && may_be_removal)
 }
