@@ -115,7 +115,8 @@ mod tests {
     use protos::{BlockNumber, ConsenterId, block};
 
     use super::*;
-    use crate::raft::block_metadata::{first_block_metadata, wrap};
+    use crate::raft::block_metadata::{first_block_metadata, read_block_metadata, wrap};
+    use crate::raft::ledger_only::detect_loss;
     use crate::wal::EngineLog;
     use crate::wal::{EntryKind, Identity, LogEntry, LogWrite, Wal};
 
@@ -144,6 +145,36 @@ mod tests {
         block
     }
 
+    fn log_with_one_entry(identity: Identity) -> LogWrite {
+        LogWrite {
+            identity: Some(identity),
+            entries: vec![LogEntry {
+                index: 1,
+                term: 1,
+                kind: EntryKind::Normal,
+                data: block_at(1).encode_to_vec().into(),
+            }],
+            ..LogWrite::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn accepting_a_copy_after_following_keeps_truncation_visible() {
+        let folder = tempfile::tempdir().unwrap();
+        let (raft, log) = consenter(&folder);
+        for (name, newest, is_lost) in [("intact", 1, false), ("truncated", 2, true)] {
+            let channel = ChannelId::parse(name).unwrap();
+            let write = log_with_one_entry(Identity::new(ConsenterId(2)).copied().unwrap());
+            log.write(&[(channel.clone(), write)]).unwrap();
+            raft.before_following_from(&channel, &block_at(newest)).unwrap();
+            let mut state = log.load(&channel).unwrap();
+            state.identity = Some(state.identity.unwrap().accepted().unwrap());
+            let metadata = read_block_metadata(&block_at(9)).unwrap().unwrap();
+            let loss = detect_loss(&state, block_at(9), metadata);
+            assert_eq!(loss.is_some(), is_lost, "{name}: {loss:?}");
+        }
+    }
+
     #[tokio::test]
     async fn log_behind_ledger_is_marked_lost_before_following() {
         let folder = tempfile::tempdir().unwrap();
@@ -154,19 +185,10 @@ mod tests {
             ("truncated", 2, 0, true),
         ] {
             let channel = ChannelId::parse(name).unwrap();
-            let write = LogWrite {
-                identity: Some(Identity {
-                    pulled,
-                    ..Identity::new(ConsenterId(2))
-                }),
-                entries: vec![LogEntry {
-                    index: 1,
-                    term: 1,
-                    kind: EntryKind::Normal,
-                    data: block_at(1).encode_to_vec().into(),
-                }],
-                ..LogWrite::default()
-            };
+            let write = log_with_one_entry(Identity {
+                pulled,
+                ..Identity::new(ConsenterId(2))
+            });
             log.write(&[(channel.clone(), write)]).unwrap();
             // The follower restarts after it has fetched more blocks.
             for newest in [newest, 9] {

@@ -13,7 +13,7 @@ use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use super::block_metadata::{consenter_ids, first_block_metadata, read, read_block_metadata};
 use super::channel_state::ChannelState;
-use super::core::{ActiveConfig, Origin, Start, Tip};
+use super::core::{ActiveConfig, Origin, Start, Tip, find_loss};
 use super::error::StateError;
 use super::ledger_only::{loss, new_log};
 use crate::consenter::{ConsenterMetadata, HandleChainError};
@@ -175,24 +175,25 @@ pub fn origin(support: &(impl ChannelState + ?Sized)) -> Result<Origin, StateErr
 /// That record hides a log that is already behind the ledger, so the log is first compared with the `newest` block.
 pub fn note_pulls(channel: &ChannelId, newest: Option<&Block>, log: &dyn Wal) -> Result<(), LogError> {
     let state = log.load(channel)?;
-    if let Some(lost) = newest.and_then(|newest| newly_lost_identity(&state, newest)) {
-        return write_identity(channel, log, lost);
+    let loss = newest.and_then(|newest| loss_before_following(&state, newest));
+    let Some(identity) = state.identity else {
+        return Ok(());
+    };
+    if identity.id == Identity::UNKNOWN_ID {
+        return log.remove(channel); // the node is not a member now, and will get a fresh id
     }
-    match state.identity {
-        // The node is not a member now, and will get a fresh id.
-        Some(lost) if lost.id == Identity::UNKNOWN_ID => log.remove(channel),
-        identity => match identity.and_then(Identity::followed) {
-            Some(identity) => write_identity(channel, log, identity),
-            None => Ok(()),
-        },
+    if loss.is_some() && identity.is_copied() {
+        return Ok(()); // the loss must remain detectable after `accept-copy`
     }
+    let lost = identity.lost.or(loss);
+    let followed = Identity { lost, ..identity }.followed();
+    followed.map_or(Ok(()), |identity| write_identity(channel, log, identity))
 }
 
-/// Returns the identity to record if the log has a loss that is not recorded yet.
-fn newly_lost_identity(log: &LogState, newest: &Block) -> Option<Identity> {
+/// Returns the reason if part of the log is lost.
+fn loss_before_following(log: &LogState, newest: &Block) -> Option<String> {
     // A retired log belongs to an earlier ledger, and `pulled` is at its maximum once a follower has checked the log.
-    let is_unchecked =
-        |own: &&Identity| own.lost.is_none() && own.pulled != u64::MAX && log.retired.is_none();
+    let is_unchecked = |own: &&Identity| own.pulled != u64::MAX && log.retired.is_none();
     let identity = log.identity.as_ref().filter(is_unchecked)?;
     let metadata = read_block_metadata(newest).ok()??;
     let tip = tip_of(
@@ -201,11 +202,7 @@ fn newly_lost_identity(log: &LogState, newest: &Block) -> Option<Identity> {
         metadata,
     )
     .ok()?;
-    Some(Identity {
-        lost: Some(loss(log, &tip)?),
-        pulled: u64::MAX,
-        ..identity.clone()
-    })
+    find_loss(log, identity, &tip)
 }
 
 fn write_identity(channel: &ChannelId, log: &dyn Wal, identity: Identity) -> Result<(), LogError> {

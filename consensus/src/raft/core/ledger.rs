@@ -192,6 +192,13 @@ impl RaftCore {
         self.apply.catch_up.start_after(number, through);
     }
 
+    /// Records that the ledger is ahead of the log by at most its current blocks, so that a later truncation is detected.
+    pub(super) fn record_end_of_pull(&mut self, ctx: &mut StepContext<'_>) {
+        // The index is 0 while the ledger has only config blocks, but 0 would record that no block was fetched.
+        let write = self.voting.set_pulled(self.members.raft_index().max(1));
+        self.persist(write, ctx);
+    }
+
     /// Fetches the blocks up to the newest config. An evicted member without a log needs no record.
     pub(super) fn pull_to_config(&mut self, through: BlockNumber, ctx: &mut StepContext<'_>) {
         if !self.eviction.is_evicted() {
@@ -199,6 +206,9 @@ impl RaftCore {
         }
         if self.voting.is_persisted() {
             return self.pull(through, ctx);
+        }
+        if self.voting.has_log_of_later_id() {
+            return self.leave(ctx); // a follower records the fetch in that log
         }
         self.apply.catch_up.start(through, ctx);
     }
@@ -244,8 +254,7 @@ impl RaftCore {
             }
         }
         self.apply.set_tip(tip);
-        let write = self.voting.set_pulled(tip.metadata.raft_index);
-        self.persist(write, ctx);
+        self.record_end_of_pull(ctx);
         self.adopt(config, ctx);
         if let Some(snapshot) = self.apply.catch_up.take_snapshot() {
             // Forwarded envelopes missing from these blocks are either in a later block or were never ordered.

@@ -219,7 +219,14 @@ impl RaftCore {
         match self.voting.status() {
             VotingStatus::CheckingIfNew => ctx.push(Action::CheckIfNew),
             VotingStatus::CheckingIfRemoved => self.voting.check_if_removed(ctx),
-            _ => {}
+            _ => self.end_earlier_pull(ctx),
+        }
+    }
+
+    /// Ends the fetch that a follower or an interrupted catch-up has recorded.
+    fn end_earlier_pull(&mut self, ctx: &mut StepContext<'_>) {
+        if self.voting.identity().pulled == u64::MAX {
+            self.record_end_of_pull(ctx);
         }
     }
 
@@ -336,6 +343,7 @@ impl RaftCore {
             ..LogWrite::default()
         };
         self.persist_first(write, ctx);
+        self.end_earlier_pull(ctx);
         self.set_peers(ctx);
     }
 

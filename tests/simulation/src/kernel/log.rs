@@ -144,9 +144,9 @@ impl SimLog {
     }
 }
 
-/// Whether the log was complete in this state and did not contain entry `index` yet.
+/// Whether the log was complete in this state, and the node had neither received entry `index` nor fetched its block.
 fn is_complete_before(state: &LogState, index: u64) -> bool {
-    let is_complete = |own: &Identity| own.lost.is_none() && own.votes_from == 0 && own.pulled == 0;
+    let is_complete = |own: &Identity| own.lost.is_none() && own.votes_from == 0 && own.pulled < index;
     let entry = state.entries.last().map(|entry| entry.index);
     let last = entry.or_else(|| Some(state.checkpoint.as_ref()?.index));
     state.identity.as_ref().is_some_and(is_complete)

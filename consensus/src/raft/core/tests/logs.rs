@@ -626,6 +626,30 @@ fn member_keeps_its_id_after_following() {
     );
 }
 
+#[test]
+fn log_truncated_soon_after_following_is_lost() {
+    let mut world = World::running(&[1, 2, 3]);
+    let (leader, away) = (world.leader().unwrap(), world.follower());
+    let identity = world.core(away).voting.retired_identity();
+    world.crash(away);
+    world.nodes.get_mut(&away).unwrap().log.identity = identity;
+    world.start(away).unwrap();
+    world.tick(2);
+    let truncated = world.nodes[&away].log.clone();
+    world.submit(leader, "a");
+    world.tick(2);
+    assert_eq!(world.names(away), [["a"]]);
+    world.crash(away);
+    world.nodes.get_mut(&away).unwrap().log = truncated;
+    world.start(away).unwrap();
+    world.run();
+    let ended = &world.nodes[&away].ended;
+    assert!(
+        matches!(ended, Some(Action::End(Ended::LostLog { .. }))),
+        "{ended:?}"
+    );
+}
+
 /// If the old log were kept, its entries would be attributed to the new id after a crash.
 #[test]
 fn first_write_deletes_log_of_former_id() {

@@ -75,6 +75,28 @@ fn log_of_later_id_survives_catching_up() {
     assert_eq!(world.nodes[&3].log, log);
 }
 
+/// Blocks that are fetched without a record in the log would make that log appear truncated.
+#[test]
+fn evicted_member_with_log_of_later_id_fetches_nothing() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(ELECTION);
+    let mut log = world.nodes[&3].log.clone();
+    log.identity.as_mut().unwrap().id = ConsenterId(9);
+    wipe(&mut world, 3, &[1, 2, 3]);
+    let leader = world.elect();
+    world.submit(leader, "a");
+    world.reconfigure(leader, consenters(&[1, 2]), "remove 3");
+    world.tick(3 * ELECTION);
+    world.nodes.get_mut(&3).unwrap().log = log;
+    world.start(3).unwrap();
+    world.run();
+    world.tick(1);
+    let node = &world.nodes[&3];
+    assert_eq!(node.ended, Some(Action::End(Ended::NotMember)));
+    let identity = node.log.identity.as_ref().unwrap();
+    assert_eq!(find_loss(&node.log, identity, &tip(&node.ledger)), None);
+}
+
 /// Delivers a heartbeat from `from` with the sender id `claimed`.
 fn heartbeat_as(world: &mut World, (from, claimed): (u64, u64), to: u64) {
     let mut heartbeat = protos::wire::raftpb::Message {
@@ -337,4 +359,21 @@ fn member_with_log_behind_ledger_does_not_campaign() {
     assert!(!may_campaign(world.core(behind)));
     world.tick(3);
     assert!(may_campaign(world.core(behind)));
+}
+
+/// A config block that changes the consenters repeats the raft index of the previous block, which is 0 here.
+#[test]
+fn member_that_fetched_only_config_blocks_does_not_campaign() {
+    let mut world = World::running(&[1, 2, 3]);
+    let (leader, behind) = (world.leader().unwrap(), world.follower());
+    world.cut_off(behind);
+    world.reconfigure(leader, consenters(&[1, 2, 3, 4]), "add 4");
+    world.tick(3 * ELECTION);
+    world.cut.clear();
+    world.report_config(behind, BlockNumber(1));
+    world.run();
+    assert_eq!(world.names(behind), [["config"]]);
+    assert_eq!(world.metadata(behind).raft_index, 0);
+    let core = world.core(behind);
+    assert!(!core.voting.may_campaign(view!(core)));
 }
