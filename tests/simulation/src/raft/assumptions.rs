@@ -82,43 +82,6 @@ impl World<Raft> {
         id.0 >= seen.known_from && !seen.ids.contains(&id)
     }
 
-    /// A leader of the previous release does not tell a new member that it is new. After the member has responded, it is
-    /// indistinguishable from a wiped member until it has caught up. Returns whether `nodes` have no leader, and are no
-    /// majority of `members` without such members.
-    pub(super) fn needs_withheld_vote(&self, members: &Membership, nodes: &[usize]) -> bool {
-        let mut voters = self.complete_members(members);
-        voters.retain(|node| nodes.contains(node));
-        let withholds_vote = |(node, id): &(usize, ConsenterId)| {
-            self.protocol.contacted_without_list.contains(id)
-                && self.nodes[*node].state.voter_id != Some(*id)
-                && !self.considers_new(*node, *id)
-                && !voters.iter().any(|voter| self.considers_new(*voter, *id))
-        };
-        let has_leader = |node: &usize| {
-            self.member_of(*node)
-                .is_some_and(|member| member.core.status().leader.is_some())
-        };
-        let present = members.iter().filter(|(node, _)| nodes.contains(node));
-        present.filter(|member| !withholds_vote(member)).count() <= members.len() / 2
-            && !self.even_count_permits_vote(members.len(), &voters)
-            && !nodes.iter().any(has_leader)
-    }
-
-    /// Returns whether a member without a complete log may vote for one of `candidates` because the newest config has an
-    /// even number of members.
-    fn even_count_permits_vote(&self, members: usize, candidates: &[usize]) -> bool {
-        let config = self.newest_config_block();
-        let metadata = self.invariants.no_fork.get(config).and_then(block_metadata);
-        let has_removed_any =
-            metadata.is_some_and(|metadata| metadata.next_consenter_id > members as u64 + 1);
-        let needed = members / 2 + usize::from(members > 2 && has_removed_any);
-        let has_later_block = |node: &usize| self.nodes[*node].state.synced > Height::of_tip(config);
-        members.is_multiple_of(2)
-            && (config == BlockNumber::GENESIS
-                || candidates.iter().any(has_later_block)
-                || candidates.len() >= needed)
-    }
-
     /// The channel starts again from scratch if a majority of the genesis consenters has only the genesis block. A node that
     /// has removed the channel also depends on the remaining copies of its blocks.
     pub(super) fn may_lose_blocks(&self, node: usize) -> bool {

@@ -37,7 +37,7 @@ mod sources;
 mod transport;
 mod wal;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use consensus::raft::core::{Action, Event, Intake, RaftCore};
@@ -79,8 +79,6 @@ pub struct Raft {
     /// Nodes that have lost their log, each with the id that it used. An operator must remove these nodes and add them
     /// again.
     lost_logs: BTreeMap<usize, ConsenterId>,
-    /// The ids to which a leader of the previous release has sent messages while they had no complete log.
-    contacted_without_list: BTreeSet<ConsenterId>,
     requested: Vec<Request>,
     one_leader: OneLeader,
     same_voters: SameVoters,
@@ -132,7 +130,6 @@ impl Protocol for Raft {
             genesis,
             founders: order[..common.members].to_vec(),
             lost_logs: BTreeMap::new(),
-            contacted_without_list: BTreeSet::new(),
             requested: Vec::new(),
             one_leader: OneLeader::default(),
             same_voters: SameVoters::default(),

@@ -8,7 +8,7 @@ use crate::kernel::{SimResult, World};
 
 impl World<Raft> {
     /// Returns the nodes that the healthy quorum lacks: a majority of each active config or, once it has those, a node
-    /// that a [stranded](Self::stranded) node depends on, or that replaces a [withheld vote](Self::needs_withheld_vote).
+    /// that a [stranded](Self::stranded) node depends on.
     pub(super) fn missing_quorum_nodes(&mut self) -> SimResult<Vec<usize>> {
         let mut quorum = self.quorum.clone();
         for members in self.active_memberships() {
@@ -25,19 +25,7 @@ impl World<Raft> {
         if needed.is_none() {
             self.rejoin_stranded_node(&quorum)?;
         }
-        Ok(needed.or_else(|| self.substitute_voter()).into_iter().collect())
-    }
-
-    /// Returns `None` if the quorum already has all members, so a channel that halts permanently remains a violation.
-    fn substitute_voter(&self) -> Option<usize> {
-        let members = self.active_memberships().into_iter().next()?;
-        if !self.needs_withheld_vote(&members, &self.quorum) {
-            return None;
-        }
-        let nodes = members.iter().map(|(node, _)| *node);
-        nodes
-            .filter(|node| !self.quorum.contains(node))
-            .min_by_key(|node| self.nodes[*node].state.has_lost_log)
+        Ok(needed.into_iter().collect())
     }
 
     /// The leader may be outside the quorum, so its faults can delay even the quorum's envelopes for the whole phase.
@@ -77,13 +65,18 @@ impl World<Raft> {
             .filter(|_| stranded.iter().any(must_wait))
     }
 
-    /// Adds random voters. If the voters are no majority, as on a new channel, adds members that have not lost their log, and
-    /// then any members.
+    /// Adds random voters, preferably with all their blocks. If the voters are no majority, as on a new channel, adds members
+    /// that have not lost their log, and then any members.
     fn add_majority(&mut self, members: &Membership, quorum: &mut Vec<usize>) {
-        let voters = self.complete_members(members);
+        let complete = self.complete_members(members);
+        let is_voter = |node: usize| {
+            let id = self.nodes[node].state.voter_id;
+            id.is_some_and(|id| members.contains(&(node, id)))
+        };
         let rank = |node: &usize| {
             (
-                !voters.contains(node),
+                !complete.contains(node),
+                !is_voter(*node),
                 self.nodes[*node].state.has_lost_log,
                 !quorum.contains(node),
             )

@@ -25,7 +25,6 @@ impl World<Raft> {
             return Ok(());
         };
         let (id, members) = (member.id, member.core.status().members.len());
-        let is_leader = member.core.leads();
         let receiver = member.peers.iter().find(|peer| peer.id == to).and_then(node_of);
         let mut is_vote = false;
         if let ClusterMessage::Consensus { payload, .. } = message {
@@ -38,9 +37,6 @@ impl World<Raft> {
             return Ok(());
         };
         let mut message = if self.nodes[run.node].state.is_previous_release {
-            if is_leader && self.nodes[receiver].state.voter_id != Some(to) {
-                self.protocol.contacted_without_list.insert(to);
-            }
             as_previous_release(message)?
         } else {
             message.clone()
