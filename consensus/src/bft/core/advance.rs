@@ -22,11 +22,7 @@ impl BftCore {
             return;
         }
         let state = self.snapshot();
-        // A silent member sees no proposals, and a stopping member has no time to wait for them.
-        if state.is_silent || self.shutdown.has_deadline() {
-            self.forwarder.release_all();
-        }
-        self.forwarder.flush(state, &mut self.pool, ctx);
+        self.forward_requests(ctx);
         let has_requests = self.pool.queue().has_pending_from(state.own) || !self.pool.restored().is_empty();
         // The others may need this member's votes for the proposal in flight.
         let is_busy =
@@ -34,6 +30,21 @@ impl BftCore {
         if !has_requests && !is_busy && self.shutdown.advance(state, ctx) {
             self.views.request_next_view(&self.members, ctx);
         }
+    }
+
+    fn forward_requests(&mut self, ctx: &mut Step<'_>) {
+        let state = self.snapshot();
+        let members_ahead = self
+            .round
+            .votes()
+            .committed_from(state.sequence().saturating_add(1));
+        self.forwarder
+            .set_lagging(members_ahead > self.members.config().faulty_max());
+        // A silent member sees no proposals, and a stopping member has no time to wait for them.
+        if state.is_silent || self.shutdown.has_deadline() {
+            self.forwarder.release_all();
+        }
+        self.forwarder.flush(state, &mut self.pool, ctx);
     }
 
     fn advance_once(&mut self, ctx: &mut Step<'_>) -> bool {

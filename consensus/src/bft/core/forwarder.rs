@@ -21,7 +21,7 @@ use crate::bft::options::BftConfig;
 use crate::bft::request::{Request, RequestId};
 use crate::transport::{ClusterMessage, MessageKind};
 
-/// Longer than a request waits in the backlog of an overloaded leader. Capped at half of the forward timeout.
+/// Longer than a request waits in the backlog of an overloaded leader. Capped at a quarter of the complain timeout.
 const HOLD_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
@@ -31,6 +31,9 @@ pub(super) struct Forwarder {
     /// Requests that the leader may have received from their clients, with their tick of arrival. Oldest first.
     held: VecDeque<(RequestId, u64)>,
     probe: Option<RequestId>,
+    /// The other members have decided later blocks, which probably contain the held requests. The leader may have
+    /// forgotten them and would order them again, so they wait for the forward timeout.
+    is_lagging: bool,
     has_overdue: bool,
 }
 
@@ -48,8 +51,14 @@ impl Forwarder {
         self.held.push_back((id, now));
     }
 
+    pub(super) fn set_lagging(&mut self, is_lagging: bool) {
+        self.is_lagging = is_lagging;
+    }
+
     pub(super) fn release_all(&mut self) {
-        self.unsent.extend(self.held.drain(..).map(|(id, _)| id));
+        if !self.is_lagging {
+            self.unsent.extend(self.held.drain(..).map(|(id, _)| id));
+        }
     }
 
     /// A proposal with free capacity shows that the leader has no other requests.
@@ -63,15 +72,15 @@ impl Forwarder {
     }
 
     fn release_expired(&mut self, config: &BftConfig, now: u64) {
-        let hold_ticks = ticks(HOLD_TIME_MAX.min(config.forward_timeout / 2));
+        let hold_ticks = ticks(HOLD_TIME_MAX.min(config.complain_timeout / 4));
         while let Some((id, _)) = self.held.pop_front_if(|(_, since)| now - *since >= hold_ticks) {
-            self.unsent.push(id);
+            self.unsent.extend((!self.is_lagging).then_some(id));
         }
     }
 
     fn release_probe(&mut self, pool: &Pool) {
         let is_pending = |id: &RequestId| pool.queue().contains(id);
-        if !self.probe.as_ref().is_some_and(is_pending) {
+        if !self.is_lagging && !self.probe.as_ref().is_some_and(is_pending) {
             let held = std::iter::from_fn(|| self.held.pop_front());
             self.probe = held.map(|(id, _)| id).find(is_pending);
             self.unsent.extend(self.probe);

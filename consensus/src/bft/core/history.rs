@@ -2,6 +2,9 @@
 //!
 //! All members remember the requests of the same blocks, even after a restart. Otherwise a follower could wait for a
 //! request that its leader considers ordered.
+//!
+//! On a fast channel this window is shorter than the time for which followers hold requests back. Blocks that have left
+//! the window therefore still filter forwarded requests for a short time.
 
 use std::collections::VecDeque;
 
@@ -11,6 +14,9 @@ use protos::wire::common::Block;
 use crate::bft::request::RequestId;
 use crate::bft::request_map::RequestMap;
 use crate::requirements::data_bytes;
+
+/// Bounds the memory for requests outside the window to about 25 MB.
+const RECENT_REQUESTS_MAX: usize = 100_000;
 
 /// The requests of one block.
 #[derive(Clone, Debug)]
@@ -41,6 +47,9 @@ pub(super) struct RequestHistory {
     newest: RequestMap<BlockNumber>,
     /// Oldest first.
     blocks: VecDeque<BlockRequests>,
+    /// Blocks that have left the window, each with the number of ticks since then. Oldest first.
+    recent: VecDeque<(BlockRequests, u64)>,
+    recent_requests: usize,
     bytes: usize,
     bytes_max: usize,
 }
@@ -53,9 +62,15 @@ impl RequestHistory {
         }
     }
 
-    /// Returns the most recent block that contains the request.
+    /// Returns the newest block of the window that contains the request.
     pub(super) fn block_of(&self, id: &RequestId) -> Option<BlockNumber> {
-        self.newest.get(id).copied()
+        let first = self.blocks.front()?.number;
+        self.newest.get(id).copied().filter(|number| *number >= first)
+    }
+
+    /// Whether the request is in the window or has left it recently.
+    pub(super) fn contains(&self, id: &RequestId) -> bool {
+        self.newest.contains_key(id)
     }
 
     pub(super) fn add(&mut self, block: BlockRequests) {
@@ -64,19 +79,35 @@ impl RequestHistory {
         }
         self.bytes += block.bytes;
         self.blocks.push_back(block);
-        while self.bytes > self.bytes_max && self.blocks.len() > 1 {
+        while self.bytes > self.bytes_max
+            && self.blocks.len() > 1
+            && let Some(oldest) = self.blocks.pop_front()
+        {
+            self.bytes -= oldest.bytes;
+            self.recent_requests += oldest.ids.len();
+            self.recent.push_back((oldest, 0));
+        }
+        while self.recent_requests > RECENT_REQUESTS_MAX {
+            self.forget_oldest();
+        }
+    }
+
+    /// Forgets the blocks that left the window `age_max` ticks ago.
+    pub(super) fn tick(&mut self, age_max: u64) {
+        self.recent.iter_mut().for_each(|(_, age)| *age += 1);
+        while self.recent.front().is_some_and(|(_, age)| *age >= age_max) {
             self.forget_oldest();
         }
     }
 
     fn forget_oldest(&mut self) {
-        let Some(oldest) = self.blocks.pop_front() else {
+        let Some((oldest, _)) = self.recent.pop_front() else {
             return;
         };
-        self.bytes -= oldest.bytes;
+        self.recent_requests -= oldest.ids.len();
         for id in oldest.ids {
             // A later block may contain the same request.
-            if self.block_of(&id) == Some(oldest.number) {
+            if self.newest.get(&id) == Some(&oldest.number) {
                 self.newest.remove(&id);
             }
         }
@@ -120,6 +151,9 @@ mod tests {
         history.add(block(1, &[1], 1));
         history.add(block(2, &[2], 2 * HISTORY_BYTES));
         assert_eq!(history.blocks.len(), 1);
+        history.tick(2);
+        assert_eq!(history.newest.len(), 2);
+        history.tick(2);
         assert_eq!(history.newest.len(), 1);
     }
 }

@@ -247,6 +247,7 @@ impl BftCore {
             return;
         }
         let state = self.snapshot();
+        self.pool.tick(self.members.config());
         self.forwarder.tick(state, &mut self.pool, &self.members, ctx);
         self.tick_silence(ctx);
         self.tick_view_change(ctx);

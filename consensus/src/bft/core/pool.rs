@@ -8,7 +8,7 @@ use super::history::{BlockRequests, RequestHistory};
 use super::log::Log;
 use super::membership::Membership;
 use super::queue::{RequestQueue, TimedRequest};
-use super::step::Step;
+use super::step::{Step, ticks};
 use crate::bft::options::BftConfig;
 use crate::bft::proposal::into_block;
 use crate::bft::request::{Request, RequestId};
@@ -72,7 +72,12 @@ impl Pool {
     }
 
     pub(super) fn knows(&self, id: &RequestId) -> bool {
-        self.queue.contains(id) || self.history.block_of(id).is_some()
+        self.queue.contains(id) || self.history.contains(id)
+    }
+
+    /// A client may resubmit a request that has left the duplicate window. Its second forward must then be accepted.
+    pub(super) fn tick(&mut self, config: &BftConfig) {
+        self.history.tick(ticks(config.forward_timeout));
     }
 
     /// Adds a request of this node's client. Returns whether it is pending now.

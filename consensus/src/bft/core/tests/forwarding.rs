@@ -1,6 +1,7 @@
 //! When a follower forwards requests (`docs/spec/bft.md` §3.2).
 
 use super::world::*;
+use crate::bft::core::pool::Pool;
 
 fn forwarded(world: &World, id: u64) -> u64 {
     world.core(id).state().counts.forwarded
@@ -72,4 +73,38 @@ fn halting_member_forwards_held_requests() {
     }
     world.step(2, Event::Halt);
     assert_eq!(forwarded(&world, 2), 3);
+}
+
+/// Orders three requests while member 4 cannot write blocks. The leader's duplicate window has only the last block.
+fn with_lagging_follower(loses: fn(u64, u64, &Content) -> bool) -> World {
+    let mut world = World::with(&BftConfig {
+        batch_count_max: 1,
+        ..config(1..=4)
+    });
+    world.loses = loses;
+    world.node(1).core.as_mut().unwrap().pool = Pool::new(1);
+    world.node(4).is_ledger_slow = true;
+    for name in ["a", "b", "c"] {
+        world.submit(1, request(name));
+        world.submit(4, request(name));
+    }
+    world.run();
+    world.node(4).is_ledger_slow = false;
+    world.run();
+    world
+}
+
+#[test]
+fn lagging_follower_keeps_its_requests() {
+    let mut world = with_lagging_follower(|_, _, _| false);
+    assert_eq!((world.node(1).height(), world.node(4).height()), (4, 4));
+    assert_eq!(forwarded(&world, 4), 2, "only the first and the last request");
+}
+
+#[test]
+fn late_forward_outside_the_duplicate_window_is_ignored() {
+    let mut world = with_lagging_follower(|_, to, content| {
+        to == 4 && matches!(content, Content::Commit(vote) if vote.seq > 1)
+    });
+    assert_eq!((forwarded(&world, 4), world.node(1).height()), (2, 4));
 }
