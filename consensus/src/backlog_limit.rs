@@ -34,7 +34,7 @@ impl BacklogLimit {
     pub(crate) fn update(&mut self, state: BacklogState, now: Instant) {
         if let Some((started_at, before)) = self.start {
             let ordered = state.ordered.saturating_sub(before.ordered);
-            if ordered < before.pending && state.pending > 0 {
+            if ordered < before.pending && state.fills_two_batches {
                 return;
             }
             let elapsed = (now - started_at).as_micros();
@@ -98,6 +98,18 @@ mod tests {
         assert_eq!(chain.run(30, 500), 500);
         assert_eq!(chain.run(3, 2_000), 2_000);
         assert_eq!(chain.run(60, 100), 100);
+    }
+
+    #[test]
+    fn wait_for_the_batch_timer_is_not_measured() {
+        let mut chain = Chain::new();
+        for (millis, pending, ordered) in [(0, 105, 0), (100, 5, 100), (2_100, 0, 105)] {
+            (chain.pending, chain.ordered) = (pending, ordered);
+            chain
+                .limit
+                .update(chain.state(), chain.now + Duration::from_millis(millis));
+        }
+        assert_eq!(chain.limit.pending_max, Some(1_000));
     }
 
     #[test]

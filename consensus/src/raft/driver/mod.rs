@@ -123,12 +123,17 @@ impl Driver {
         self.is_refused = leader.is_some_and(|leader| self.io.transport.is_refused_by(leader));
     }
 
+    /// Unmarked envelopes join this node's backlog. Without the same limit, they would starve its clients.
+    fn accepts_unmarked(&self) -> bool {
+        self.core.has_capacity() && self.io.backlog_limit.admits(self.backlog())
+    }
+
     fn receive(&mut self) {
         let mut received = std::mem::take(&mut self.received);
         self.shared
             .protocol
             .inbox
-            .take(&mut received, self.core.has_capacity());
+            .take(&mut received, self.accepts_unmarked());
         received.reverse();
         while self.io.exit.is_none()
             && let Some((from, message)) = received.pop()
@@ -220,6 +225,7 @@ impl ClusterDriver for Driver {
 
     async fn next_event(&mut self, ticks: &mut Interval) {
         let wants_more = self.accepts() && self.io.backlog.is_empty();
+        let wants_unmarked = self.accepts_unmarked();
         tokio::select! {
             biased; // durable writes before new input, and ticks before messages
             () = halt_requested(&mut self.io.halt), if !self.io.is_halting => {
@@ -231,7 +237,7 @@ impl ClusterDriver for Driver {
             _ = ticks.tick() => self.tick(),
             event = self.io.builds.next() => self.step(event),
             token = self.io.timer.fired() => self.step(Event::BatchTimerFired { token }),
-            () = self.shared.protocol.inbox.ready(self.core.has_capacity()) => self.receive(),
+            () = self.shared.protocol.inbox.ready(wants_unmarked) => self.receive(),
             Ok(()) = self.submit_streams.changed() => self.streams_changed(),
             response = self.queries.next_result() => self.query_done(response),
             () = self.io.backlog.fill(), if wants_more => {
