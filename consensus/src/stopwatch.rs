@@ -23,6 +23,8 @@ pub(crate) struct Stopwatch {
     /// Submission times of the oldest and newest local envelopes that are not yet cut.
     oldest: Option<Instant>,
     newest: Option<Instant>,
+    /// Batches whose blocks are not in the log yet.
+    cuts: VecDeque<Cut>,
     /// Writes to the log that are not durable.
     writes: VecDeque<(u64, Instant)>,
     /// Uncommitted blocks in the log.
@@ -58,6 +60,7 @@ impl Stopwatch {
             is_pending: false,
             oldest: None,
             newest: None,
+            cuts: VecDeque::new(),
             writes: VecDeque::new(),
             proposed: VecDeque::new(),
         }
@@ -76,6 +79,7 @@ impl Stopwatch {
     /// Resets the cutter timings while blocks are not cut on this node.
     pub(crate) fn reset_cut_times(&mut self) {
         (self.oldest, self.newest, self.fill_started_at, self.is_pending) = (None, None, None, false);
+        self.cuts.clear();
     }
 
     /// Records whether the batch timer is armed, meaning that envelopes are waiting in the cutter.
@@ -97,6 +101,14 @@ impl Stopwatch {
         self.report_cut(cut);
     }
 
+    /// Records that `count` batches are cut and not yet in the log.
+    pub(crate) fn queued(&mut self, count: usize) {
+        while self.cuts.len() < count {
+            let cut = self.take_cut(Instant::now());
+            self.cuts.push_back(cut);
+        }
+    }
+
     fn take_cut(&mut self, now: Instant) -> Cut {
         Cut {
             filled: self
@@ -114,14 +126,8 @@ impl Stopwatch {
         }
     }
 
-    /// Records the start of a log write containing `entries`, which were either cut locally (`is_cut_locally`) or received
-    /// from the leader.
-    pub(crate) fn write_started<'a>(
-        &mut self,
-        write: u64,
-        entries: impl Iterator<Item = &'a Bytes>,
-        is_cut_locally: bool,
-    ) {
+    /// Records the start of a log write containing `entries`.
+    pub(crate) fn write_started<'a>(&mut self, write: u64, entries: impl Iterator<Item = &'a Bytes>) {
         let at = Instant::now();
         self.writes.push_back((write, at));
         for number in entries.filter_map(block_number) {
@@ -129,7 +135,7 @@ impl Stopwatch {
             while self.proposed.back().is_some_and(|last| last.number >= number) {
                 self.proposed.pop_back();
             }
-            let cut = is_cut_locally.then(|| self.take_cut(at));
+            let cut = self.cuts.pop_front();
             self.proposed.push_back(ProposedBlock { number, at, cut });
         }
     }
@@ -244,9 +250,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn blocks_are_timed_from_log_write_to_commit() {
         let (recorder, mut stopwatch) = recording_stopwatch();
-        stopwatch.write_started(1, [&entry(5), &Bytes::new()].into_iter(), true);
+        stopwatch.queued(3);
+        stopwatch.write_started(1, [&entry(5), &Bytes::new()].into_iter());
         pass(1).await;
-        stopwatch.write_started(2, [&entry(6), &entry(7)].into_iter(), true);
+        stopwatch.write_started(2, [&entry(6), &entry(7)].into_iter());
         pass(1).await;
         stopwatch.write_ended(1);
         assert_eq!(recorder.take(), [("written", 2)]);
@@ -254,7 +261,7 @@ mod tests {
         assert_eq!(recorder.take(), [("committed", 2), ("filled", 0)]);
         stopwatch.committed(BlockNumber(6), true);
         assert_eq!(recorder.take(), [("committed", 1)]);
-        stopwatch.write_started(3, std::iter::once(&entry(7)), false); // from another leader
+        stopwatch.write_started(3, std::iter::once(&entry(7))); // from another leader
         pass(3).await;
         stopwatch.write_ended(3);
         stopwatch.committed(BlockNumber(7), false);
@@ -262,6 +269,21 @@ mod tests {
             recorder.take(),
             [("written", 4), ("written", 3), ("committed", 3)]
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn queued_batches_keep_their_own_cut_times() {
+        let (recorder, mut stopwatch) = recording_stopwatch();
+        for (count, steps) in [(1, 2), (2, 3)] {
+            stopwatch.submitted(Instant::now());
+            pass(steps).await;
+            stopwatch.queued(count);
+        }
+        for (number, steps) in [(5, 2), (6, 3)] {
+            stopwatch.write_started(number, std::iter::once(&entry(number)));
+            stopwatch.committed(BlockNumber(number), false);
+            assert_eq!(recorder.take(), [("committed", 0), ("filled", 0), ("cut", steps)]);
+        }
     }
 
     #[tokio::test(start_paused = true)]

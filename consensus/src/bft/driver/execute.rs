@@ -67,7 +67,7 @@ impl Driver {
     fn persist(&mut self, number: u64, mut write: LogWrite) {
         claim_log(&mut self.new_log, &mut write);
         self.proposed_at.get_or_insert_with(Instant::now);
-        self.io.stopwatch.write_started(number, std::iter::empty(), false);
+        self.io.stopwatch.write_started(number, std::iter::empty());
         self.io.write_log(number, write);
     }
 

@@ -139,6 +139,10 @@ impl Leadership {
         self.leading.is_some()
     }
 
+    pub(super) fn queued_batches(&self) -> usize {
+        self.leading.as_ref().map_or(0, |leading| leading.blocks.len())
+    }
+
     /// True if nothing is queued or uncommitted.
     pub(super) fn is_idle(&self) -> bool {
         self.leading.as_ref().is_none_or(|leading| {

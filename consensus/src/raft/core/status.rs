@@ -59,6 +59,11 @@ impl RaftCore {
         self.leadership.leads()
     }
 
+    /// The number of batches that are cut and not yet proposed.
+    pub(crate) fn queued_batches(&self) -> usize {
+        self.leadership.queued_batches()
+    }
+
     /// Pending work. Iterates over the queues, so do not call it for each event.
     pub fn load(&self) -> ChainLoad {
         ChainLoad {

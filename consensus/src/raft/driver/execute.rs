@@ -27,6 +27,7 @@ impl Driver {
         self.follow_ups
             .extend(unsent.map(|(to, numbers)| Event::Unsent { to, numbers }));
         if self.core.leads() {
+            self.io.stopwatch.queued(self.core.queued_batches());
             self.io.stopwatch.settled();
         } else {
             self.io.stopwatch.reset_cut_times();
@@ -38,9 +39,7 @@ impl Driver {
             Action::Persist { number, write } => {
                 self.written_at.get_or_insert_with(Instant::now);
                 let entries = write.entries.iter().map(|entry| &entry.data);
-                self.io
-                    .stopwatch
-                    .write_started(number, entries, self.core.leads());
+                self.io.stopwatch.write_started(number, entries);
                 self.io.write_log(number, write);
             }
             Action::Send { to, kind, message } => self.send(to, kind, message),
