@@ -176,6 +176,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn truncated_copy_stays_lost_after_rejoining() {
+        let folder = tempfile::tempdir().unwrap();
+        let (raft, log) = consenter(&folder);
+        let channel = ChannelId::parse("truncated").unwrap();
+        let write = log_with_one_entry(Identity::new(ConsenterId(2)).copied().unwrap());
+        log.write(&[(channel.clone(), write)]).unwrap();
+        raft.before_following_from(&channel, &block_at(2)).unwrap();
+        raft.before_following(&channel).unwrap(); // joined again with an empty ledger
+        let mut state = log.load(&channel).unwrap();
+        state.identity = Some(state.identity.unwrap().accepted().unwrap());
+        let metadata = read_block_metadata(&block_at(9)).unwrap().unwrap();
+        assert!(detect_loss(&state, block_at(9), metadata).is_some());
+    }
+
+    #[tokio::test]
     async fn log_behind_ledger_is_marked_lost_before_following() {
         let folder = tempfile::tempdir().unwrap();
         let (raft, log) = consenter(&folder);

@@ -182,8 +182,9 @@ pub fn note_pulls(channel: &ChannelId, newest: Option<&Block>, log: &dyn Wal) ->
     if identity.id == Identity::UNKNOWN_ID {
         return log.remove(channel); // the node is not a member now, and will get a fresh id
     }
-    if loss.is_some() && identity.is_copied() {
-        return Ok(()); // the loss must remain detectable after `accept-copy`
+    let is_intact = loss.is_none() && newest.is_some() && state.retired.is_none();
+    if identity.is_copied() && !is_intact {
+        return Ok(()); // a loss must remain detectable after `accept-copy`
     }
     let lost = identity.lost.or(loss);
     let followed = Identity { lost, ..identity }.followed();
