@@ -77,7 +77,7 @@ impl World<Raft> {
         !self.active_memberships().iter().flatten().any(considers_new) && !(0..NODES).any(is_replaced_leader)
     }
 
-    fn considers_new(&self, node: usize, id: ConsenterId) -> bool {
+    pub(super) fn considers_new(&self, node: usize, id: ConsenterId) -> bool {
         let seen = &self.nodes[node].state.seen;
         id.0 >= seen.known_from && !seen.ids.contains(&id)
     }

@@ -5,6 +5,7 @@ use protos::Height;
 use super::assumptions::Membership;
 use super::{NODES, Raft};
 use crate::kernel::{SimResult, World};
+use protos::ConsenterId;
 
 impl World<Raft> {
     /// Returns the nodes that the healthy quorum lacks: a majority of each active config or, once it has those, a node
@@ -65,18 +66,18 @@ impl World<Raft> {
             .filter(|_| stranded.iter().any(must_wait))
     }
 
-    /// Adds random voters, preferably with all their blocks. If the voters are no majority, as on a new channel, adds members
-    /// that have not lost their log, and then any members.
+    /// Adds random voters that have all their blocks. If they are no majority, adds other voters and members that are known to
+    /// be new, then members that have not lost their log, and then any members.
     fn add_majority(&mut self, members: &Membership, quorum: &mut Vec<usize>) {
         let complete = self.complete_members(members);
-        let is_voter = |node: usize| {
-            let id = self.nodes[node].state.voter_id;
-            id.is_some_and(|id| members.contains(&(node, id)))
+        let may_vote = |&(node, id): &(usize, ConsenterId)| {
+            let is_new = complete.iter().any(|voter| self.considers_new(*voter, id));
+            is_new || self.nodes[node].state.voter_id == Some(id)
         };
         let rank = |node: &usize| {
             (
                 !complete.contains(node),
-                !is_voter(*node),
+                !members.iter().any(|member| member.0 == *node && may_vote(member)),
                 self.nodes[*node].state.has_lost_log,
                 !quorum.contains(node),
             )
