@@ -1,11 +1,10 @@
 //! Chooses the nodes that the quorum phase heals: a minimal random set that must be able to make progress.
 
-use protos::Height;
+use protos::{ConsenterId, Height};
 
 use super::assumptions::Membership;
 use super::{NODES, Raft};
 use crate::kernel::{SimResult, World};
-use protos::ConsenterId;
 
 impl World<Raft> {
     /// Returns the nodes that the healthy quorum lacks: a majority of each active config or, once it has those, a node
@@ -69,6 +68,7 @@ impl World<Raft> {
     /// Adds random voters that have all their blocks. If they are no majority, adds other voters and members that are known to
     /// be new, then members that have not lost their log, and then any members.
     fn add_majority(&mut self, members: &Membership, quorum: &mut Vec<usize>) {
+        let mut candidates = self.rng.permutation(NODES);
         let complete = self.complete_members(members);
         let may_vote = |&(node, id): &(usize, ConsenterId)| {
             let is_new = complete.iter().any(|voter| self.considers_new(*voter, id));
@@ -82,7 +82,6 @@ impl World<Raft> {
                 !quorum.contains(node),
             )
         };
-        let mut candidates = self.rng.permutation(NODES);
         candidates.retain(|node| members.iter().any(|(member, _)| member == node));
         candidates.sort_by_key(rank);
         candidates.truncate(members.len() / 2 + 1);
