@@ -9,7 +9,7 @@ use std::time::Duration;
 use configtx::duration::GoDuration;
 use settings::suggest::nearest;
 
-/// Invalid settings of a listener.
+/// The error returned when a listener's settings are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.join("; "))]
 pub(crate) struct SettingsError(pub(crate) Vec<String>);
@@ -96,14 +96,14 @@ impl<'a> RawSettings<'a> {
     }
 }
 
-/// Splits a text at commas or line breaks, with optional brackets around it.
+/// Splits a list at commas or line breaks. The list may be enclosed in brackets.
 fn elements(text: &str) -> impl Iterator<Item = &str> {
     let elements = text.trim_matches(['[', ']']).split([',', '\n']);
     let elements = elements.map(|element| element.trim().trim_matches(['"', '\'']));
     elements.filter(|element| !element.is_empty())
 }
 
-/// Resolves relative paths in the settings `files` against `folder`.
+/// Resolves relative paths against `folder` in the settings named by `files`.
 pub(crate) fn resolve_paths(folder: &Path, files: &[&str], settings: &mut BTreeMap<String, String>) {
     for (name, text) in settings {
         if files.iter().any(|file| file.eq_ignore_ascii_case(name)) {

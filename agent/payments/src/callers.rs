@@ -10,8 +10,8 @@ use super::pair::RequestError;
 /// The number of the first accepted request, and one result for each request, in order.
 pub(super) type CallResults = (u64, Vec<Result<(), PaymentError>>);
 
-/// The callers of a payment channel or sub-channel, by the number of their first request. Requests are decided in the
-/// order of their numbers, and those of one caller are consecutive.
+/// The callers waiting on a payment channel or sub-channel, keyed by their first request number. Requests are decided
+/// in numerical order, and each caller's requests have consecutive numbers.
 #[derive(Default)]
 pub(super) struct Callers(BTreeMap<u64, Caller>);
 

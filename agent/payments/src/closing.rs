@@ -1,4 +1,4 @@
-//! Closing payment channels: cooperatively with a final state, or by one member through its arbitrator.
+//! Closes payment channels, either cooperatively with a final state or unilaterally through the member's arbitrator.
 //!
 //! ```text
 //! close(), refusals ──> arbitrator ──> ordering channel ──events──> tasks of the payment channels
@@ -38,7 +38,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A payment channel to close, and the caller that waits for it.
 pub(super) type CloseRequest = (Id, oneshot::Sender<Result<(), PaymentError>>);
 
-/// Queue to the arbitrator.
+/// The queue of close requests for the arbitrator.
 pub(super) struct Closer {
     wanted: mpsc::Sender<CloseRequest>,
     /// Taken by the arbitrator when it starts.
@@ -144,7 +144,7 @@ impl Payments {
             .submitter
             .submit_unrecorded(key.as_bytes(), settlement::NAME, &message);
         match submitted.await? {
-            // The partner has submitted it first.
+            // The partner may have submitted the final state first.
             Code::Ok | Code::Unknown | Code::Late => Ok(()),
             code => Err(PaymentError::Refused(code)),
         }

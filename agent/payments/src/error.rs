@@ -49,7 +49,7 @@ pub enum PaymentError {
          received since the backup are lost"
     )]
     Unchecked,
-    /// The records were an old copy.
+    /// The agent is running on an outdated copy of its records.
     #[error(
         "this agent is running on a backup or an old copy of its records, so it has stopped signing updates \
          to this payment channel and will close it with the newest state; run `payment open` to open a new \

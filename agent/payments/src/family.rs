@@ -11,7 +11,7 @@ use state::wire::settlement::{LedgerState, Params, Part, ShownSub, Signed};
 pub struct Family {
     /// The terms, which never change.
     pub params: Params,
-    /// The role of this member.
+    /// This member's role.
     pub part: Part,
     /// The newest complete state. `None` means version 0, which has no signatures.
     pub ledger: Option<Signed>,
@@ -49,19 +49,19 @@ impl Family {
         }
     }
 
-    /// Whether this member has signed any state after the first balances.
+    /// Returns whether this member has signed any state after the initial one.
     pub(super) fn has_signed_state(&self) -> bool {
         self.ledger.is_some() || self.half.is_some()
     }
 
-    /// The newest complete state, decoded.
+    /// Returns the newest complete state, decoded.
     pub fn state(&self) -> LedgerState {
         let ledger = self.ledger.as_ref();
         let state = ledger.and_then(|signed| LedgerState::decode(signed.body.clone()).ok());
         state.unwrap_or_else(|| self.params.first_state())
     }
 
-    /// This member's balance of an asset, and the index of that asset in the payment channel.
+    /// Returns this member's balance in an asset, and the index of that asset in the payment channel.
     pub(super) fn balance(&self, asset: &str) -> Option<(u64, u32)> {
         if self.is_over {
             return None;

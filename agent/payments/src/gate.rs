@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use super::{PaymentError, Payments};
 use state::replica::gate::{Closed, Current, Gate};
 
-/// How often the gate is checked for the shortest window, which also keeps its probes scheduled.
+/// How often the gate is checked for the shortest window. Polling also keeps the gate's probes scheduled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The reason why the replica of the ordering channel cannot be trusted. [`Closed`] has the details.

@@ -15,7 +15,7 @@ use state::wire::settlement::{Balances, Lock, Sub, SubState};
 pub struct PaymentChannelInfo {
     pub id: Id,
     pub partner: Account,
-    /// The partner's name in the settings.
+    /// The partner's configured name.
     pub partner_name: String,
     pub assets: Vec<AssetBalance>,
     /// The sub-channels with their balances.
@@ -38,7 +38,7 @@ pub struct AssetBalance {
     pub asset: String,
     pub own: u64,
     pub theirs: u64,
-    /// Locked by pending multi-hop payments.
+    /// The amount locked by pending multi-hop payments.
     pub locked: u64,
 }
 
@@ -81,7 +81,7 @@ impl Payments {
     }
 }
 
-/// The newest balances of a sub-channel.
+/// Returns the newest balances of a sub-channel.
 fn newest(family: &Family, sub: &Sub) -> Option<Balances> {
     let mut shown = family.subs.iter();
     let shown = shown.find(|shown| shown.sub.as_ref() == Some(sub));

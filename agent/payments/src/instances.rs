@@ -29,10 +29,10 @@ pub(super) const REFUSED_DELAY: Duration = Duration::from_secs(10);
 const NOTICE_LIFETIME: Duration = Duration::from_secs(30);
 const INSTANCE_BYTES: usize = 16;
 
-/// Another agent with the key of this account.
+/// Another agent that uses this account's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherAgent {
-    /// The name, in the settings, of the partner that reported the other agent.
+    /// The configured name of the partner that reported the other agent.
     pub partner: String,
     /// The address from which the other agent connected to the partner.
     pub address: String,

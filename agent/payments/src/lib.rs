@@ -114,16 +114,16 @@ use state::wire::settlement::Signed;
 use task::{ChangeRequest, Command};
 pub use waiting::GuardTrouble;
 
-/// Received payments that are buffered for a slow subscriber.
+/// Maximum number of received payments buffered for a slow subscriber.
 const RECEIVED_MAX: usize = 65_536;
-/// Default of [`Terms::hop_delta`].
+/// Default value of [`Terms::hop_delta`].
 const HOP_DELTA: Duration = Duration::from_hours(1);
-/// Default of [`Terms::shortest_window`].
+/// Default value of [`Terms::shortest_window`].
 const SHORTEST_WINDOW: Duration = Duration::from_mins(4);
-/// Default of [`Terms::longest_window`].
+/// Default value of [`Terms::longest_window`].
 const LONGEST_WINDOW: Duration = Duration::from_hours(7 * 24);
 
-/// A final incoming payment.
+/// An incoming payment that has become final.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedPayment {
     pub id: Id,
@@ -136,7 +136,7 @@ pub struct ReceivedPayment {
 /// Limits on the payment channels and payments that the agent accepts automatically.
 #[derive(Clone, Debug)]
 pub struct Terms {
-    /// Maximum deposit, by asset, into a payment channel that another member opens. 0 for unlisted assets.
+    /// Maximum deposit, by asset, into a payment channel that another member opens. The limit is 0 for unlisted assets.
     pub accept: BTreeMap<String, u64>,
     /// Maximum total deposit, by asset, in all payment channels opened by one organisation. Defaults to `accept` for
     /// unlisted assets.
@@ -144,12 +144,12 @@ pub struct Terms {
     /// Maximum total deposit, by asset, in all payment channels opened by other members. Defaults to ten times `accept`
     /// for unlisted assets.
     pub accept_from_all: BTreeMap<String, u64>,
-    /// Shortest dispute window. Guards can be too late if it is less than four times the worst-case delay for including
-    /// a message in a block.
+    /// Shortest accepted dispute window. Guards may react too late if the window is less than four times the worst-case
+    /// delay for including a message in a block.
     pub shortest_window: Duration,
     /// Longest dispute window.
     pub longest_window: Duration,
-    /// Maximum amount, by asset, forwarded in one multi-hop payment. 0 for unlisted assets.
+    /// Maximum amount, by asset, forwarded in one multi-hop payment. The limit is 0 for unlisted assets.
     pub forward: BTreeMap<String, u64>,
     /// How much earlier the outgoing lock of a forwarded payment expires than the incoming one.
     pub hop_delta: Duration,
@@ -169,7 +169,7 @@ impl Default for Terms {
     }
 }
 
-/// The payment channels of a member. Cheap to clone.
+/// A member's payment channels. Cheap to clone.
 #[derive(Clone)]
 pub struct Payments(Arc<Shared>);
 
@@ -184,7 +184,7 @@ struct Shared {
     guards: Guards,
     terms: Terms,
     unknown_channels: UnknownChannels,
-    /// Accounts by the names in the settings, known after the first connection.
+    /// Partner accounts, keyed by configured name. An account is known after the first connection.
     partners: BTreeMap<String, tokio::sync::watch::Receiver<Option<Account>>>,
     handles: Mutex<BTreeMap<Id, Arc<ChannelHandle>>>,
     accepting: Mutex<limits::PendingAcceptances>,
@@ -200,11 +200,11 @@ struct Shared {
     swaps: swaps::Hook,
 }
 
-/// Handle of a payment channel's task.
+/// A handle to a payment channel's task.
 struct ChannelHandle {
     commands: mpsc::Sender<Command>,
     partner: Account,
-    /// The partner's name in the settings.
+    /// The partner's configured name.
     partner_name: String,
     /// MSP ID of the partner's organisation if the partner opened the payment channel; empty if unknown.
     organisation: String,
@@ -216,7 +216,7 @@ struct ChannelHandle {
     resumed: resumed::ResumedPayments,
     /// The payment channel is open on the ordering channel.
     is_open: AtomicBool,
-    /// The records were a backup or an old copy.
+    /// Whether the records came from a backup or an outdated copy.
     is_restored: AtomicBool,
     /// When the agent added the payment channel.
     added: Instant,
@@ -345,7 +345,7 @@ impl Payments {
         self.0.received.subscribe()
     }
 
-    /// Ids of all payment channels that are not closed and paid out.
+    /// Returns the IDs of all payment channels that have not yet been closed and paid out.
     pub fn ids(&self) -> Vec<Id> {
         self.0.handles.lock().keys().cloned().collect()
     }
@@ -371,7 +371,7 @@ impl Payments {
         Ok(Arc::clone(&handle.family.borrow()))
     }
 
-    /// The preimages that this member knows.
+    /// Returns the preimages known to this member.
     pub fn preimages(&self) -> &Preimages {
         &self.0.preimages
     }
@@ -423,7 +423,7 @@ impl Payments {
 }
 
 impl ChannelHandle {
-    /// The index of an asset in the payment channel.
+    /// Returns the index of an asset in the payment channel.
     fn asset(&self, name: &str) -> Option<u32> {
         let family = self.family.borrow();
         let index = family.params.assets.iter().position(|asset| asset == name)?;
@@ -431,6 +431,6 @@ impl ChannelHandle {
     }
 }
 
-/// The earlier name of [`ReceivedPayment`].
+/// Former name of [`ReceivedPayment`].
 #[deprecated(note = "renamed to `ReceivedPayment`")]
 pub type Received = ReceivedPayment;

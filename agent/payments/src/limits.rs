@@ -14,8 +14,8 @@ use state::fold::beats;
 use state::modules::setup;
 use state::wire::settlement::{Params, Part};
 
-/// Maximum number of payment channels opened by one organisation, and in total. Each uses memory, and storage at each
-/// guard.
+/// Maximum number of payment channels opened by one organisation, and in total. Each channel uses local memory as well
+/// as storage at every guard.
 const CHANNELS_MAX: [usize; 2] = [10_000, 50_000];
 /// Maximum number of payment channels that are signed but not yet in a block, per organisation and in total. Creating
 /// these channels costs nothing.
@@ -30,7 +30,7 @@ const WINDOW_BEATS_MIN: u64 = 8;
 struct Usage {
     channels: usize,
     unopened: usize,
-    /// By asset.
+    /// Total deposits, keyed by asset.
     deposits: BTreeMap<String, u64>,
 }
 
@@ -100,7 +100,7 @@ impl Payments {
         Ok(())
     }
 
-    /// Returns the usage of a member together with its organisation, and the total usage.
+    /// Returns the combined usage of a member and its organisation, and the total usage.
     fn taken(&self, from: Account, organisation: &str) -> [Usage; 2] {
         let [mut of_one, mut of_all] = [Usage::default(), Usage::default()];
         let mut add = |account: Account, of: &str, params: &Params, is_open: bool| {

@@ -14,7 +14,7 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 use crate::wire::payments::{Frame, Hello, PairMessage, Proof};
 use state::account::{Account, AccountKey, ChannelTag, Claim, Purpose};
 
-/// Largest accepted frame. A state with all its changes has a few hundred KB at most.
+/// Maximum accepted frame size. A state with all its changes takes a few hundred KB at most.
 const FRAME_BYTES_MAX: usize = 4 << 20;
 /// Maximum total size of the messages batched into one frame.
 const SHARED_BYTES_MAX: usize = 1 << 20;
@@ -124,7 +124,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PeerConnection<S> {
         (Outgoing(outgoing), Incoming(incoming))
     }
 
-    /// The raw connection, for another protocol.
+    /// Returns the raw connection for use by another protocol.
     pub fn into_stream(self) -> impl AsyncRead + AsyncWrite + Send + Unpin
     where
         S: Send,
@@ -162,7 +162,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outgoing<S> {
     }
 }
 
-/// The earlier name of [`PeerConnection`].
+/// Former name of [`PeerConnection`].
 #[deprecated(note = "renamed to `PeerConnection`")]
 pub type Met<S> = PeerConnection<S>;
 

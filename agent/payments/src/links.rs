@@ -1,4 +1,4 @@
-//! Connections to other members: one for each, with reconnects.
+//! Maintains one connection to each other member and reconnects when it is lost.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -42,7 +42,7 @@ const CONNECTIONS_MAX: usize = 1000;
 const UNKNOWN_TO_GUARD: &str = "the agent's certificate (Channel.TLS.Certificate) was not issued by the TLS CA of an organisation in the \
      channel, so the guard cannot identify the agent's organisation; request a certificate from that CA";
 
-/// An event of a member's connection.
+/// An event on the connection to a member.
 #[derive(Debug)]
 pub enum PeerEvent {
     Connected(Account),
@@ -67,14 +67,14 @@ struct Outbox {
 pub type ServeGuarded = Arc<dyn Fn(Guarded, String) -> BoxFuture<'static, ()> + Send + Sync>;
 /// Like `ServeGuarded`, for one account of that organisation.
 pub type ServeGuardedAccount = Arc<dyn Fn(Guarded, String, Account) -> BoxFuture<'static, ()> + Send + Sync>;
-/// A connection to a guard, or from an agent that asks for one.
+/// A connection to a guard, or from an agent that requests a guard.
 pub type Guarded = Box<dyn Stream>;
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// The connections. Cheap to clone.
+/// The set of connections to other members. Cheap to clone.
 #[derive(Clone)]
 pub struct Links(Arc<Shared>);
 
@@ -85,7 +85,7 @@ struct Shared {
     tls: Option<MemberTls>,
     to: Mutex<BTreeMap<Account, Outbox>>,
     event_sender: mpsc::Sender<PeerEvent>,
-    /// The current config. Certificates of its organisations are accepted.
+    /// The current channel config. Certificates issued by its organisations are accepted.
     config: watch::Receiver<Arc<Bundle>>,
     instances: Instances,
     /// The authenticated account of each guard, by address.
@@ -120,7 +120,7 @@ impl Links {
         self.0.to.lock().contains_key(&account)
     }
 
-    /// Other agents with the key of this account.
+    /// Returns the tracker for other agents that use this account's key.
     pub(crate) fn instances(&self) -> &Instances {
         &self.0.instances
     }
@@ -160,7 +160,7 @@ impl Links {
         self.0.to.lock().remove(&account);
     }
 
-    /// MSP id of the organisation of a connected member; empty if it is not known.
+    /// Returns the MSP ID of a connected member's organisation, or an empty string if it is unknown.
     pub(crate) fn organisation(&self, account: Account) -> String {
         let links = self.0.to.lock();
         links
@@ -251,7 +251,7 @@ impl Links {
                         }
                     }
                 };
-                // Jitter, so that both sides do not connect at the same time.
+                // Add jitter, so that the two sides do not connect at the same time.
                 sleep(with_jitter(delay)).await;
             }
         });
@@ -266,7 +266,7 @@ impl Links {
         self.admit(connection, organisation, address, guarded).await
     }
 
-    /// Accepts the connections of a simulated machine. Returns false on a real one.
+    /// Accepts connections on a simulated machine. Returns false on a real machine.
     #[cfg(feature = "simulation")]
     #[doc(hidden)]
     pub fn listen_simulated(&self, guarded: &ServeGuardedAccount) -> bool {
@@ -321,7 +321,7 @@ impl Links {
         Ok(Box::new(connection.into_stream()))
     }
 
-    /// The account of the guard at `address`, once it has been reached.
+    /// Returns the account of the guard at `address`, or `None` if the guard has not been reached yet.
     pub(crate) fn guard_account(&self, address: &str) -> Option<Account> {
         let address: sdk::Address = address.parse().ok()?;
         self.0.guard_accounts.lock().get(&address.to_string()).copied()
@@ -482,5 +482,5 @@ async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(peer: PeerConnection<S>, firs
     Ok(())
 }
 
-/// The earlier name of [`PeerEvent`].
+/// Former name of [`PeerEvent`].
 pub use self::PeerEvent as Heard;

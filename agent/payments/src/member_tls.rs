@@ -14,11 +14,11 @@ use settings::listener::ServerTls;
 /// Certificates for connections between agents.
 #[derive(Clone, Debug)]
 pub struct MemberTls {
-    /// PEM file of this agent's certificate, which an organisation of the channel has issued.
+    /// Path to this agent's PEM certificate, issued by one of the channel's organisations.
     pub certificate: PathBuf,
-    /// PEM file of its key.
+    /// Path to the certificate's PEM private key.
     pub key: PathBuf,
-    /// PEM file of a CA that is trusted in addition to the channel's CAs.
+    /// Path to the PEM certificate of a CA that is trusted in addition to the channel's CAs.
     pub ca: PathBuf,
 }
 
@@ -48,7 +48,7 @@ impl MemberTls {
     }
 }
 
-/// The organisation that has issued a certificate.
+/// Returns the organisation that issued a certificate.
 pub(super) fn organisation_of(certificate: &[u8], config: &Bundle) -> Option<String> {
     let pem = Certificate::from_der(certificate).ok()?.to_pem();
     let mut msps = config.msps().msps();

@@ -27,18 +27,18 @@ use state::wire::settlement::{
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the signatures remain valid for opening the payment channel.
 const OPEN_TIME: Duration = Duration::from_mins(10);
-/// The longest validity accepted from other members, whose clocks and replicas may differ.
+/// The longest validity period accepted from other members, whose clocks and replicas may differ.
 const MAX_OPEN_PERIOD: Duration = Duration::from_mins(20);
 
 /// Terms of a new payment channel.
 #[derive(Clone, Debug)]
 pub struct Opening {
-    /// The other member, by its name in the settings.
+    /// The other member's configured name.
     pub partner: String,
     pub asset: String,
-    /// Deposit of this member.
+    /// This member's deposit.
     pub own: u64,
-    /// Deposit of the partner.
+    /// The partner's deposit.
     pub theirs: u64,
     /// Dispute window.
     pub window: Duration,
@@ -226,7 +226,7 @@ impl Payments {
                 .any(|handle| handle.partner == account)
     }
 
-    /// A connected member, by its name in the settings or its account.
+    /// Looks up a connected member by its configured name or its account.
     pub(super) fn partner(&self, name: &str) -> Result<Account, PaymentError> {
         let known = self.0.partners.get(name).and_then(|account| *account.borrow());
         let account = known.or_else(|| name.parse().ok());
@@ -353,7 +353,7 @@ impl Payments {
         }
     }
 
-    /// The payment channel on the ordering channel, if it is open there.
+    /// Returns the payment channel's entry on the ordering channel, if it is open there.
     pub(super) fn in_state(&self, id: &Id) -> Result<Option<PaymentChannel>, StoreError> {
         self.0.replica.read(|state| payment_channel(state, id))
     }

@@ -14,7 +14,8 @@ use state::fold::{Writes, key};
 use state::store::{Store, StoreError};
 
 const RECORDS: &[u8] = b"preimage/";
-/// Preimages of the member's own payments. They cannot claim funds, so they are never cached in memory.
+/// Key prefix for the preimages of the member's own payments. These preimages cannot claim funds, so they are never
+/// cached in memory.
 const RECEIPTS: &[u8] = b"receipt/";
 /// Maximum number of preimages cached in memory, where they stay available if the disk fails. Others are read from the
 /// store.
@@ -59,7 +60,7 @@ impl Cache {
     }
 }
 
-/// The hash under which money is locked.
+/// Returns the hash that a lock uses for this preimage.
 pub fn hash(preimage: &Preimage) -> Hash {
     Sha256::digest(preimage).into()
 }
@@ -159,7 +160,7 @@ impl Preimages {
         Ok(())
     }
 
-    /// The preimage of a hash.
+    /// Returns the preimage of `hash`, if known.
     pub fn get(&self, hash: &Hash) -> Option<Preimage> {
         self.claimable(hash).or_else(|| self.read(RECEIPTS, hash))
     }

@@ -30,7 +30,7 @@ const EARLY: &[u8] = b"early/";
 /// Maximum number of records read per batch. Each holds up to 10,000 payments.
 const MAX_BATCH_SIZE: usize = 16;
 
-/// The payments on disk. Cheap to clone.
+/// The on-disk log of received payments. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct ReceivedLog(Arc<Shared>);
 
@@ -160,7 +160,7 @@ impl Payments {
     }
 }
 
-/// The record of payments in a payment channel that is not open yet.
+/// Returns the record key for payments received before the payment channel is open.
 pub(super) fn early_key(id: &Id) -> Vec<u8> {
     key(&[EARLY, id])
 }
@@ -189,7 +189,7 @@ fn decode(store: &Store, key: &[u8], value: &[u8]) -> Result<Vec<ReceivedPayment
     Ok(payments.collect())
 }
 
-/// Key of a record whose last payment has this number.
+/// Returns the key of the record whose last payment has the number `last`.
 fn record_key(last: u64) -> Vec<u8> {
     key(&[RECORDS, &last.to_be_bytes()])
 }

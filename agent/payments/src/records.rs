@@ -23,11 +23,11 @@ use state::store::StoreError;
 
 const RECORDS: &[u8] = b"pair/";
 const SUB_RECORDS: &[u8] = b"sub/";
-/// Capacity of the command queue of a payment channel's task.
+/// Command queue capacity for each payment channel task.
 const COMMANDS_MAX: usize = 1024;
 
 impl Payments {
-    /// The records of all payment channels, each with those of its sub-channels.
+    /// Loads the record of each payment channel together with its sub-channel records.
     pub(super) fn records(&self) -> Result<Vec<(Record, Vec<Record>)>, StoreError> {
         let view = self.0.store.view()?;
         let store = &self.0.store;
@@ -105,7 +105,7 @@ impl Payments {
         self.0.opened.send_modify(|count| *count += 1);
     }
 
-    /// Dispatches messages of other members to the payment channels.
+    /// Dispatches messages from other members to the payment channels.
     pub(super) async fn receive(self, mut peer_events: mpsc::Receiver<PeerEvent>) {
         while let Some(event) = peer_events.recv().await {
             match event {
@@ -190,12 +190,12 @@ fn id_of(record: &Record) -> Id {
     record.params.as_ref().map(channel_id).unwrap_or_default()
 }
 
-/// Key of a payment channel's record among a member's own records.
+/// Returns the key under which the member stores a payment channel's record.
 pub fn record_key(id: &[u8]) -> Vec<u8> {
     key(&[RECORDS, id])
 }
 
-/// Key of a sub-channel's record.
+/// Returns the key of a sub-channel's record.
 pub(super) fn sub_key(id: &[u8], sub: &[u8]) -> Vec<u8> {
     key(&[SUB_RECORDS, id, sub])
 }

@@ -133,7 +133,7 @@ impl Payments {
         }
     }
 
-    /// Adopts a guard's record of a payment channel whose own record is a backup or an old copy.
+    /// Adopts a guard's record of a payment channel whose local record is a backup or an old copy.
     pub(super) async fn found(&self, id: &Id, kept: Watched) -> Result<(), PaymentError> {
         let Ok(handle) = self.handle(id) else {
             return Ok(()); // already closed

@@ -1,4 +1,4 @@
-//! Sub-channels: part of a payment channel's money, with states of its own.
+//! Sub-channels, which hold part of a payment channel's funds and have their own states.
 //!
 //! Payments in different sub-channels do not wait for each other, and a sub-channel can be settled at any time.
 
@@ -60,7 +60,7 @@ impl Payments {
         self.pay_batch(id, Some(sub), payments).await
     }
 
-    /// Returns a sub-channel's money to the balances of the payment channel.
+    /// Moves a sub-channel's funds back into the payment channel's balances.
     pub async fn settle_sub(&self, id: &Id, sub: &Id) -> Result<(), PaymentError> {
         let state = self.handle(id)?.family.borrow().state();
         let found = state.subs.into_iter().find(|locked| sub_id(id, locked) == *sub);
@@ -72,7 +72,7 @@ impl Payments {
             .request_change(id, None, Change::SettleSub(Box::new(settle)))
             .await
         {
-            // The partner has settled it first.
+            // The partner may have settled the sub-channel first.
             Ok(_) | Err(PaymentError::PassedOver(Verdict::Unknown)) => Ok(()),
             Err(error) => Err(error),
         }

@@ -14,7 +14,7 @@ use state::wire::settlement::{Params, Part};
 const BLOCK_TIME: Duration = Duration::from_secs(2);
 
 impl Payments {
-    /// Whether the setup allows the window.
+    /// Checks that the setup allows the dispute window.
     pub(super) fn check_window(&self, params: &Params) -> Result<(), PaymentError> {
         let setup = self.0.replica.read(setup::current)?;
         if setup.sequence == 0 {

@@ -7,13 +7,13 @@ use std::time::Duration;
 use super::{Payments, WithoutGuard};
 use state::modules::settlement::states::Id;
 
-/// Longer than a block usually takes.
+/// An upper bound on the usual time to produce a block.
 const BLOCK_TIME: Duration = Duration::from_secs(10);
 
 /// A guard that is not accepting states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GuardTrouble {
-    /// The guard's name in the settings.
+    /// The guard's configured name.
     pub guard: String,
     /// The guard's error message, or the reason why it is unreachable.
     pub reason: String,
@@ -47,7 +47,8 @@ impl Payments {
         Some(format!("this agent has paused signing: {why}"))
     }
 
-    /// Partners that are this member's only guard. Payment channels with them are unguarded while this agent is offline.
+    /// Returns the partners that act as this member's only guard. Payment channels with them are unguarded while this
+    /// agent is offline.
     pub fn partners_as_only_guard(&self) -> BTreeSet<String> {
         let handles = self.0.handles.lock();
         let unguarded = handles

@@ -1,4 +1,4 @@
-//! The generated messages, one module for each file of the crate's `proto` folder.
+//! The generated messages, with one module for each file in the crate's `proto` directory.
 
 macro_rules! package {
     ($(#[$doc:meta])* $name:ident) => {
@@ -15,14 +15,14 @@ package!(
     payments
 );
 package!(
-    /// Messages and stored records of members and guards for swap channels.
+    /// Swap channel messages and stored records, used by members and guards.
     swaps
 );
 package!(
-    /// Stored records and protocol messages of a guard.
+    /// A guard's stored records and protocol messages.
     guard
 );
 package!(
-    /// Stored records of an arbitrator.
+    /// An arbitrator's stored records.
     arbitrator
 );

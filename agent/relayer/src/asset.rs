@@ -1,5 +1,5 @@
-//! The asset of prices, stakes and limits. The owner of a service can change its asset at any time, and an amount that the
-//! operator chose for one asset must not apply to another.
+//! Determines the asset in which prices, stakes and limits are denominated. The owner of a service can change the
+//! service's asset at any time, and an amount that the operator chose for one asset must not apply to another.
 //!
 //! An amount either specifies its asset (`eur=5000`) or is a bare number. Bare numbers are bound to the first asset
 //! seen for their service. The binding never changes, and is stored in the member's own records so that backups include
@@ -30,7 +30,7 @@ pub struct Amount {
     pub value: u64,
 }
 
-/// The text is not an [`Amount`].
+/// The error returned when a string is not a valid [`Amount`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "expected ASSET=AMOUNT, where AMOUNT is an integer in the asset's unit, such as eur=250 for 2.50 if the \

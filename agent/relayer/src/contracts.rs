@@ -4,7 +4,7 @@
 //! RelayServer ─> RelayerProxy ── RelaysObservable ─> Miner ── MinedRelaysObservable ─> RelayerSessionsManager
 //! ```
 //!
-//! Source: `docs/spec/services.md` §4.1.
+//! Specified in `docs/spec/services.md` §4.1.
 
 use std::sync::Arc;
 
@@ -43,13 +43,14 @@ pub trait StartStop: Send + Sync {
     async fn stop(&self, ct: Ct) -> Result<(), RelayError>;
 }
 
-/// A listener for requests: the built-in one for HTTP, or a [registered](crate::register_relay_server) one.
+/// A server that listens for requests: either the built-in HTTP server or a [registered](crate::register_relay_server)
+/// server.
 pub trait RelayServer: StartStop {}
 
 /// Serves application requests and reports the served relays.
 pub trait RelayerProxy: StartStop {
-    /// Returns a stream of future relays whose response was fully written to the connection. Replaces the stream of the
-    /// previous call. Requests are rejected while the stream has no reader or its buffer is full.
+    /// Returns a stream of future relays whose response was fully written to the connection. Replaces the stream
+    /// returned by the previous call. Requests are rejected while the stream has no reader or its buffer is full.
     fn served_relays(&self) -> RelaysObservable;
 }
 
@@ -61,6 +62,6 @@ pub trait Miner: Send + Sync {
 
 /// Stores relays, claims them after the session, and proves leaves that are challenged.
 pub trait RelayerSessionsManager: StartStop {
-    /// Stores each relay of the stream shortly after it arrives.
+    /// Stores each relay from the stream shortly after it arrives.
     fn insert_relays(&self, mined: MinedRelaysObservable);
 }

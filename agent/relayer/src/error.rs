@@ -1,4 +1,4 @@
-//! Errors of the relay miner.
+//! Relay miner errors.
 
 use http::StatusCode;
 

@@ -21,8 +21,8 @@
 //! | [`channel`] | both | the interface to the ordering channel |
 //! | `web` | both | HTTP |
 //!
-//! Source: `docs/spec/services.md` §4. See `services::modules::relay` for how the channel processes claims, and `smst`
-//! for the trees.
+//! Specified in `docs/spec/services.md` §4. See `services::modules::relay` for how the channel processes claims, and
+//! `smst` for the trees.
 
 // A module with submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]

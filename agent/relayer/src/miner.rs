@@ -104,7 +104,7 @@ impl StartStop for RelayMiner {
         started
     }
 
-    /// Stops the proxy first, so everything served is stored.
+    /// Stops the proxy first, so that every served relay is stored.
     async fn stop(&self, ct: Ct) -> Result<(), RelayError> {
         let proxy = self.proxy.stop(ct.clone()).await;
         let sessions = self.sessions.stop(ct).await;

@@ -14,7 +14,8 @@ use sha2::{Digest as _, Sha256};
 use crate::contracts::{MinedRelay, MinedRelaysObservable, Miner, RelaysObservable};
 use crate::meter::RelayMeter;
 
-/// Passes on every relay. In sampled sessions, the sessions manager then drops those that miss the difficulty.
+/// A miner that passes on every relay. In sampled sessions, the sessions manager then drops the relays that do not meet
+/// the difficulty.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EveryRelay;
 

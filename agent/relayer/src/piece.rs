@@ -1,8 +1,8 @@
-//! Pieces in which a long response is paid. Each piece is a separate relay.
+//! Splits a long response into pieces that are billed individually. Each piece is a separate relay.
 //!
 //! The supplier's offer specifies the piece size: `https://shop.example#piece=64KB` or `#piece=10s`. Older gateways
-//! ignore the URL fragment and are refused. Data that arrives after a piece is full belongs to the next piece, so no
-//! piece is empty or is paid before there is data to send.
+//! ignore the URL fragment and are refused. Data that arrives after a piece is full belongs to the next piece, so a
+//! piece is never empty and is never billed before there is data to send.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,7 +21,7 @@ pub enum Piece {
 }
 
 impl Piece {
-    /// Parses the piece size from an offer's address. `None` means that responses are paid as a whole.
+    /// Parses the piece size from an offer's address. `None` means that each response is billed as a whole.
     pub fn of_offer(address: &str) -> Option<Self> {
         let (_, piece) = address.split_once(PART)?;
         piece.parse().ok()

@@ -9,7 +9,7 @@
 //! `next NUMBER` and a line feed, where `NUMBER` identifies the previous request. For every piece but the last, the
 //! signature covers [`hash_before_more`].
 //!
-//! Headers and trailers hold an encoded [`Signed`] in base64. Source: `docs/spec/services.md` §4.2.
+//! Headers and trailers hold an encoded [`Signed`] in base64. See `docs/spec/services.md` §4.2.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -26,12 +26,12 @@ use sha2::{Digest as _, Sha256};
 use crate::channel;
 use crate::error::RelayError;
 
-/// Header of signed requests, and trailer of signed responses.
+/// The header that carries a signed request, and the trailer that carries a signed response.
 pub static RELAY: HeaderName = HeaderName::from_static("ordain-relay");
-/// Header of a request whose response may be split into pieces: `first`, or the number of the request whose response to
-/// continue. Also the trailer of every piece but the last.
+/// The request header that allows the response to be split into pieces. Its value is `first`, or the number of the
+/// request whose response should continue. Also sent as a trailer on every piece except the last.
 pub static PIECE: HeaderName = HeaderName::from_static("ordain-relay-piece");
-/// Header of a refusal, with the name of a [`RelayError`] or [`DOWN`].
+/// The header that marks a refusal. Its value is the name of a [`RelayError`], or [`DOWN`].
 pub static REFUSED: HeaderName = HeaderName::from_static("ordain-relay-refused");
 /// The supplier cannot reach its back end, so the request was not executed.
 pub const DOWN: &str = "Down";
@@ -61,7 +61,7 @@ impl PayloadHash {
         Self(Sha256::new().chain_update(status.as_str()).chain_update("\n"))
     }
 
-    /// Starts the hash of a request for the piece after the response to request `number`.
+    /// Starts hashing a request for the piece that follows the response to request `number`.
     pub fn of_next_piece(number: u64) -> Self {
         Self(Sha256::new().chain_update(format!("next {number}\n")))
     }
@@ -116,7 +116,7 @@ impl RelayRequest {
         }
     }
 
-    /// Decodes a request that arrived over any transport with a payload of this hash. Does not verify the signature.
+    /// Decodes a request received over any transport, given the hash of its payload. Does not verify the signature.
     pub fn received(signed: Signed, payload_hash: Hash) -> Result<Self, RelayError> {
         let request = Self::from_signed(signed)?;
         Ok(Self {

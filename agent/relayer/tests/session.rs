@@ -1,4 +1,5 @@
-//! A full session under the real channel rules: opened by a gateway, served, claimed, challenged, proven and paid.
+//! Tests a full session under the real channel rules. The session is opened by a gateway, then served, claimed,
+//! challenged, proven and paid.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -51,7 +52,7 @@ const PRICE: u64 = 3;
 const REQUESTS: u64 = 20;
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// An agent with the keys of both sides.
+/// An agent that holds both the application's and the supplier's keys.
 #[derive(Clone)]
 struct Agent {
     replica: Replica,

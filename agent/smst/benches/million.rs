@@ -32,7 +32,7 @@ fn main() {
     assert_eq!(good, proofs.len());
 }
 
-/// The number and the proof of the leaf with this key.
+/// Returns the number and proof of the leaf with this key.
 fn prove(tree: &SumTree, key: u64) -> (u64, LeafProof) {
     let key = key.to_be_bytes();
     let number = tree

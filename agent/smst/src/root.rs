@@ -1,4 +1,4 @@
-//! Roots, and how they are hashed.
+//! Tree roots and how they are computed.
 //!
 //! | node | hashed |
 //! |---|---|
@@ -21,17 +21,17 @@ impl Root {
     /// The root of an empty tree.
     pub const EMPTY: Self = Self([0; 48]);
 
-    /// Reads the 48 bytes of a claim.
+    /// Parses a root from the 48 bytes in a claim.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }
 
-    /// The sum of all weights.
+    /// Returns the sum of all weights.
     pub fn sum(&self) -> u64 {
         number(&self.0[32..40])
     }
 
-    /// Number of leaves.
+    /// Returns the number of leaves.
     pub fn count(&self) -> u64 {
         number(&self.0[40..])
     }
@@ -58,7 +58,7 @@ impl Root {
     }
 }
 
-/// SHA-256 of a leaf.
+/// Computes the SHA-256 digest of a leaf.
 pub(crate) fn leaf_digest(path: &Path, value: &[u8], weight: u64) -> [u8; 32] {
     let leaf = [&[0], &path[..], value, &totals(weight, 1)].concat();
     Sha256::digest(leaf).into()

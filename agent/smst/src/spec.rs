@@ -12,7 +12,7 @@ pub struct Spec {
 }
 
 impl Spec {
-    /// The spec of [`SumTree`](crate::SumTree) and [`LeafProof`](crate::LeafProof).
+    /// The spec used by [`SumTree`](crate::SumTree) and [`LeafProof`](crate::LeafProof).
     pub const SUM_TREE: Self = Self {
         hasher: "SHA-256",
         hashes_values: false,

@@ -30,7 +30,7 @@ const QUEUE_MAX: usize = 1024;
 const PAGE: usize = 1000;
 const EVENTS: &[u8] = b"ev/";
 
-/// The events of one channel. Cheap to clone.
+/// The undecided events for one channel. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Events {
     store: Store,
@@ -61,11 +61,11 @@ enum Change {
     Settle(Vec<(Bytes, Cast)>, Vec<FinishedEvent>),
 }
 
-/// Changes for one write.
+/// Changes that are batched into one write.
 struct Draft<'a> {
     view: &'a View,
     writes: Writes,
-    /// Permits of new events.
+    /// Capacity permits held by new events.
     taken: Vec<OwnedSemaphorePermit>,
     /// Number of events removed.
     freed: usize,
@@ -197,7 +197,7 @@ impl Events {
         self.change(Change::Settle(sent_votes, over)).await
     }
 
-    /// Checks type and body, and returns the id.
+    /// Validates the type and body, and returns the event's ID.
     fn check(&self, kind: &str, body: &[u8]) -> Result<Bytes, EventError> {
         let next = self.replica.position().borrow().height;
         let setup = self.replica.read(|state| setup::for_block(state, next))?;

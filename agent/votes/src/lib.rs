@@ -1,4 +1,4 @@
-//! Listeners: they report external events, which their organisations vote into the channel.
+//! Listeners report external events, and their organisations vote to record those events on the channel.
 //!
 //! ```text
 //! outside ──> listener ──broadcast──> events, on disk ──> voter: a vote for each ──> ordering channel
@@ -16,7 +16,7 @@
 //! | `progress` | a listener's lag behind its source |
 //! | `overview` | resolutions for display |
 //!
-//! Source: `docs/spec/services.md` §3.
+//! Specified in `docs/spec/services.md` §3.
 
 mod events;
 mod manager;
@@ -48,14 +48,14 @@ pub use state::modules::resolution::{OpenResolution, RegisterError};
 #[doc(hidden)] // for tests of other crates
 pub use voter::{EventState, Step, decide};
 
-/// MSP id of an organisation.
+/// An organisation's MSP ID.
 pub type MspId = String;
-/// Settings of a listener, by key.
+/// A listener's settings as key-value pairs.
 pub type Settings = BTreeMap<String, String>;
 
 #[derive(Clone)]
 pub struct Service {
-    /// Span for its log lines.
+    /// The tracing span for the listener's log messages.
     pub log: Span,
     pub settings: Settings,
     /// The voting organisation.
@@ -98,7 +98,7 @@ pub trait EventStore: Send + Sync {
     /// Retracts an event and withdraws this organisation's vote for it.
     async fn retract(&self, event_type: &str, data: &[u8]) -> Result<(), EventError>;
 
-    /// Stores a private value of this listener.
+    /// Stores a value that is private to this listener.
     async fn set(&self, key: &[u8], value: &[u8]) -> Result<(), EventError>;
 
     /// Deletes a value. Succeeds even if the value does not exist.

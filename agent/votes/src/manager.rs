@@ -43,7 +43,7 @@ const BACKOFF: Backoff = Backoff::new(RESTART_DELAY_MIN, RESTART_DELAY_MAX);
 /// How long a cancelled listener has to stop.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The listeners of a member on one channel, and its votes. Cheap to clone.
+/// Manages a member's listeners and votes on one channel. Cheap to clone.
 #[derive(Clone)]
 pub struct Listeners(Arc<Shared>);
 
@@ -80,7 +80,7 @@ pub enum ListenerState {
     },
 }
 
-/// Status report of a listener.
+/// A listener's status report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerInfo {
     pub name: String,
@@ -116,7 +116,7 @@ impl fmt::Display for ListenerState {
 /// Why a listener cannot be started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoListener {
-    /// Not registered.
+    /// No listener is registered under this name.
     #[error("unknown listener `{0}`; next: register it, or choose one of: {1}")]
     Unknown(String, String),
     #[error("the listener `{0}` is already running")]
@@ -199,7 +199,7 @@ impl Listeners {
         }
     }
 
-    /// The status of each listener, by name.
+    /// Returns the status of each listener, ordered by name.
     pub fn states(&self) -> Vec<ListenerInfo> {
         let listeners = self.0.listeners.lock();
         let infos = listeners.iter().map(|(name, running)| ListenerInfo {
@@ -219,8 +219,8 @@ impl Listeners {
         self.0.events.count()
     }
 
-    /// Votes for a resolution that no listener has reported, such as a new voter. `kind` is its type. The vote is
-    /// repeated until the resolution is decided.
+    /// Votes for a resolution that no listener has reported, such as adding a voter. `kind` is the resolution type. The
+    /// vote is repeated until the resolution is decided.
     pub async fn vote(&self, kind: &str, body: &[u8]) -> Result<(), EventError> {
         self.0.events.want(kind, body).await
     }
@@ -237,8 +237,8 @@ impl Listeners {
         replica.read(|state| resolution::open(state, &config, types, max))
     }
 
-    /// Returns up to `max` resolutions whose IDs start with these hexadecimal digits, among the open ones and those
-    /// that this agent votes for. A full ID also matches a closed resolution.
+    /// Returns up to `max` resolutions whose IDs start with these hexadecimal digits. Searches the open resolutions and
+    /// the resolutions that this agent votes for. A full ID also matches a closed resolution.
     pub fn find(&self, digits: &str, max: usize) -> Result<Vec<ResolutionInfo>, StoreError> {
         let Shared {
             replica,

@@ -1,4 +1,4 @@
-//! Resolutions for display, with their status.
+//! Lists resolutions and their status for display.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub struct ResolutionInfo {
     pub kind: String,
     /// The resolution body. Empty whenever `kind` is.
     pub body: Bytes,
-    /// Whether this agent votes for it.
+    /// Whether this agent votes for the resolution.
     pub is_wanted: bool,
     /// Number of the newest attempt; 0 if there was none.
     pub attempt: u64,

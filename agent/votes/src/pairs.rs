@@ -1,4 +1,4 @@
-//! The [`EventStore`](super::EventStore) of one run of a listener.
+//! The [`EventStore`](super::EventStore) used by a single run of a listener.
 
 use std::sync::Arc;
 
@@ -14,11 +14,11 @@ use state::store::Store;
 const KEY_BYTES_MAX: usize = 1 << 10;
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// Rejects calls once its run is over, so runs do not overlap.
+/// A store that rejects calls once the listener's run has ended, so that runs do not overlap.
 pub(super) struct ListenerStore {
     events: Events,
     store: Store,
-    /// Key prefix of this listener.
+    /// This listener's key prefix.
     prefix: Vec<u8>,
     over: Ct,
 }

@@ -22,7 +22,7 @@ pub fn register_listener(name: &str, listener: ListenFunc) -> Result<(), Registe
     Ok(())
 }
 
-/// All listeners, by their names in lower case.
+/// Returns all registered listeners, keyed by lowercase name.
 pub fn registered_listeners() -> BTreeMap<String, ListenFunc> {
     LISTENERS.lock().clone()
 }

@@ -1,4 +1,4 @@
-//! Votes of an organisation on the events that its listeners have reported.
+//! Casts an organisation's votes on the events that its listeners have reported.
 //!
 //! The voter compares the events with the channel's state and sends any missing votes. Each vote is numbered and stored
 //! before it is sent, so a delayed vote cannot override a newer one.
@@ -40,9 +40,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub struct EventState {
     pub is_done: bool,
     pub attempt: Attempt,
-    /// The newest vote of this voter.
+    /// This voter's latest vote.
     pub kept: Cast,
-    /// Term of this voter. None if its votes do not count.
+    /// This voter's term, or `None` if its votes do not count.
     pub term: Option<u64>,
     pub beat: u64,
 }
@@ -80,7 +80,7 @@ impl EventState {
     }
 }
 
-/// The next step of a voter for an event, as a pure function.
+/// Returns the voter's next step for an event. This is a pure function.
 pub fn decide(event: &Waiting, known: &EventState) -> Step {
     let EventState { attempt, kept, .. } = known;
     if known.is_done {
@@ -123,7 +123,7 @@ pub fn decide(event: &Waiting, known: &EventState) -> Step {
     Step::Say(Cast { turn, ..next })
 }
 
-/// The loop of one organisation on one channel. Cheap to clone.
+/// The voting loop for one organisation on one channel. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Voter {
     pub(super) task_group: TaskGroup,
@@ -229,7 +229,7 @@ impl Voter {
         })
     }
 
-    /// Sends the votes, and returns where to continue.
+    /// Sends the votes and returns the event ID at which the next check should start.
     async fn send_votes(&self, found: PendingVotes) -> Result<Option<Bytes>, StoreError> {
         self.events.settle(found.votes, found.over).await?;
         for items in batches(found.items) {
@@ -311,7 +311,7 @@ impl PendingVotes {
     }
 }
 
-/// Splits votes into messages within the limits, in order.
+/// Splits votes into messages that fit within the limits, preserving their order.
 fn batches(items: Vec<(Bytes, Item)>) -> Vec<Vec<(Bytes, Item)>> {
     let (mut batches, mut bytes) = (Vec::<Vec<_>>::new(), 0);
     for item in items {

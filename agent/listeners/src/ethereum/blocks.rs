@@ -1,4 +1,4 @@
-//! Events of the contract by block.
+//! Contract events, grouped by block range.
 
 use alloy_primitives::B256;
 

@@ -94,7 +94,7 @@ mod tests {
         serde_json::from_str(ESCROW).unwrap()
     }
 
-    /// Signature of an entry of the ABI, with tuples for structures.
+    /// Returns the signature of an ABI entry, with structs written as tuples.
     fn signature(entry: &Value) -> String {
         fn kind(parameter: &Value) -> String {
             let name = parameter["type"].as_str().unwrap();

@@ -1,4 +1,4 @@
-//! Finds the block in which the contract was deployed: the default of `FirstBlock`.
+//! Finds the block in which the contract was deployed, which is the default value of `FirstBlock`.
 
 use super::deposits::Chain as _;
 use super::providers::Providers;

@@ -14,10 +14,10 @@ use super::reader::health::NEXT;
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 /// Maximum number of unpaid redemptions that are summed. Any further ones would only increase the debt.
 const UNPAID_MAX: usize = 10_000;
-/// Topic of the warning, which separates it from the provider warnings.
+/// The warning topic, which distinguishes this warning from provider warnings.
 const TOPIC: &str = "funds";
 
-/// Periodically compares the contract's balance with the channel.
+/// Periodically compares the contract's balance with the amount that the channel owes.
 pub(crate) struct FundsCheck {
     service: Service,
     asset: String,

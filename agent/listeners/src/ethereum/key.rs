@@ -24,7 +24,7 @@ pub(crate) struct RecoverableSignature {
 }
 
 impl RecoverableSignature {
-    /// The bytes r, s and v, for contracts.
+    /// Encodes the signature as `r`, `s` and `v`, the format that contracts expect.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = self.r_and_s.to_vec();
         bytes.push(PARITY + u8::from(self.is_odd));
@@ -76,7 +76,7 @@ impl fmt::Debug for Key {
 
 #[cfg(test)]
 impl Key {
-    /// A fixed key for each number.
+    /// Derives a deterministic key from `number`.
     pub(crate) fn from_number(number: u8) -> Self {
         Self::parse(hex::encode([number; 32]).as_bytes()).unwrap()
     }

@@ -1,4 +1,4 @@
-//! The listener `eth_deposits`: deposits of ether, and their redemption.
+//! The `eth_deposits` listener, which handles ether deposits and redemptions.
 //!
 //! ```text
 //! escrow contract ─► Providers, compared ─► Deposits ─► votes for `credit_account`
@@ -19,7 +19,7 @@
 //! | `funds` | checks that the contract covers the channel's liabilities |
 //! | `blocks`, `range_set` | shared data types |
 //!
-//! Source: `docs/spec/services.md` §3.6. For operators: `docs/services/ethereum.md`.
+//! Specified in `docs/spec/services.md` §3.6. See `docs/services/ethereum.md` for the operator guide.
 
 mod address;
 mod blocks;
@@ -99,7 +99,7 @@ fn read(settings: &Settings) -> Result<EthereumSettings, ListenError> {
     EthereumSettings::read(settings).map_err(|error| ListenError::Failed(error.to_string()))
 }
 
-/// The contract of an asset in the channel's setup.
+/// Looks up an asset's escrow contract in the channel's setup.
 fn escrow(replica: &Replica, asset: &str) -> Result<Escrow, ListenError> {
     let next = replica.position().borrow().height;
     let found = replica.read(|state| {

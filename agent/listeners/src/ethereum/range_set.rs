@@ -19,7 +19,7 @@ impl RangeSet {
         self.0.iter().map(|(from, to)| (*from, *to))
     }
 
-    /// The range that contains a number.
+    /// Returns the range that contains `number`, if any.
     fn range_containing(&self, number: u64) -> Option<(u64, u64)> {
         let (from, to) = self.0.range(..=number).next_back()?;
         (number < *to).then_some((*from, *to))

@@ -1,4 +1,4 @@
-//! Settings of `eth_deposits`.
+//! Settings for the `eth_deposits` listener.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(crate) const FILES: [&str; 2] = ["ReleaseKeys", "PayerKey"];
 
 /// Maximum number of providers. The number is limited because every query is sent to each provider.
 const PROVIDERS_MAX: usize = 16;
-/// Block time of Ethereum.
+/// Ethereum's block time.
 const INTERVAL: Duration = Duration::from_secs(12);
 const TURN: Duration = Duration::from_mins(1);
 /// Default maximum fee, in gwei. Far above the usual gas price.

@@ -1,4 +1,4 @@
-//! Idempotency keys of senders.
+//! Idempotency keys supplied by senders.
 //!
 //! | key | record of this listener |
 //! |---|---|
@@ -32,7 +32,7 @@ struct Slots {
     reserved: u64,
 }
 
-/// Exclusive use of a key. Dropping it releases the key.
+/// A guard that grants exclusive use of a key and releases the key when dropped.
 pub(super) struct Claim<'a> {
     keys: &'a Keys,
     key: Hash,
@@ -86,7 +86,7 @@ impl Keys {
 }
 
 impl Claim<'_> {
-    /// Digest of the earlier event with this key.
+    /// Returns the digest of the event previously stored under this key, if any.
     pub(super) async fn known(&self) -> Result<Option<Vec<u8>>, EventError> {
         self.keys.store.get(&record(b"key/", &self.key)).await
     }

@@ -1,4 +1,4 @@
-//! The listener `webhook`: the member's other applications report events over HTTP.
+//! The `webhook` listener, through which the member's other applications report events over HTTP.
 //!
 //! ```text
 //! POST /events ─► rate, capacity ─► signature ─► key: new? ─► broadcast, durable ─► key stored ─► 200
@@ -12,7 +12,7 @@
 //! | `rate` | the rate limit; pure |
 //! | `settings` | the listener's settings |
 //!
-//! For users: `docs/services/webhook.md`.
+//! See `docs/services/webhook.md` for the user guide.
 
 mod body;
 mod keys;
@@ -163,7 +163,8 @@ impl WebhookServer {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let signature = (header("ordain-time"), header("ordain-signature"));
         request::verify(&self.secret, signature, &body, now.as_secs())?;
-        // Check the rate limit after the signature, so that only authenticated senders count against it.
+        // Verify the signature before checking the rate limit, so that only authenticated senders count against the
+        // limit.
         if !self.rate.lock().take(Instant::now()) {
             let why =
                 "the request rate exceeds the Rate setting; next: send the request again later".to_owned();

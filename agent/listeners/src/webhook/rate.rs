@@ -1,8 +1,8 @@
-//! Rate limit of requests.
+//! Request rate limiting.
 
 use std::time::{Duration, Instant};
 
-/// Allows a number of requests per second, with bursts of the same number.
+/// A rate limiter that allows a fixed number of requests per second, with a burst size equal to that number.
 #[derive(Debug)]
 pub(super) struct Rate {
     /// Interval between two requests.

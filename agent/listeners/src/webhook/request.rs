@@ -15,7 +15,7 @@ const KEY_BYTES_MAX: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Event {
-    /// Type of the resolution.
+    /// The resolution type.
     pub(super) kind: String,
     pub(super) body: Vec<u8>,
     pub(super) is_retracted: bool,
@@ -108,7 +108,7 @@ pub(super) fn read(body: &[u8]) -> Result<Event, Refusal> {
 }
 
 impl Event {
-    /// Distinguishes a repeated request from a different one with the same key.
+    /// Returns a digest that distinguishes a repeated request from a different request with the same key.
     pub(super) fn digest(&self) -> [u8; 32] {
         let length = (self.kind.len() as u64).to_be_bytes();
         let is_retracted = [u8::from(self.is_retracted)];

@@ -1,4 +1,4 @@
-//! Settings of `webhook`.
+//! Settings for the `webhook` listener.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,9 +19,9 @@ pub(super) struct WebhookSettings {
     pub(super) listen: Listen,
     /// `None` for plain HTTP.
     pub(super) tls: Option<ServerTls>,
-    /// Secret for the signatures of senders.
+    /// The shared secret that senders use to sign requests.
     pub(super) secret: Vec<u8>,
-    /// Accepted types of events.
+    /// Accepted event types.
     pub(super) types: Vec<String>,
     /// Maximum number of requests per second.
     pub(super) rate: u32,

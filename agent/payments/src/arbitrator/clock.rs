@@ -1,4 +1,4 @@
-//! Wakes tasks that wait for a beat, a preimage, or an event of a payment channel.
+//! Wakes tasks that wait for a beat, a preimage, or a payment channel event.
 //!
 //! ```text
 //! resolvers, arbitrators ──listen, ring──> one wait queue <── blocks of the replica, new preimages
@@ -151,7 +151,7 @@ impl BeatStream {
     }
 }
 
-/// Decodes an event of a payment channel.
+/// Decodes a payment channel event.
 pub(super) fn read(event: &Event) -> Option<AdjudicatorEvent> {
     let is_one = event.module == settlement::NAME && event.kind == "AdjudicatorEvent";
     let decoded = is_one.then(|| AdjudicatorEvent::decode(event.data.clone()));
@@ -248,7 +248,7 @@ impl WaitQueue {
             .range((family.clone(), 0)..=(family.clone(), u64::MAX));
         let numbers = all.map(|(_, number)| *number);
         let numbers = match &event.kind {
-            // Wakes only the task of this lock, since there can be hundreds.
+            // Wake only the task for this lock, since there can be hundreds of tasks.
             Some(Kind::LockDecided(decided)) => numbers
                 .filter(|number| self.is_about(*number, &decided.hash))
                 .collect(),

@@ -1,4 +1,5 @@
-//! The next action for a contract of a closed payment channel: a pure function of the state of the ordering channel.
+//! Chooses the next action for a contract in a closed payment channel, as a pure function of the ordering channel's
+//! state.
 //!
 //! | contract | action | resolved when |
 //! |---|---|---|
@@ -36,7 +37,7 @@ pub enum ChannelStatus {
     Unopened,
     /// Open without a dispute.
     Open,
-    /// In a dispute, or a dispute has left undecided locks.
+    /// A dispute is in progress, or has ended with undecided locks.
     Disputed(Box<Dispute>),
     /// Closed and paid out.
     Over,
@@ -73,7 +74,7 @@ pub(super) enum Action {
     /// Convert the contract to this kind.
     Become(ContractKind),
     Done,
-    /// Resolved with a loss for this member, for this reason.
+    /// The contract is resolved with a loss for this member. Contains the reason.
     Lost(&'static str),
 }
 
@@ -81,7 +82,7 @@ pub(super) enum Action {
 enum FundsStatus {
     /// A newer state without this lock was registered. That state has its own contracts.
     Released,
-    /// In a lock of the registered state.
+    /// The funds are in a lock in the registered state.
     Locked,
     /// The funds are in a lock that remains after the balances were paid.
     Undecided,
@@ -136,7 +137,7 @@ fn funds_status(dispute: Option<&Dispute>, lock: &Lock) -> FundsStatus {
 }
 
 impl Contract {
-    /// The hash of its lock, if it has one.
+    /// Returns the hash of the contract's lock, if any.
     pub(super) fn hash(&self) -> Option<Hash> {
         let lock = self.lock.as_ref()?;
         lock.hash.as_ref().try_into().ok()
@@ -202,7 +203,7 @@ impl Contract {
             FundsStatus::Released => return Action::Wait(None),
             _ if is_late => return Action::Lost(LATE_REVEAL),
             FundsStatus::Paid => return Action::Done,
-            // Paid by Conclude, together with the balances.
+            // `Conclude` pays out this lock together with the balances.
             FundsStatus::Locked if is_in_time(lock, known.revealed) => return Action::Wait(None),
             FundsStatus::Undecided if is_in_time(lock, known.revealed) => return self.conclude(),
             FundsStatus::Locked | FundsStatus::Undecided => {}
@@ -256,7 +257,7 @@ pub(super) fn is_in_time(lock: &Lock, revealed: Option<u64>) -> bool {
     revealed.is_some_and(|beat| beat < lock.expiry)
 }
 
-/// The contracts of a payment channel whose registered state is `registered`.
+/// Returns the contracts for a payment channel whose registered state is `registered`.
 ///
 /// `others` are the locks of other states that could have been enforced. The outgoing ones are refunded, so the
 /// matching incoming locks must be cancelled. `newest` holds the states to register in place of an outdated one.
@@ -299,5 +300,5 @@ pub(super) fn contracts(
     contracts
 }
 
-/// The earlier name of [`ChannelStatus`].
+/// Former name of [`ChannelStatus`].
 pub use self::ChannelStatus as Standing;

@@ -1,4 +1,4 @@
-//! The interface of built-in and custom resolvers.
+//! The interface implemented by built-in and custom resolvers.
 
 use async_trait::async_trait;
 

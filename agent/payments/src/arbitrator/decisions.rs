@@ -36,13 +36,13 @@ pub(super) struct Decisions {
     pub(super) check_at: Option<u64>,
 }
 
-/// The newest complete ledger state of a payment channel.
+/// Returns the newest complete ledger state of a payment channel.
 pub(super) fn newest(family: &Family) -> LedgerState {
     let signed = family.ledger.as_ref().and_then(|signed| canonical(&signed.body));
     signed.unwrap_or_else(|| family.params.first_state())
 }
 
-/// A Register with all newest states of a payment channel.
+/// Builds a `Register` message containing all the newest states of a payment channel.
 pub(super) fn register(family: &Family, id: Bytes) -> Register {
     let subs = family.subs.iter().filter(|shown| shown.state.is_some());
     Register {

@@ -27,7 +27,7 @@ pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, exten
         let resolving = AssertUnwindSafe(resolve(&contract, &kit, &extensions, &ct)).catch_unwind();
         match resolving.await {
             Ok(Ok((key, next))) => {
-                // Retried until stored, so the old resolver never runs again.
+                // Retry until the write succeeds, so that the old resolver never runs again.
                 while let Err(error) = note(&kit, &key, next.as_deref()).await {
                     tracing::warn!("payment channel {id}: cannot store a contract, retrying: {error}");
                     backoff.wait().await;

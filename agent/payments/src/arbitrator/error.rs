@@ -1,4 +1,4 @@
-//! Errors of logs and resolvers.
+//! Error types for logs and resolvers.
 
 use state::fold::Code;
 use state::store::StoreError;

@@ -43,7 +43,7 @@ pub trait ResolverFactory: Send + Sync {
 pub struct DisputedChannel<'a> {
     pub id: &'a Id,
     pub params: &'a Params,
-    /// The role of this member.
+    /// This member's role.
     pub part: Part,
     /// The state registered on the ordering channel.
     pub state: &'a LedgerState,
@@ -56,7 +56,7 @@ pub trait LogStorage: Send + Sync {
     /// payment channels.
     fn open(&self, channel: &ChannelTag, id: &Id) -> Arc<dyn ArbitratorLog>;
 
-    /// The payment channels of this ordering channel whose logs were written and not wiped.
+    /// Returns the IDs of this ordering channel's payment channels whose logs have been written and not wiped.
     fn ids(&self, channel: &ChannelTag) -> Result<BTreeSet<Id>, LogError>;
 }
 
@@ -95,7 +95,7 @@ impl Extensions {
         }
     }
 
-    /// The payment channels that have a log.
+    /// Returns the IDs of the payment channels that have a log.
     pub(super) fn on_record(&self, parts: &Parts) -> Result<BTreeSet<Id>, LogError> {
         let mut ids = log::on_record(&parts.store)?;
         if let Some(logs) = &self.logs {
@@ -152,7 +152,7 @@ pub(super) fn custom_contract(bytes: &[u8]) -> Result<Option<CustomContract>, Lo
     contract.transpose().map_err(|_| LogError::Unreadable)
 }
 
-/// The factory of a resolver, with the kit of its payment channel.
+/// The factory that created a resolver, and the `ResolverKit` for the resolver's payment channel.
 #[derive(Clone)]
 struct Origin {
     factory: Arc<dyn ResolverFactory>,
@@ -179,7 +179,7 @@ impl Origin {
         }
     }
 
-    /// Wraps a resolver of this factory for storage in a log.
+    /// Wraps a resolver created by this factory for storage in a log.
     fn wrap(&self, resolver: &dyn ContractResolver) -> Box<dyn ContractResolver> {
         self.resolver(CustomContract {
             factory: self.factory.name().to_owned(),

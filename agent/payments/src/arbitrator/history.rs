@@ -35,7 +35,7 @@ pub struct CloseHistory(Arc<Shared>);
 struct Shared {
     store: Store,
     kept_max: u64,
-    /// Held until a record is on disk, so that readers see no gap that is filled later.
+    /// Held until a record is on disk, so that readers never see a temporary gap in the numbering.
     writing: Mutex<()>,
     changed: watch::Sender<()>,
 }

@@ -1,4 +1,4 @@
-//! The durable state of an arbitrator: the stage of closing, and the open contracts.
+//! An arbitrator's durable state: the closing stage and the open contracts.
 //!
 //! | key | record |
 //! |---|---|
@@ -29,7 +29,7 @@ const OPEN: &[u8] = b"open/";
 /// The log of one payment channel. Each write is atomic, and durable when it returns.
 #[async_trait]
 pub trait ArbitratorLog: Send + Sync {
-    /// The last state that was entered.
+    /// Returns the most recently entered state.
     fn current_state(&self) -> Result<ArbitratorState, LogError>;
     /// Whether a state was ever entered.
     fn has_entered(&self, state: ArbitratorState) -> Result<bool, LogError>;
@@ -40,17 +40,17 @@ pub trait ArbitratorLog: Send + Sync {
         locks: &CommitSet,
         resolvers: &[Box<dyn ContractResolver>],
     ) -> Result<(), LogError>;
-    /// The hash locks of the registered state.
+    /// Returns the hash locks in the registered state.
     fn fetch_commit_set(&self) -> Result<Option<CommitSet>, LogError>;
-    /// The open contracts, encoded.
+    /// Returns the encoded open contracts.
     fn fetch_unresolved_contracts(&self) -> Result<Vec<Vec<u8>>, LogError>;
-    /// Replaces the resolver with the key `old`.
+    /// Replaces the resolver stored under the key `old`.
     async fn swap_contract(&self, old: &[u8], new: &dyn ContractResolver) -> Result<(), LogError>;
     async fn resolve_contract(&self, key: &[u8]) -> Result<(), LogError>;
     async fn wipe_history(&self) -> Result<(), LogError>;
 }
 
-/// A log in a [`Store`]. Cheap to clone.
+/// A log backed by a [`Store`]. Cheap to clone.
 #[derive(Clone)]
 pub struct StoreLog {
     store: Store,
@@ -58,7 +58,7 @@ pub struct StoreLog {
 }
 
 impl StoreLog {
-    /// The log of the payment channel `id`.
+    /// Opens the log for the payment channel `id`.
     pub fn new(store: Store, id: Id) -> Self {
         Self { store, id }
     }
@@ -138,7 +138,7 @@ impl ArbitratorLog for StoreLog {
     }
 }
 
-/// Part of stored keys, so the numbers must not change.
+/// Returns the number for `state`. These numbers are part of stored keys and must not change.
 fn number(state: ArbitratorState) -> u8 {
     match state {
         ArbitratorState::Default => 0,
@@ -150,7 +150,7 @@ fn number(state: ArbitratorState) -> u8 {
     }
 }
 
-/// The payment channels that have a log.
+/// Returns the IDs of the payment channels that have a log.
 pub(super) fn on_record(store: &Store) -> Result<BTreeSet<Id>, LogError> {
     let records = store.scan_prefix(RECORDS)?;
     Ok(records.iter().filter_map(|(key, _)| id(key)).collect())

@@ -7,7 +7,7 @@
 //!    └──────────────────────────────────────── agreed ──────────────────────────────────────────────────┴──> FullyResolved
 //! ```
 //!
-//! Each state is stored before its actions, and each step is idempotent.
+//! Each state is stored before its actions run, and each step is idempotent.
 
 pub use crate::wire::arbitrator::State as ArbitratorState;
 
@@ -25,7 +25,7 @@ pub(super) enum Stage {
     Agreed,
 }
 
-/// Input of a step.
+/// The input to one step of the state machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts {
     pub(super) stage: Stage,

@@ -66,7 +66,7 @@ use state::submit::Submitter;
 use swap::SwapHalf;
 
 pub use crate::wire::arbitrator::{CloseKind, CloseTotals, ClosedChannel, ContractOutcome, ContractResult};
-/// For implementations of [`ContractResolver`] and [`ArbitratorLog`].
+/// Re-exported for implementations of [`ContractResolver`] and [`ArbitratorLog`].
 pub use async_trait::async_trait;
 pub use clock::{Alarm, BeatStream};
 #[allow(deprecated, reason = "re-exports deprecated names for compatibility")]
@@ -81,7 +81,7 @@ pub use overview::OpenContract;
 pub use resolver::{Checkpoint, ResolverKit, decode_resolver};
 pub use watcher::{CloseEvent, StateReader};
 
-/// Capacity of the command queue of a payment channel's task.
+/// Command queue capacity for each payment channel task.
 const ORDERS_MAX: usize = 16;
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -187,7 +187,7 @@ struct Shared {
     channels: Mutex<BTreeMap<Id, Option<Handle>>>,
 }
 
-/// Handle of a payment channel's task.
+/// A handle to a payment channel's task.
 struct Handle {
     orders: mpsc::Sender<QueuedCommand>,
     events: watch::Receiver<Vec<CloseEvent>>,
@@ -244,7 +244,7 @@ impl ChainArbitrator {
         }
     }
 
-    /// Adds all payment channels of the member.
+    /// Starts supervising all of the member's payment channels.
     fn supervise_all(&self) {
         let ids: BTreeSet<_> = self.0.parts.payments.ids().into_iter().collect();
         let is_left = |id: &Id, handle: &mut Option<Handle>| handle.is_some() || ids.contains(id);
@@ -336,7 +336,7 @@ impl ChainArbitrator {
         Ok(events.boxed())
     }
 
-    /// All open contracts of this member, for display.
+    /// Returns all of this member's open contracts, for display.
     pub fn contracts(&self) -> Result<Vec<OpenContract>, ArbError> {
         let (mut resolved, mut swaps) = (BTreeSet::new(), Vec::new());
         for (id, handle) in self.0.channels.lock().iter() {

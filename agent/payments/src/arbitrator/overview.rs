@@ -1,4 +1,4 @@
-//! Open contracts of a member for display, with the remaining time and the next step.
+//! Lists a member's open contracts for display, with the remaining time and the next step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub struct OpenContract {
     pub is_urgent: bool,
 }
 
-/// Input for one payment channel.
+/// The data needed to list one payment channel's contracts.
 struct ChannelInput<'a> {
     parts: &'a Parts,
     state: &'a StateTx<'a>,
@@ -47,7 +47,7 @@ struct ChannelInput<'a> {
     family: Option<Arc<Family>>,
 }
 
-/// All contracts of a member, except for those of the `resolved` payment channels.
+/// Returns all of a member's contracts, except those in the `resolved` payment channels.
 pub(super) fn contracts(
     parts: &Parts,
     extensions: &Extensions,
@@ -149,7 +149,7 @@ impl<'a> ChannelInput<'a> {
         }
     }
 
-    /// Pending payments of an open payment channel.
+    /// Returns the pending payments in an open payment channel.
     fn locks(&self) -> Vec<OpenContract> {
         let Some(family) = &self.family else {
             return Vec::new();
@@ -180,7 +180,7 @@ impl<'a> ChannelInput<'a> {
         rows.collect()
     }
 
-    /// Contracts of a closed payment channel.
+    /// Returns the contracts in a closed payment channel.
     fn contracts_from_log(&self, contracts: &[Contract]) -> Vec<OpenContract> {
         let is_breach = contracts
             .iter()
@@ -232,7 +232,7 @@ impl<'a> ChannelInput<'a> {
         }
     }
 
-    /// This member's balances.
+    /// Returns this member's balances as open contracts.
     fn balances(&self, next: &'static str, is_due: bool) -> Vec<OpenContract> {
         let params = &self.view.params;
         let part = params.part_of(self.parts.key.account()).unwrap_or(Part::Leader);

@@ -23,7 +23,7 @@ use state::store::StoreError;
 use state::submit::Submitter;
 use state::wire::settlement::SettlementMessage;
 
-/// Dependencies of resolvers. Cheap to clone.
+/// The dependencies that resolvers need. Cheap to clone.
 #[derive(Clone)]
 pub struct ResolverKit {
     pub submitter: Submitter,
@@ -33,7 +33,7 @@ pub struct ResolverKit {
     pub preimages: Preimages,
     pub clock: BeatStream,
     pub checkpoint: Checkpoint,
-    /// The contracts of the payment channel.
+    /// The log that stores the payment channel's contracts.
     pub log: Arc<dyn ArbitratorLog>,
     /// Reports whether the incoming lock of a forwarded payment is still open.
     pub payments: Arc<dyn PaymentChannels>,
@@ -55,7 +55,7 @@ impl Checkpoint {
         Self { log, wrap: None }
     }
 
-    /// Returns a checkpoint for the resolvers of a factory.
+    /// Returns a checkpoint for resolvers created by a factory.
     pub(super) fn wrapping(&self, wrap: Arc<Wrap>) -> Self {
         Self {
             log: Arc::clone(&self.log),
@@ -143,7 +143,7 @@ impl Resolver {
         Ok(self.contract.next(&view, &HashFacts { revealed, preimage }))
     }
 
-    /// The preimage to wait for.
+    /// Returns the hash whose preimage the resolver waits for, if any.
     fn wanted(&self, hash: Option<Hash>) -> Vec<Hash> {
         let is_unknown = |hash: &Hash| self.kit.preimages.get(hash).is_none();
         hash.filter(is_unknown).into_iter().collect()
@@ -164,7 +164,8 @@ impl Resolver {
             .submitter
             .submit_unrecorded(key.as_bytes(), settlement::NAME, message);
         match submitted.await? {
-            // A guard or the partner may have submitted it already. The next check determines the remaining work.
+            // A guard or the partner may have submitted the message already. The next check determines the remaining
+            // work.
             Code::Ok | Code::Same | Code::Late | Code::Unknown => Ok(()),
             code => Err(ResolverError::Refused {
                 code,

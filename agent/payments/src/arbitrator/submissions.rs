@@ -1,4 +1,4 @@
-//! Pending messages of one payment channel.
+//! Tracks the pending messages for one payment channel.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -17,13 +17,13 @@ use state::wire::settlement::{Balances, Dispute, LedgerState, Params, Part};
 use state::wire::swap_channel::SwapChannel;
 use state::wire::swap_channel::swap_channel_message::Kind;
 
-/// A member's swap channel, for the arbitrator of one of its ledgers.
+/// A member's swap channel, as seen by the arbitrator for one of its ledgers.
 #[async_trait]
 pub(crate) trait SwapHalf: Send + Sync {
     fn status(&self) -> SwapStatus;
     /// Stops signing and returns the message that closes this half, unless it is already being closed.
     async fn close(&self) -> Result<Option<Kind>, StoreError>;
-    /// The message that shortens the dispute, once that is safe.
+    /// Returns the message that shortens the dispute, once it is safe to send.
     fn waiver(&self) -> Option<Kind>;
     /// Waits until the swap channel or one of its ledgers may have changed.
     async fn changed(&mut self);

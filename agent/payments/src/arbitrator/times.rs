@@ -1,4 +1,4 @@
-//! Time limits of the arbitrator.
+//! Time limits used by the arbitrator.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const PARTNER_TIME: Duration = Duration::from_mins(1);
 const WARNING: u64 = 6;
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
-/// The time of the ordering channel, with the limits for one payment channel.
+/// The ordering channel's current time and the time limits for one payment channel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Times {
     /// The current beat.
@@ -38,7 +38,7 @@ impl Times {
         }
     }
 
-    /// The beat at which a lock with this expiry is claimed.
+    /// Returns the beat at which a lock with this expiry is claimed.
     pub(super) fn claim_at(&self, expiry: u64) -> u64 {
         expiry.saturating_sub(self.delta)
     }

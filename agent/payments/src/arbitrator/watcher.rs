@@ -81,7 +81,8 @@ pub(super) struct Findings {
     pub(super) first_shown: Option<u64>,
     /// Empty until the balances are paid out.
     pub(super) paid: Balances,
-    /// The dispute of a swap channel began with this member's request, which a watcher may have copied from the other ledger.
+    /// Whether a swap channel's dispute began with this member's request, which a watcher may have copied from the
+    /// other ledger.
     pub(super) has_own_request: bool,
 }
 
@@ -107,7 +108,7 @@ impl Findings {
 pub(super) struct ChainWatcher {
     id: Id,
     state: StateReader,
-    /// The account of this member.
+    /// This member's account.
     own: Account,
 }
 
@@ -116,12 +117,12 @@ impl StateReader {
         Self(replica)
     }
 
-    /// The status of a payment channel.
+    /// Returns the status of a payment channel.
     pub fn standing(&self, id: &[u8]) -> Result<ChannelStatus, StoreError> {
         Ok(self.view(id, None)?.0.status)
     }
 
-    /// A snapshot of a payment channel, and the beat at which a hash was revealed.
+    /// Returns a snapshot of a payment channel and the beat at which the preimage of `hash` was revealed.
     pub(super) fn view(&self, id: &[u8], hash: Option<&Hash>) -> Result<(View, Option<u64>), StoreError> {
         let check = || {
             self.0.read(|state| {
@@ -183,7 +184,7 @@ impl ChainWatcher {
         }
     }
 
-    /// The role of this member.
+    /// Returns this member's role.
     pub(super) fn part(&self, params: &Params) -> Option<Part> {
         params.part_of(self.own)
     }
@@ -211,7 +212,7 @@ impl ChainWatcher {
 #[derive(Default)]
 struct EventSummary {
     params: Option<Params>,
-    /// The newest state, registered or after a forced move.
+    /// The newest state, which was either registered or produced by a forced move.
     ledger: Option<LedgerState>,
     first_shown: Option<u64>,
     has_moved: bool,

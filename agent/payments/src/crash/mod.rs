@@ -1,9 +1,9 @@
 //! Two members pay each other over a link that drops and duplicates messages and disconnects. Each stores its records
 //! on a disk that loses power once.
 //!
-//! The test mixes payments, hash locks and sub-channels. Each member follows the order of `payments::task`: store
-//! received preimages, store the records, send messages, respond to callers. At the end both must have the same states,
-//! every reported result must be correct, and no version may be signed twice.
+//! The test mixes payments, hash locks and sub-channels. Each member performs its steps in the same order as
+//! `payments::task`: store received preimages, store the records, send messages, respond to callers. At the end both
+//! members must have the same states, every reported result must be correct, and no version may be signed twice.
 
 mod side;
 
@@ -41,7 +41,7 @@ struct Line {
     wire: Vec<(usize, Id, Kind)>,
     /// Each party's requested changes, by request number.
     wanted: [BTreeMap<Slot, Change>; 2],
-    /// The requests of each state that the leader has proposed.
+    /// The requests included in each state that the leader has proposed.
     proposed: BTreeMap<Slot, Vec<Request>>,
     /// Number of secrets used so far. Each is used once.
     secrets: u8,
@@ -171,7 +171,7 @@ impl Line {
         let Ok(number) = side.pair.request(sub.as_ref(), change.clone()) else {
             return; // an identical request is already pending
         };
-        // The number of a request that was not stored is reused.
+        // If a request was not stored, its number is reused.
         self.wanted[who].insert((sub.unwrap_or_default(), number), change);
         let steps = side.pair.go_on(&context);
         let copies = self.random.random_range(0..3);

@@ -1,4 +1,5 @@
-//! The task that compares one payment channel with one remote guard, and then keeps that guard up to date.
+//! The task that compares a payment channel's local record with a remote guard's record, and then keeps that guard up
+//! to date.
 //!
 //! States are on the member's disk before a guard gets them. A guard with a signed state that the member lacks therefore proves
 //! that the member's records are an old copy.

@@ -45,7 +45,7 @@ impl crate::Payments {
     }
 }
 
-/// The behaviour of payments while no remote guard responds.
+/// The policy for payments while no remote guard responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WithoutGuard {
     /// Payments wait, so that a guard has each state before it takes effect.
@@ -55,7 +55,7 @@ pub enum WithoutGuard {
     GoOn,
 }
 
-/// All guards of a member. Cheap to clone.
+/// All of a member's guards. Cheap to clone.
 #[derive(Clone)]
 pub struct Guards {
     pub life: TaskGroup,
@@ -71,10 +71,10 @@ pub(super) struct GuardedChannel {
     own: local::Watcher,
     remote_guards: Vec<remote::Watcher>,
     wanted: watch::Sender<WantedStates>,
-    /// In the order of `remote_guards`.
+    /// The status of each guard, in the same order as `remote_guards`.
     statuses: watch::Sender<Vec<GuardStatus>>,
     comparison_deadline: Instant,
-    /// The record was created in this run, so it cannot be an old copy from before the start.
+    /// Whether the record was created in this run, in which case it cannot be an outdated copy.
     is_new: bool,
     without: WithoutGuard,
     /// Cancelled when this agent closes the payment channel, after which it no longer waits for remote guards.
@@ -86,14 +86,14 @@ pub(super) trait GuardedMember: Clone + Send + Sync + 'static {
     /// Returns whether the member has loaded its records and finished starting.
     fn has_started(&self) -> bool;
 
-    /// The account of a guard's agent, once it has been reached.
+    /// Returns the account of a guard's agent, or `None` if the guard has not been reached yet.
     fn guard_account(&self, guard: &remote::Watcher) -> Option<Account>;
 
     /// Called when a guard's record proves that the member's record is an old copy.
     fn found_unknown_state(&self, id: Id, kept: Watched);
 }
 
-/// The progress of one remote guard with one payment channel.
+/// A remote guard's synchronization status for one payment channel.
 #[derive(Clone, Copy, Debug, Default)]
 struct GuardStatus {
     /// The latest [`WantedStates::number`] that the guard has confirmed.
@@ -373,7 +373,7 @@ impl GuardedChannel {
         }
     }
 
-    /// Returns the number of the change.
+    /// Applies `change` to the wanted states and returns the change's sequence number.
     fn change_wanted(&self, change: impl FnOnce(&mut WantedStates)) -> u64 {
         let mut number = 0;
         self.wanted.send_modify(|wanted| {

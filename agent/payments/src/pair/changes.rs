@@ -1,4 +1,4 @@
-//! Applies requests to a state. Both members compute this, so the results must be equal.
+//! Applies requests to a state. Both members run this computation and must get identical results.
 //!
 //! | change | requested by | effect |
 //! |---|---|---|
@@ -77,13 +77,13 @@ pub(super) fn is_exclusive(request: &Request) -> bool {
     matches!(change, Some(Change::Finish(_) | Change::SettleSub(_)))
 }
 
-/// Nonce of the sub-channel that this request opens.
+/// Returns the nonce of the sub-channel that this request opens.
 pub(crate) fn sub_nonce(part: Part, number: u64) -> Bytes {
     let part = [part as u8];
     Bytes::from([&part[..], &number.to_be_bytes()].concat())
 }
 
-/// Number of the newest request of `part` in a state.
+/// Returns the number of the latest request from `part` that the state includes.
 pub(super) fn done(state: &LedgerState, part: Part) -> u64 {
     match part {
         Part::Leader => state.leader_done,
@@ -148,7 +148,7 @@ fn take(balances: &mut Balances, part: Part, asset: u32, amount: u64) -> Result<
     Ok(())
 }
 
-/// Returns money that was taken from the same balances, so the sum cannot overflow.
+/// Credits funds that were previously taken from the same balances, so the sum cannot overflow.
 fn give(balances: &mut Balances, part: Part, asset: u32, amount: u64) {
     if let Some(balance) = balances.of_mut(part).get_mut(asset as usize) {
         *balance = balance.saturating_add(amount);

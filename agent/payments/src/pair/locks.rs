@@ -1,4 +1,4 @@
-//! The hash locks of a payment channel over all states that may be enforced.
+//! Tracks a payment channel's hash locks across all enforceable states.
 
 use std::collections::BTreeMap;
 
@@ -14,21 +14,22 @@ pub struct LockStatus {
     /// The lock is present in every enforceable state.
     pub is_everywhere: bool,
     pub asset: String,
-    /// The locked amount. If states differ, the smaller amount for an incoming lock.
+    /// The locked amount. If the states disagree about an incoming lock, the smaller amount is used.
     pub amount: u64,
-    /// First beat at which a reveal is too late. If states differ, the value less favourable to this member.
+    /// First beat at which a reveal is too late. If the states disagree, the value less favourable to this member is
+    /// used.
     pub expiry: u64,
     /// The remaining hops.
     pub route: Vec<String>,
 }
 
 impl Pair {
-    /// Hashes of the locks in pending requests.
+    /// Returns the hashes of the locks in pending requests.
     pub fn hashes(&self) -> Vec<Hash> {
         self.ledger.hashes()
     }
 
-    /// The locks of all states that may be enforced.
+    /// Returns the locks in all enforceable states.
     pub fn locks(&self) -> BTreeMap<Hash, LockStatus> {
         let count = self.ledger.may_count().count();
         let mut found: BTreeMap<Hash, (LockStatus, usize)> = BTreeMap::new();
@@ -67,6 +68,6 @@ impl Pair {
     }
 }
 
-/// The earlier name of [`LockStatus`].
+/// Former name of [`LockStatus`].
 #[deprecated(note = "renamed to `LockStatus`")]
 pub type Standing = LockStatus;

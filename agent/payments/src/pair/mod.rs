@@ -46,7 +46,7 @@ pub use series::{About, HashFacts, Incoming, Outside, PairContext};
 #[derive(Clone, Debug)]
 pub struct Pair {
     ledger: Series,
-    /// Sub-channels that were used, by id.
+    /// Sub-channels that have been used, keyed by ID.
     subs: BTreeMap<Id, Series>,
 }
 
@@ -60,7 +60,7 @@ pub struct Step {
     pub is_newer: bool,
     /// Messages for the partner.
     pub send: Vec<Kind>,
-    /// Decided requests of both members, in order.
+    /// Decided requests from both members, in order.
     pub decided: Vec<Request>,
     /// The partner does not cooperate: the payment channel has to be closed unilaterally.
     pub must_close: bool,
@@ -137,32 +137,32 @@ impl Pair {
         &self.ledger.record
     }
 
-    /// The record of a sub-channel.
+    /// Returns a sub-channel's record.
     pub fn sub_record(&self, id: &Id) -> Option<&Record> {
         self.subs.get(id).map(|series| &series.record)
     }
 
-    /// Sub-channels that have a record, by id.
+    /// Returns the IDs of the sub-channels that have a record.
     pub fn subs(&self) -> impl Iterator<Item = &Id> {
         self.subs.keys()
     }
 
-    /// The newest complete state.
+    /// Returns the newest complete state.
     pub fn complete(&self) -> &LedgerState {
         &self.ledger.complete
     }
 
-    /// A state that only this member has signed so far. It may be enforced too.
+    /// Returns the state that only this member has signed so far, if any. That state is also enforceable.
     pub fn half(&self) -> Option<&LedgerState> {
         self.ledger.half.as_ref()
     }
 
-    /// Whether no more states are signed.
+    /// Returns whether this member has stopped signing states.
     pub fn is_over(&self) -> bool {
         self.ledger.is_over()
     }
 
-    /// The newest complete states of all sub-channels in states that may be enforced.
+    /// Returns the newest complete state of each sub-channel that appears in an enforceable state.
     pub fn shown_subs(&self) -> Vec<ShownSub> {
         let locked = |series: &&Series| {
             let sub = series.record.sub.as_ref();
@@ -189,7 +189,8 @@ impl Pair {
         series.request(change)
     }
 
-    /// Proposes (leader) or sends (follower) as many pending requests as possible.
+    /// Processes as many pending requests as possible. The leader proposes them, and the follower sends them to the
+    /// leader.
     pub fn go_on(&mut self, outside: &PairContext) -> Steps {
         let mut steps = Steps::default();
         if self.is_over() {
@@ -247,7 +248,7 @@ impl Pair {
         steps
     }
 
-    /// Stops signing and accepting states, also in sub-channels, because of a dispute.
+    /// Stops signing and accepting states in the payment channel and its sub-channels because of a dispute.
     pub fn stop(&mut self) {
         self.ledger.record.is_over = true;
     }
@@ -286,7 +287,7 @@ impl Pair {
         }
     }
 
-    /// The context for a sub-channel.
+    /// Returns the context for a sub-channel.
     fn sub_context(&self, id: &Id) -> PairContext {
         let sub = self.subs.get(id).and_then(|series| series.record.sub.as_ref());
         PairContext {

@@ -15,14 +15,15 @@ use state::modules::settlement::states::sub_id;
 use state::wire::settlement::ShownSub;
 
 impl Pair {
-    /// Whether this member may have lost newer states and has not received any yet.
+    /// Returns whether this member may have lost newer states and has not yet received states from the partner or a
+    /// guard.
     pub fn is_unchecked(&self) -> bool {
         let record = self.record();
         record.is_restored && !record.is_compared
     }
 
-    /// Asks the partner on each new connection, even after a guard has responded, because the partner may have newer
-    /// states.
+    /// Requests the partner's latest states on each new connection, even after a guard has responded, because the
+    /// partner may have newer states.
     pub(super) fn recall(&self) -> Steps {
         let mut steps = Steps::default();
         if self.record().is_restored {

@@ -21,7 +21,7 @@ use state::fold::{StateTx, Writes, beats, key};
 use state::modules::{clock, setup};
 use state::store::StoreError;
 
-/// Index of hashes by the first beat at which they can get no new locks: `forget/{beat}{hash}`.
+/// Key prefix of the index `forget/{beat}{hash}`, where `beat` is the first beat at which no new lock can use the hash.
 const UNUSED: &[u8] = b"forget/";
 /// Placeholder beat for index entries written while the replica's beat may have been stale, such as during a rebuild.
 /// The value of such an entry is the additional retention in seconds.
@@ -31,12 +31,12 @@ const UNDATED: u64 = u64::MAX;
 const RETENTION: Duration = MAX_LOCK_LIFETIME.saturating_add(Duration::from_hours(24));
 /// Additional retention for receipts. A receipt prevents paying an invoice twice and serves as proof of payment.
 const RECEIPT_RETENTION: Duration = Duration::from_hours(2 * 366 * 24);
-/// Marker key, written once the receipts of earlier versions have been indexed.
+/// Marker key, written once the receipts stored by earlier versions have been indexed.
 const RECEIPTS_INDEXED: &[u8] = b"receipts indexed";
 /// Maximum number of hashes removed per write.
 const MAX_BATCH_SIZE: usize = 1000;
 
-/// Returns the index key of a hash that gets no new locks starting at `beat`.
+/// Returns the index key for a hash that no new lock can use from `beat` onwards.
 pub(super) fn unused_key(beat: u64, hash: &[u8]) -> Vec<u8> {
     key(&[UNUSED, &beat.to_be_bytes(), hash])
 }
@@ -45,7 +45,7 @@ impl Payments {
     /// Stores a preimage for as long as it may be needed.
     pub(crate) async fn learn(&self, preimage: Preimage) -> Result<(), StoreError> {
         let hash = hash(&preimage);
-        // Without an incoming lock the preimage is the receipt of this member's own payment.
+        // Without an incoming lock, the preimage is the receipt for this member's own payment.
         if self.has_incoming(&hash) {
             let entry = self.index_entry(&hash, Duration::ZERO);
             self.0.preimages.learn_with(preimage, entry).await?;

@@ -25,7 +25,7 @@ pub struct Invoice {
     signature: Bytes,
 }
 
-/// The text is not an invoice.
+/// The error returned when a string is not a valid invoice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the invoice is malformed or belongs to another channel; copy the whole line again")]
 pub struct InvoiceError;

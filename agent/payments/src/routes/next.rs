@@ -18,7 +18,7 @@ pub enum LockAction {
     PassOn,
     /// The preimage is known: settle the lock.
     Settle,
-    /// Cancel the lock, for this reason.
+    /// Cancel the lock with the given reason.
     GiveBack(String),
 }
 
@@ -27,7 +27,7 @@ pub enum LockAction {
 pub struct Facts {
     /// The current beat of the replica.
     pub now: u64,
-    /// Longest delay from submitting a message to its block, in beats.
+    /// Maximum delay, in beats, between submitting a message and its inclusion in a block.
     pub delay: u64,
     /// The beat at which the preimage was revealed on the ordering channel.
     pub revealed: Option<u64>,

@@ -1,4 +1,4 @@
-//! The registry of hash locks over all payment channels of a member.
+//! The registry of hash locks across all of a member's payment channels.
 //!
 //! Two payment channels must not agree to changes for the same hash concurrently, so the registry is locked while a
 //! state with locks is signed. Until that state is durable, the registry holds the worst case of the old and new locks.
@@ -19,7 +19,7 @@ use state::modules::settlement::states::Id;
 /// Backoff for retrying a failed action.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
 
-/// Result of a payment: the preimage is its receipt.
+/// The result of a payment. On success it contains the preimage, which serves as the receipt.
 pub type Outcome = Result<Preimage, PaymentError>;
 
 /// The hash locks of all payment channels.
@@ -38,7 +38,7 @@ pub struct Registry {
     changed: BTreeSet<Hash>,
 }
 
-/// All locks with one hash.
+/// All locks that share a hash.
 #[derive(Default)]
 struct Entry {
     /// Locks by payment channel.
@@ -67,7 +67,7 @@ pub struct ChannelLock {
     failures: u32,
 }
 
-/// Snapshot of all locks with one hash.
+/// A snapshot of all locks that share a hash.
 #[derive(Clone, Debug, Default)]
 pub struct HashLocks {
     pub places: Vec<(Id, ChannelLock)>,
@@ -95,7 +95,7 @@ impl Locks {
         self.registry.lock()
     }
 
-    /// Replaces the locks of a payment channel, after they were stored.
+    /// Replaces a payment channel's locks once the new locks have been stored.
     pub fn set(&self, id: &Id, is_open: bool, locks: BTreeMap<Hash, LockStatus>) {
         self.registry.lock().set(id, is_open, locks);
         self.notify.notify_one();
@@ -106,7 +106,7 @@ impl Locks {
         self.notify.notified().await;
     }
 
-    /// Hashes that have changed since the last call, or all of them.
+    /// Returns the hashes that have changed since the last call, or every hash if `all` is set.
     pub fn take_changed(&self, all: bool) -> BTreeSet<Hash> {
         let mut registry = self.registry.lock();
         let mut changed = std::mem::take(&mut registry.changed);
@@ -180,7 +180,7 @@ impl Locks {
         registry.remove_if_unused(hash);
     }
 
-    /// Stores why a forwarded payment has failed.
+    /// Records the reason why a forwarded payment failed.
     pub fn note_return(&self, hash: &Hash, why: &str) {
         if let Some(entry) = self.registry.lock().hashes.get_mut(hash) {
             entry.why = Some(why.to_owned());
@@ -290,7 +290,7 @@ impl Registry {
         self.hashes.get_mut(hash)?.channel_locks.get_mut(id)
     }
 
-    /// Removes a hash without locks and payers.
+    /// Removes a hash's entry if it has no locks and no waiting payers.
     fn remove_if_unused(&mut self, hash: &Hash) {
         if let Found::Occupied(entry) = self.hashes.entry(*hash)
             && entry.get().channel_locks.is_empty()

@@ -1,8 +1,8 @@
 //! The signing rules for a member of a swap channel.
 //!
 //! Offers are not signed. When both parties have the same offer, the leader signs the next state and the follower
-//! completes it. A follower that has withdrawn its offer signs a *void* instead: the old balances with a higher
-//! version, which the leader completes.
+//! completes it. A follower that has withdrawn its offer instead signs a *void*, a state with the old balances and a
+//! higher version, which the leader completes.
 //!
 //! A member therefore has at most one half-signed state, and only the leader's half-signed state moves funds. With two
 //! half-signed states, the partner could complete both and register one on each ledger.
@@ -244,7 +244,7 @@ impl Channel {
         }
     }
 
-    /// The state that only the partner has signed.
+    /// Returns the state that only the partner has signed, if any.
     fn partners_state(&self, partner_update: &Update) -> Option<(State, Signed)> {
         let signed = partner_update.pending.as_ref()?;
         let state = self.agreement.read_state(signed)?;

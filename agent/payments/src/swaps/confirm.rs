@@ -60,7 +60,7 @@ impl SwapLedger {
 }
 
 impl Swaps {
-    /// Both ledgers with their dispute windows.
+    /// Returns both ledgers and their dispute windows.
     fn windows(&self, agreement: &Agreement) -> Result<[(&SwapLedger, u64); 2], Undefended> {
         let ([Some(first), Some(second)], terms) = (self.ledgers_of(agreement), agreement.ledgers()) else {
             return Err(Undefended::NotFollowed);

@@ -14,7 +14,8 @@ use state::wire::swap_channel::{Dispute, Register, Waive};
 /// Messages, each with the index of its ledger.
 pub(super) type Duties = Vec<(usize, Kind)>;
 
-/// A watcher refutes old states and keeps both ledgers in sync. It has no key, so it never initiates a close.
+/// Returns the duties of a watcher, which refutes old states and keeps both ledgers in sync. A watcher has no key, so
+/// it never initiates a close.
 pub(super) fn for_watcher(agreement: &Agreement, watched: &Watched, views: &Views) -> Duties {
     let register = |ledger_index: usize| {
         let closer = views[1 - ledger_index]
@@ -28,7 +29,8 @@ pub(super) fn for_watcher(agreement: &Agreement, watched: &Watched, views: &View
     (0..2).filter_map(register).collect()
 }
 
-/// A member opens and watches its own swap channel. Its arbitrators handle closing.
+/// Returns the duties of a member, which opens and watches its own swap channel. The member's arbitrators handle
+/// closing.
 pub(super) fn for_member(channel: &Channel, views: &Views) -> Duties {
     let mut duties = for_watcher(&channel.agreement, &channel.watched(), views);
     if let Some(params) = channel.signed_params().filter(|_| !channel.has_stopped()) {
@@ -58,7 +60,7 @@ pub(super) fn must_close(channel: &Channel, views: &Views, ledger_index: usize) 
     channel.record.is_closing && !other.is_some_and(is_copied)
 }
 
-/// The member's request to close, unless the ledger at `ledger_index` has a dispute.
+/// Returns the member's close request, unless the ledger at `ledger_index` already has a dispute.
 pub(super) fn close_request(
     channel: &Channel,
     key: &AccountKey,
@@ -76,7 +78,7 @@ pub(super) fn close_request(
     register(agreement, &channel.watched(), views, ledger_index, Some(&closer))
 }
 
-/// The leader's waiver for the ledger at `ledger_index`, if it is due.
+/// Returns the leader's waiver for the ledger at `ledger_index`, if it is due.
 pub(super) fn waiver(
     channel: &Channel,
     key: &AccountKey,

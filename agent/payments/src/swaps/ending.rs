@@ -78,7 +78,7 @@ impl SwapHalf for Half {
                 return Err(error);
             }
         }
-        // Read after signing has stopped, so that the state is the last one.
+        // Read the state after signing has stopped, so that no newer state can follow.
         let (channel, views) = (self.channel(), self.swaps.views(&agreement));
         Ok(duties::close_request(
             &channel,

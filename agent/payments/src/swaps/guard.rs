@@ -69,7 +69,7 @@ impl Swaps {
         Ok(kept)
     }
 
-    /// [`guard`](Self::guard) over the first ledger's connections.
+    /// Calls [`guard`](Self::guard) for a message received over the first ledger's connections.
     #[cfg(test)]
     pub(crate) async fn guard_over_first(&self, from: Account, watched: Watched) -> Result<Watched, Refusal> {
         self.guard(&self.0.ledgers[0], from, watched).await

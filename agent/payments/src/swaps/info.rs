@@ -1,4 +1,5 @@
-//! The status of swap channels from the user's perspective: own and partner amounts, with channels and assets by name.
+//! Reports the status of swap channels from the user's perspective. Amounts are labelled as the member's or the
+//! partner's, and channels and assets are identified by name.
 
 use std::fmt;
 use std::time::Duration;
@@ -75,7 +76,7 @@ impl fmt::Display for Stage {
 pub struct SwapChannelInfo {
     pub id: Id,
     pub partner: Account,
-    /// The partner's name in the settings, or its account if it has none.
+    /// The partner's configured name, or its account if no name is configured.
     pub partner_name: String,
     pub stage: Stage,
     /// Version of the latest state signed by both members.
@@ -152,7 +153,7 @@ impl SwapLedger {
 }
 
 impl Swaps {
-    /// This member's swap channels, by id.
+    /// Returns this member's swap channels, ordered by ID.
     pub fn list(&self) -> Vec<SwapChannelInfo> {
         self.entries().iter().map(|entry| self.describe(entry)).collect()
     }
@@ -191,7 +192,7 @@ impl Swaps {
         found.unwrap_or_else(|| account.to_string())
     }
 
-    /// The channel and the asset of both ledgers, by name.
+    /// Returns the channel name and asset name for each of the two ledgers.
     pub(super) fn assets(&self, channel: &Channel) -> [(String, String); 2] {
         let ledgers = self.ledgers_of(&channel.agreement);
         [0, 1].map(|ledger_index| {

@@ -1,5 +1,5 @@
-//! Swap channels: payment channels that hold money of two ordering channels, the *ledgers*, so that one state exchanges one asset for
-//! the other.
+//! Swap channels are payment channels that hold funds on two ordering channels, the *ledgers*, so that a single state
+//! can exchange one asset for the other.
 //!
 //! ```text
 //! offer, accept ──> channel: the next state ──> on disk ──> a guard ──> the partner
@@ -20,7 +20,7 @@
 //! | `confirm` | whether a state can be defended on both ledgers |
 //! | `records` | persistence |
 //!
-//! Source: `docs/spec/services.md` §2.9.
+//! Specified in `docs/spec/services.md` §2.9.
 
 mod applications;
 mod calls;
@@ -70,7 +70,7 @@ use view::{View, Views};
 #[cfg(test)]
 pub(crate) use {confirm::Undefended, guard::Refusal};
 
-/// Longest time between two checks of all swap channels, and between two repetitions of a message.
+/// Maximum interval between checks of all swap channels, and between retransmissions of a message.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between checks, so that a burst of blocks triggers only a few checks.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -78,7 +78,7 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// resent.
 const INBOX_MAX: usize = 4096;
 
-/// An ordering channel on which this member can have swap channels, and guard them.
+/// An ordering channel on which this member can hold and guard swap channels.
 pub struct SwapLedger {
     name: String,
     payments: Payments,
@@ -115,7 +115,7 @@ impl SwapLedger {
     }
 }
 
-/// The swap channels of a member, on all its ordering channels. Cheap to clone.
+/// A member's swap channels across all of its ordering channels. Cheap to clone.
 #[derive(Clone)]
 pub struct Swaps(Arc<Shared>);
 
@@ -128,7 +128,7 @@ struct Shared {
     ledgers: Vec<SwapLedger>,
     own: Mutex<BTreeMap<Id, watch::Sender<Entry>>>,
     guarded: Mutex<BTreeMap<GuardedId, (Agreement, Guarded)>>,
-    /// Cancelled to close the handles of an application.
+    /// Tokens that are cancelled to close an application's handles.
     handles: Mutex<BTreeMap<Id, Ct>>,
     /// Held while a record is changed and written. The watcher never takes this lock, so a full disk cannot delay
     /// refuting an old state.
@@ -151,7 +151,7 @@ struct Entry {
     guard_refusal: Option<String>,
     /// Both ledgers hold the deposits.
     is_funded: bool,
-    /// The arbitrator of each ledger has finished.
+    /// Whether each ledger's arbitrator has finished.
     is_resolved: [bool; 2],
     /// Both ledgers have paid out, and the record is deleted.
     is_closed: bool,
@@ -249,7 +249,7 @@ struct Wakeups {
 }
 
 impl Wakeups {
-    /// Returns after a block of any ledger, a change of any swap channel, or [`POLL_INTERVAL`].
+    /// Waits until any ledger has a new block, any swap channel changes, or [`POLL_INTERVAL`] elapses.
     async fn next(&mut self) {
         let blocks = self
             .positions

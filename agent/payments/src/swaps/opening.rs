@@ -30,11 +30,11 @@ const LISTED_MAX: usize = 10_000;
 /// Terms of a new swap channel. The deposits must specify two assets from two different ordering channels.
 #[derive(Clone, Debug)]
 pub struct SwapOpening {
-    /// The other member, by its name in the settings of either ordering channel, or its account.
+    /// The other member's account, or its configured name on either ordering channel.
     pub partner: String,
-    /// Deposits of this member.
+    /// This member's deposits.
     pub own: Vec<Amount>,
-    /// Deposits of the partner.
+    /// The partner's deposits.
     pub theirs: Vec<Amount>,
     /// Dispute window.
     pub window: Duration,
@@ -148,7 +148,7 @@ impl Swaps {
         Ok(account.ok_or(PaymentError::NoPartner { name })?)
     }
 
-    /// Signs the params of another member. The error is the reason to decline.
+    /// Signs the params offered by another member. The error contains the reason for declining.
     pub(super) async fn offered(
         &self,
         link: &SwapLedger,
@@ -166,7 +166,7 @@ impl Swaps {
         let [Some(first), Some(second)] = self.ledgers_of(&agreement) else {
             return Err("the member's agent does not follow both ordering channels".to_owned());
         };
-        // A swap channel that already exists on a ledger is not new, and this member may have signed states of it.
+        // A swap channel that already exists on a ledger is not new, and this member may have signed states for it.
         let is_new = |ledger: &&SwapLedger| {
             ledger.is_current()
                 && ledger

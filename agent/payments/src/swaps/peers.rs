@@ -30,7 +30,7 @@ const CARRIER: &[u8] = b"swap";
 /// Maximum message size. The largest message holds the params and two states.
 const MESSAGE_BYTES_MAX: usize = 2048;
 
-/// An encoded [`SwapMessage`], with the ordering channel and the account of its connection.
+/// An encoded [`SwapMessage`], with the ordering channel and peer account that identify its connection.
 type RoutedMessage = (ChannelTag, Account, Bytes);
 
 /// Connects the `Payments` of one ordering channel to the swap channels.

@@ -20,12 +20,12 @@ use state::store::{Store, StoreError};
 /// Key prefix, followed by the ID and the account that the record belongs to.
 const PREFIX: &[u8] = b"swap/";
 
-/// Returns the record key for one party of a swap channel. Records of applications have no account.
+/// Returns the record key for one party to a swap channel. Application records have no account.
 fn key(id: &Id, account: Option<Account>) -> Vec<u8> {
     [PREFIX, id, &account.map(Account::to_bytes).unwrap_or_default()].concat()
 }
 
-/// Whether `id` is a swap channel of the member with this account.
+/// Returns whether the member with this account has a record of the swap channel `id`.
 pub(crate) fn has_record(store: &Store, id: &Id, account: Account) -> Result<bool, StoreError> {
     Ok(store.get(&key(id, Some(account)))?.is_some())
 }
@@ -119,7 +119,7 @@ impl Swaps {
         self.write(agreement, Some(self.0.key.account()), stored).await
     }
 
-    /// Adds a swap channel of this member unless it already exists.
+    /// Adds one of this member's swap channels unless it already exists.
     pub(super) async fn add(&self, channel: Channel) -> Result<(), StoreError> {
         let _turn = self.0.turn.lock().await;
         if self.follow(channel.agreement.id()).is_err() {

@@ -3,7 +3,7 @@
 use state::wire::settlement::Signed;
 use state::wire::swap_channel::{Dispute, SwapChannel};
 
-/// A swap channel on one ledger.
+/// The state of a swap channel on one ledger.
 #[derive(Clone, Debug)]
 pub(super) struct View {
     pub(super) beat: u64,

@@ -1,4 +1,5 @@
-//! The loop that keeps the ledgers of all swap channels in sync: this member's own, guarded ones, and those of applications.
+//! The loop that keeps both ledgers of every swap channel in sync. It covers this member's own channels, guarded
+//! channels and application channels.
 //!
 //! The loop uses the ledgers' states instead of their events, so a restart needs no special handling. It never blocks
 //! on a ledger, so a stalled ledger does not delay the other.

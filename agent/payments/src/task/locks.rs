@@ -115,7 +115,7 @@ impl ChannelTask {
         effects
     }
 
-    /// Reads the ordering channel's facts about these hashes.
+    /// Looks up these hashes in the ordering channel's state.
     fn context(&self, hashes: &BTreeSet<Hash>) -> Result<PairContext, StoreError> {
         self.payments.0.replica.read(|state| {
             let about = |hash: &Hash| HashFacts {
@@ -167,14 +167,14 @@ impl ChannelTask {
         }
     }
 
-    /// Whether both members sign states, and the locks of the record can be relied on.
+    /// Returns whether both members are still signing states and the locks in the record can be trusted.
     fn is_usable(&self) -> bool {
         let is_verified = self.verification == Verification::Done && !self.handle.guarded.is_old_copy();
         is_verified && self.handle.is_open.load(Ordering::Relaxed) && !self.pair.is_over()
     }
 }
 
-/// The requests in a message.
+/// Returns the requests contained in a message.
 fn requests(kind: &Kind) -> &[Request] {
     match kind {
         Kind::Ask(ask) => &ask.requests,

@@ -1,4 +1,5 @@
-//! The task of one payment channel. It handles queued commands in batches, stores the result, and only then responds.
+//! The task that runs one payment channel. It handles queued commands in batches, stores the result, and only then
+//! responds.
 //!
 //! ```text
 //! commands ──> act: the pair decides ──> keep: disk, then guard ──> follow_up: the partner, callers
@@ -53,7 +54,7 @@ pub(super) enum Command {
     Connected,
     /// States that the partner or a remote guard has stored.
     Found(Box<Newest>),
-    /// States of a remote guard which prove that the record is an old copy.
+    /// States from a remote guard that prove that the record is an old copy.
     OldCopy(Box<Newest>),
     /// The payment channel is open on the ordering channel.
     Opened,
@@ -63,7 +64,7 @@ pub(super) enum Command {
     Gone,
 }
 
-/// Requests of this member, for a sub-channel if `sub` is set.
+/// Changes requested by this member. They apply to a sub-channel if `sub` is set.
 pub(super) struct ChangeRequest {
     pub(super) sub: Option<Id>,
     pub(super) changes: Vec<Change>,
@@ -89,9 +90,9 @@ struct ChannelTask {
     /// The arbitrator was asked to close the payment channel. It is asked only once, regardless of the number of
     /// refusals.
     is_closing: bool,
-    /// The registry has hash locks of this payment channel.
+    /// Whether the registry contains hash locks for this payment channel.
     has_locks: bool,
-    /// Whether the guards have verified the record since the start.
+    /// Whether the guards have verified the record since startup.
     verification: Verification,
     /// The partner or a guard has sent its latest states since startup. Until then, they are requested on each new
     /// connection.
@@ -362,7 +363,7 @@ impl ChannelTask {
             return Ok(());
         }
         let steps = &effects.steps;
-        // A void is published too: the partner may have signed the refused state secretly.
+        // Void states are published too, because the partner may have secretly signed the refused state.
         let ledger = self.pair.record().complete.as_ref();
         let ledger = ledger.filter(|_| steps.ledger.is_newer);
         let mut subs = Vec::new();
@@ -450,7 +451,7 @@ impl ChannelTask {
         ControlFlow::Continue(())
     }
 
-    /// Messages for the partner. `sub` is empty for the payment channel itself.
+    /// Builds the messages for the partner. `sub` is empty for the payment channel itself.
     fn messages(&self, sub: &Id, kinds: Vec<Kind>) -> Vec<PairMessage> {
         let message = |kind| PairMessage {
             id: self.id.clone(),

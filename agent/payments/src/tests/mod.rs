@@ -231,7 +231,7 @@ async fn failed_guard_start_is_retried_with_next_state() {
     assert_eq!(kept.ledger, Some(newest));
 }
 
-/// The guard may be new in the settings, or the agent may have stopped before the guard received the states.
+/// The guard may be newly configured, or the agent may have stopped before the guard received the states.
 #[tokio::test]
 async fn remote_guard_gets_sub_channel_states_after_restart() {
     let (pair, mut guards) = guarded();

@@ -4,7 +4,7 @@
 //! Replica ──a block──> one reader ──> wakes only the followers of the affected payment channels
 //! ```
 //!
-//! Only followers of the payment channels in a block are woken.
+//! A block wakes only the subscribers to the payment channels that it affects.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -139,7 +139,7 @@ impl Events {
         events.boxed()
     }
 
-    /// Number of the newest event about `id`; 0 if there is none.
+    /// Returns the number of the newest event for `id`, or 0 if there is none.
     fn newest(&self, id: &[u8]) -> Result<u64, StoreError> {
         let (mut newest, mut first) = (0, 0);
         while let Some((last, _)) = self.replica.events_about(id, first, MAX_BATCH_SIZE)?.last() {
@@ -192,14 +192,14 @@ async fn wake(replica: Replica, mut position: watch::Receiver<Position>, mut nex
     }
 }
 
-/// A subscriber of a payment channel.
+/// A subscriber to a payment channel's events.
 struct Follower {
     events: Events,
     id: PaymentChannelId,
     /// Number of the next event to read.
     next: u64,
     woken: watch::Receiver<()>,
-    /// Read but not delivered yet.
+    /// Events that have been read but not yet delivered.
     read: VecDeque<AdjudicatorEvent>,
 }
 

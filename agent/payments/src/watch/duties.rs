@@ -9,7 +9,7 @@
 //! The ordering channel does not know about signed but unopened payment channels, or about locks in open ones, so the
 //! guard must keep the clock running for them.
 //!
-//! Source: `docs/spec/services.md` §2.7.
+//! Specified in `docs/spec/services.md` §2.7.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ use state::wire::settlement::{
     Conclude, Dispute, LedgerState, Lock, Params, Register, Reveal, ShownSub, SubState,
 };
 
-/// Longest delay from submitting a message to its block, in beats of this channel.
+/// Returns the maximum delay between submitting a message and its inclusion in a block, in this channel's beats.
 pub fn delay(state: &StateTx<'_>) -> u64 {
     beats(&setup::current(state), DELAY).max(DELAY_BEATS_MIN.into())
 }
@@ -43,8 +43,8 @@ pub struct Duties {
     pub clock_until: Option<u64>,
 }
 
-/// The duties for a payment channel at beat `now`. `delay` is the longest delay from submitting a message to its block,
-/// in beats.
+/// Returns the duties for a payment channel at beat `now`. `delay` is the maximum number of beats between submitting a
+/// message and its inclusion in a block.
 pub fn duties(watched: &Watched, state: &StateTx<'_>, now: u64, delay: u64) -> Duties {
     let Some(params) = &watched.params else {
         return Duties::default();
@@ -73,7 +73,7 @@ pub fn duties(watched: &Watched, state: &StateTx<'_>, now: u64, delay: u64) -> D
     Duties {
         due,
         look_at: Some(now + 1),
-        // In a dispute the ordering channel keeps its clock running itself.
+        // During a dispute, the ordering channel keeps its clock running automatically.
         clock_until: None,
     }
 }
@@ -126,7 +126,7 @@ fn dispute_response(
     (now > end).then(conclude)
 }
 
-/// A Register with all stored states.
+/// Builds a `Register` message containing all stored states.
 pub fn register(watched: &Watched, id: Bytes) -> Register {
     let is_signed = |shown: &&ShownSub| shown.state.is_some();
     Register {
@@ -137,7 +137,8 @@ pub fn register(watched: &Watched, id: Bytes) -> Register {
     }
 }
 
-/// Returns the refutation of a Register that the replica has not applied yet, assuming that the Register is valid.
+/// Returns the refutation of a `Register` message that the replica has not applied yet, assuming that the message is
+/// valid.
 pub fn answer_ahead(watched: &Watched, seen: &Register) -> Option<Register> {
     let subs = seen.subs.iter();
     let subs = subs.filter_map(|shown| canonical(&shown.state.as_ref()?.body));
@@ -179,7 +180,7 @@ pub(crate) fn is_older(
     })
 }
 
-/// Preimages of locks that expire soon, and the beat of the next check.
+/// Returns the preimages of locks that expire soon, and the beat of the next check.
 fn reveals(
     open: &[&Lock],
     preimages: &[Bytes],

@@ -1,4 +1,4 @@
-//! Events of payment channels for clients.
+//! Payment channel events delivered to clients.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ use state::wire::settlement::{self as wire, Balances, LedgerState, Part, Signed,
 /// Maximum number of events read per batch.
 const MAX_BATCH_SIZE: usize = 1000;
 
-/// An event of a payment channel or sub-channel.
+/// An event in a payment channel or sub-channel.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AdjudicatorEvent {
     /// The event's number among all events of the ordering channel.
@@ -25,7 +25,7 @@ pub struct AdjudicatorEvent {
     pub id: PaymentChannelId,
     /// The parent of a sub-channel; otherwise the same as `id`.
     pub family: PaymentChannelId,
-    /// Version of the state in question.
+    /// Version of the state that the event refers to.
     pub version: u64,
     /// Last beat of the open dispute window; 0 if there is none.
     pub until: u64,
@@ -36,12 +36,12 @@ pub struct AdjudicatorEvent {
 pub enum AdjudicatorEventKind {
     /// A state was registered in the dispute. It is enforced unless a newer one follows.
     Registered {
-        /// None: version 0.
+        /// The signed state, or `None` for version 0.
         state: Option<Signed>,
         /// Set if the state belongs to a sub-channel.
         sub: Option<Sub>,
     },
-    /// A member has forced a move of the app.
+    /// A member has forced a move in the app.
     Progressed {
         /// The state after the move.
         state: LedgerState,
@@ -58,7 +58,7 @@ pub enum AdjudicatorEventKind {
 }
 
 impl AdjudicatorEvent {
-    /// Decodes an event of the ordering channel. Returns `None` if the event is not about a dispute.
+    /// Decodes an ordering channel event. Returns `None` if the event is not about a dispute.
     pub fn read(number: u64, event: &Event) -> Option<Self> {
         Self::from_wire(number, read(event)?)
     }

@@ -89,7 +89,7 @@ impl LateCheck {
         (Some(event), late)
     }
 
-    /// Waits for the end of the dispute window. The check of a payment channel includes its sub-channels.
+    /// Waits for the end of the dispute window. Checking a payment channel also checks its sub-channels.
     pub(super) async fn after_window(&self) -> Option<LateRefutation> {
         let mut events = self
             .events
@@ -138,7 +138,7 @@ impl LateCheck {
     }
 }
 
-/// The version that was registered last, if this is the first event after the dispute window.
+/// Returns the last registered version if `event` is the first event after the dispute window.
 fn version_at_window_end(event: &AdjudicatorEvent) -> Option<u64> {
     match event.kind {
         AdjudicatorEventKind::Progressed { .. } => Some(event.version.saturating_sub(1)),

@@ -52,37 +52,38 @@ pub use state::life::Ct;
 pub use event::{AdjudicatorEvent, AdjudicatorEventKind};
 pub use late::LateRefutation;
 
-/// Id of a payment channel or of a sub-channel.
+/// The ID of a payment channel or sub-channel.
 pub type PaymentChannelId = bytes::Bytes;
 /// A state with both signatures: an encoded `LedgerState`, the `SubState` of a sub-channel, or the `State` of a multi-ledger channel.
 pub type Transaction = Signed;
 
-/// A complete state with its payment channel.
+/// A complete state and the payment channel that it belongs to.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SignedState {
     /// The payment channel's params. A sub-channel uses those of its parent.
     pub params: Params,
     /// Set for a sub-channel.
     pub sub: Option<Sub>,
-    /// None: version 0, which has no signatures.
+    /// The signed state, or `None` for version 0, which has no signatures.
     pub state: Option<Signed>,
 }
 
 impl SignedState {
-    /// Id of the payment channel or sub-channel.
+    /// Returns the ID of the payment channel or sub-channel.
     pub fn id(&self) -> PaymentChannelId {
         let id = channel_id(&self.params);
         self.sub.as_ref().map_or(id.clone(), |sub| sub_id(&id, sub))
     }
 }
 
-/// A complete state of a multi-ledger channel: a swap channel, which holds money of two ordering channels.
+/// A complete state of a multi-ledger channel, that is, a swap channel that holds funds on two ordering channels.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MultiLedgerState {
     pub params: swap_channel::Params,
-    /// None: version 0, which has no signatures.
+    /// The signed state, or `None` for version 0, which has no signatures.
     pub state: Option<Signed>,
-    /// The leader's signature with which its watcher can copy a state after the dispute window. Empty for the follower.
+    /// The leader's signature that authorizes its watcher to copy a state after the dispute window. Empty for the
+    /// follower.
     pub permit: bytes::Bytes,
 }
 
@@ -124,19 +125,19 @@ pub trait Watcher: Send + Sync {
     /// Stops watching. A sub-channel that is not settled is still defended together with its parent.
     async fn stop_watching(&self, ct: Ct, id: PaymentChannelId) -> Result<(), WatchError>;
 
-    /// Reconnects a client after a restart of either side. Events continue where it stopped reading, and its earlier
-    /// handles are closed.
+    /// Reconnects a client after a restart of either side. Events resume where the client stopped reading, and the
+    /// client's earlier handles are closed.
     async fn resume(&self, ct: Ct, id: PaymentChannelId) -> Result<(StatesPub, AdjudicatorSub), WatchError>;
 }
 
 /// Registers states on the ordering channel.
 #[async_trait]
 pub trait Registerer: Send + Sync {
-    /// Submits one Register with all these states: those of a payment channel and of its sub-channels.
+    /// Submits a single `Register` message containing the given states of a payment channel and its sub-channels.
     async fn register(&self, ct: Ct, family: Vec<SignedState>) -> Result<(), SubmitError>;
 }
 
-/// Subscribes to events of payment channels.
+/// Subscribes to payment channel events.
 #[async_trait]
 pub trait EventSubscriber: Send + Sync {
     /// Streams the latest past event of `id`, then all new ones. The stream ends only if the ordering channel cannot be
@@ -147,7 +148,7 @@ pub trait EventSubscriber: Send + Sync {
         id: PaymentChannelId,
     ) -> Result<BoxStream<'static, AdjudicatorEvent>, WatchError>;
 
-    /// All events of `id` whose [`number`](AdjudicatorEvent::number) is at least `first`.
+    /// Streams all events for `id` whose [`number`](AdjudicatorEvent::number) is at least `first`.
     async fn subscribe_from(
         &self,
         ct: Ct,
@@ -156,7 +157,7 @@ pub trait EventSubscriber: Send + Sync {
     ) -> Result<BoxStream<'static, AdjudicatorEvent>, WatchError>;
 }
 
-/// A client's handle to publish complete states. Cheap to clone.
+/// A client's handle for publishing complete states. Cheap to clone.
 #[derive(Clone)]
 pub struct StatesPub(Arc<dyn Publisher>);
 
@@ -193,7 +194,7 @@ pub struct AdjudicatorSub {
 }
 
 impl AdjudicatorSub {
-    /// Delivers these events until the first error.
+    /// Creates a subscription that delivers `events` until the first error.
     pub fn new(events: impl Stream<Item = Result<AdjudicatorEvent, WatchError>> + Send + 'static) -> Self {
         let error = Arc::new(Mutex::new(None));
         let events = events.scan(Arc::clone(&error), |error, event| {
@@ -205,8 +206,8 @@ impl AdjudicatorSub {
         }
     }
 
-    /// The stream of events, in order. An event counts as read when the next one is polled. The stream ends after a
-    /// stop or an error.
+    /// Returns the ordered event stream. An event counts as read when the next one is polled. The stream ends when
+    /// watching stops or an error occurs.
     pub fn event_stream(&mut self) -> &mut BoxStream<'static, AdjudicatorEvent> {
         &mut self.events
     }
@@ -221,7 +222,7 @@ impl AdjudicatorSub {
 /// An error from watching a payment channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
-    /// Already watched, perhaps since before a restart.
+    /// The channel is already being watched, possibly since before a restart.
     #[error("the payment channel is already being watched; call `resume` to get new handles")]
     AlreadyWatching,
     /// The ordering channel cannot be followed.
@@ -235,7 +236,7 @@ pub enum WatchError {
     /// The parent is not watched.
     #[error("the parent payment channel is not being watched; start watching it first")]
     UnknownParent,
-    /// Only one level of sub-channels is possible.
+    /// Sub-channels cannot be nested.
     #[error("the parent is itself a sub-channel, and sub-channels cannot be nested")]
     ParentIsSub,
     /// The params differ from the parent's params.
@@ -244,7 +245,7 @@ pub enum WatchError {
     /// The payment channel or sub-channel is not watched.
     #[error("the payment channel is not being watched")]
     Unknown,
-    /// Sub-channels have to be stopped first.
+    /// The client must stop watching the sub-channels first.
     #[error("{0} of the payment channel's sub-channels are still being watched; stop watching them first")]
     SubChannelsPresent(usize),
     /// The state is invalid for this payment channel, or a signature is missing.

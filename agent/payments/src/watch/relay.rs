@@ -11,7 +11,7 @@ use crate::wire::guard::Cursor;
 use state::fold::Writes;
 use state::store::{Store, StoreError};
 
-/// Events for one client.
+/// Delivers events to one client.
 pub(crate) struct Relay {
     store: Store,
     /// Key of the cursor's record.
@@ -20,7 +20,7 @@ pub(crate) struct Relay {
     /// The client has read further than the stored cursor.
     is_ahead: bool,
     events: BoxStream<'static, Report>,
-    /// Ends the subscription after the event that was delivered last.
+    /// If set, the error that ends the subscription after the most recently delivered event.
     late: Option<LateRefutation>,
     /// Cancelled when the subscription ends.
     over: Ct,
@@ -32,7 +32,7 @@ pub(crate) fn cursor(store: &Store, record: &[u8]) -> Result<Cursor, StoreError>
 }
 
 impl Relay {
-    /// `events` start at `cursor`, which is stored at key `record`.
+    /// Creates a relay for `events`, which start at `cursor`. The cursor is stored under the key `record`.
     pub(crate) fn new(
         store: Store,
         record: Vec<u8>,

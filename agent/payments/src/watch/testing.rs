@@ -11,7 +11,7 @@ use state::wire::settlement::{Balances, Signed, Sub};
 /// The tag of a fictitious ordering channel.
 pub(crate) const TAG: ChannelTag = ChannelTag([7; 32]);
 
-/// States of a payment channel of Alice and Bob, and of a sub-channel.
+/// Test states for a payment channel between Alice and Bob and for one sub-channel.
 pub(crate) struct States {
     pub pair: Pair,
     pub sub: Sub,
@@ -36,19 +36,19 @@ impl States {
         sub_id(&self.id(), &self.sub)
     }
 
-    /// A complete state that locks the sub-channel.
+    /// Returns a complete state that locks funds for the sub-channel.
     pub(crate) fn ledger(&self, version: u64) -> Signed {
         let mut state = self.pair.state(version, 4, 6);
         state.subs.push(self.sub.clone());
         self.pair.sign(LEDGER_STATE, &state)
     }
 
-    /// A complete state that locks nothing.
+    /// Returns a complete state with no locked funds.
     pub(crate) fn settled(&self, version: u64) -> Signed {
         self.pair.sign(LEDGER_STATE, &self.pair.state(version, 5, 15))
     }
 
-    /// A complete state of the sub-channel.
+    /// Returns a complete sub-channel state.
     pub(crate) fn sub_state(&self, version: u64) -> Signed {
         let shown = self.pair.sub_state(&self.sub, version, 1, 9);
         shown.state.unwrap()

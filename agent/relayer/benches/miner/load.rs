@@ -50,7 +50,7 @@ pub(crate) fn sign(header: &SessionHeader, numbers: std::ops::Range<u64>) -> Vec
 pub(crate) enum Pace {
     /// Each connection sends as soon as it has received its previous response.
     Full,
-    /// This many requests per second, staggered across the connections.
+    /// Sends this many requests per second, staggered across the connections.
     Even(f64),
     /// Sends this many requests per second, in bursts across all connections. The last request of a burst queues behind
     /// the other requests.
@@ -93,7 +93,7 @@ pub(crate) static ARRIVED: HeaderName = HeaderName::from_static("x-arrived");
 
 static BEGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Returns the nanoseconds on a clock that all components share.
+/// Returns the current time in nanoseconds from a clock that all components share.
 pub(crate) fn clock() -> u64 {
     u64::try_from(BEGIN.elapsed().as_nanos()).expect("the elapsed time fits in u64")
 }

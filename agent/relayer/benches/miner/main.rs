@@ -6,9 +6,9 @@
 //! | `sessions` | write, restart and claim times for a session of 1,000,000 relays, with and without sampling; disk usage, payout, memory | restart in 5 s; 500 MB of memory |
 //!
 //! Arguments select parts: `cargo bench -p relayer --bench miner -- proxy`. The back end, the proxy and the load
-//! generator share the machine. The output shows the CPU time per request of each (excluding nginx), and where the
-//! slowest requests spent their time: on the request path, where the proxy verifies them, or on the response path,
-//! where it signs. `TMPDIR` selects the disk. No timings are asserted.
+//! generator share the machine. The output shows each component's CPU time per request (excluding nginx). It also shows
+//! whether the slowest requests spent their time on the request path, where the proxy verifies them, or on the response
+//! path, where the proxy signs. `TMPDIR` selects the disk. No timings are asserted.
 
 mod channel;
 mod load;

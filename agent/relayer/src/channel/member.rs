@@ -1,4 +1,4 @@
-//! The [`Channel`] implementation of an agent.
+//! The agent's implementation of [`Channel`].
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The interface of the miner and the gateway to the ordering channel.
+//! The interface through which the miner and the gateway access the ordering channel.
 //!
 //! [`MemberChannel`] is the production implementation. Tests use a mock whose beats they control.
 
@@ -15,7 +15,7 @@ use services::{Account, AccountKey, ChannelTag, Code};
 
 pub use member::{MemberChannel, Open};
 
-/// Position of the replica.
+/// The replica's position in the chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChainPosition {
     /// Number of blocks read.
@@ -40,7 +40,7 @@ impl From<MemberError> for ChannelError {
     }
 }
 
-/// State and messages of the module `relay`.
+/// Reads the `relay` module's state and submits its messages.
 #[async_trait]
 pub trait Channel: Send + Sync {
     /// Returns the channel tag, which every signature covers.

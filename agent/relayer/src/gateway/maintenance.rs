@@ -25,8 +25,8 @@ use crate::web::calls::Base;
 
 /// Backoff after a failure to open a session, because even a rejected order takes space in a block.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));
-/// Maximum number of concurrent sessions whose suppliers accept no requests. The limit exists because the funds of each
-/// session stay reserved for hours.
+/// Maximum number of concurrent sessions whose suppliers accept no requests. The limit exists because each session's
+/// funds stay reserved for hours.
 pub(super) const IDLE_MAX: usize = 3;
 
 /// Sessions and suppliers whose claims were challenged.
@@ -106,8 +106,8 @@ impl Shared {
         self.check_commitments()
     }
 
-    /// Returns the sessions whose claims must be checked. Until an asset is chosen, they are not stored, because they
-    /// would stay unusable for requests.
+    /// Returns the sessions whose claims must be checked. The sessions are not stored until an asset is chosen, because
+    /// they would otherwise remain unusable for requests.
     fn sessions_to_check(&self) -> Result<Vec<Arc<Session>>, ChannelError> {
         if self.asset.chosen().is_none() {
             let headers = self.session_headers()?.into_iter();
@@ -365,7 +365,7 @@ impl Shared {
     }
 
     /// Challenges claims that count more requests than were signed or that exceed `challenge_above`. Also challenges
-    /// every sampled claim, because the gateway does not know its correct size.
+    /// every sampled claim, because the gateway does not know the correct size of a sample.
     pub(super) fn challenge_claims(
         self: &Arc<Self>,
         now: ChainPosition,

@@ -362,7 +362,7 @@ impl Shared {
     }
 }
 
-/// A listener of the gateway.
+/// One of the gateway's HTTP listeners.
 #[derive(Clone)]
 struct Frontend {
     relays: Relays,

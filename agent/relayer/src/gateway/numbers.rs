@@ -25,7 +25,7 @@ const RANGE_MIN: u64 = 64;
 /// Minimum skip distance, larger than the number of requests in any session.
 const SKIPPED_MIN: u64 = 1 << 32;
 
-/// Numbers for one supplier in one session.
+/// The sequence of request numbers for one supplier in one session.
 pub(super) struct RequestSequence {
     records: Store,
     /// Key suffix: session ID and supplier.

@@ -1,4 +1,4 @@
-//! Settings of a gateway.
+//! Gateway settings.
 
 use std::time::Duration;
 
@@ -12,13 +12,14 @@ use crate::web::reach::AllowedTargets;
 /// ([`asset`](crate::asset)).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GatewayAssets {
-    /// The only asset in which the gateway pays, which is also the asset of [`GatewaySettings::price_max`].
+    /// The only asset in which the gateway pays. [`GatewaySettings::price_max`] is denominated in this asset.
     pub payment: Option<String>,
-    /// The asset of [`GatewaySettings::challenge_above`]. Every claim in another asset is challenged.
+    /// The asset in which [`GatewaySettings::challenge_above`] is denominated. Every claim in another asset is
+    /// challenged.
     pub challenge: Option<String>,
 }
 
-/// Settings of a gateway for one service and one account.
+/// Gateway settings for one service and one account.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GatewaySettings {
     pub service: String,

@@ -78,7 +78,7 @@ mod tests {
             &[("host", "localhost:9055"), ("sec-fetch-site", "none")],
             &[("host", "127.0.0.1:9055"), ("origin", "http://127.0.0.1:9055")],
             &[("host", "prices.inside"), ("origin", "https://prices.inside")],
-            // Behind an authenticating proxy.
+            // The gateway is behind an authenticating proxy.
             &[("host", "127.0.0.1:9055"), ("origin", "https://prices.inside")],
         ] {
             assert!(!is_refused(headers), "{headers:?}");

@@ -1,5 +1,5 @@
 //! A response that is delivered in pieces. Each piece is requested once the client has read the previous one, and is
-//! paid like any other request. If one side disconnects or cheats, the other loses one piece.
+//! paid for like any other request. If one side disconnects or cheats, the other loses one piece.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,16 +28,16 @@ pub(super) struct Pieces {
     status: StatusCode,
     /// The piece size.
     piece: Piece,
-    /// Number of further pieces that may be paid.
+    /// Number of additional pieces that the gateway may pay for.
     left: u64,
     /// Number of the request for the current piece.
     number: u64,
     /// When the current piece was requested. The supplier starts timing the piece later than this instant.
     begin: Instant,
-    /// Bytes received of the current piece.
+    /// Number of bytes received so far for the current piece.
     bytes: u64,
     body: Body,
-    /// Whether another piece follows. Known at the end of the current one.
+    /// Whether another piece follows. Known once the current piece ends.
     has_more: Arc<AtomicBool>,
 }
 

@@ -29,7 +29,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct SessionSupplier {
     pub(super) supplier: Arc<Supplier>,
     pub(super) numbers: RequestSequence,
-    /// The size of the pieces in which responses are paid. `None` if they are paid as a whole.
+    /// The piece size used for billing responses, or `None` if each response is billed as a whole.
     pub(super) piece: Option<Piece>,
     /// Whether the supplier is excluded for the rest of this session.
     is_out: AtomicBool,
@@ -63,7 +63,7 @@ impl SessionSupplier {
         }
     }
 
-    /// Holds back requests until [`committed`](Self::committed).
+    /// Holds back requests until [`committed`](Self::committed) is called.
     pub(super) fn await_commitment(&self) {
         *self.uncommitted.lock() = Some(Instant::now());
     }

@@ -37,7 +37,7 @@ pub(super) struct Supplier {
     in_flight: AtomicU32,
     is_distrusted: AtomicBool,
     health: Mutex<Health>,
-    /// Time origin of the signing allowance.
+    /// The reference time from which the signing allowance is measured.
     created: Instant,
     /// Wakes requests that are waiting for a backoff to end.
     served: Notify,
@@ -243,7 +243,7 @@ impl Drop for PendingRequest<'_> {
     }
 }
 
-/// Weighted random choice. Entries without a weight are used only if there are no others.
+/// Chooses an entry at random according to its weight. Entries without a weight are used only if there are no others.
 pub(super) fn choose<T>(all: Vec<(Option<f64>, T)>) -> Option<T> {
     let sum: f64 = all.iter().filter_map(|(weight, _)| *weight).sum();
     let mut left = rand::random::<f64>() * sum;

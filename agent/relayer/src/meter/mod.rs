@@ -1,4 +1,4 @@
-//! Limits the requests of each session.
+//! Limits the number of requests served in each session.
 //!
 //! A request is served if the session's share covers it and its number has not been used. Pending requests count too. A
 //! failed request releases its `Reservation`, so it can be sent again. After a restart the numbers are read from the
@@ -32,8 +32,8 @@ struct Shared {
     supplier: Account,
     channel: Arc<dyn Channel>,
     sessions: RwLock<HashMap<SessionId, Arc<MeteredSession>>>,
-    /// Asset and bond of each served but unclaimed session. The free stake must cover all of them. A bond grows with
-    /// the session's payout, so sessions with few requests lock little stake.
+    /// The asset and bond of each served but unclaimed session. The free stake must cover all of these bonds. A bond
+    /// grows with the session's payout, so sessions with few requests lock little stake.
     bonds: Mutex<BTreeMap<SessionId, (String, u64)>>,
     /// Relays that were skipped before the last start.
     restored: Mutex<BTreeMap<SessionId, Skipped>>,
@@ -45,11 +45,11 @@ pub(crate) struct MeteredSession {
     pub(crate) header: SessionHeader,
     pub(crate) terms: SessionTerms,
     pub(crate) application: Account,
-    /// Cached by the miner, which has the key.
+    /// The session's sampler, cached here by the miner, which holds the supplier's key.
     pub(crate) sampler: OnceLock<Sampler>,
     /// Relays that were skipped before the last start. Their numbers are not in `counts`.
     restored: Option<Skipped>,
-    /// The size of the pieces in which responses are paid. Like the price, it is not affected by later offers.
+    /// The piece size used for billing responses. Like the price, it is not affected by later offers.
     piece: OnceLock<Option<Piece>>,
     /// The bond that the free stake is known to cover.
     bond: AtomicU64,
@@ -58,8 +58,8 @@ pub(crate) struct MeteredSession {
 
 #[derive(Default)]
 struct Counts {
-    /// Numbers of served and pending requests. Not a hash table, since growing one with a million entries would block
-    /// all requests.
+    /// The request numbers of served and pending requests. This is not a hash table, because resizing a table with a
+    /// million entries would block all requests.
     numbers: BTreeSet<u64>,
     /// Number of relays on disk.
     written: u64,
@@ -95,7 +95,7 @@ impl RelayMeter {
         }))
     }
 
-    /// Returns a session of this supplier that has not ended.
+    /// Returns one of this supplier's sessions, provided that the session has not ended.
     pub(crate) fn session(&self, id: &[u8]) -> Result<Arc<MeteredSession>, RelayError> {
         let id: SessionId = id.try_into().map_err(|_| RelayError::Session)?;
         let beat = self.0.channel.now().beat;
@@ -309,7 +309,7 @@ impl RelayMeter {
         of_asset.fold(0, |sum, (_, bond)| sum.saturating_add(*bond))
     }
 
-    /// Releases the bond after the claim, or if there will be none.
+    /// Releases the bond once the session has been claimed, or if it will never be claimed.
     pub(crate) fn release_bond(&self, id: &SessionId) {
         self.0.bonds.lock().remove(id);
     }
@@ -330,7 +330,7 @@ impl RelayMeter {
         })
     }
 
-    /// Number of stored and skipped relays of an active session.
+    /// Returns the number of stored and skipped relays in an active session.
     pub(crate) fn served(&self, id: &SessionId) -> u64 {
         let sessions = self.0.sessions.read();
         sessions.get(id).map_or(0, |session| {
@@ -354,7 +354,7 @@ impl MeteredSession {
 }
 
 impl Reservation {
-    /// Keeps the number after the request was served.
+    /// Marks the request as served, so that its number stays in use.
     pub(crate) fn commit(mut self) {
         self.is_kept = true;
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{MeteredSession, RelayMeter, SessionId};
 
-/// Summary of the skipped relays of a session.
+/// A summary of a session's skipped relays.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct Skipped {
     #[prost(uint64, tag = "1")]

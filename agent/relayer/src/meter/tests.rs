@@ -1,4 +1,4 @@
-//! Numbers, shares and bonds of sessions.
+//! Tests request numbers, shares and bonds in sessions.
 
 use super::*;
 use crate::testing::{PRICE, TestChannel, application, supplier};

@@ -42,7 +42,7 @@ pub struct Admission {
     meter: RelayMeter,
     /// The minimum price of each service.
     prices: BTreeMap<String, u64>,
-    /// The assets of these prices. A service without an entry is served for any asset.
+    /// The asset in which each price is denominated. A service without an entry accepts any asset.
     assets: BTreeMap<String, ServiceAsset>,
     /// Tasks that are waiting to bind the assets.
     binding: Mutex<JoinSet<()>>,
@@ -64,7 +64,7 @@ pub struct AdmittedRequest {
     /// Whether the application has received part of the response and the back end has not failed. If this flag is set,
     /// the request is counted even if it is dropped.
     has_started: Arc<AtomicBool>,
-    /// `None` if the response is paid as a whole.
+    /// The piece size, or `None` if the response is billed as a whole.
     pub(super) piece: Option<Piece>,
 }
 
@@ -130,8 +130,8 @@ impl Drop for AdmittedRequest {
 }
 
 impl Admission {
-    /// Creates an admission for the services in `prices`, which maps each to its minimum price. Responses are signed
-    /// with `key`. The sessions manager must use the same `meter`.
+    /// Creates an `Admission` for the services in `prices`, which maps each service to its minimum price. Responses are
+    /// signed with `key`. The sessions manager must use the same `meter`.
     pub fn new(
         channel: Arc<dyn Channel>,
         key: AccountKey,
@@ -153,7 +153,8 @@ impl Admission {
         }
     }
 
-    /// Restricts these services to sessions in their asset, effective from [`start`](StartStop::start).
+    /// Restricts each listed service to sessions that pay in the service's asset. Takes effect at
+    /// [`start`](StartStop::start).
     #[must_use]
     pub fn with_assets(self, assets: BTreeMap<String, ServiceAsset>) -> Self {
         Self { assets, ..self }

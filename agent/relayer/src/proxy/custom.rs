@@ -102,12 +102,12 @@ pub struct ServerContext {
 }
 
 impl ServerContext {
-    /// The name of the service on the channel.
+    /// Returns the name of the service on the channel.
     pub fn service(&self) -> &str {
         &self.service
     }
 
-    /// The text after the server's name in the settings, such as a listen address.
+    /// Returns the text that follows the server's name in the settings, such as a listen address.
     pub fn argument(&self) -> &str {
         &self.argument
     }
@@ -117,8 +117,8 @@ impl ServerContext {
         self.idle_time
     }
 
-    /// Like [`Admission::admit`], but also refuses sessions of other services, which have other prices, and requests whose
-    /// payload was not hashed.
+    /// Like [`Admission::admit`], but also refuses requests whose payload was not hashed and sessions for other
+    /// services, which have different prices.
     pub fn admit(&self, request: RelayRequest) -> Result<AdmittedRequest, RelayError> {
         let admitted = self.admit_for_service(request);
         let refusal = admitted.as_ref().err().and_then(RelayError::refusal);
@@ -152,8 +152,8 @@ pub enum AnswerFrame {
 
 /// The response to one request: a single piece if the supplier's offer specifies pieces, otherwise the whole response.
 ///
-/// The request is paid once the first frame has been sent, even if the response is dropped later, unless its source
-/// fails.
+/// The request is billed once the first frame has been sent, even if the response is dropped later, unless the
+/// response's source fails.
 pub struct StreamedAnswer {
     body: Body,
     sent: FlushCallback,

@@ -1,4 +1,4 @@
-//! The HTTP proxy of a supplier: serves signed requests and counts them.
+//! A supplier's HTTP proxy, which serves and counts signed requests.
 //!
 //! ```text
 //! request ─> admission: session, signature, number, share ─> back end ─> response, hashed in transit ─> signature as trailer
@@ -53,7 +53,7 @@ pub use custom::{
 };
 use server::{BackEnds, HttpServer};
 
-/// Maximum number of relays that are pending or queued for the miner: about 40 MB.
+/// Maximum number of relays that are pending or queued for the miner. A full queue uses about 40 MB.
 const WAITING_MAX: usize = 65_536;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub struct RelayerProxySettings {
     pub counts: RelayCounts,
 }
 
-/// Requests by result.
+/// Request counters, one for each outcome.
 #[derive(Clone, Debug)]
 pub struct RelayCounts {
     /// Requests that were served and counted.
@@ -92,7 +92,7 @@ pub struct RelayCounts {
     pub failed: Counter,
 }
 
-/// The proxy of one supplier.
+/// A supplier's HTTP proxy.
 pub struct HttpProxy {
     admission: Arc<Admission>,
     /// The configured listeners.
@@ -147,7 +147,7 @@ impl HttpProxy {
         Self::with_assets(channel, key, meter, settings, BTreeMap::new())
     }
 
-    /// Like [`new`](Self::new), but serves the services in `assets` only in sessions of their asset.
+    /// Like [`new`](Self::new), but restricts each service in `assets` to sessions that pay in the service's asset.
     pub fn with_assets(
         channel: Arc<dyn Channel>,
         key: AccountKey,
@@ -202,7 +202,7 @@ impl HttpProxy {
         self
     }
 
-    /// Returns the admission through which other kinds of server validate and count requests for these services.
+    /// Returns the `Admission` that other kinds of server use to validate and count requests for these services.
     pub fn admission(&self) -> Arc<Admission> {
         Arc::clone(&self.admission)
     }

@@ -1,4 +1,4 @@
-//! Responses that are paid in pieces. After each piece, the remainder is kept until the next piece is requested.
+//! Responses that are billed in pieces. After each piece, the remainder is kept until the next piece is requested.
 
 use std::collections::HashMap;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! One listener of a proxy.
+//! A single HTTP listener within a proxy.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -131,7 +131,7 @@ impl RelayHandler {
             }
             Err(error) => return Ok(error_response(&error)),
         };
-        // Back-end failures and requests that the back end did not read are not paid.
+        // Back-end failures and requests that the back end did not read are not billed.
         if response.status().is_server_error() || !is_read(response.status(), &is_sent).await {
             return Ok(not_counted(response));
         }
@@ -156,7 +156,7 @@ impl RelayHandler {
     fn refuse(&self, error: &RelayError) -> Response<Body> {
         let Some((name, status)) = error.refusal() else {
             tracing::warn!("cannot serve a request: {error}");
-            // The reason names local files, so it is only logged.
+            // The error message contains local file names, so it is logged instead of returned.
             return text(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "this supplier is temporarily unable to serve requests; next: try another supplier, or retry later",
@@ -230,7 +230,7 @@ async fn check_body(
     }
 }
 
-/// Whether the back end has read the whole request, which it may finish after responding.
+/// Returns whether the back end has read the whole request. The back end may finish reading after it responds.
 async fn is_read(status: StatusCode, is_sent: &Ct) -> bool {
     if is_sent.is_cancelled() {
         return true;

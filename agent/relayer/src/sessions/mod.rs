@@ -1,4 +1,4 @@
-//! The sessions manager of a supplier: stores relays, claims them and proves leaves.
+//! A supplier's sessions manager, which stores relays, claims them and proves leaves.
 //!
 //! ```text
 //! relays ─> writer: one sync per batch of relays ─> {session}.log ─> tree ─> claim ─> proofs ─> deleted
@@ -53,7 +53,7 @@ use writer::Active;
 pub use stage::Stage;
 pub use tree::{LoggedTree, LoggedTrees, SessionTree, SessionTrees, TreeError};
 
-/// Settings of a sessions manager.
+/// Settings for a sessions manager.
 #[derive(Clone, Debug)]
 pub struct RelayerSessionsManagerSettings {
     /// Relays that arrive within this interval are written together. The interval plus the duration of the write must
@@ -66,7 +66,7 @@ pub struct RelayerSessionsManagerSettings {
     pub counts: SessionCounts,
 }
 
-/// Sessions by result.
+/// Session counters, one for each outcome.
 #[derive(Clone, Debug, Default)]
 pub struct SessionCounts {
     pub paid: Counter,
@@ -112,7 +112,7 @@ pub struct SessionsParts {
     pub key: AccountKey,
     /// The member's own records.
     pub records: Store,
-    /// Directory of the session files. Created if it is missing.
+    /// The directory that holds the session files. Created if it is missing.
     pub folder: PathBuf,
     /// The meter that the proxy uses.
     pub meter: RelayMeter,
@@ -145,7 +145,7 @@ struct Shared {
     known: Mutex<BTreeMap<SessionId, TreeRecord>>,
     /// Sessions that accept relays.
     active: tokio::sync::Mutex<Active>,
-    /// Cancelled when no more relays will arrive. The writers then exit after writing the last one.
+    /// Cancelled when no more relays will arrive. The writers then exit after writing the last relay.
     stopping: Ct,
     writers: TaskTracker,
     /// Cancelled to stop everything else.

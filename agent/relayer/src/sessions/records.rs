@@ -1,4 +1,4 @@
-//! Records of sessions, without their relays.
+//! Session records. The relays are stored separately.
 
 use std::collections::BTreeSet;
 

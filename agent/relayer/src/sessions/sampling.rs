@@ -18,10 +18,10 @@ use crate::meter::{SessionId, Skipped};
 /// How often the summary is stored. After a crash, an application can repeat the skipped requests of the last interval
 /// without paying.
 const SKIPPED_INTERVAL: Duration = Duration::from_secs(1);
-/// Limits the delay of a shutdown while the disk is full.
+/// Timeout that limits how long a full disk can delay shutdown.
 const SKIPPED_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The record `relay/skipped/{supplier}`.
+/// The record stored under `relay/skipped/{supplier}`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct SkippedRecord {
     /// Keyed by hex-encoded session ID.

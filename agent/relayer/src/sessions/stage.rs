@@ -1,11 +1,11 @@
-//! The next step of a session: a pure function of the records and the channel's state.
+//! Chooses a session's next step as a pure function of the records and the channel's state.
 //!
 //! ```text
 //! Active ── after the grace time ──> Claiming ── in a block ──> Claimed ──────────────────> Settled ──> deleted
 //!                                                                  └── challenged ─> Proving ──^
 //! ```
 //!
-//! Source: `docs/spec/services.md` §4.3 and §4.4.
+//! Specified in `docs/spec/services.md` §4.3 and §4.4.
 
 use bytes::Bytes;
 use services::wire::relay::{Challenged, Claimed, SessionHeader, SessionTerms, Settled};
@@ -25,7 +25,7 @@ pub enum Stage {
     Settled = 4,
 }
 
-/// Record of a session from its first relay until it is settled: `tree/{session}/{supplier}`.
+/// A session's record, stored under `tree/{session}/{supplier}` from the first relay until the session is settled.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct TreeRecord {
     #[prost(message, optional, tag = "1")]
@@ -38,7 +38,7 @@ pub(super) struct TreeRecord {
     /// The last leaf proof that was sent.
     #[prost(bytes = "bytes", tag = "4")]
     pub(super) proof: Bytes,
-    /// Missing in records of older versions, whose sessions have the default terms.
+    /// Absent from records written by older versions, whose sessions have the default terms.
     #[prost(message, optional, tag = "5")]
     pub(super) terms: Option<SessionTerms>,
 }
@@ -49,7 +49,7 @@ impl TreeRecord {
     }
 }
 
-/// The channel's state of a session.
+/// A session's state on the channel.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ChannelView {
     pub(super) beat: u64,
@@ -65,7 +65,7 @@ pub(super) enum Step {
     Claim,
     /// Record that the claim is in a block.
     Note,
-    /// Prove the leaves of these challenges.
+    /// Prove the leaves requested by these challenges.
     Prove(Vec<Challenged>),
     /// Report the result and delete the files. `None` if the channel has removed the session.
     Settle(Option<Settled>),

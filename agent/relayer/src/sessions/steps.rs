@@ -144,7 +144,7 @@ impl Shared {
         }
         let tree = {
             let mut active = self.active.lock().await;
-            // From now on the writers reject relays of this session.
+            // From now on the writers reject relays for this session.
             if let Some(record) = self.known.lock().get_mut(&id) {
                 record.stage = Stage::Claiming as i32;
             }
@@ -191,7 +191,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns a function that opens the flushed tree of a session, with blocking I/O.
+    /// Returns a function that opens a session's flushed tree. The function performs blocking I/O.
     fn opener(
         &self,
         record: &TreeRecord,

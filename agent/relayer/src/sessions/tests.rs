@@ -218,7 +218,7 @@ async fn rejected_claim_keeps_its_tree() {
     assert_eq!(claimed(&agent, &session).await, expected(&session, 0..10));
 }
 
-/// The member pays for a session of its own, which has reserved its entire stake.
+/// The member is also the payer in another session, which has reserved the member's entire stake.
 #[tokio::test]
 async fn missing_bond_is_staked_from_the_balance() {
     let agent = Agent::new();
@@ -401,7 +401,7 @@ async fn leftover_log_is_not_adopted_by_a_new_session() {
 
 const DIFFICULTY: u64 = 4;
 
-/// Opens a sampled session, and waits for the commitment of the running manager.
+/// Opens a sampled session and waits for the running manager to submit its commitment.
 async fn open_sampled(agent: &Agent) -> SessionHeader {
     agent.channel.set_difficulty(DIFFICULTY);
     let session = agent.channel.open(1000 * PRICE);

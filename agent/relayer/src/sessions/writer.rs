@@ -74,7 +74,7 @@ impl Shared {
         self.sync(&mut active, added).await;
     }
 
-    /// Adds a relay and returns its session, or `None` if the relay misses the difficulty.
+    /// Adds a relay and returns its session, or `None` if the relay does not meet the difficulty.
     async fn add(&self, active: &mut Active, mined: &MinedRelay) -> Result<Option<SessionId>, StepError> {
         let request = Request::decode(mined.relay.request.clone()).map_err(|_| StepError::Unreadable)?;
         let id: SessionId = request.session[..]
@@ -88,7 +88,7 @@ impl Shared {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(self.begin(id).await?),
         };
-        // Not every miner checks the difficulty, and a leaf that misses the difficulty would forfeit the bond.
+        // Not every miner checks the difficulty, and a leaf that does not meet it would forfeit the bond.
         if sampler.is_some_and(|sampler| !sampler.counts(&mined.relay)) {
             if let Some(session) = self.meter.find(&id) {
                 self.meter.skip(&session, request.number);

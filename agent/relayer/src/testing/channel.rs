@@ -63,7 +63,7 @@ struct State {
     kinds: Vec<&'static str>,
     /// If set, every message gets this code without being validated.
     refusal: Option<Code>,
-    /// Number of sessions rejected with that code.
+    /// Number of sessions rejected with the `refusal` code.
     refused: u64,
     /// If set, reading a session fails with this error.
     fault: Option<String>,
@@ -129,7 +129,7 @@ impl TestChannel {
         self.state.lock().balance += amount;
     }
 
-    /// Changes the asset of the service, as its owner can.
+    /// Simulates the owner changing the service's asset.
     pub(crate) fn set_asset(&self, asset: &'static str) {
         self.state.lock().asset = Some(asset);
         self.next_block(None);
@@ -143,7 +143,7 @@ impl TestChannel {
         self.state.lock().is_stale = !is_current;
     }
 
-    /// Gives later sessions the terms of version 3, with this difficulty.
+    /// Makes later sessions use version 3 terms with the given difficulty.
     pub(crate) fn set_difficulty(&self, difficulty: u64) {
         self.state.lock().difficulty = difficulty;
     }

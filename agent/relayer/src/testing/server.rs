@@ -1,4 +1,4 @@
-//! The back end of a service.
+//! A test back end for a service.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;

@@ -44,7 +44,7 @@ impl Default for Timeouts {
     }
 }
 
-/// Cheap to clone; clones share connections.
+/// An HTTP client. Cheap to clone; clones share connections.
 #[derive(Clone)]
 pub(crate) struct Caller {
     client: Client<HttpsConnector<HttpConnector<Resolver>>, Body>,
@@ -177,7 +177,7 @@ fn fault(error: &hyper_util::client::legacy::Error) -> CallError {
 pub(crate) struct Base {
     scheme: Scheme,
     authority: http::uri::Authority,
-    /// Has no trailing slash.
+    /// The base path, without a trailing slash.
     path: String,
 }
 

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 type Callback = Box<dyn FnOnce() + Send>;
 
-/// Callback for the current response of a connection. Dropped if the connection breaks.
+/// The callback for a connection's current response. Dropped if the connection breaks.
 #[derive(Clone, Default)]
 pub(crate) struct FlushCallback(Arc<Mutex<Option<Callback>>>);
 

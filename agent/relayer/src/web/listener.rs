@@ -46,7 +46,7 @@ impl ListenerSettings {
     }
 }
 
-/// Request handler of a listener.
+/// Handles the requests that a listener receives.
 pub(crate) trait Handler: Clone + Send + Sync + 'static {
     /// Handles a request. `out` is the flush callback of the request's connection.
     fn handle(

@@ -2,7 +2,7 @@
 //!
 //! Leaves are numbered from left to right. A root with a count of `n` commits to a leaf at each number below `n`, so a
 //! claim is verified by challenging random numbers. A leaf's number is the sum of the counts of the subtrees to its
-//! left. A fabricated subtree also occupies numbers, but no leaf can be proven for them.
+//! left. A fabricated subtree also occupies numbers, but no leaf can be proven at those numbers.
 
 use sha2::{Digest as _, Sha256};
 
@@ -72,7 +72,7 @@ pub struct LeafProof {
 }
 
 impl LeafProof {
-    /// Whether the tree with this root has this leaf at this number.
+    /// Returns whether the tree identified by `root` contains this leaf at position `number`.
     pub fn is_good(&self, root: &Root, number: u64) -> bool {
         number < root.count() && !self.value.is_empty() && self.number_in(root) == Some(number)
     }

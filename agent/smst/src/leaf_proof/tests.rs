@@ -5,7 +5,7 @@ use super::*;
 use crate::root::totals;
 use crate::{Leaf, SumTree};
 
-/// A tree of `count` leaves, and the proofs of all of them by their numbers.
+/// Builds a tree with `count` leaves and returns its root and each leaf's proof, indexed by leaf number.
 fn tree(count: u64, seed: u64) -> (Root, Vec<LeafProof>) {
     let key = |number: u64| [seed.to_be_bytes(), number.to_be_bytes()].concat();
     let leaf = |number| (key(number), number.to_be_bytes().to_vec(), number * 10);
@@ -134,7 +134,7 @@ fn overflowing_sums_are_rejected() {
             let (half, most) = (1 << 63, u64::MAX - 100_000);
             for (sum, count) in [(0, half), (half, 0), (0, most), (most, 0)] {
                 let mut siblings = honest.clone();
-                // Together they add 2^64, which wraps to zero.
+                // The two additions total 2^64, which wraps to zero.
                 add(&mut siblings[depth], sum, count);
                 add(&mut siblings[depth - 1], sum.wrapping_neg(), count.wrapping_neg());
                 let top = wrapping_top(proof, &siblings);

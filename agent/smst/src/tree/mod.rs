@@ -1,4 +1,4 @@
-//! An immutable tree with its root and proofs by leaf number.
+//! An immutable tree that computes its root and proves leaves by number.
 //!
 //! Only the leaves are stored, sorted by path. The leaves below a node form a slice, which is split by the next path
 //! bit. Computing the root takes one pass, and a proof recomputes the siblings of one leaf. The roots of large subtrees
@@ -19,9 +19,9 @@ const LARGE: usize = 1024;
 /// A leaf without its key and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leaf {
-    /// SHA-256 of its key.
+    /// The SHA-256 hash of the leaf's key.
     pub path: Path,
-    /// SHA-256 of the whole leaf, with its value.
+    /// The SHA-256 hash of the whole leaf, including its value.
     pub digest: [u8; 32],
     pub weight: u64,
 }
@@ -99,7 +99,7 @@ impl SumTree {
         self.number_of(&leaves.first()?.path)
     }
 
-    /// The number of the leaf with this path.
+    /// Returns the number of the leaf with this path.
     pub fn number_of(&self, path: &Path) -> Option<u64> {
         let index = self.leaves.binary_search_by(|leaf| leaf.path.cmp(path)).ok()?;
         u64::try_from(index).ok()
@@ -110,7 +110,7 @@ impl SumTree {
         Some(leaf.path)
     }
 
-    /// The root of the subtree at `depth` that has these leaves.
+    /// Returns the root of the subtree at `depth` that contains these leaves.
     fn subtree(&self, leaves: &[Leaf], depth: usize) -> Option<Root> {
         let first = leaves.first().map(|first| first.path);
         let known = first.and_then(|first| self.large.get(&(depth, first)).copied());

@@ -96,8 +96,8 @@ async fn listener_runs_only_while_organisation_is_voter() {
     agent.task_group.end().await;
 }
 
-/// Meanwhile the channel rejects the listener's messages, such as its signature for a payment, and the listener might
-/// wrongly consider them done.
+/// While voting is disabled, the channel rejects the listener's messages, such as its signature for a payment. The
+/// listener might wrongly treat those messages as completed.
 #[tokio::test]
 async fn listener_pauses_while_setup_disables_voting() {
     let voters = [("bank", 1)];

@@ -41,7 +41,7 @@ const RELEASED: &[u8] = b"released";
 /// Number of events reported concurrently, so that they share writes.
 const BATCH_MAX: usize = 256;
 
-/// The chain as seen by all providers. Responses are in the order of the settings.
+/// The chain as seen by all providers. Responses are returned in the order in which the providers are configured.
 pub(crate) trait Chain: Send + Sync {
     /// Returns each provider's latest final block.
     fn heads(&self) -> impl Future<Output = Vec<Result<u64, ProviderError>>> + Send;
@@ -53,7 +53,7 @@ pub(crate) trait Chain: Send + Sync {
     ) -> impl Future<Output = Vec<Result<Blocks, ProviderError>>> + Send;
 }
 
-/// An asset with its contract on the chain.
+/// An asset and its escrow contract on the chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Escrow {
     pub(crate) asset: String,
@@ -69,7 +69,7 @@ pub(crate) struct ContractState {
     pub(crate) is_current: bool,
 }
 
-/// Events of a group of blocks.
+/// The stored events from one group of blocks.
 #[derive(Clone, PartialEq, Message)]
 struct StoredEvents {
     #[prost(message, repeated, tag = "1")]
@@ -107,7 +107,7 @@ pub(crate) struct Deposits<C> {
     store: Arc<dyn EventStore>,
     reader: Reader,
     health: ProvidersHealth,
-    /// Events of removed blocks, or of a group that was not completed before a restart.
+    /// Events from blocks that a reorganisation removed, or from a group that was not completed before a restart.
     unconfirmed_events: StoredEvents,
     seen: watch::Sender<ContractState>,
     progress: Progress,
@@ -262,15 +262,15 @@ impl<C: Chain> Deposits<C> {
             try_join_all(broadcasts).await?;
         }
         self.note_released(&[], &kept.released).await?;
-        // Stored last, so these blocks are read again after a crash.
+        // The cursor is stored last, so that these blocks are read again after a crash.
         for first in self.reader.add(blocks) {
             self.store.delete(&blocks_key(first)).await?;
         }
         self.save_trail().await
     }
 
-    /// Handles a reorganisation. Events of the removed blocks are kept as doubtful, since the new blocks may contain
-    /// them too.
+    /// Handles a reorganisation. Events from the removed blocks are kept as unconfirmed, since the new blocks may
+    /// contain them too.
     async fn take_back(&mut self) -> Result<(), EventError> {
         let Some(first) = self.reader.take_back() else {
             return Ok(());
@@ -289,7 +289,7 @@ impl<C: Chain> Deposits<C> {
         Ok(())
     }
 
-    /// Retracts the doubtful events, except those that reappear in the new blocks.
+    /// Retracts the unconfirmed events, except those that reappear in the new blocks.
     async fn retract_others(&mut self, kept: &StoredEvents) -> Result<(), EventError> {
         if self.unconfirmed_events.is_empty() {
             return Ok(());

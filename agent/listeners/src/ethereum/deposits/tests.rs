@@ -195,7 +195,7 @@ async fn one_faulty_provider_is_tolerated_but_two_stall() {
     assert!(listener.seen().borrow().is_current);
 }
 
-/// The blocks cannot be verified, so they wait and a warning is raised.
+/// The blocks cannot be verified, so the listener postpones them and raises a warning.
 #[tokio::test]
 async fn blocks_from_a_single_provider_are_not_read() {
     let (world, disk) = (World::with_blocks(60), Arc::<Disk>::default());
@@ -217,7 +217,7 @@ async fn blocks_from_a_single_provider_are_not_read() {
     assert!(behind < Some(opened.elapsed()), "all was read");
 }
 
-/// Needed, for example, after all providers have omitted some deposits.
+/// Rereading is needed, for example, after all providers have omitted some deposits.
 #[tokio::test]
 async fn read_again_setting_rereads_blocks_once() {
     let (world, disk) = (World::with_blocks(0), Arc::<Disk>::default());
@@ -279,7 +279,7 @@ async fn crash_in_a_long_range_retracts_no_deposit() {
     let mut listener = world.listener(&disk).await.unwrap();
     listener.catch_up().await.unwrap_err();
     assert_eq!(wanted(&disk), [1, 2, 3]);
-    // Enough writes for the second range at its original size.
+    // Allow enough writes for the second range at its original size.
     disk.crash_after(Some(5));
     let mut listener = world.listener(&disk).await.unwrap();
     listener.catch_up().await.unwrap();

@@ -18,8 +18,8 @@ use crate::ethereum::rpc::{Provider, ProviderError};
 
 /// Number of receipts or blocks requested concurrently.
 const BATCH_MAX: usize = 16;
-/// A query with more logs is refused, so that the range shrinks. Each response has a size limit, but a query may need
-/// many responses.
+/// Maximum number of logs per query. A query that exceeds it is refused, so that the range shrinks. Each response has a
+/// size limit, but a query may need many responses.
 const LOGS_MAX: usize = 50_000;
 
 #[derive(Clone, Debug, Deserialize)]

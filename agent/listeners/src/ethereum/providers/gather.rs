@@ -82,7 +82,7 @@ mod tests {
     use super::*;
     use crate::ethereum::reader::agreement::{is_settled, majority};
 
-    /// Simulates one provider per pair of delay in seconds and response.
+    /// Simulates one provider for each `(delay in seconds, response)` pair.
     async fn query(
         responses: &[(u64, u64)],
         known: &FailedProviders,
@@ -108,7 +108,7 @@ mod tests {
         assert_eq!(responses, [Ok(7), Err(nothing_within(time)), Ok(7)]);
         let known = late(&responses);
         assert_eq!(known.keys().collect::<Vec<_>>(), [&1]);
-        // The next query does not wait for it, and its earlier error is still reported.
+        // The next query does not wait for the slow provider, whose earlier error is still reported.
         let (again, time) = query(&[(1, 7), (100, 7), (2, 7)], &known).await;
         assert!(seconds(2).contains(&time), "{time:?}");
         assert_eq!(again, responses);
@@ -129,7 +129,7 @@ mod tests {
         assert_eq!(responses, [Ok(7), Ok(7), Ok(8)]);
     }
 
-    /// Happens, for example, when the others refuse the query and it has to be retried differently.
+    /// This happens, for example, when the other providers refuse the query and it has to be retried differently.
     #[tokio::test(start_paused = true)]
     async fn slow_provider_is_skipped_when_no_majority_is_possible() {
         let responses = [(1, 7), (1, 8), (2, 9), (100, 7)];

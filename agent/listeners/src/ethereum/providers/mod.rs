@@ -29,7 +29,7 @@ const SLOW_PROVIDER_PENALTY: Duration = Duration::from_mins(5);
 /// The channel's unit in wei, equal to the contract's `UNIT`.
 const UNIT: u64 = 1_000_000_000;
 
-/// When a block counts as final.
+/// The rule that determines when a block is final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Confirmations {
     /// A block is final once the chain has finalized it.
@@ -96,7 +96,7 @@ impl Providers {
         }
     }
 
-    /// Providers that were late recently.
+    /// Returns the providers that recently failed to respond in time.
     fn recently_late(&self) -> FailedProviders {
         let mut late = self.late.lock();
         if late.0.elapsed() >= SLOW_PROVIDER_PENALTY {
@@ -105,7 +105,7 @@ impl Providers {
         late.1.clone()
     }
 
-    /// Returns the providers' names, in the order of the settings.
+    /// Returns the providers' names in the configured order.
     pub(crate) fn names(&self) -> Vec<String> {
         self.all
             .iter()
@@ -137,7 +137,7 @@ impl Providers {
     }
 
     /// Returns the highest number that more than half of all providers report or exceed, which is the median if all
-    /// respond. No single provider can set it.
+    /// respond. No single provider can control the result.
     pub(crate) async fn agreed_number(
         &self,
         method: &'static str,

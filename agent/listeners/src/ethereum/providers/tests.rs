@@ -16,7 +16,7 @@ use crate::ethereum::contract::abi::Deposited;
 use crate::ethereum::deposits::{Deposits, Escrow, Start};
 use crate::testing::Disk;
 
-/// Shorter than the timeout of a single call.
+/// Test timeout, shorter than the timeout for a single call.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Number of the newest block.
 const NEWEST: u8 = 99;
@@ -45,7 +45,7 @@ enum Health {
     Denying,
 }
 
-/// Price of gas.
+/// The gas price.
 const PRICE: u64 = 7;
 
 /// The contract's balance at every block, in channel units.

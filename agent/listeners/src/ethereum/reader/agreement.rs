@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use crate::ethereum::rpc::ProviderError;
 
-/// Normal difference between healthy providers: finality advances in steps of 32 blocks.
+/// Maximum lag, in blocks, expected between healthy providers. Finality advances in steps of 32 blocks.
 pub(super) const LAG_MAX: u64 = 32;
 
 /// Returns the response shared by more than half of all providers.
@@ -27,7 +27,7 @@ pub(crate) fn has_most<T>(responses: &[Result<T, ProviderError>], _missing: usiz
     2 * responses.iter().flatten().count() > responses.len()
 }
 
-/// The newest block that more than half of all providers have.
+/// Returns the newest block that more than half of all providers have.
 pub(crate) fn reached(heads: &[Result<u64, ProviderError>]) -> Option<u64> {
     newest_first(heads).get(heads.len() / 2).copied()
 }

@@ -17,7 +17,7 @@ pub(crate) struct Cursor {
     /// The most recent blocks, in the groups in which they were read.
     #[prost(message, repeated, tag = "2")]
     pub(crate) groups: Vec<Group>,
-    /// First blocks of groups that were removed and not replaced yet.
+    /// The first block number of each group that was removed and has not been replaced yet.
     #[prost(uint64, repeated, tag = "3")]
     pub(crate) taken_back: Vec<u64>,
 }

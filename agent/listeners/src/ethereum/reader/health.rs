@@ -5,7 +5,7 @@ use std::mem::{Discriminant, discriminant, take};
 use super::agreement::LAG_MAX;
 use crate::ethereum::rpc::ProviderError;
 
-/// A fault of a provider.
+/// A provider fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The provider returns no usable response.
@@ -81,14 +81,14 @@ impl ProviderHealth {
         }
     }
 
-    /// The current fault: its kind and a text.
+    /// Returns the kind and description of the current fault.
     fn fault(&self) -> Option<(Discriminant<Fault>, String)> {
         let fault = self.head.as_ref().or(self.blocks.as_ref())?;
         Some((discriminant(fault), text(&self.name, fault)))
     }
 }
 
-/// All providers, in the order of the settings.
+/// The health of each provider, in the configured order.
 #[derive(Debug)]
 pub(crate) struct ProvidersHealth(Vec<ProviderHealth>);
 
@@ -142,7 +142,7 @@ impl ProvidersHealth {
         }
     }
 
-    /// Texts of all current faults.
+    /// Returns descriptions of all current faults.
     pub(crate) fn faults(&self) -> Vec<String> {
         let found = self.0.iter().filter_map(ProviderHealth::fault);
         found.map(|(_, text)| text).collect()

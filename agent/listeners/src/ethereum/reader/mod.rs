@@ -64,13 +64,13 @@ impl Reader {
         &self.cursor
     }
 
-    /// The first and the last block of the next query, if there are new ones up to `reached`.
+    /// Returns the first and last block of the next query, or `None` if there are no unread blocks up to `reached`.
     pub(crate) fn next(&self, reached: u64) -> Option<(u64, u64)> {
         let first = self.cursor.next;
         (first <= reached).then(|| (first, reached.min(first + self.span - 1)))
     }
 
-    /// Evaluates the responses for the blocks of [`next`](Self::next).
+    /// Evaluates the responses for the block range returned by [`next`](Self::next).
     pub(crate) fn evaluate(
         &mut self,
         (first, last): (u64, u64),
@@ -106,7 +106,7 @@ impl Reader {
         }
     }
 
-    /// Advances after these blocks. Returns the first blocks of groups that are no longer needed.
+    /// Advances the cursor past these blocks. Returns the first block number of each group that is no longer needed.
     pub(crate) fn add(&mut self, blocks: &Blocks) -> Vec<u64> {
         self.cursor.add(blocks)
     }

@@ -45,7 +45,7 @@ fn a_refusal_halves_the_range_until_one_block_is_left() {
     assert_eq!(lasts, [5, 2, 0]);
 }
 
-/// For example, a provider that times out before finding all logs, or whose response is too long.
+/// This applies, for example, to a provider that times out before finding all logs, or whose response is too long.
 #[test]
 fn silent_providers_get_a_smaller_next_query() {
     let mut reader = reader(0);

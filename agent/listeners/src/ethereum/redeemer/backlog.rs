@@ -26,7 +26,7 @@ pub(super) struct Backlog {
     next: u64,
     /// The paid redemptions as of the last call.
     released: RangeSet,
-    /// Amount and number. Among equal amounts, the oldest sorts last.
+    /// The amount and number of each tracked redemption. Among equal amounts, the oldest sorts last.
     known: BTreeSet<(u64, Reverse<u64>)>,
     has_dropped: bool,
     /// Time of the next full rescan.

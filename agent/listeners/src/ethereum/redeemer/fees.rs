@@ -1,8 +1,8 @@
-//! Gas fees of transactions.
+//! Transaction gas fees.
 
 use prost::Message;
 
-/// Prices of a transaction, in wei per gas.
+/// A transaction's fees, in wei per gas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fees {
     /// Maximum priority fee for the block producer.

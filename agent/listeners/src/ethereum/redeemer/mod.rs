@@ -97,7 +97,7 @@ pub(crate) struct Redeemer {
 }
 
 impl Redeemer {
-    /// `turn` is how long each agent has for a job before the next agent takes over.
+    /// Creates a redeemer. `turn` is how long each agent has for a job before the next agent takes over.
     pub(crate) fn new(
         service: Service,
         escrow: Escrow,
@@ -160,7 +160,7 @@ impl Redeemer {
         }
     }
 
-    /// Redemptions with their signatures.
+    /// Reads the given redemptions and their signatures.
     fn read(&self, numbers: Vec<u64>) -> Result<Vec<UnpaidRedemption>, StoreError> {
         let Escrow { asset, contract } = &self.escrow;
         self.service.replica.read(|state| {
@@ -264,7 +264,7 @@ impl Redeemer {
         }
     }
 
-    /// Sends complete calls to the contract if it is this agent's turn.
+    /// Sends fully signed calls to the contract if it is this agent's turn.
     async fn pay(&mut self, released: &RangeSet) -> Result<(), PayError> {
         let Some(payer) = &mut self.payer else {
             return Ok(());

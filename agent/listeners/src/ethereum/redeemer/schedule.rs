@@ -24,7 +24,7 @@ impl Job {
     }
 }
 
-/// The schedule of this agent.
+/// This agent's job schedule.
 #[derive(Debug)]
 pub(super) struct Schedule {
     length: Duration,

@@ -5,7 +5,7 @@ use alloy_rlp::{Encodable, encode_list};
 
 use crate::ethereum::key::Key;
 
-/// Transaction type of EIP-1559.
+/// The EIP-1559 transaction type.
 const TYPE: u8 = 2;
 
 #[derive(Clone, Debug)]

@@ -30,17 +30,17 @@ use websocket::Websocket;
 
 /// Maximum response size, enough for the logs of about ten thousand deposits.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
-/// Timeout of a call, including a new connection.
+/// Timeout for a call, including the time to open a new connection.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Minimum backoff after a rate limit.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// Maximum length of a provider's error text when it is quoted.
 const ERROR_CHARS_MAX: usize = 160;
-/// Statuses with which providers refuse a request that is too large for them.
+/// HTTP status codes that providers return for a request that is too large.
 const REFUSALS: [u16; 2] = [400, 413];
 /// Error code for rate limits, and for queries that are too large.
 const LIMIT_EXCEEDED: i64 = -32005;
-/// Error code for blocks of which a node has kept only the headers (EIP-4444).
+/// Error code returned when a node has kept only the headers of the requested blocks (EIP-4444).
 const HISTORY_PRUNED: i64 = 4444;
 
 /// An error from a query to a provider.

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 
-/// Longer than any operation in these tests, and shorter than the call timeout.
+/// Test timeout, longer than any operation in these tests and shorter than the call timeout.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const GOOD: &str = r#"{"jsonrpc":"2.0","id":0,"result":"0x1"}"#;
 
@@ -151,7 +151,7 @@ async fn silent_websocket_is_reopened_after_abandoned_call() {
     };
     let responding = async {
         let mut stream = websocket(&listener).await;
-        // A text frame of this length.
+        // Build a text frame with the response's length in its header.
         let frame = [&[0x81, u8::try_from(GOOD.len()).unwrap()][..], GOOD.as_bytes()].concat();
         stream.write_all(&frame).await.unwrap();
         stream

@@ -10,8 +10,8 @@ use tokio::time::timeout;
 
 use super::RESPONSE_BYTES_MAX;
 
-/// Timeout for reconnecting. The caller may be gone by then, so nothing else would cancel the attempt, and a provider
-/// that accepts connections but stays silent would leak one each time.
+/// Timeout for reconnecting. The caller may be gone by then, so nothing else would cancel the attempt. Without the
+/// timeout, each attempt to reach a provider that accepts connections but stays silent would leak a connection.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The URL to connect to.

@@ -139,7 +139,7 @@ impl ChannelArbitrator {
         Ok(())
     }
 
-    /// Version of the member's newest state.
+    /// Returns the version of the member's newest state.
     pub(super) fn own_version(&self) -> u64 {
         match &self.swap {
             Some(swap) => swap.status().version,

@@ -1,5 +1,5 @@
-//! The task of one payment channel, or of one half of a swap channel. On each event it compares the log with the
-//! ordering channel and runs the state machine until it is stable.
+//! The task that supervises one payment channel, or one half of a swap channel. On each event it compares the log with
+//! the ordering channel and runs the state machine until it is stable.
 //!
 //! ```text
 //! events, beats, preimages, states, commands ──> check ──> step ──> store ──> execute ──> check again
@@ -87,7 +87,7 @@ struct WaitFor {
     stakes: Stakes,
 }
 
-/// The relevant part of the newest state: direct payments do not wake the task.
+/// The part of the newest state that the task watches. Direct payments do not change it, so they do not wake the task.
 #[derive(Debug, Default, PartialEq)]
 struct Stakes {
     locks: Vec<Lock>,
@@ -294,7 +294,7 @@ impl ChannelArbitrator {
         })
     }
 
-    /// The member's latest states.
+    /// Returns the member's latest states.
     fn family(&self) -> Option<Arc<Family>> {
         let signals = self.signals.as_ref()?;
         Some(Arc::clone(&signals.borrow()))

@@ -3,7 +3,7 @@
 use super::*;
 use state::modules::settlement::testing::W;
 
-/// State 3 with no locks.
+/// Returns state 3 with no locks.
 fn newest(pair: &Pair) -> LedgerState {
     pair.state(3, 5, 15)
 }
@@ -30,7 +30,7 @@ async fn final_state_is_paid_with_or_without_notification() {
             notified.await.unwrap();
         }
         let events = all(events).await;
-        // Bob's event does not include Alice's 12.
+        // Bob's event does not include the 12 units paid to Alice.
         let credited = CloseEvent::Cooperative { credited: vec![8] };
         assert_eq!(events, [credited, CloseEvent::Resolved]);
         assert_eq!(agent.balances(), [52, 48]);
@@ -91,7 +91,7 @@ async fn partner_close_is_classified_and_latest_state_paid() {
     }
 }
 
-/// A payment to Bob was locked when the dispute began, and Alice registers a newer state that decides it.
+/// A payment to Bob was locked when the dispute began, and Alice registers a newer state that resolves the lock.
 #[tokio::test]
 async fn lock_removed_by_newer_state_is_not_awaited() {
     for (shares, balances) in [((6, 14), [46, 54]), ((10, 10), [50, 50])] {

@@ -79,8 +79,8 @@ async fn closer_is_recorded_and_survives_restarts() {
     }
 }
 
-/// Alice reveals the preimage of Bob's payment, and he never learns the preimage of hers. `restarts` covers the
-/// opposite case.
+/// Alice reveals the preimage for Bob's payment, but Bob never learns the preimage for Alice's payment. `restarts`
+/// covers the opposite case.
 #[tokio::test]
 async fn locks_won_by_partner_are_recorded() {
     let world = World::new().await;

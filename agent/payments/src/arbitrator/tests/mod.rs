@@ -41,8 +41,8 @@ use state::wire::settlement::{LedgerState, Part, Register, SettlementMessage};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// State 3: Alice has locked 4 for Bob until beat 20 with preimage 7, and Bob has locked 3 for Alice until beat 24 with
-/// preimage 8.
+/// Returns state 3, in which Alice has locked 4 for Bob until beat 20 with preimage 7, and Bob has locked 3 for Alice
+/// until beat 24 with preimage 8.
 fn locked(pair: &Pair) -> LedgerState {
     let mut ledger = pair.state(3, 3, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 20));
@@ -50,7 +50,7 @@ fn locked(pair: &Pair) -> LedgerState {
     ledger
 }
 
-/// A fake of Bob's payment channels, controlled by the test.
+/// A fake implementation of Bob's payment channels, controlled by the test.
 #[derive(Clone, Default)]
 struct Books(Arc<Mutex<Entries>>);
 
@@ -123,7 +123,7 @@ impl PaymentChannels for Books {
     }
 }
 
-/// The ordering channel, with the payment channel of Alice and Bob.
+/// The ordering channel and the payment channel between Alice and Bob.
 struct World {
     orderer: Arc<FakeOrderer>,
     address: SocketAddr,

@@ -14,7 +14,7 @@ const LAST_BEAT: u64 = 26;
 /// Alice gets her balance of 3. Bob gets his balance of 10, the 4 that he claims, and a refund of 3.
 const BALANCES: [u64; 2] = [43, 57];
 
-/// Bob has the state with the locks, and the preimage of his incoming payment.
+/// Starts Bob's agent with the state that contains the locks and with the preimage for his incoming payment.
 async fn begin(world: &World, disk: Disk) -> Agent {
     let books = Books::default();
     books.publish(&world.pair, &locked(&world.pair));

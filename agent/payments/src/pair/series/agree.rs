@@ -1,4 +1,5 @@
-//! Checks that a member loses nothing by a change before it signs: the table of `docs/spec/services.md` §2.6.
+//! Checks, before a member signs, that a change cannot cause the member a loss. Implements the table in
+//! `docs/spec/services.md` §2.6.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +12,13 @@ use crate::wire::payments::request::Change;
 use crate::wire::payments::{AddLock, Request, Verdict};
 use state::wire::settlement::Balances;
 
-/// A member's knowledge beyond the states of a payment channel. The default suffices for direct payments.
+/// Information that a member needs in addition to the payment channel's states. The default value suffices for direct
+/// payments.
 #[derive(Clone, Debug, Default)]
 pub struct PairContext {
     /// The current beat of the replica.
     pub now: u64,
-    /// Longest delay from submitting a message to its block, in beats.
+    /// Maximum delay, in beats, between submitting a message and its inclusion in a block.
     pub delay: u64,
     /// Maximum number of beats until a lock expires.
     pub lock_max: u64,
@@ -29,7 +31,7 @@ pub struct PairContext {
     pub is_settling: bool,
 }
 
-/// Facts about a hash from outside the payment channel in question.
+/// Information about a hash that comes from outside the current payment channel.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HashFacts {
     /// The beat at which the preimage was revealed on the ordering channel.
@@ -38,7 +40,7 @@ pub struct HashFacts {
     pub is_known: bool,
     /// Asset and amount if this member originated the payment instead of forwarding it.
     pub own: Option<(String, u64)>,
-    /// The best incoming lock in another payment channel that is in all states that may be enforced.
+    /// The best incoming lock among those that appear in every enforceable state of another payment channel.
     pub incoming: Option<Incoming>,
     /// The earliest expiry of any incoming lock in other payment channels.
     pub claim_until: Option<u64>,
@@ -153,7 +155,7 @@ impl Series {
         check(!is_needed || !is_alive(expiry), Verdict::Unsafe)
     }
 
-    /// Expiry of a lock in the complete state.
+    /// Returns the expiry of a lock in the complete state.
     fn expiry(&self, hash: &Hash) -> Option<u64> {
         let mut locks = self.complete.locks.iter();
         let lock = locks.find(|lock| lock.hash == hash[..])?;
@@ -165,10 +167,10 @@ fn check(holds: bool, otherwise: Verdict) -> Result<(), Verdict> {
     if holds { Ok(()) } else { Err(otherwise) }
 }
 
-/// The earlier name of [`HashFacts`].
+/// Former name of [`HashFacts`].
 #[deprecated(note = "renamed to `HashFacts`")]
 pub type About = HashFacts;
 
-/// The earlier name of [`PairContext`].
+/// Former name of [`PairContext`].
 #[deprecated(note = "renamed to `PairContext`")]
 pub type Outside = PairContext;

@@ -90,7 +90,7 @@ impl Series {
         }
     }
 
-    /// Returns the void that follows a refused version. It has the content of the latest complete state.
+    /// Returns the void state that replaces a refused version. It has the same content as the latest complete state.
     fn void(&self, version: u64) -> Option<LedgerState> {
         let is_after_refused =
             self.record.refused > self.complete.version && version == self.record.refused + 1;
@@ -139,13 +139,13 @@ impl Series {
             .and_then(|index| usize::try_from(index).ok());
         let own = index.and_then(|index| open.get(index));
         own.is_some_and(|own| match (&own.change, &request.change) {
-            // The leader adds the balances.
+            // The leader fills in the balances.
             (Some(Change::SettleSub(own)), Some(Change::SettleSub(other))) => own.nonce == other.nonce,
             (own, other) => own == other,
         })
     }
 
-    /// The signature on the newest complete state, which the leader may lack.
+    /// Returns this member's signature on the newest complete state, which the leader may not have received.
     pub(super) fn signature(&self) -> Option<Kind> {
         let signature = self.record.complete.as_ref()?.follower.clone();
         let version = self.complete.version;

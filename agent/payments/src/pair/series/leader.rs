@@ -38,7 +38,7 @@ impl Series {
         }
     }
 
-    /// Applies the pending requests in order. A request to close is last.
+    /// Applies the pending requests in order. A close request is applied last.
     fn next(&self, outside: &PairContext) -> Proposal {
         let count = self.record.open.len() + self.follower_requests.len();
         let mut next = Proposal {
@@ -122,7 +122,7 @@ impl Series {
         }
     }
 
-    /// The proposal that the follower has not signed yet.
+    /// Returns the proposal that the follower has not signed yet, if any.
     pub(super) fn proposal(&self) -> Option<Kind> {
         let is_void = self.record.void.is_some();
         let half = self.record.void.as_ref().or(self.record.half.as_ref())?;
@@ -152,7 +152,7 @@ impl Series {
         self.propose(outside)
     }
 
-    /// Whether a request of the follower is accepted into the queue.
+    /// Returns whether a request from the follower can be queued.
     fn can_wait(&mut self, request: &Request) -> bool {
         let Some(change) = &request.change else {
             return false;
@@ -168,7 +168,7 @@ impl Series {
         }
         if hash_of(change).is_some() {
             self.wants_locks = true;
-            // Locks above the limit would be refused anyway, and make the proposal too large.
+            // Locks above the limit would be refused anyway and would make the proposal too large.
             let about_locks = self
                 .follower_requests
                 .iter()

@@ -1,4 +1,4 @@
-//! The sequence of states of a payment channel or sub-channel, on the side of one member.
+//! One member's view of the sequence of states in a payment channel or sub-channel.
 //!
 //! | file | contents |
 //! |---|---|
@@ -39,11 +39,11 @@ pub(super) struct Series {
     channel: ChannelTag,
     /// The latest complete state. Sub-channel states contain only balances.
     pub(super) complete: LedgerState,
-    /// Leader: the state that the follower has not signed yet. It may be enforced even after a refusal.
+    /// Leader only: the state that the follower has not signed yet. It may be enforced even after a refusal.
     pub(super) half: Option<LedgerState>,
-    /// Leader: pending requests of the follower.
+    /// Leader only: the follower's pending requests.
     follower_requests: VecDeque<Request>,
-    /// Follower: number of the last request sent on this connection.
+    /// Follower only: the number of the last request sent on this connection.
     last_sent_request: u64,
     /// Set if lock requests are pending.
     wants_locks: bool,
@@ -78,7 +78,7 @@ impl Series {
         series
     }
 
-    /// An unused sub-channel of this payment channel.
+    /// Creates the series for a sub-channel that has not been used yet.
     pub(super) fn sub(&self, sub: Sub) -> Self {
         let record = Record {
             params: self.record.params.clone(),
@@ -93,15 +93,15 @@ impl Series {
         self.record.part()
     }
 
-    /// Whether no more states are signed.
+    /// Returns whether this member has stopped signing states.
     pub(super) fn is_over(&self) -> bool {
         self.record.is_over || self.complete.r#final
     }
 
-    /// Adds a request of this member and returns its number.
+    /// Adds a request from this member and returns its number.
     pub(super) fn request(&mut self, change: Change) -> Result<u64, RequestError> {
         let is_finishing = |request: &Request| matches!(request.change, Some(Change::Finish(_)));
-        // A request to close is the last one.
+        // No request may follow a close request.
         if self.is_over() || self.record.open.last().is_some_and(is_finishing) {
             return Err(RequestError::Over);
         }
@@ -138,7 +138,8 @@ impl Series {
         Ok(())
     }
 
-    /// Proposes (leader) or sends (follower) as many pending requests as possible.
+    /// Processes as many pending requests as possible. The leader proposes them, and the follower sends them to the
+    /// leader.
     pub(super) fn go_on(&mut self, outside: &PairContext) -> Step {
         if self.is_over() {
             return Step::default();
@@ -176,7 +177,8 @@ impl Series {
         }
     }
 
-    /// The states that may be enforced: the newest complete one, and one that only this member has signed so far.
+    /// Returns the enforceable states: the newest complete state, and any state that only this member has signed so
+    /// far.
     pub(super) fn may_count(&self) -> impl Iterator<Item = &LedgerState> {
         std::iter::once(&self.complete).chain(&self.half)
     }
@@ -190,7 +192,7 @@ impl Series {
         })
     }
 
-    /// Hashes of the locks in pending requests.
+    /// Returns the hashes of the locks in pending requests.
     fn wanted_hashes(&self) -> impl Iterator<Item = Hash> {
         let half = self.record.half.iter().flat_map(|half| &half.changes);
         let wanted = self.record.open.iter().chain(&self.follower_requests).chain(half);
@@ -206,7 +208,7 @@ impl Series {
         }
     }
 
-    /// Whether a change is valid here. Sub-channels have only payments.
+    /// Returns whether a change is valid in this series. Sub-channels support only payments.
     fn is_possible(&self, change: &Change) -> bool {
         let assets = self
             .record
@@ -216,7 +218,7 @@ impl Series {
         (self.record.sub.is_none() || matches!(change, Change::Pay(_))) && is_well_formed(change, assets)
     }
 
-    /// The signed bytes of a state.
+    /// Encodes a state for signing.
     fn body(&self, state: &LedgerState) -> Bytes {
         if self.record.sub.is_none() {
             return state.encode_to_vec().into();

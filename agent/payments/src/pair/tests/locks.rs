@@ -55,7 +55,7 @@ fn known() -> HashFacts {
     }
 }
 
-/// A third party pays this member under the same hash.
+/// Returns the facts for a hash under which a third party pays this member.
 fn incoming(amount: u64, expiry: u64) -> HashFacts {
     HashFacts {
         incoming: Some(Incoming {
@@ -68,7 +68,7 @@ fn incoming(amount: u64, expiry: u64) -> HashFacts {
     }
 }
 
-/// This member pays a third party under the same hash.
+/// Returns the facts for a hash under which this member pays a third party.
 fn outgoing(expiry: u64) -> HashFacts {
     HashFacts {
         outgoing: Some(expiry),
@@ -87,7 +87,7 @@ fn verdict(line: &mut Line, who: usize, change: Change, known: [PairContext; 2])
     reported[0]
 }
 
-/// The payer locks 4 until beat 60.
+/// Returns a `Line` in which `payer` has locked 4 units until beat 60.
 fn with_lock(payer: usize) -> Line {
     let mut line = Line::new();
     let mut known = [0, 1].map(|_| outside(NOW, HashFacts::default()));

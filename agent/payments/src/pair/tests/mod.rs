@@ -251,7 +251,7 @@ proptest! {
         for request in line.reported[0].values().filter(|request| !request.is_refused()) {
             if let Some(Change::Pay(pay)) = &request.change {
                 let from = request.part() as usize;
-                // The order differs from the order of application, so only the sums are comparable.
+                // Payments are listed in a different order than they were applied, so only the sums are comparable.
                 balances[from] = balances[from].wrapping_sub(pay.amount);
                 balances[1 - from] = balances[1 - from].wrapping_add(pay.amount);
             }

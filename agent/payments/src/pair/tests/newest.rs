@@ -4,8 +4,8 @@ use super::*;
 use crate::wire::payments::Newest;
 use state::wire::settlement::Signed;
 
-/// Both members have made payments, including in a sub-channel, since the backup of `who` was taken. `who` has only
-/// that backup.
+/// Returns a `Line` in which `who` has been restored from a backup. Both members made payments, including in a
+/// sub-channel, after the backup was taken.
 fn restored(who: usize) -> Line {
     let mut line = Line::new();
     line.want(0, pay(1), 1);
@@ -87,7 +87,7 @@ fn restored_member_keeps_highest_version_received() {
     assert_eq!(show(backup), (false, false, Some(newest)));
 }
 
-/// This happens when an old copy of the data directory is put back.
+/// This happens when the data directory is replaced with an old copy.
 #[test]
 fn unknown_state_with_own_signature_marks_record_restored() {
     for who in [0, 1] {

@@ -6,7 +6,8 @@
 //! | registered | a ledger has a dispute with a higher version than before | version + 1 |
 //! | concluded | both ledgers have paid out | highest version + 2 |
 //!
-//! The ledgers keep these records permanently, so a reader needs only its last number. A slow reader skips replaced states.
+//! The ledgers keep these records permanently, so a reader only needs to remember its last event number. A slow reader
+//! skips superseded states.
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -23,13 +24,13 @@ use state::wire::settlement::{AdjudicatorEvent, Balances, Concluded, Opened, Reg
 /// any event number without overflow.
 const NUMBERED_VERSION_MAX: u64 = u64::MAX - 3;
 
-/// An event of a multi-ledger channel.
+/// A multi-ledger channel event.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct MultiLedgerEvent {
     /// Increases with each event of this channel.
     pub number: u64,
-    /// `until` counts beats of the first ledger. `paid` has an amount for each ledger.
+    /// The event. Its `until` field is in beats of the first ledger, and `paid` has one amount per ledger.
     pub event: AdjudicatorEvent,
     /// Set for the last event if a ledger has paid out an outdated state.
     pub late: Option<LateRefutation>,

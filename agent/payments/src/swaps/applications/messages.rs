@@ -13,8 +13,8 @@ use state::wire::swap_channel::swap_channel_message::Kind;
 use state::wire::swap_channel::{Register, SwapChannelMessage};
 
 impl MultiLedgerWatcher {
-    /// Opens a watched channel on both ledgers, with both signatures over its params. Returns the first rejection, if there is
-    /// one; [`close`](Self::close) then returns the deposits of the other ledger.
+    /// Opens a watched channel on both ledgers, with both signatures over its params. Returns the first rejection, if
+    /// any. In that case, [`close`](Self::close) refunds the deposits on the other ledger.
     pub async fn open(
         &self,
         ct: Ct,

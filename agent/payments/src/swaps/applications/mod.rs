@@ -1,5 +1,5 @@
-//! The [`Watcher`] over all ordering channels of an agent. It stores multi-ledger channels like guarded swap channels, and passes
-//! other payment channels to the watcher of their ordering channel.
+//! A [`Watcher`] that spans all of an agent's ordering channels. It stores multi-ledger channels in the same way as
+//! guarded swap channels, and passes other payment channels to the watcher for their ordering channel.
 
 mod events;
 mod messages;
@@ -29,12 +29,13 @@ const CURSORS: &[u8] = b"multi-ledger cursor/";
 
 type Handles = (StatesPub, AdjudicatorSub);
 
-/// Watches the channels of applications, including multi-ledger channels. Cheap to clone.
+/// Watches channels on behalf of applications, including multi-ledger channels. Cheap to clone.
 #[derive(Clone)]
 pub struct MultiLedgerWatcher(Swaps);
 
 impl Swaps {
-    /// The watcher for applications. Its clients cannot see or stop the member's own swap channels, or guarded ones.
+    /// Returns the watcher for applications. Its clients cannot see or stop watching the member's own swap channels or
+    /// the swap channels that it guards.
     pub fn watcher(&self) -> MultiLedgerWatcher {
         MultiLedgerWatcher(self.clone())
     }
@@ -46,7 +47,7 @@ impl MultiLedgerWatcher {
         self.record(id).is_some()
     }
 
-    /// All watched multi-ledger channels with their newest states, by id.
+    /// Returns all watched multi-ledger channels with their newest states, ordered by ID.
     pub fn list(&self) -> Vec<(PaymentChannelId, MultiLedgerState)> {
         let guarded = self.0.0.guarded.lock();
         let of_applications = guarded.iter().filter(|((_, account), _)| account.is_none());
@@ -103,7 +104,7 @@ impl MultiLedgerWatcher {
         confirm()
     }
 
-    /// The record that `state` replaces or repeats.
+    /// Returns the stored record that `state` supersedes or duplicates.
     fn record_before(
         &self,
         id: &PaymentChannelId,
@@ -167,7 +168,7 @@ impl MultiLedgerWatcher {
     async fn stop(self, id: PaymentChannelId) -> Result<(), WatchError> {
         let _turn = self.0.0.turn.lock().await;
         let (agreement, _) = self.record(&id).ok_or(WatchError::Unknown)?;
-        // Cancel the handles first, or the client would see the end of the events as an error.
+        // Cancel the handles first, or the client would treat the end of the event stream as an error.
         if let Some(handles) = self.0.0.handles.lock().remove(&id) {
             handles.cancel();
         }
@@ -175,7 +176,7 @@ impl MultiLedgerWatcher {
         self.delete_cursor(&id).await
     }
 
-    /// Cursors are in the records of the agent's first ordering channel.
+    /// Returns the store that holds the cursors, which belongs to the agent's first ordering channel.
     fn cursors(&self) -> &Store {
         &self.0.0.ledgers[0].payments.0.store
     }
@@ -225,7 +226,7 @@ impl MultiLedgerWatcher {
             .watcher_for_applications())
     }
 
-    /// The watcher that has the payment channel or sub-channel `id`.
+    /// Returns the watcher that is watching the payment channel or sub-channel `id`.
     async fn watcher_of(&self, id: &PaymentChannelId) -> Result<local::Watcher, WatchError> {
         for ledger in &self.0.0.ledgers {
             let watcher = ledger.payments.watcher_for_applications();

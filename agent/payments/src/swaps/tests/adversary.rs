@@ -19,13 +19,14 @@ pub(super) struct Adversary {
     agreement: Agreement,
     part: Part,
     key: AccountKey,
-    /// Every state that the member has signed, countersigned, in order of arrival.
+    /// Every state that the member has signed, with the adversary's signature added, in order of arrival.
     pub(super) states: Vec<Signed>,
     /// The adversary's own permit if it leads, otherwise the member's permit once that is known.
     pub(super) permit: Bytes,
     /// The probability of responding to a signature.
     response_rate: f64,
-    /// The first step at which it attacks each ledger. It may ignore one ledger until the other has paid out.
+    /// The first step at which the adversary attacks each ledger. The adversary may ignore one ledger until the other
+    /// has paid out.
     attacks_at: [u64; 2],
 }
 

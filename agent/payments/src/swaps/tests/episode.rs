@@ -1,4 +1,5 @@
-//! One lifetime of a swap channel, and the guarantees that must hold for the honest member at its end.
+//! Simulates a swap channel from opening to payout, and checks the guarantees that must hold for the honest member at
+//! the end.
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -29,10 +30,10 @@ pub(super) enum World {
     /// One clock runs at a fifth of the speed. On both ledgers, the member receives at least its balance in one of its
     /// latest states.
     Slow,
-    /// A Byzantine guard has leaked the permit to the partner. The guarantee is that of `Slow`.
+    /// A Byzantine guard has leaked the permit to the partner. The guarantee is the same as for `Slow`.
     LeakedPermit,
-    /// One ledger stalls for a long time. A follower has the guarantee of `Slow`; a leader gets the worse of its last
-    /// states on each ledger.
+    /// One ledger stalls for a long time. A follower has the same guarantee as for `Slow`. On each ledger, a leader is
+    /// paid according to the less favourable of its last states.
     Stalled,
 }
 
@@ -56,7 +57,7 @@ struct Ledger {
     stalled: std::ops::Range<u64>,
     /// The partner has no funds on this ledger.
     refuses_to_open: bool,
-    /// In-flight messages of the member and its guard, with the step at which each is ordered.
+    /// In-flight messages from the member and its guard, with the step at which each is ordered.
     in_flight: Vec<(u64, Kind)>,
 }
 
@@ -189,7 +190,7 @@ impl Episode {
         self.adversary.receive(&self.member.update());
         let (member, views) = (&self.member, self.blurred(views));
         let mut duties = duties::for_member(member, &views);
-        // The messages of the member's two arbitrators.
+        // Collect the messages from the member's two arbitrators.
         for ledger_index in 0..2 {
             let close = duties::close_request(member, &key, &views, ledger_index);
             let close = close.filter(|_| duties::must_close(member, &views, ledger_index));
@@ -250,7 +251,7 @@ impl Episode {
         }
     }
 
-    /// The adversary acts last in each step, so its messages are not visible until the next one.
+    /// The adversary acts last in each step, so its messages are not visible until the next step.
     fn adversary_acts(&mut self, step: u64) {
         for ledger in &mut self.ledgers {
             ledger.order(step);

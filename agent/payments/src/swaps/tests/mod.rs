@@ -15,7 +15,7 @@ use state::modules::swap_channel::testing::ledger;
 
 const WORLDS: [World; 4] = [World::Timely, World::Slow, World::LeakedPermit, World::Stalled];
 
-/// Returns the first episode that violates the guarantee of its world.
+/// Returns the first episode that violates the guarantee for `world`.
 fn broken(world: World, fault: Option<Fault>, seeds: Range<u64>) -> Option<String> {
     let ledgers = [ledger(0), ledger(1)];
     seeds.into_iter().find_map(|seed| {

@@ -25,7 +25,7 @@ async fn is_quiet(wanted: &mut mpsc::Receiver<CloseRequest>) -> bool {
     timeout(Duration::from_secs(1), wanted.recv()).await.is_err()
 }
 
-/// A remote guard that is always unreachable.
+/// Returns a remote guard that is always unreachable.
 pub(super) fn away() -> remote::Watcher {
     let (store, events) = (open(&Disk::default()), mocks::EventSubscriber::default());
     let refuse = || async { io::Result::<DuplexStream>::Err(io::ErrorKind::ConnectionRefused.into()) };

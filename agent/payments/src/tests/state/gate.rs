@@ -9,7 +9,7 @@ use crate::wire::guard::Watched;
 use ::state::Account;
 use ::state::replica::gate::Closed;
 
-/// An orderer of the same chain that has only its first `height` blocks.
+/// Starts an orderer that serves only the first `height` blocks of the same chain.
 async fn lagging(orderer: &FakeOrderer, height: usize) -> SocketAddr {
     let faults = Faults {
         height_max: Some(height),
@@ -268,7 +268,7 @@ async fn publishing_fails_in_the_last_beat_of_the_window() {
     agent.tasks.end().await;
 }
 
-/// Bob's record with an incoming lock.
+/// Returns a record for Bob that contains an incoming lock.
 fn with_lock(pair: &Pair) -> Record {
     let mut state = pair.state(1, 6, 10);
     state.locks.push(lock(Part::Leader, 4, SECRET, 60));
@@ -278,7 +278,7 @@ fn with_lock(pair: &Pair) -> Record {
     }
 }
 
-/// Whether another payment channel may sign an outgoing lock for that lock.
+/// Returns whether another payment channel may sign an outgoing lock that forwards Bob's incoming lock.
 fn can_forward(bob: &Bob) -> bool {
     let facts = bob.payments.0.locks.hold().about(&hash(&SECRET), &Id::new());
     facts.incoming.is_some()
@@ -403,7 +403,7 @@ async fn guard_that_refuses_to_confirm_still_gets_the_preimage() {
     agent.tasks.end().await;
 }
 
-/// Every guard that this member reaches is Alice.
+/// A stub member that reports Alice's account for every guard.
 #[derive(Clone)]
 struct GuardedByAlice;
 

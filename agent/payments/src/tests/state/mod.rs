@@ -251,7 +251,7 @@ async fn record_is_kept_when_state_is_unreadable() {
     bob.tasks.end().await;
 }
 
-/// Alice may never open the payment channel and spend her funds elsewhere.
+/// Alice might spend her funds elsewhere and never open the payment channel.
 #[tokio::test]
 async fn payment_is_received_only_after_channel_opens() {
     let (mut chain, pair) = signed();
@@ -294,7 +294,8 @@ async fn withdrawn_offer_is_removed() {
     bob.tasks.end().await;
 }
 
-/// Alice closed the payment channel while Bob's agent was offline, and pays him in it once the agent is back.
+/// Alice closed the payment channel while Bob's agent was offline, and sends a payment over the closed channel once the
+/// agent is back.
 #[tokio::test]
 async fn peer_messages_wait_until_open_channels_are_known() {
     let (mut chain, pair) = opened();

@@ -8,7 +8,7 @@ use ::state::testing::list;
 /// Per-organisation limit on payment channels that are signed but not in a block.
 const UNOPENED_MAX: usize = 256;
 
-/// Creates a new account without funds, as anyone can.
+/// Creates a new account without funds. Anyone can create such an account.
 fn account(number: usize) -> AccountKey {
     let mut seed = [9; 32];
     seed[..8].copy_from_slice(&(number as u64).to_be_bytes());

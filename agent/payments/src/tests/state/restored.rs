@@ -105,7 +105,7 @@ async fn close_with_backup_state_requires_explicit_request() {
     bob.tasks.end().await;
 }
 
-/// Bob's backup has a payment from Alice locked under the hash of [`SECRET`], but not the preimage.
+/// Starts Bob from a backup that has a payment from Alice locked under the hash of [`SECRET`], but lacks the preimage.
 async fn with_lock(chain: &Chain, pair: &Pair, orderer: SocketAddr) -> Bob {
     let mut newest = pair.state(4, 5, 10);
     newest.locks.push(lock(Part::Leader, 5, SECRET, 100));

@@ -38,7 +38,7 @@ use state::wire::clock::{ClockMessage, Wake, clock_message};
 use state::wire::settlement::SettlementMessage;
 use state::wire::settlement::settlement_message::Kind;
 
-/// Key prefix of messages for the clock.
+/// Submission key prefix for messages that keep the clock running.
 const WAKE: &str = "wake/";
 /// Maximum number of payment channels checked per batch.
 const MAX_BATCH_SIZE: usize = 1000;
@@ -198,7 +198,7 @@ impl Guard {
     }
 }
 
-/// The duties for these payment channels.
+/// Computes the duties for these payment channels.
 fn compute_duties(kept: Vec<(FamilyId, Watched)>, state: &StateTx<'_>) -> Vec<(FamilyId, Duties)> {
     let (now, delay) = (clock::beat(state), delay(state));
     let compute_duties =

@@ -24,7 +24,7 @@ use state::replica::{Position, Replica};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{Register, SettlementMessage};
 
-/// Number of blocks in the first step back from the newest block.
+/// Initial step size, in blocks, when reading backwards from the newest block.
 const FIRST_STEP: u64 = 64;
 /// Timeout for opening a block stream. While one orderer is down, the client would otherwise search for a pruned block
 /// for minutes.
@@ -125,7 +125,7 @@ impl Reader {
     }
 }
 
-/// All Register messages in a block, which may be invalid.
+/// Returns all `Register` messages in a block, without validating them.
 fn registers(block: &SealedBlock) -> Vec<Register> {
     let data = block.decode().ok().and_then(|block| block.data);
     let entries = data.unwrap_or_default().data.into_iter();
@@ -171,7 +171,7 @@ mod tests {
     use state::wire::settlement::{LedgerState, Part, Signed};
 
     const SLOW: &str = "slow";
-    /// Processing time of one message of the slow module. The total far exceeds the time for which the fold may be
+    /// Time that the slow module takes to process one message. The total far exceeds the time for which the fold may be
     /// busy.
     const WORK: Duration = Duration::from_millis(20);
     const MESSAGES: usize = 1000;

@@ -34,7 +34,7 @@ impl CheckSchedule {
         due.map(|(_, family)| family.clone()).collect()
     }
 
-    /// Schedules the next check after this one.
+    /// Schedules a payment channel's next check according to its duties.
     pub(super) fn note(&mut self, family: FamilyId, duties: &Duties) {
         let entry = DueBeats {
             check: duties.look_at,

@@ -1,4 +1,4 @@
-//! Example disputes, beat by beat, with a guard and an offline member.
+//! Tests example disputes beat by beat, with a guard and an offline member.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -21,7 +21,8 @@ pub(in crate::watch) struct AccountRecords {
     account: Account,
     /// Holds the records that earlier versions stored for the whole organisation.
     legacy: Watcher,
-    /// The guard's own account, if its organisation is the same. Its records have the same keys as legacy records.
+    /// The guard's own account, if it belongs to the same organisation as the guarded account. The guard's own records
+    /// have the same keys as legacy records.
     colleague: Option<Account>,
 }
 
@@ -43,14 +44,14 @@ impl AccountRecords {
         self.is_party_to(legacy) && !self.colleague.is_some_and(|own| has_part(legacy, own))
     }
 
-    /// The key and content of the legacy record of `id`, or of its parent.
+    /// Returns the key and content of the legacy record for `id` or its parent.
     fn legacy_record(&self, id: &PaymentChannelId) -> Option<(FamilyId, Watched)> {
         let key = self.legacy.shared.slots.family_of(id, &self.legacy.owner);
         let record = self.legacy.watched(&key).filter(|record| self.may_use(record))?;
         Some((key, record))
     }
 
-    /// Copies the legacy record of `id`, unless the account has its own.
+    /// Copies the legacy record for `id`, unless the account already has its own record.
     pub(in crate::watch) async fn adopt(&self, id: &PaymentChannelId) -> Result<(), StoreError> {
         let Some((legacy, _)) = self.legacy_record(id) else {
             return Ok(());
@@ -58,7 +59,7 @@ impl AccountRecords {
         let shared = &self.watcher.shared;
         let key = shared.slots.family_of(&legacy.channel, &self.watcher.owner);
         let mut entry = shared.slots.enter(&key).await;
-        // Read again under the lock, since a stop may have deleted both records.
+        // Read again under the lock, since a stop request may have deleted both records.
         if let (None, Some((_, record))) = (&*entry, self.legacy_record(id)) {
             let family = Family::load(record);
             shared.persist(&key, Some(&family), None).await?;
@@ -112,7 +113,7 @@ impl AccountRecords {
         Ok(())
     }
 
-    /// The record of the next payment channel after `id`, which may be a legacy record.
+    /// Returns the record of the next payment channel after `id`. The result may be a legacy record.
     pub(in crate::watch) async fn kept_after(&self, id: &PaymentChannelId) -> Option<Watched> {
         let own = self.watcher.kept_after(id).await;
         let mut last = id.clone();

@@ -14,7 +14,7 @@ use state::replica::gate::{Closed, Gate};
 use state::store::StoreError;
 use state::wire::settlement::Params;
 
-/// How long a confirmation waits for the gate, which needs one block after a start.
+/// How long a confirmation waits for the gate, which needs one block to open after startup.
 const GATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait for the replica to reach a payout that a client has already seen.
@@ -83,7 +83,8 @@ pub(crate) async fn pass_gate(gate: &Gate, window: u64) -> Result<(), Closed> {
 
 /// Returns the number of beats until the dispute window ends at `end`, or `None` if too few remain to submit a message.
 pub(crate) fn beats_left(state: &StateTx<'_>, window: u64, end: u64) -> Option<u64> {
-    // A message needs up to D beats (`delay`). Windows are at least four times as long, except in tests.
+    // Including a message in a block takes up to D beats (`delay`). Windows are at least four times as long, except in
+    // tests.
     let needed = delay(state).min(window / 4);
     end.checked_sub(clock::beat(state)).filter(|left| *left >= needed)
 }

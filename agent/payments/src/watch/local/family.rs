@@ -31,7 +31,7 @@ const PREIMAGES_MAX: usize = 2 * LOCKS_MAX;
 /// The newest states of a payment channel and its sub-channels.
 #[derive(Clone, Debug)]
 pub(crate) struct Family {
-    /// The durable part.
+    /// The persisted record.
     record: Watched,
     id: PaymentChannelId,
     params: Params,
@@ -82,14 +82,15 @@ impl Family {
         &self.record
     }
 
-    /// The payment channel and those of its sub-channels that a client watches.
+    /// Returns the IDs of the payment channel and its watched sub-channels.
     pub(crate) fn watched(&self) -> Vec<PaymentChannelId> {
         let subs = self.record.subs.iter().map(|shown| self.id_of(shown));
         let subs = subs.filter(|id| !self.record.archived.contains(id));
         std::iter::once(self.id.clone()).chain(subs).collect()
     }
 
-    /// Adds a sub-channel. One that was stopped before it was settled keeps its newest state.
+    /// Adds a sub-channel. If watching was previously stopped before the sub-channel was settled, its newest state is
+    /// kept.
     pub(crate) fn add_sub(&mut self, first: SignedState) -> Result<(), WatchError> {
         if channel_id(&first.params) != self.id {
             return Err(WatchError::Virtual);
@@ -123,7 +124,7 @@ impl Family {
         Ok(())
     }
 
-    /// Stops watching `id`. True if nothing is left to watch.
+    /// Stops watching `id`. Returns true if nothing is left to watch.
     pub(crate) fn stop(&mut self, id: &PaymentChannelId) -> Result<bool, WatchError> {
         if *id == self.id {
             return match self.watched().len() - 1 {
@@ -211,7 +212,7 @@ impl Family {
             return false;
         }
         if self.record.preimages.len() >= PREIMAGES_MAX {
-            // There are fewer locks than preimages, so one of these is unused.
+            // There are fewer locks than preimages, so at least one preimage is unused.
             let ledger = &self.ledger;
             let unlocked = |preimage: &Bytes| !has_lock(ledger, &Sha256::digest(preimage));
             let oldest = self.record.preimages.iter().position(unlocked);
@@ -273,7 +274,8 @@ impl Family {
         states
     }
 
-    /// The newest states: first of the payment channel, then of all sub-channels, including stopped ones.
+    /// Returns the payment channel's newest state, followed by the newest state of each sub-channel, including
+    /// sub-channels that are no longer watched.
     fn states(&self) -> Vec<SignedState> {
         let state = |sub, state| SignedState {
             params: self.params.clone(),

@@ -50,7 +50,7 @@ pub(super) use accounts::AccountRecords;
 pub(crate) use confirm::{beats_left, pass_gate};
 pub(super) use slots::FamilyId;
 
-/// The handles of a client.
+/// A client's publishing and subscription handles.
 type Handles = (StatesPub, AdjudicatorSub);
 
 /// Watches payment channels of one ordering channel for one organisation. Cheap to clone; its tasks stop when the last
@@ -105,7 +105,8 @@ impl Watcher {
         }
     }
 
-    /// Sets the account of the agent's own member, so that guarded members of its organisation cannot use its records.
+    /// Sets the local member's account, so that guarded members of the same organisation cannot use the local member's
+    /// records.
     #[must_use]
     pub fn with_account(mut self, account: Account) -> Self {
         self.account = Some(account);
@@ -123,14 +124,14 @@ impl Watcher {
         }
     }
 
-    /// The record of the payment channel `id`, or of the parent of the sub-channel `id`.
+    /// Returns the record of the payment channel `id`, or the parent's record if `id` is a sub-channel.
     #[allow(clippy::unused_async, reason = "async is part of the public API")]
     pub async fn kept(&self, id: &PaymentChannelId) -> Option<Watched> {
         let at = self.shared.slots.family_of(id, &self.owner);
         self.watched(&at)
     }
 
-    /// The record of the next payment channel after `id`. To list all, start with an empty id.
+    /// Returns the record of the next payment channel after `id`. To list all records, start with an empty ID.
     #[allow(clippy::unused_async, reason = "async is part of the public API")]
     pub async fn kept_after(&self, id: &PaymentChannelId) -> Option<Watched> {
         let mut last = id.clone();
@@ -173,7 +174,7 @@ impl Watcher {
         publisher.preimage(ct, preimage).await
     }
 
-    /// Whether the dispute window of `id` has ended with an older state than the published one.
+    /// Checks whether the dispute window of `id` has ended with a state older than the published state.
     pub fn late_refutation(&self, id: &PaymentChannelId) -> Option<LateRefutation> {
         let check = self.late_check(id);
         // The check waits only while the window has not ended.
@@ -204,7 +205,7 @@ impl Watcher {
         self.shared.slots.count(&self.owner)
     }
 
-    /// All payment channels that are watched, for all organisations.
+    /// Returns all watched payment channels across all organisations.
     pub(super) fn families(&self) -> Vec<FamilyId> {
         self.shared.slots.all()
     }

@@ -26,8 +26,8 @@ pub(super) async fn complete<T: Send + 'static>(
 }
 
 impl Watcher {
-    /// Adopts complete states of this agent's own member, without waiting for the disk or for a pending write. The
-    /// member verifies the signatures, stores the states, and republishes them after a restart.
+    /// Adopts complete states from the local member, without waiting for the disk or for a pending write. The member
+    /// verifies the signatures, stores the states, and republishes them after a restart.
     pub(crate) fn publish_own(
         &self,
         id: &PaymentChannelId,
@@ -78,7 +78,7 @@ impl Watcher {
     }
 }
 
-/// A client's handle to publish states.
+/// A client's handle for publishing states.
 pub(super) struct PublishHandle {
     pub(super) watcher: Watcher,
     pub(super) id: PaymentChannelId,

@@ -32,7 +32,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// All stored payment channels of this ordering channel.
+    /// Loads all stored payment channels for this ordering channel.
     pub(super) fn records(&self) -> Result<Vec<(FamilyId, Watched)>, StoreError> {
         let prefix = key(&[WATCHED, &self.channel.0]);
         let id = |key: &[u8]| {
@@ -49,7 +49,7 @@ impl Shared {
         self.store.scan_prefix(&prefix)?.into_iter().map(read).collect()
     }
 
-    /// Key of the cursor of a client of `id`.
+    /// Returns the key under which a client's cursor for `id` is stored.
     pub(super) fn cursor_key(&self, id: &PaymentChannelId, owner: &str) -> Vec<u8> {
         self.key(CURSORS, id, owner)
     }
@@ -95,14 +95,14 @@ impl Shared {
         let running: BTreeMap<_, _> = watched.into_iter().map(|id| (id, self.running())).collect();
         let family = Arc::new(Mutex::new(family));
         self.slots.show(at, &family);
-        // Started last, since the tasks need the states.
+        // Start the tasks last, since they need the states.
         for (id, running) in &running {
             self.follow(at, id, running, None);
         }
         Entry { family, running }
     }
 
-    /// Tokens that stop the tasks of a payment channel or sub-channel.
+    /// Creates the tokens that stop the tasks of a payment channel or sub-channel.
     pub(super) fn running(&self) -> TaskTokens {
         let stopped = self.over.child_token();
         TaskTokens {

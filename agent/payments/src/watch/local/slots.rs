@@ -1,4 +1,4 @@
-//! Watched payment channels by id, each with a lock of its own.
+//! Watched payment channels, keyed by ID and locked individually.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Deref, DerefMut};
@@ -10,7 +10,7 @@ use tokio::sync::{Notify, OwnedMutexGuard};
 use super::family::Family;
 use crate::watch::{Ct, PaymentChannelId};
 
-/// Separates the organisation from the account in an owner.
+/// Separates the organisation from the account in an owner string.
 pub(super) const SEPARATOR: char = '\0';
 
 fn organisation(owner: &str) -> &str {
@@ -23,7 +23,7 @@ fn organisation(owner: &str) -> &str {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FamilyId {
     pub channel: PaymentChannelId,
-    /// MSP id of the organisation; for a guarded account, followed by [`SEPARATOR`] and the account.
+    /// The organisation's MSP ID. For a guarded account, the ID is followed by [`SEPARATOR`] and the account.
     pub owner: Arc<str>,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Entry {
     pub(super) running: BTreeMap<PaymentChannelId, TaskTokens>,
 }
 
-/// Tokens of a payment channel's or sub-channel's tasks.
+/// Cancellation tokens for the tasks of a payment channel or sub-channel.
 #[derive(Clone)]
 pub(super) struct TaskTokens {
     /// Cancelled when watching stops.
@@ -59,13 +59,13 @@ pub(super) struct Slots {
 #[derive(Default)]
 struct SlotTable {
     slots: BTreeMap<FamilyId, Slot>,
-    /// The families of the non-empty slots.
+    /// The family stored in each non-empty slot.
     families: BTreeMap<FamilyId, SharedFamily>,
-    /// The number of `families` of each organisation.
+    /// The number of entries in `families` for each organisation.
     counts: BTreeMap<Arc<str>, usize>,
     /// Parents of the watched sub-channels.
     parents: BTreeMap<FamilyId, PaymentChannelId>,
-    /// Payment channels that have changed since the guard last asked.
+    /// Payment channels that have changed since the guard last checked.
     changed: BTreeSet<FamilyId>,
 }
 
@@ -132,12 +132,12 @@ impl Slots {
         }
     }
 
-    /// The stored states of a payment channel.
+    /// Returns the stored states of a payment channel.
     pub(super) fn family(&self, id: &FamilyId) -> Option<SharedFamily> {
         self.open.lock().families.get(id).cloned()
     }
 
-    /// The number of records of the owner's whole organisation.
+    /// Returns the number of records stored for the owner's entire organisation.
     pub(super) fn count(&self, owner: &str) -> usize {
         self.open
             .lock()
@@ -162,7 +162,7 @@ impl Slots {
         found.take_while(|id| id.channel == *channel).cloned().collect()
     }
 
-    /// The next key of `owner` after a payment channel.
+    /// Returns the first key after `channel` that belongs to `owner`.
     pub(super) fn after(&self, channel: &PaymentChannelId, owner: &Arc<str>) -> Option<FamilyId> {
         let from = FamilyId {
             channel: channel.clone(),
@@ -180,7 +180,7 @@ impl Slots {
         self.notify.notify_one();
     }
 
-    /// Takes the changed payment channels.
+    /// Returns and clears the set of changed payment channels.
     pub(super) fn take_changed(&self) -> BTreeSet<FamilyId> {
         std::mem::take(&mut self.open.lock().changed)
     }

@@ -1,4 +1,4 @@
-//! Requests to a remote guard, with reconnects.
+//! Sends requests to a remote guard and reconnects as needed.
 //!
 //! ```text
 //! ask ──> queue ──> sent ──> waits ──> answered, in order
@@ -32,7 +32,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Backoff between connection attempts. Kept short, because payments may be waiting.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
-/// Client of a remote guard. Cheap to clone; the connection closes when the last handle is dropped.
+/// A client for a remote guard. Cheap to clone; the connection closes when the last handle is dropped.
 #[derive(Clone)]
 pub(super) struct GuardClient {
     calls: mpsc::Sender<Call>,

@@ -49,7 +49,7 @@ const CURSORS: &[u8] = b"guard/";
 /// whether a refutation was late.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The handles of a client.
+/// A client's publishing and subscription handles.
 type Handles = (StatesPub, AdjudicatorSub);
 
 /// A watcher that runs in another agent. Cheap to clone.
@@ -63,7 +63,7 @@ struct Shared {
     line: GuardClient,
     store: Store,
     events: Arc<dyn EventSubscriber>,
-    /// Cancelled to close the handles of a client.
+    /// Tokens that are cancelled to close a client's handles.
     open: Mutex<BTreeMap<PaymentChannelId, Ct>>,
 }
 
@@ -91,7 +91,7 @@ impl Watcher {
         }))
     }
 
-    /// Returns the guard's name in the settings.
+    /// Returns the guard's configured name.
     pub fn name(&self) -> &str {
         &self.0.name
     }
@@ -101,7 +101,7 @@ impl Watcher {
         self.0.line.last_error()
     }
 
-    /// The guard's record of the payment channel `id`, or of the parent of the sub-channel `id`.
+    /// Returns the guard's record of the payment channel `id`, or the parent's record if `id` is a sub-channel.
     pub(crate) async fn kept(&self, ct: Ct, id: PaymentChannelId) -> Result<Option<Watched>, WatchError> {
         let (response, _) = self.request(&ct, Kind::Read(id), None).await?;
         refusal::watched(response)
@@ -240,7 +240,7 @@ impl super::Watcher for Watcher {
     }
 }
 
-/// The state of `id` in a guard's record, if it is watched.
+/// Returns the state of `id` from a guard's record, or `None` if `id` is not watched.
 fn find(kept: Watched, id: &PaymentChannelId) -> Option<SignedState> {
     let params = kept.params?;
     let channel = channel_id(&params);
@@ -258,7 +258,7 @@ fn find(kept: Watched, id: &PaymentChannelId) -> Option<SignedState> {
     })
 }
 
-/// A record with a state of the payment channel or sub-channel `of`.
+/// Builds a record containing `state` for the payment channel or sub-channel identified by `of`.
 fn to_watched(of: &SignedState, state: Option<Transaction>) -> Watched {
     let mut watched = Watched {
         params: Some(of.params.clone()),
@@ -271,7 +271,7 @@ fn to_watched(of: &SignedState, state: Option<Transaction>) -> Watched {
     watched
 }
 
-/// A client's handle to publish states.
+/// A client's handle for publishing states.
 struct PublishHandle {
     watcher: Watcher,
     /// The payment channel or sub-channel; its state is not used.

@@ -1,4 +1,4 @@
-//! Converts errors of a watcher to and from messages.
+//! Converts watcher errors to and from protocol messages.
 
 use crate::watch::{PublishError, WatchError};
 use crate::wire::guard::{Answer, Problem, Refusal, Watched};

@@ -71,8 +71,8 @@ impl Client {
     }
 }
 
-/// Watches for `owner`, the MSP ID of the client's organisation, until the connection closes. The caller must
-/// authenticate the client and check that it may use this guard.
+/// Watches payment channels on behalf of `owner`, the MSP ID of the client's organisation, until the connection closes.
+/// The caller must authenticate the client and check that it may use this guard.
 pub async fn serve<S>(stream: S, owner: &str, guard: &Watcher) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,

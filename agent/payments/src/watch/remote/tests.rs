@@ -20,7 +20,7 @@ use state::modules::settlement::testing::{alice, bob, carol};
 
 /// Timeout for any expected event.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// Much shorter than the total backoff after eight consecutive failed connections.
+/// A timeout that is much shorter than the total backoff after eight consecutive failed connections.
 const SOON: Duration = Duration::from_secs(5);
 const PIPE_BYTES: usize = 64 << 10;
 
@@ -220,7 +220,7 @@ async fn colleague_cannot_stop_the_guards_own_record() {
     assert!(guard.kept(&states.id()).await.is_some());
 }
 
-/// Otherwise its agent could not pay in any of its payment channels after a restart.
+/// Otherwise the organisation's agent could not pay in any of its payment channels after a restart.
 #[tokio::test]
 async fn organisation_at_limit_can_restart_existing_channels() {
     let (mut states, guard) = (States::new(), guard());

@@ -1,4 +1,4 @@
-//! The owner of the service changes its asset.
+//! Tests in which the owner of a service changes the service's asset.
 
 use super::*;
 

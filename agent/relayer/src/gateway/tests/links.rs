@@ -1,4 +1,4 @@
-//! Rewriting of a back end's redirects and links.
+//! Tests how a back end's redirects and links are rewritten.
 
 use http::header::LOCATION;
 

@@ -1,4 +1,4 @@
-//! Unreachable suppliers, with and without reachable ones.
+//! Tests unreachable suppliers, both with and without a reachable alternative.
 
 use services::wire::relay::Outcome;
 use tokio::io::copy_bidirectional;
@@ -9,7 +9,7 @@ use super::*;
 use crate::gateway::maintenance::IDLE_MAX;
 use crate::testing::refusing;
 
-/// The share of the session that is opened before the gateway starts.
+/// The supplier's share in the session that is opened before the gateway starts.
 const SHARE: u64 = 100 * PRICE;
 const LOST: u8 = 2;
 

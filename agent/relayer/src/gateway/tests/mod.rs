@@ -27,7 +27,7 @@ use crate::testing::{
 const GET: &Method = &Method::GET;
 const POST: &Method = &Method::POST;
 
-/// Suppliers with a back end each, and a gateway in front.
+/// A set of suppliers, each with its own back end, behind one gateway.
 struct Market {
     channel: Arc<TestChannel>,
     suppliers: Vec<Shop>,

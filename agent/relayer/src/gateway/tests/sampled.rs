@@ -1,4 +1,4 @@
-//! Sampled sessions on the application side.
+//! Tests sampled sessions on the application side.
 
 use super::*;
 

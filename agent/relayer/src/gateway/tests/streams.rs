@@ -1,4 +1,4 @@
-//! Slowly streamed responses, such as events or the output of a language model.
+//! Tests slowly streamed responses, such as events or the output of a language model.
 
 use super::*;
 use crate::piece::Piece;

@@ -1,4 +1,4 @@
-//! Untrusted suppliers and web pages, and records restored from a backup.
+//! Tests untrusted suppliers and web pages, and records restored from a backup.
 
 use super::*;
 use crate::testing::{send, serving_nothing};

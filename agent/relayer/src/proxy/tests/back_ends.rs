@@ -1,4 +1,4 @@
-//! Back ends that are slow, outdated, misbehaving or down.
+//! Tests back ends that are slow, outdated, misbehaving or down.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::*;
 use crate::relay::{DOWN, RelayResponse};
 use crate::testing::refusing;
 
-/// Larger than all intermediate buffers combined.
+/// A body size larger than all intermediate buffers combined.
 const MUCH: usize = 20_000_000;
 
 /// Covers servers such as `python3 -m http.server`, whose HTTP/1.0 responses cannot have trailers.

@@ -1,4 +1,4 @@
-//! Registered servers and their streamed responses.
+//! Tests registered servers and their streamed responses.
 
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ pub trait SessionTree: Send {
     /// Adds a leaf, replacing any leaf with the same key. It is durable after the next [`sync`](Self::sync).
     ///
     /// # Errors
-    /// [`TreeError::Closed`] after `start_claiming` or `flush`.
+    /// Returns [`TreeError::Closed`] if called after `start_claiming` or `flush`.
     fn update(&mut self, key: &[u8; 32], value: &[u8], weight: u64) -> Result<(), TreeError>;
 
     /// Makes all leaves durable. Safe to retry.
@@ -30,7 +30,7 @@ pub trait SessionTree: Send {
     /// Marks the tree as being claimed.
     ///
     /// # Errors
-    /// [`TreeError::AlreadyClaiming`] on the second call, or if the tree was opened with its claimed root.
+    /// Returns [`TreeError::AlreadyClaiming`] on the second call, or if the tree was opened with its claimed root.
     fn start_claiming(&mut self) -> Result<(), TreeError>;
 
     /// Stores and closes the tree, and returns its root. Idempotent.
@@ -42,25 +42,25 @@ pub trait SessionTree: Send {
     /// Proves the leaf with this number. These proofs test the claimed sum.
     ///
     /// # Errors
-    /// [`TreeError::NotClosed`] before the flush, and [`TreeError::NoLeaf`] if the tree has fewer leaves.
+    /// Returns [`TreeError::NotClosed`] before the flush, and [`TreeError::NoLeaf`] if `number` is out of range.
     fn prove_number(&mut self, number: u64) -> Result<LeafProof, TreeError>;
 
     /// Proves the leaf that is closest to `path`. This proof ignores weights.
     ///
     /// # Errors
-    /// [`TreeError::NotClosed`] before the flush, and [`TreeError::NoLeaf`] for an empty tree.
+    /// Returns [`TreeError::NotClosed`] before the flush, and [`TreeError::NoLeaf`] if the tree is empty.
     fn prove_closest(&mut self, path: &Path) -> Result<LeafProof, TreeError>;
 
-    /// Returns the last proof of this instance, encoded as the channel's `LeafProof` message.
+    /// Returns the last proof that this instance generated, encoded as the channel's `LeafProof` message.
     fn get_proof_bz(&self) -> Option<&[u8]>;
 
     /// Removes the tree from its storage. A claim cannot be proven afterwards.
     fn delete(self: Box<Self>) -> Result<(), TreeError>;
 }
 
-/// The storage of one supplier's trees. Methods may perform blocking I/O.
+/// Storage for one supplier's trees. Methods may perform blocking I/O.
 pub trait SessionTrees: Send + Sync {
-    /// Creates an empty tree. Leftover data of the session must not become part of it.
+    /// Creates an empty tree. Leftover data from the session must not become part of the new tree.
     fn create(&self, header: &SessionHeader) -> Result<Box<dyn SessionTree>, TreeError>;
 
     /// Opens the tree of an active session, or creates an empty one if it is missing. Calls `each` with the value of
@@ -71,7 +71,7 @@ pub trait SessionTrees: Send + Sync {
         each: &mut dyn FnMut(&[u8]),
     ) -> Result<Box<dyn SessionTree>, TreeError>;
 
-    /// Opens the tree that was flushed with this root. Missing or corrupt data may cause proofs to fail, but not
-    /// deletion.
+    /// Opens the tree that was flushed with this root. Missing or corrupt data may cause proofs to fail, but must not
+    /// prevent deletion.
     fn claimed(&self, header: &SessionHeader, root: Root) -> Result<Box<dyn SessionTree>, TreeError>;
 }

@@ -35,7 +35,7 @@ pub enum TreeError {
     /// The tree is flushed and accepts no more relays.
     #[error("the session tree is closed")]
     Closed,
-    /// `start_claiming` was called before.
+    /// `start_claiming` has already been called.
     #[error("the session tree is already being claimed")]
     AlreadyClaiming,
     /// The channel would be unable to verify the tree's proofs.
@@ -52,7 +52,7 @@ pub enum TreeError {
     /// The files do not match the claimed root.
     #[error("{}: cannot prove the claimed leaves because the file is corrupt; check the disk", .0.display())]
     Damaged(PathBuf),
-    /// The total value of the relays overflows an amount.
+    /// The total value of the relays exceeds the maximum amount.
     #[error(transparent)]
     Overflow(#[from] smst::Overflow),
     #[error("{}: {source}", path.display())]
@@ -78,7 +78,7 @@ pub struct LoggedTree {
     built: Option<BuiltTree>,
 }
 
-/// The leaves in the order of their paths.
+/// The leaves, sorted by path.
 struct BuiltTree {
     tree: SumTree,
     /// Positions of the leaves in the log.

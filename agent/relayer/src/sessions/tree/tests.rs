@@ -1,4 +1,4 @@
-//! The contract of a session's tree, and its behaviour on a corrupt disk.
+//! Tests the `SessionTree` contract and the tree's behaviour on a corrupt disk.
 
 use super::*;
 use crate::sessions::tests::mined;

@@ -1,4 +1,4 @@
-//! An application of Alice and Carol uses Bob's watcher.
+//! Tests in which an application run by Alice and Carol uses Bob's watcher.
 
 use futures::StreamExt as _;
 

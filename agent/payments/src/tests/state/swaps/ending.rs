@@ -9,7 +9,7 @@ use crate::arbitrator::{
 };
 use crate::wire::swaps::{Record, Stored};
 
-/// Bob's record with a state, in the format of the released agent.
+/// Builds Bob's record for the given state, in the format that the released agent writes.
 fn records(market: &Market, newest: Option<Signed>) -> Writes {
     let stored = Stored {
         own: Some(Record {
@@ -41,7 +41,7 @@ async fn all(events: BoxStream<'static, CloseEvent>) -> Vec<CloseEvent> {
         .expect("the swap channel should be resolved")
 }
 
-/// Both ledgers have recorded the payout of state `version`, and no contract is left.
+/// Asserts that both ledgers have recorded the payout of state `version` and that no contracts remain.
 async fn assert_history(agent: &Agent, kinds: [CloseKind; 2], version: u64) {
     for (ledger_index, arbitrator) in agent.arbitrators.iter().enumerate() {
         let closed = || arbitrator.history().get(&agent.market.id()).unwrap();
@@ -153,7 +153,7 @@ async fn dispute_that_ended_while_offline_is_recorded() {
     agent.stop().await;
 }
 
-/// After a rollback Bob may have signed states beyond a final one.
+/// After a rollback, Bob may have signed states that are newer than a final state.
 #[tokio::test]
 async fn older_final_state_on_one_ledger_closes_the_other() {
     let mut market = Market::opened(bob());

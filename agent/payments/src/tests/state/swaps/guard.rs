@@ -1,4 +1,4 @@
-//! Bob guards for Carol.
+//! Tests in which Bob acts as Carol's guard.
 
 use super::*;
 use crate::swaps::{Refusal, Undefended};

@@ -1,4 +1,5 @@
-//! Bob's agent on two ordering channels. Alice leads his swap channel; she and Carol have one that he guards or watches.
+//! Tests Bob's agent on two ordering channels. Alice is the leader of Bob's swap channel. Alice and Carol share another
+//! swap channel, which Bob guards or watches.
 
 mod applications;
 mod ending;
@@ -172,7 +173,8 @@ impl Market {
     }
 }
 
-/// The leader has given `version` on the first ledger for twice as much on the second.
+/// Returns the balances after the leader has exchanged `version` units on the first ledger for twice as many on the
+/// second.
 fn balances(version: u64) -> Balances {
     Balances {
         leader: vec![DEPOSIT - version, DEPOSIT + 2 * version],
@@ -213,7 +215,7 @@ impl Agent {
         self.orderers[ledger_index].append(vec![envelope]);
     }
 
-    /// Advances both clocks from beat 0 until a dispute that began then is paid out.
+    /// Advances both clocks until a dispute that began at beat 0 is paid out.
     fn end_dispute(&self) {
         for (orderer, chain) in self.orderers.iter().zip(&self.market.chains) {
             for beat in 1..=8 * WINDOW + 1 {

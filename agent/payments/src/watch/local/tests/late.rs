@@ -1,4 +1,4 @@
-//! Refutations that come too late.
+//! Tests refutations that arrive too late.
 
 use super::*;
 use crate::watch::AdjudicatorEventKind;

@@ -142,7 +142,7 @@ fn published_state_replaces_only_older_states() {
     );
 }
 
-/// The newest preimages are retained, as are all that a lock needs.
+/// The newest preimages are retained, along with every preimage that a lock needs.
 #[test]
 fn preimages_are_bounded_and_removed_with_their_locks() {
     let case = States::new();
