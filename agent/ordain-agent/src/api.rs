@@ -1,4 +1,4 @@
-//! The generated API: messages, and client and server of each service in the package `ordain.agent.v1`.
+//! The generated API for the package `ordain.agent.v1`: its messages, and a client and a server for each service.
 
 #[allow(
     rust_2018_idioms,
@@ -17,7 +17,8 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 /// Response header of `ReadStatement`: the block from which the agent's booking history is complete.
 pub const BOOKINGS_FROM: &str = "ordain-bookings-from";
 
-/// Response header of calls that move money on an ordering channel: `CHANNEL BLOCK TXID`, once for each channel.
+/// Response header set by calls that move funds on an ordering channel. It has one `CHANNEL BLOCK TXID` value for each
+/// channel.
 pub const RECEIPT: &str = "ordain-receipt";
 
 /// Response header of `SubmitSetup`: the voter delay in seconds. Present only if the setup must wait for the voter

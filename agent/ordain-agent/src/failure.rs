@@ -1,4 +1,4 @@
-//! Advice for the errors of `ordain-agent`.
+//! Hints for `ordain-agent` errors.
 
 use std::error::Error;
 
@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 
 use crate::refusal::CODE;
 
-/// Adds hints to the errors of the libraries.
+/// Adds hints to library errors.
 pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
     let explained = error.downcast_ref().map(status);
     explained

@@ -1,4 +1,5 @@
-//! The file with the account's key: the seed as 64 hexadecimal digits. Anyone who can read it can spend the money.
+//! The account key file, which stores the seed as 64 hexadecimal digits. Anyone who can read the file can spend the
+//! funds.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -71,7 +72,7 @@ pub(crate) fn create(path: &Path) -> Result<AccountKey, KeyFileError> {
     Ok(key)
 }
 
-/// Creates a folder that others cannot read. An existing one stays unchanged.
+/// Creates a folder that other users cannot read. An existing folder is left unchanged.
 pub(crate) fn create_folder(folder: &Path) -> io::Result<()> {
     fs::DirBuilder::new()
         .recursive(true)

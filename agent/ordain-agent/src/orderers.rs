@@ -1,4 +1,4 @@
-//! Heights of a channel's orderers.
+//! Queries the block heights of a channel's orderers.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(crate) async fn heights(file: &ConnectionFile) -> Result<Vec<HeightResult>, 
     Ok(join_all(asked).await)
 }
 
-/// Returns the advice for an orderer that failed to deliver with this reason.
+/// Returns a hint for an orderer whose Deliver call failed with `reason`.
 pub(crate) fn advice(reason: &str) -> &'static str {
     if reason.contains("FORBIDDEN") {
         "check `identity` in the connection file (Channel.Connection): `msp_id` must exactly match an \

@@ -6,7 +6,7 @@ use services::Code;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-/// The trailer with the channel's code for a message.
+/// Name of the trailer that carries the channel's result code for a message.
 pub(crate) const CODE: &str = "ordain-code";
 
 /// Converts a result code to a `Result`. A duplicate of an already applied message counts as success.

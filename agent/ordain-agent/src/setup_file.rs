@@ -1,7 +1,7 @@
 //! Setup files, which administrators read, edit and sign: YAML with the signatures at the end.
 //!
-//! Signatures cover the encoded setup, which is built from the file each time. So comments and the order of keys may
-//! change, but not values.
+//! Signatures cover the encoded setup, which is built from the file each time. Changing comments or reordering keys
+//! therefore keeps the signatures valid, but changing a value does not.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -111,7 +111,7 @@ pub(crate) fn sign(file: &Path, text: &str, signature: &IdentitySignature) -> Re
     })
 }
 
-/// The YAML text of a setup.
+/// Formats a setup as YAML.
 pub(crate) fn write(setup: &Setup) -> String {
     let mut text = String::new();
     // Writing to a `String` cannot fail.
@@ -338,7 +338,7 @@ fn outside(about: &Cursor<'_>) -> Result<Outside, YamlError> {
     })
 }
 
-/// An address on another chain.
+/// Parses an address on another chain.
 fn address(value: &Cursor<'_>) -> Result<Bytes, YamlError> {
     let text = text(value)?;
     let address = parse_address(&format!("0x{}", text.trim_start_matches("0x")));

@@ -10,7 +10,7 @@
 //! | [`state`] | applies blocks to the state, using the modules' rules |
 //! | [`payments`] | payment channels, their guards, and closing |
 //! | [`swaps`] | payment channels that span two ordering channels |
-//! | [`listeners`] | votes external events into the channel |
+//! | [`listeners`] | observes external events and votes on them |
 
 // Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]

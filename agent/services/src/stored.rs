@@ -148,7 +148,7 @@ fn chains_of_the_first_release_fold_to_its_codes_and_digests() {
     assert!(count > 0);
 }
 
-/// Starts the member of the stored folder, with an orderer that serves its blocks.
+/// Starts a member from the stored data folder, with an orderer that serves the stored blocks.
 async fn start(folder: &Path) -> (Arc<FakeOrderer>, Result<Member, MemberError>) {
     let blocks = read_blocks(&folder.join("blocks"));
     let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;

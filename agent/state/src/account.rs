@@ -55,7 +55,7 @@ pub struct AccountError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Purpose {
     pub module: &'static str,
-    /// Kind of message, state or order.
+    /// The kind of message, state or order that is signed.
     pub kind: &'static str,
 }
 

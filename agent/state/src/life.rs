@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Cancels the call to which it is passed.
+/// A token for cancelling the call to which it is passed.
 pub type Ct = CancellationToken;
 
 /// Spawns tasks and stops them together. Cheap to clone.

@@ -40,7 +40,7 @@ const ADMIN: &str = "Admin";
 pub struct Material {
     folder: TempDir,
     pub genesis: SealedBlock,
-    /// Administrators.
+    /// Each organisation's administrator identity.
     members: BTreeMap<&'static str, Arc<SigningIdentity>>,
     users: BTreeMap<&'static str, Arc<SigningIdentity>>,
 }
@@ -183,8 +183,8 @@ pub struct Chain {
     pub blocks: Vec<Vec<Bytes>>,
     /// Whether the latest block changed the state.
     pub has_changed: bool,
-    /// Whether the latest block changed accounts or stakes. The sums are checked only then, since that takes as long as
-    /// a block.
+    /// Whether the latest block changed accounts or stakes. The sums are checked only in that case, because the check
+    /// takes as long as applying a block.
     pub has_moved_money: bool,
     /// Whether mismatched sums fail the test. Disabled where the rules are deliberately wrong.
     pub asserts_money: bool,
@@ -350,7 +350,8 @@ impl Chain {
         self.sign(&signer(org), self.rules(), module, message)
     }
 
-    /// Re-encodes a message from the latest rules for the current ones. Only for messages signed by accounts.
+    /// Converts a message encoded for the latest rules to the encoding for the current rules. Applies only to messages
+    /// signed by accounts.
     pub fn rewrite(&self, message: Bytes) -> Bytes {
         if self.rules() > RulesVersion::V1 {
             return message;
@@ -408,7 +409,7 @@ impl Chain {
         assert_eq!(self.send(vec![message]), [Code::Ok]);
     }
 
-    /// Builds the bank's next issue.
+    /// Builds the bank's next `Issue` message.
     pub fn issue_message(&self, account: Account, amount: u64) -> Bytes {
         let total: Option<crate::wire::asset::Total> =
             self.read(|state| state.read_of(asset::NAME, b"asset/eur"));

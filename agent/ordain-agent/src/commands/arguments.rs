@@ -1,4 +1,4 @@
-//! Parses amounts, durations and dates of the command line, with errors that name the expected form.
+//! Parses amounts, durations and dates given on the command line. Errors describe the expected format.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -23,7 +23,7 @@ const KEY: &str = "account.key";
 const SNAPSHOT: &str = "state.snapshot";
 /// Number of records copied per batch.
 const BATCH_SIZE: usize = 1000;
-/// Sorts after all keys, which begin with a letter.
+/// An upper bound that sorts after every key, because all keys begin with a letter.
 const END: &[u8] = &[0xff];
 
 /// Back up the account key, the agent's local records and a snapshot of the channel's state to a new folder.

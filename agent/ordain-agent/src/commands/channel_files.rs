@@ -1,4 +1,4 @@
-//! The files of an agent's channel, for snapshots and backups.
+//! Access to the files that an agent keeps for a channel, used for snapshots and backups.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,12 +22,12 @@ use crate::key_file;
 
 /// Name of the state file in the agent's folder for a channel. The other files there hold the agent's own records.
 pub(super) const FILE: &str = "state.redb";
-/// Well above the size of any response that carries records.
+/// Message size limit, well above the size of any response that carries records.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 const TRUST: &str = "--trust imports the snapshot without verification, so the exporter controls the balances that this agent sees";
 
-/// The files of one channel of an agent.
+/// The files that an agent keeps for one channel.
 pub(super) struct ChannelFiles {
     pub(super) name: String,
     connection: ConnectionFile,

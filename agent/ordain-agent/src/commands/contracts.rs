@@ -83,7 +83,7 @@ pub(super) async fn print_closed(
     )
 }
 
-/// Adds open contracts to the stages of payment channels.
+/// Appends information about open contracts to the stage shown for each payment channel.
 pub(super) async fn add_to_stages(
     api: &mut Agent,
     channel: &str,

@@ -1,4 +1,4 @@
-//! Warns the user of any command when the agent's view of a channel is stale.
+//! Prints a warning from any command when the agent's view of a channel is stale.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

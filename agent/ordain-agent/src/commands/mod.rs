@@ -50,7 +50,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between connection attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Client of an agent's API.
+/// Client for the agent's API.
 pub(crate) type Agent = AgentClient<Channel>;
 /// Client for metered services.
 pub(crate) type Relay = RelayClient<Channel>;
@@ -96,7 +96,7 @@ impl AgentArgs {
         self.channel.clone().unwrap_or_default()
     }
 
-    /// Connects to the agent, waiting for one that is just starting.
+    /// Connects to the agent, waiting briefly if it is still starting.
     pub(crate) async fn connect(&self) -> Result<Agent, Failure> {
         Ok(AgentClient::new(self.transport().await?))
     }
@@ -117,7 +117,7 @@ impl AgentArgs {
         Ok(VotesClient::new(self.transport().await?))
     }
 
-    /// Returns a transport for any service client. Warns if the agent is not current.
+    /// Returns a transport for any service client. Warns if the agent is not up to date.
     async fn transport(&self) -> Result<Channel, Failure> {
         let transport = self.open(STARTUP_TIMEOUT).await?;
         freshness::warn_if_stale(

@@ -54,7 +54,8 @@ impl Receipts {
         )
     }
 
-    /// Prints `text` and a line for each transaction, or with `--json` the object `result` with the transactions.
+    /// Prints `text` followed by a line for each transaction. With `--json`, prints the `result` object with the
+    /// transactions added.
     pub(super) fn print(&self, text: &str, result: Value) -> Result<(), Failure> {
         let lines = self.0.iter().map(Transaction::to_string);
         let lines: Vec<_> = std::iter::once(text.to_owned()).chain(lines).collect();

@@ -32,7 +32,7 @@ const HEAD: &str = "\
 #     eur: {unit: EUR 0.01, issuer: BankMSP, limit: 100000000}
 ";
 
-/// Inserted into a draft that raises the rules version.
+/// Text inserted into a draft that raises the rules version.
 const RAISED: &str = "\
 #
 # This setup raises the rules version (`all modules`). Agents and guards of older versions stop at its first block, and resume once
@@ -254,7 +254,7 @@ fn warn_about_signer(genesis: &SealedBlock, creator: &[u8]) {
     }
 }
 
-/// Returns why a signature by `creator` does not count towards the setup policy, if it does not.
+/// Returns the reason why a signature by `creator` does not count towards the setup policy, or `None` if it counts.
 fn why_uncounted(config: &Bundle, creator: &[u8]) -> Option<String> {
     let policy = config.policy(setup::POLICY)?;
     let identity = match config.identify(creator) {

@@ -151,7 +151,7 @@ fn to_json(booking: &Booking) -> Value {
     })
 }
 
-/// Unix times of the beginning of the first day and the end of the last one.
+/// Returns the Unix timestamps for the start of the first day and the end of the last day.
 fn range(from: Date, to: Date) -> Result<(i64, i64), Failure> {
     if from > to {
         return Err(Failure::usage(format!("--from {from} is later than --to {to}")));

@@ -96,7 +96,7 @@ impl Args {
     }
 }
 
-/// The sub-channel with this id or id prefix.
+/// Returns the sub-channel with this id or id prefix.
 pub(super) fn choose(channel: &PaymentChannel, name: &str) -> Result<String, Failure> {
     let ids = channel.sub_channels.iter().map(|sub| &sub.id);
     let mut found = ids.filter(|id| id.starts_with(name));

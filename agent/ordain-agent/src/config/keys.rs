@@ -1,9 +1,9 @@
-//! All keys of `agent.yaml`: path, type, default.
+//! The path, type and default value of every key in `agent.yaml`.
 
 use ::settings::Table;
 use ::settings::table::{Base, Key, Kind, key};
 
-/// Relative to the settings file.
+/// A path that is resolved relative to the settings file.
 const FILE: Kind = Kind::Path(Base::ConfigFile);
 const FILES: Kind = Kind::Paths(Base::ConfigFile);
 
@@ -83,7 +83,7 @@ const KEYS: &[Key] = &[
     key("Operations.TLS.TLSHandshakeTimeShift", Kind::Duration, "0s"),
 ];
 
-/// Keys of `agent.yaml` and of `ORDAIN_AGENT_*`.
+/// The keys accepted in `agent.yaml` and in `ORDAIN_AGENT_*` environment variables.
 pub(super) static TABLE: Table = Table {
     prefix: "ORDAIN_AGENT",
     keys: KEYS,

@@ -4,7 +4,7 @@
 //! locate ──► crate `settings`, by the table in `keys` ──► Config
 //! ```
 //!
-//! Commands read the same settings, for the agent's address and files.
+//! Commands read the same settings to find the agent's address and files.
 
 mod keys;
 mod listeners;
@@ -38,7 +38,7 @@ const ACCOUNT_KEY: &str = "account.key";
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Config {
     pub(crate) file: PathBuf,
-    /// Never empty.
+    /// Settings for each ordering channel. Never empty.
     pub(crate) channels: Vec<ChannelConfig>,
     /// Data folder.
     pub(crate) folder: PathBuf,
@@ -88,7 +88,7 @@ pub(crate) struct ChannelConfig {
     pub(crate) guard_for: Vec<String>,
     /// Whether payments continue when no guard responds.
     pub(crate) continues_without_guard: bool,
-    /// How to handle the account's payment channels of which the agent has no record.
+    /// How to handle payment channels that belong to the account but are missing from the agent's records.
     pub(crate) unknown_channels: UnknownChannels,
     /// How much history is kept.
     pub(crate) retention: Retention,
@@ -100,16 +100,16 @@ pub(crate) struct ChannelConfig {
 /// TLS files for connections between agents.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AgentTls {
-    /// PEM file.
+    /// Path to the PEM certificate.
     pub(crate) certificate: PathBuf,
-    /// PEM file.
+    /// Path to the PEM private key.
     pub(crate) key: PathBuf,
     /// PEM file with the CA certificates of all members.
     pub(crate) ca: PathBuf,
 }
 
 impl Config {
-    /// Reads the settings in `file`, or in the default one.
+    /// Reads the settings from `file`, or from the default settings file if `file` is `None`.
     pub(crate) fn load(file: Option<&Path>, environment: &Environment) -> Result<Self, SettingsError> {
         let named = file.map(Path::to_owned).or_else(|| {
             let named = environment.get(VARIABLE).filter(|name| !name.is_empty());
@@ -151,15 +151,15 @@ impl Config {
 }
 
 impl ChannelConfig {
-    /// Name of the ordering channel in the connection file.
+    /// Returns the name of the ordering channel specified in the connection file.
     pub(crate) fn name(&self) -> Result<String, ConnectionFileError> {
         let file = ConnectionFile::read(&self.connection)?;
         Ok(file.channel_id()?.as_str().to_owned())
     }
 }
 
-/// Returns the first path that exists, even if it is a folder, which then fails to read. Docker creates a folder in
-/// place of a missing mounted file, and falling back to the defaults would create a different account.
+/// Returns the first path that exists. A folder is returned too, and causes a read error later. Docker creates a folder
+/// in place of a missing mounted file, and falling back to the defaults would create a different account.
 fn first_present(paths: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
     paths.into_iter().find(|path| path.exists())
 }
@@ -223,7 +223,7 @@ fn channel(assembly: &mut Assembly<'_>) -> ChannelConfig {
     }
 }
 
-/// Returns `None` for 0, which keeps everything.
+/// Reads the number of blocks to keep. Returns `None` if the setting is 0, which disables pruning.
 fn kept_blocks(assembly: &mut Assembly<'_>, path: &str) -> Option<u64> {
     let blocks = assembly.values.number(path);
     if (1..KEPT_BLOCKS_MIN).contains(&blocks) {
@@ -274,7 +274,7 @@ fn partners(assembly: &mut Assembly<'_>) -> BTreeMap<String, String> {
     partners
 }
 
-/// A list of `NAME=AMOUNT` elements. `form` describes the expected form in errors.
+/// Parses a list of `NAME=AMOUNT` elements. `form` describes the expected format in error messages.
 fn amounts(assembly: &mut Assembly<'_>, path: &str, form: &str) -> BTreeMap<String, u64> {
     let mut amounts = BTreeMap::new();
     for text in assembly.values.list(path) {
@@ -296,7 +296,7 @@ fn is_address(text: &str) -> bool {
     Listen::parse(text.trim()).is_some_and(|address| !address.host.is_empty() && address.port > 0)
 }
 
-/// Requires either all three files or none.
+/// Reads the TLS settings for connections between agents. Either all three files or none must be set.
 fn agent_tls(assembly: &mut Assembly<'_>) -> Option<AgentTls> {
     let names = ["Certificate", "PrivateKey", "RootCAs"].map(|name| format!("Channel.TLS.{name}"));
     let missing = names.iter().filter(|name| !assembly.values.is_set(name));

@@ -11,10 +11,10 @@ use relayer::{ListenerSettings, Timeouts};
 use services::Account;
 use services::modules::relay::CHALLENGERS_MAX;
 
-/// Metadata of the call `RunGateway` that names the asset of its amounts.
+/// Metadata key that specifies the asset for the amounts in a `RunGateway` call.
 pub(crate) const ASSET_METADATA: &str = "ordain-asset";
 
-/// Metadata of the call `SetService` with the difficulty of the service.
+/// Metadata key that carries the service's difficulty in a `SetService` call.
 pub(crate) const DIFFICULTY_METADATA: &str = "ordain-difficulty";
 
 /// Settings of metered services on a channel.

@@ -23,8 +23,8 @@ use super::{DemoNetwork, MEMBERS, TIMEOUT};
 /// Number of events read per batch.
 const EVENTS_MAX: usize = 1000;
 
-/// Returns whether a guard responded with the latest state. Only the bank's agent can: the shop's agent is offline, and
-/// so is the customer's, which would also defend the latest state.
+/// Returns whether a guard responded with the latest state. Only the bank's agent can respond, because the shop's and
+/// the customer's agents are offline. If it were online, the customer's agent would also defend the latest state.
 pub(super) async fn cheat(
     network: &DemoNetwork,
     bank: &Member,

@@ -8,8 +8,8 @@
 //!                           ──> courier ── is paid through bank and shop
 //! ```
 //!
-//! With `--relay` the shop sells a metered service instead: `relay`. With `--bridge` the members trade ether:
-//! [`bridge`]. With `--swap` two of them exchange the money of two channels: `swap`.
+//! With `--relay`, the shop sells a metered service instead (see `relay`). With `--bridge`, the members trade ether
+//! (see [`bridge`]). With `--swap`, two members exchange assets between two channels (see `swap`).
 
 mod bridge;
 mod cheat;
@@ -164,7 +164,7 @@ impl DemoNetwork {
         found.unwrap_or(&self.files[0])
     }
 
-    /// Signs a setup as all administrators.
+    /// Signs a setup with every administrator's key.
     fn sign(&self, channel: &ChannelTag, setup: &Setup) -> Result<SignedSetup, Failure> {
         let body = Bytes::from(setup.encode_to_vec());
         let sign = |files: &MemberFiles| {
@@ -179,7 +179,7 @@ impl DemoNetwork {
     }
 
     fn key(name: &str) -> AccountKey {
-        // Derived from the name, so a restarted member keeps its key.
+        // The seed is derived from the name, so a restarted member keeps its key.
         let mut seed = [0; 32];
         for (to, from) in seed.iter_mut().zip(name.bytes()) {
             *to = from;

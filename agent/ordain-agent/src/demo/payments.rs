@@ -14,9 +14,9 @@ use super::{ASSET, DemoNetwork, MEMBERS, cheat, report, route};
 
 const PAYMENTS_PER_CALL: u64 = 250;
 const CALLERS: u64 = 8;
-/// Paid to the bank in one payment.
+/// Amount paid to the bank in a single payment.
 const RATE: u64 = 12_345;
-/// Covers the deposits that do not depend on the number of payments.
+/// Minimum amount to issue. It covers the deposits that do not depend on the number of payments.
 const ISSUED_MIN: u64 = 100_000;
 
 pub(super) struct PaymentsDemo {

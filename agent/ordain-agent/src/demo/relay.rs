@@ -51,7 +51,7 @@ const BOND: u64 = 300;
 const MONEY: u64 = 20_000;
 const STAKE: u64 = 10_000;
 const REQUESTS: u64 = 1000;
-/// Connections of the HTTP client.
+/// Number of connections that the HTTP client opens.
 const CONNECTIONS: u64 = 8;
 const RESPONSE: &str = "tea: EUR 4.20\n";
 /// Number of events read per batch.

@@ -19,11 +19,11 @@ use tokio::time::{sleep, timeout};
 use super::steps::{expect, open};
 use super::{ASSET, DemoNetwork, MEMBERS, POLL_INTERVAL, TIMEOUT, report};
 
-/// Paid to the courier.
+/// Amount paid to the courier.
 pub(super) const FARE: u64 = 450;
 /// The shop's deposit in its payment channel with the courier.
 pub(super) const FLOAT: u64 = 1000;
-/// Short, so that the shop crashes as soon as the courier has received the payment.
+/// The interval is short so that the shop crashes as soon as the courier has received the payment.
 const ARRIVAL_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Returns the restarted shop and the courier.

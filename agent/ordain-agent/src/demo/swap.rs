@@ -34,7 +34,7 @@ const LEDGERS: [(&str, &str, Duration); 2] = [
 ];
 /// The shop's euros, and the customer's dollars.
 const DEPOSITS: [u64; 2] = [100_000, 120_000];
-/// The amounts that they exchange.
+/// The amounts that the shop and the customer exchange.
 const EXCHANGED: [u64; 2] = [50_000, 55_000];
 const WINDOW: Duration = Duration::from_secs(3);
 

@@ -1,4 +1,5 @@
-//! An agent as a process: a runtime with a paused clock. Not polling the runtime suspends the agent, and dropping it is a crash.
+//! Simulates an agent process as a runtime with a paused clock. The agent is suspended while the runtime is not polled,
+//! and dropping the runtime simulates a crash.
 
 use std::fs;
 use std::path::Path;
@@ -33,11 +34,11 @@ pub(super) enum Outage {
     Isolate,
     /// The process is killed.
     Crash,
-    /// A crash, and `state rebuild`.
+    /// A crash followed by `state rebuild`.
     Rebuild,
     /// A crash, after which the folder is replaced by its last copy.
     Rollback,
-    /// A crash, and `restore` from the last copy.
+    /// A crash followed by `restore` from the last copy.
     Restore,
 }
 

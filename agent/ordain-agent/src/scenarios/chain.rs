@@ -37,7 +37,7 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    /// A chain with a setup, in which the partner issues both assets.
+    /// Creates a chain whose setup makes the partner the issuer of both assets.
     pub(super) fn new(network: &Arc<Network>) -> Self {
         let mut chain = Self {
             network: Arc::clone(network),
@@ -129,7 +129,7 @@ impl Chain {
         SealedBlock::seal(&block).unwrap()
     }
 
-    /// Orders a message of an organisation.
+    /// Orders a message sent by `org`.
     pub(super) fn send(&mut self, org: &str, module: &str, message: &impl prost::Message) -> Option<Code> {
         self.send_bytes(org, module, message.encode_to_vec().into())
     }

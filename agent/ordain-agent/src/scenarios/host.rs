@@ -36,7 +36,7 @@ pub(super) struct Switch {
     has_traffic: Arc<AtomicBool>,
 }
 
-/// The machine of one run of an agent.
+/// The simulated machine on which one agent process runs.
 pub(super) struct Host {
     pub(super) org: &'static str,
     pub(super) switch: Arc<Switch>,
@@ -46,7 +46,7 @@ pub(super) struct Host {
     pub(super) clock: Mutex<(Instant, SystemTime)>,
 }
 
-/// Reports its writes to the switch.
+/// A writer that reports its writes to the switch.
 struct Writer {
     half: WriteHalf<DuplexStream>,
     has_traffic: Arc<AtomicBool>,

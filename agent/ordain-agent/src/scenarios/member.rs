@@ -23,7 +23,7 @@ use crate::server::relay::Gateways;
 /// The member's deposit in each payment channel.
 pub(super) const DEPOSIT: u64 = 100;
 
-/// Cheap to clone.
+/// The member's own accounting records. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct Books(Arc<Mutex<Entries>>);
 
@@ -159,7 +159,7 @@ pub(super) fn close_all(member: &Member, from_backup: bool) {
     }
 }
 
-/// Starts the gateway of the settings, without a listener.
+/// Starts the configured gateway without a listener.
 pub(super) fn start_gateway(member: &Member, config: &RelayConfig) -> Relays {
     let gateway = config.gateway.clone().unwrap();
     let gateways = Gateways::new(member, config, None);

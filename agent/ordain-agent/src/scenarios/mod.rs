@@ -1,4 +1,5 @@
-//! Seeded scenarios of whole agents: tasks, storage, block reader and guard run unchanged, on simulated machines.
+//! Seeded scenarios that test complete agents. The tasks, storage, block reader and guard run unmodified on simulated
+//! machines.
 //!
 //! ```text
 //! seed ──> Plan ──> World ──┬──> member's agent, guard's agent: suspended, restarted, rolled back, restored, rebuilt, isolated
@@ -20,7 +21,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `plan` | the events of a seed |
+//! | `plan` | the events generated from a seed |
 //! | `world` | the event loop, the assumptions and the invariant |
 //! | `agent`, `host` | an agent, and its simulated machine |
 //! | `member` | the requests of the honest member, and the agent's reports |

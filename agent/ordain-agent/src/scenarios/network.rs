@@ -24,7 +24,7 @@ pub(super) const MEMBER: &str = "member";
 pub(super) const GUARD: &str = "guard";
 pub(super) const PARTNER: &str = "partner";
 pub(super) const CLIENTS: [&str; 3] = [MEMBER, GUARD, PARTNER];
-/// Port of the first orderer; the others follow.
+/// Port of the first orderer. The other orderers use consecutive ports.
 pub(super) const FIRST_PORT: u16 = 7050;
 
 pub(super) struct Networks {
@@ -100,7 +100,7 @@ impl Network {
     }
 }
 
-/// The account key of an organisation.
+/// Returns an organisation's account key.
 pub(super) fn key(org: &str) -> AccountKey {
     let mut seed = [0; 32];
     seed[..org.len()].copy_from_slice(org.as_bytes());

@@ -1,4 +1,5 @@
-//! Broadcast and Deliver of all nodes, with their faults. A call runs on the runtime of the agent that makes it.
+//! Simulates the Broadcast and Deliver services of all nodes, with fault injection. Each call runs on the calling
+//! agent's runtime.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,9 +33,9 @@ const FORGED_HEIGHT: u64 = 1_000_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     Down,
-    /// Delays every block, including those that report its height.
+    /// The node delays every block, including the blocks that clients request to learn its height.
     Slow(Duration),
-    /// Reports its height promptly, and delays the blocks of streams.
+    /// The node reports its height promptly but delays streamed blocks.
     Throttled(Duration),
     /// Forwards envelopes, but has only this many blocks.
     Lagging(u64),
@@ -46,13 +47,13 @@ pub(super) enum Fault {
 
 pub(super) struct Orderers {
     chain: Mutex<Chain>,
-    /// The faulty node. Also signals new blocks.
+    /// The faulty node and its fault. This watch channel also signals new blocks.
     fault: watch::Sender<Option<(usize, Fault)>>,
-    /// The first block of each node, except for the genesis block, which is never pruned.
+    /// The oldest block that each node retains, not counting the genesis block, which is never pruned.
     pruned_below: Mutex<Vec<u64>>,
-    /// Responses without data, by block number. Most requests ask for the newest one.
+    /// Header-only responses, keyed by block number. Most requests ask for the newest block.
     headers: Mutex<BTreeMap<u64, Bytes>>,
-    /// The time that a healthy node takes for each block of a stream.
+    /// The time that a healthy node takes to deliver each streamed block.
     block_time: Duration,
 }
 
@@ -98,7 +99,7 @@ impl Orderers {
         self.fault.send_replace(fault);
     }
 
-    /// Deletes all blocks of a node but the newest one.
+    /// Deletes all of a node's blocks except the newest.
     pub(super) fn prune(&self, node: usize) {
         self.pruned_below.lock()[node] = self.chain().height() - 1;
     }
@@ -199,7 +200,7 @@ impl Delivery {
         })
     }
 
-    /// The next response with a block, or the final status.
+    /// Returns the next block response, or the final status.
     async fn next_block(&mut self) -> Result<Result<Bytes, Answer>, Status> {
         if self.next > self.last {
             return Ok(Err(Answer::Success));

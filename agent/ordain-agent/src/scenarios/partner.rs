@@ -70,7 +70,7 @@ struct Channel {
     pair: Pair,
     /// All complete states, including those of abandoned forks. Version 0 has no signatures.
     states: Vec<(LedgerState, Option<Signed>)>,
-    /// The record when the member's folder was last copied.
+    /// The record as it was when the member's folder was last copied.
     saved: Record,
 }
 
@@ -285,8 +285,8 @@ impl Partner {
         }
     }
 
-    /// Closes the current payment channel with its latest state or an older one, after `flood` other blocks, without
-    /// notifying the member.
+    /// Orders `flood` unrelated blocks, then closes the current payment channel with its latest state or an older one.
+    /// The member is not notified.
     pub(super) fn close(&mut self, chain: &mut Chain, is_newest: bool, flood: u64) {
         for _ in 0..flood {
             chain.send_bytes(PARTNER, "noise", Bytes::new());
@@ -312,7 +312,8 @@ impl Partner {
         register(chain, id, state.unwrap(), Some(closer));
     }
 
-    /// At each beat: replaces a registered state by a later one that pays the member less, and collects the money after the window.
+    /// Replaces a registered state with a later state that pays the member less, and collects the funds after the
+    /// dispute window. Called on every beat.
     pub(super) fn pursue_disputes(&self, chain: &mut Chain) {
         let beat = chain.read(clock::beat);
         for (id, channel) in &self.channels {
@@ -349,7 +350,7 @@ impl Partner {
         }
     }
 
-    /// The last beat of the earliest window in which an old state is registered.
+    /// Returns the last beat of the earliest dispute window in which an old state is registered.
     pub(super) fn old_state_deadline(&self, chain: &Chain) -> Option<u64> {
         let deadlines = self.channels.iter().filter_map(|(id, channel)| {
             let dispute = dispute(chain, id)?;
@@ -363,7 +364,8 @@ impl Partner {
         deadlines.min()
     }
 
-    /// Orders a public message again, in its own envelope or the original one. Prefers messages that were rejected.
+    /// Replays a public message, either in the partner's own envelope or in the original envelope. Prefers messages
+    /// that were rejected.
     pub(super) fn replay(&mut self, chain: &mut Chain) {
         let only_rejected = self.random.random_bool(0.7);
         let messages = chain.envelopes.iter().filter_map(|(envelope, code)| {

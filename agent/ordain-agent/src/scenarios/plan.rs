@@ -20,7 +20,8 @@ pub(super) const WINDOW_BEATS: u32 = 8;
 
 pub(super) struct Plan {
     pub(super) setting: Setting,
-    /// A round begins when the member's agent runs. Each event follows a delay.
+    /// The events in each round, with the delay that precedes each event. A round begins once the member's agent is
+    /// running.
     pub(super) rounds: Vec<Vec<(Duration, Event)>>,
 }
 
@@ -82,7 +83,7 @@ const BYZANTINE_FAULTS: [Generator; 2] = [
     |random| orderer_fault(random, Fault::Forging),
 ];
 
-/// Groups of kinds, each with the probability that a seed enables it.
+/// Groups of event kinds, each with the probability that a seed enables the group.
 const KINDS: [(f64, &[Generator]); 8] = [
     (1.0, &[payment]),
     (0.3, &[|random| Event::MemberPays(random.random_range(1..10))]),
@@ -123,7 +124,7 @@ const GUARD_KINDS: [(f64, &[Generator]); 3] = [
     ),
 ];
 
-/// Additional kinds for a member with a gateway.
+/// Additional event kinds for a member with a gateway.
 const GATEWAY_KINDS: [Generator; 2] = [
     |_| Event::MemberBuys,
     |random| Event::PartnerSellsFor([EURO, GOLD].choose(random).unwrap()),
@@ -212,7 +213,7 @@ fn millis(random: &mut StdRng, range: Range<u64>) -> Duration {
     Duration::from_millis(random.random_range(range))
 }
 
-/// Returns a delay that ranges from the middle of a protocol step to well after it.
+/// Returns a random delay that may end anywhere from the middle of a protocol step to well after the step.
 fn short_delay(random: &mut StdRng) -> Duration {
     Duration::from_millis(1 << random.random_range(2..13))
 }
@@ -246,7 +247,7 @@ fn stale_orderer(random: &mut StdRng, fault: fn(u64) -> Fault) -> Event {
     orderer_fault(random, fault(percent))
 }
 
-/// Usually affects the first node, which clients prefer.
+/// Generates an orderer fault, usually on the first node because clients prefer that node.
 fn orderer_fault(random: &mut StdRng, fault: Fault) -> Event {
     Event::OrdererFault(*[0, 0, 0, 0, 0, 0, 1, 2].choose(random).unwrap(), fault)
 }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
-/// Cheap to clone.
+/// A shared log of a scenario run. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct Trace(Arc<Mutex<Lines>>);
 
@@ -16,7 +16,7 @@ pub(super) struct Trace(Arc<Mutex<Lines>>);
 struct Lines {
     text: String,
     now: Duration,
-    /// The running agent, or empty.
+    /// Name of the running agent, or an empty string if no agent is running.
     source: &'static str,
 }
 

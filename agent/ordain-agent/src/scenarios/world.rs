@@ -1,4 +1,5 @@
-//! Runs a plan: advances all agents in steps, applies the events within the assumptions, and checks the invariant.
+//! Runs a plan: advances all agents in steps, applies the events without violating the trust assumptions, and checks
+//! the invariant.
 
 use std::fs;
 use std::sync::Arc;
@@ -22,11 +23,11 @@ use super::plan::{Event, Plan, WINDOW_BEATS};
 use super::trace::Trace;
 use crate::config::{Config, RelayConfig};
 
-/// The length of a step while agents exchange messages, which is their latency.
+/// Duration of a simulation step while agents are exchanging messages. This determines the message latency.
 const BUSY_STEP: Duration = Duration::from_millis(8);
 const IDLE_STEP: Duration = Duration::from_secs(1);
-/// Number of beats before the end of a dispute window from which an agent must be running to refute an old state. This
-/// is twice the delay that agents allow for a message.
+/// An agent must be running for this many beats before the end of a dispute window in order to refute an old state.
+/// This is twice the delay that agents allow for a message.
 const DEFENCE_BEATS: u64 = 4;
 /// Time for new agents to catch up, and for the partner to exploit the end of an outage.
 const SETTLING_TIME: Duration = Duration::from_secs(10);
@@ -51,9 +52,10 @@ pub(super) struct World {
     guard: Option<Agent>,
     member_returns: Duration,
     guard_returns: Duration,
-    /// The member's records may lack the newest states.
+    /// True if the member's records may lack the newest states.
     was_rolled_back: bool,
-    /// An old state is registered and its window is about to end, so no outage may begin.
+    /// True while an old state is registered and its dispute window is about to end. No outage may begin during this
+    /// time.
     is_defending: bool,
     /// The partner resends its messages until this time.
     pressure_until: Duration,
@@ -257,7 +259,7 @@ impl World {
         }
     }
 
-    /// Connects the member's applications to a new process of its agent.
+    /// Connects the member's applications to a newly started agent process.
     fn attach_applications(&mut self) {
         self.member.request(|member| {
             self.books.follow(member);
@@ -328,7 +330,7 @@ impl World {
         self.member_returns = self.now + time;
     }
 
-    /// Turns the percentage of a planned fault into a height.
+    /// Converts the percentage in a planned fault to a block height.
     fn at_current_height(&self, fault: Fault) -> Fault {
         let height = |percent: u64| (self.height * percent / 100).max(1);
         match fault {

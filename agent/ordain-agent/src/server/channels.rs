@@ -29,7 +29,7 @@ use super::voting;
 use crate::config::{ChannelConfig, Config};
 use crate::{key_file, owner, refusal};
 
-/// Timeout for stopping a channel. All its commitments are already on disk.
+/// Timeout for stopping a channel. Everything that the agent has committed to is already on disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The modules and extensions compiled into the binary.
@@ -136,7 +136,7 @@ impl Channels {
         self.running.iter()
     }
 
-    /// Channels that failed to start, with the reason.
+    /// Returns the channels that failed to start, each with its error.
     pub(crate) fn broken(&self) -> impl Iterator<Item = (&String, &String)> {
         self.broken.iter()
     }

@@ -1,4 +1,5 @@
-//! Checks for requests that the channel would reject with only a code, or accept despite their harmful effect.
+//! Validates requests that the channel would either reject with only a result code or accept even though they are
+//! harmful.
 
 use listeners::ethereum::parse_address;
 use prost::Message as _;

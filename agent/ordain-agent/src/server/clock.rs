@@ -12,7 +12,7 @@ use services::replica::Replica;
 pub(crate) struct BeatDelay(Mutex<Option<Instant>>);
 
 impl BeatDelay {
-    /// How long the beat has been due.
+    /// Returns how long the next beat has been due.
     pub(crate) fn time(&self) -> Duration {
         self.0.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }

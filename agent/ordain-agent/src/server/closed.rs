@@ -127,7 +127,7 @@ impl Gauges {
         }
     }
 
-    /// Values that cannot be read stay unchanged.
+    /// Updates the gauges. A gauge keeps its previous value if the new value cannot be read.
     pub(super) fn sample(&self, channel: &str, member: &Member) {
         let Ok(totals) = member.arbitrator().history().totals() else {
             return;

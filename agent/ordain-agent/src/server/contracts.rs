@@ -12,7 +12,7 @@ use crate::api::v1::{Contract, ListContractsResponse};
 use crate::format::duration;
 use crate::refusal::failed;
 
-/// All open contracts of a member.
+/// Returns all of a member's open contracts.
 pub(super) fn list(member: &Member) -> Result<ListContractsResponse, Status> {
     let partners = member.payments().list().into_iter();
     let partners: BTreeMap<_, _> = partners
@@ -51,7 +51,7 @@ pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Warnings about money that is lost if the agent stops for too long.
+/// Returns warnings about funds that would be lost if the agent stopped for too long.
 pub(super) fn warnings(location: &str, contracts: &[OpenContract]) -> Vec<Finding> {
     let urgent = contracts.iter().filter(|contract| contract.is_urgent);
     let warnings = urgent.map(|contract| {

@@ -26,17 +26,17 @@ const OWED_TIME_MIN: Duration = Duration::from_mins(1);
 /// A snapshot of a channel.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshot {
-    /// Blocks read by the agent.
+    /// Number of blocks that the agent has read.
     pub(crate) height: u64,
     /// The orderers' height, or 0 if none has responded.
     pub(crate) orderer_height: u64,
     /// The errors from the last attempt, if no orderer responded.
     pub(crate) no_orderer: Option<String>,
-    /// The most recent error that interrupted following the channel.
+    /// The most recent error that occurred while following the channel.
     pub(crate) last_error: Option<String>,
     /// The error that prevents the agent from writing its files.
     pub(crate) disk: Option<String>,
-    /// The signing error of the HSM that holds the organisation's key.
+    /// The signing error reported by the HSM that holds the organisation's key.
     pub(crate) hsm: Option<String>,
     /// Set if this agent's state differs from that of most agents.
     pub(crate) difference: Option<Difference>,
@@ -45,11 +45,11 @@ pub(crate) struct Snapshot {
     /// A feature that a later block needs and this binary lacks.
     pub(crate) missing_feature: Option<String>,
     pub(crate) has_setup: bool,
-    /// A name in the setup that no organisation of the channel has.
+    /// A name in the setup that does not match any organisation in the channel.
     pub(crate) unknown_name: Option<String>,
     /// This organisation's entry in the setup, if the entry requires a role that the agent's identity lacks.
     pub(crate) missing_role: Option<String>,
-    /// Names in `Channel.GuardFor` that no organisation of the channel has.
+    /// Names in `Channel.GuardFor` that do not match any organisation in the channel.
     pub(crate) unknown_guarded: Vec<String>,
     /// The active rules version.
     pub(crate) rules: RulesVersion,
@@ -119,7 +119,7 @@ impl Snapshot {
         })
     }
 
-    /// Number of missing blocks.
+    /// Returns the number of blocks by which the agent lags behind the orderers.
     pub(crate) fn behind(&self) -> u64 {
         self.orderer_height.saturating_sub(self.height)
     }
@@ -305,7 +305,7 @@ fn unknown_guarded(location: &str, name: &str) -> Finding {
     Finding::warning(location, what, next)
 }
 
-/// The finding for a channel that failed to start.
+/// Returns the finding for a channel that failed to start.
 pub(super) fn did_not_start(channel: &str, reason: &str) -> Finding {
     let what = format!("the channel did not start: {reason}");
     Finding::problem(

@@ -45,7 +45,7 @@ use crate::config::Listener;
 /// Timeout for the TLS handshake, and for the first bytes of a connection.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Limits for the applications of one member.
+/// Server limits, sized for a single member's applications.
 pub(super) const LIMITS: Limits = Limits {
     connections: 1000,
     handshakes: 64,

@@ -126,7 +126,7 @@ impl Metrics {
         }
     }
 
-    /// Content type and body of the Prometheus response.
+    /// Returns the content type and body of the Prometheus response.
     pub(super) fn render(&self, channels: &Channels) -> (&'static str, Bytes) {
         for (name, channel) in channels.running() {
             self.sample(name, channel);
@@ -138,7 +138,7 @@ impl Metrics {
         )
     }
 
-    /// Values that cannot be read stay unchanged.
+    /// Updates the gauges. A gauge keeps its previous value if the new value cannot be read.
     fn sample(&self, name: &str, channel: &Channel) {
         self.relay.sample(name, &channel.relay);
         let member = &channel.member;

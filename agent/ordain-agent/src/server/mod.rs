@@ -10,9 +10,9 @@
 //! | module | contents |
 //! |---|---|
 //! | [`channels`] | the members |
-//! | [`findings`] | diagnostics of their state |
+//! | [`findings`] | diagnostics for each channel |
 //! | `checks` | validation of requests before they reach the channel |
-//! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the calls of the API |
+//! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the API handlers |
 //! | `closed`, `modules`, `watcher` | closed payment channels; modules and payment channels of applications |
 //! | `parse` | accounts and ids in requests |
 //! | `pending` | payments whose callers have disconnected |
@@ -23,7 +23,7 @@
 //! | `listener` | the API listener |
 //! | `operations`, `metrics` | probes and monitoring |
 //! | `clock` | how long a beat has been due |
-//! | `sums` | whether all money adds up |
+//! | `sums` | checks that all balances add up |
 //! | `signals` | stopping, and reloading TLS files |
 
 pub(crate) mod channels;
@@ -109,7 +109,7 @@ pub(crate) fn run(config: &Config, program: Program<'_>, logging: Logging) -> Re
         .map_err(|error| Failure::new(format!("cannot start: {error}")))?;
     let served = runtime.block_on(serve(config, program, Arc::new(logging)));
     runtime.shutdown_timeout(RUNTIME_STOP_TIMEOUT);
-    // Stopped last, so that probes get a response.
+    // Stop the operations listener last, so that probes get a response during shutdown.
     served.map(Operations::stop)
 }
 

@@ -1,4 +1,4 @@
-//! The operations listener's `/readyz` and version. The `http-server` crate provides the other routes.
+//! Serves `/readyz` and the version on the operations listener. The `http-server` crate provides the other routes.
 
 use std::sync::{Arc, OnceLock};
 

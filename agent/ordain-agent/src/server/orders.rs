@@ -99,7 +99,8 @@ pub(super) fn check_once(
     )))
 }
 
-/// Waits until an order is in a block. A refusal reports the balance, the issuer, or the unknown asset.
+/// Waits until an order is in a block. If the order is rejected, the error reports the balance, the issuer or the
+/// unknown asset.
 pub(super) async fn done(
     member: &Member,
     kind: Kind,

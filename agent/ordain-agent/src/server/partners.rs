@@ -12,7 +12,7 @@ pub(crate) struct PartnersStatus {
     copies: BTreeSet<String>,
     other_agents: Vec<OtherAgent>,
     guards: Vec<GuardTrouble>,
-    /// Partners that are the only guard.
+    /// Partners that are also this agent's only guard.
     only_guards: BTreeSet<String>,
 }
 

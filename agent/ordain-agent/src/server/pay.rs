@@ -22,7 +22,7 @@ const PAYMENTS_MAX: usize = 10_000;
 /// The state of a call.
 pub(super) struct PayCall {
     channels: Arc<Channels>,
-    /// The assets of each payment channel, in state order. They never change.
+    /// The assets of each payment channel, in the order in which its state lists them. The assets never change.
     assets: BTreeMap<Bytes, Vec<String>>,
 }
 
@@ -88,7 +88,7 @@ impl PayCall {
         .boxed()
     }
 
-    /// Either all payments of a message are valid, or none is made.
+    /// Validates the payments in a message. If any payment is invalid, none of them is made.
     fn prepare(&mut self, request: &PayRequest) -> Result<PreparedPayments, Status> {
         if request.payments.len() > PAYMENTS_MAX {
             let text = format!(

@@ -88,7 +88,7 @@ pub(super) fn list(channel: &Channel) -> Vec<PaymentChannel> {
     channels.collect()
 }
 
-/// Returns the pending payments that have no caller, starting with those resumed from before the agent's start.
+/// Returns the pending payments that have no caller. Payments resumed after a restart are listed first.
 fn pending(channel: &Channel, info: &PaymentChannelInfo) -> Vec<Payment> {
     let resumed = channel.member.payments().resumed(&info.id);
     let resumed = resumed.into_iter().take(PENDING_MAX).map(|pay| {

@@ -1,5 +1,5 @@
-//! Payments whose callers disconnected before the response. They continue and are listed, so that they are not repeated
-//! by accident.
+//! Tracks payments whose callers disconnected before receiving a response. These payments continue and are listed as
+//! pending, so that users do not repeat them by accident.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

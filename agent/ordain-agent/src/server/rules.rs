@@ -1,4 +1,4 @@
-//! Findings about rejected orders, changes of the voters, and incomplete statements.
+//! Findings about rejected orders, voter set changes and incomplete statements.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const VOTER_DELAY_MIN: Duration = Duration::from_hours(1);
 #[derive(Debug, Default)]
 struct RulesStatus {
     replayable_order: Option<u64>,
-    /// Time until a change of the escrow's voters takes effect.
+    /// Time until a change to the escrow's voter set takes effect.
     voter_change_ms: Option<u64>,
     has_short_voter_delay: bool,
     bookings_from: u64,

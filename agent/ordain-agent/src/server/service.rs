@@ -352,7 +352,7 @@ impl Agent for Service {
     }
 }
 
-/// The response for a message that is in a block.
+/// Builds the response for a message that has been included in a block.
 fn done<E: std::fmt::Display>(result: Result<services::Code, E>) -> RpcResult<Done> {
     accept(result.map_err(failed)?)?;
     Ok(Response::new(Done {}))

@@ -3,7 +3,7 @@
 use cli::Failure;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Added to the signal's number for the exit status, as shells do.
+/// Offset added to the signal number to form the exit status, following the shell convention.
 const KILLED_STATUS: i32 = 128;
 
 pub(super) struct Signals {

@@ -1,4 +1,4 @@
-//! The call `GetStatus`.
+//! Implements the `GetStatus` call.
 
 use client::doctor::{Finding, Severity};
 use tonic::Status;
@@ -9,7 +9,7 @@ use super::{rules, swaps};
 use crate::api::v1;
 use crate::refusal::failed;
 
-/// The status of all channels.
+/// Collects the status of all channels.
 pub(super) fn collect(channels: &Channels) -> Result<v1::GetStatusResponse, Status> {
     let running = channels.running().map(|(name, channel)| {
         let mut status = running(name, channel)?;

@@ -23,7 +23,7 @@ const EVENTS_MAX: usize = 100;
 /// Size limit for a message with records, which can be even larger than events. A message always contains at least one
 /// record.
 const RECORD_BYTES: usize = 1 << 20;
-/// Sorts after all keys of records, which begin with a letter.
+/// An upper bound that sorts after every record key, because all keys begin with a letter.
 const RECORDS_END: &[u8] = &[0xff];
 
 type Stream<T> = BoxStream<'static, Result<T, Status>>;
@@ -72,7 +72,7 @@ pub(super) fn payments(received: broadcast::Receiver<ReceivedPayment>) -> Stream
 
 struct PaymentStream {
     received: broadcast::Receiver<ReceivedPayment>,
-    /// Payments lost because the client was too slow.
+    /// Number of payments that the client missed because it read too slowly.
     missed: u64,
 }
 
@@ -117,7 +117,7 @@ fn payment(received: ReceivedPayment) -> v1::ReceivedPayment {
     }
 }
 
-/// Received payments, by number.
+/// Streams received payments, ordered by payment number.
 pub(super) fn received(
     payments: Payments,
     mut request: v1::ReadPaymentsRequest,
@@ -164,7 +164,7 @@ impl ReceivedStream {
     }
 }
 
-/// Events from `request.first` on.
+/// Streams events starting at `request.first`.
 pub(super) fn events(replica: Replica, request: v1::ReadEventsRequest) -> Stream<v1::ReadEventsResponse> {
     let reading = EventStream {
         position: replica.position(),
@@ -212,7 +212,7 @@ fn event((number, event): (u64, services::wire::replica::Event)) -> v1::Event {
     }
 }
 
-/// A consistent snapshot of all records.
+/// Streams a consistent snapshot of all records.
 pub(super) fn records(view: View) -> Stream<v1::ReadRecordsResponse> {
     let records = RecordStream {
         view,

@@ -27,7 +27,7 @@ impl Service {
         swaps.ok_or_else(|| failed("the agent is not following any channel"))
     }
 
-    /// Adds the receipts of both ordering channels of the swap channel `id`.
+    /// Adds a receipt from each of the two ordering channels that the swap channel `id` spans.
     fn with_receipts<T>(&self, response: Response<T>, id: &[u8]) -> Response<T> {
         let attach =
             |response, (_, channel): (_, &Channel)| receipts::attach_change(response, &channel.member, id);

@@ -225,7 +225,7 @@ fn check_seat(member: &Member) -> Result<(), Status> {
     Err(Status::failed_precondition(text))
 }
 
-/// The resolution with this id or id prefix.
+/// Returns the resolution with this id or id prefix.
 fn find(member: &Member, id: &str) -> Result<ResolutionInfo, Status> {
     if id.is_empty() {
         return Err(Status::invalid_argument("id is missing"));

@@ -1,4 +1,4 @@
-//! The service `ordain.agent.v1.Watcher`: payment channels of an application's custom protocol.
+//! The service `ordain.agent.v1.Watcher`: watches payment channels that an application runs with its own protocol.
 
 use std::sync::Arc;
 

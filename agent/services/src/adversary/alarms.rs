@@ -1,4 +1,4 @@
-//! Entries that are scheduled for a beat, for the episodes of `clock`.
+//! A test module that schedules entries for a future beat. Used by the `clock` episodes.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub(super) fn alarm(millis: u64, key: u64) -> Bytes {
     signer("north").message(ALARM, data.into()).bytes
 }
 
-/// How often the alarm with this key has run.
+/// Returns the number of times that the alarm with this key has fired.
 pub(super) fn times(chain: &Chain, key: u64) -> u64 {
     let times = chain.read(|state| state.read_of(ALARM, &key.to_be_bytes()));
     times.unwrap_or_default()

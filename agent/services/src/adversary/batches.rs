@@ -13,7 +13,7 @@ use state::wire::clock::Digest;
 
 type State = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A replica's state: partly written, and partly only folded.
+/// A replica's state, including changes that have been folded but not yet written.
 #[derive(Default)]
 struct Replica {
     written: State,

@@ -21,7 +21,7 @@ use state::wire::clock::{ClockMessage, Wake, clock_message};
 
 /// Simulation step, in milliseconds.
 const STEP: u64 = 50;
-/// Maximum delay between sending a message and its block.
+/// Maximum delay between sending a message and its inclusion in a block.
 const DELAY: u64 = 300;
 /// Time by which every episode has ended.
 const LAST: u64 = 100_000;
@@ -82,9 +82,9 @@ struct Episode {
     /// Ticks in flight, with their arrival time and sender. The sender is `None` for an impostor.
     sent: Vec<(u64, Option<&'static str>, Bytes)>,
     windows: Vec<Window>,
-    /// The clock was asked to keep running until this beat.
+    /// The beat until which the clock was asked to keep running.
     awake: u64,
-    /// No message is lost and no ticker restarts.
+    /// If true, no messages are lost and no tickers restart.
     is_fault_free: bool,
     is_traced: bool,
 }
@@ -213,7 +213,7 @@ impl Episode {
         }
     }
 
-    /// Orders all arrived messages into one block, in random order.
+    /// Orders all messages that have arrived into one block, in random order.
     fn order_sent(&mut self) -> Result<(), String> {
         let sent = std::mem::take(&mut self.sent).into_iter();
         let (mut arrived, left): (Vec<_>, Vec<_>) = sent.partition(|(at, ..)| *at <= self.now);
@@ -269,7 +269,7 @@ impl Episode {
                 window.is_over = true;
                 let elapsed = self.now - window.since;
                 holds(elapsed >= window.millis, "a window never ends early")?;
-                // Allow for one interval of a slow clock, plus the delay until the block.
+                // Allow for one interval on a slow clock, plus the ordering delay.
                 let is_short = elapsed <= window.beats * (1020 + DELAY + 2 * STEP);
                 holds(is_short || !self.is_fault_free, "a window ends on time")?;
             }

@@ -20,7 +20,7 @@ use state::testing::{Chain, ORGS, key, tick};
 use state::wire::resolution::{Cast, Item, Waiting};
 use votes::{EventState, Step};
 
-/// Maximum delay between sending a message and its block.
+/// Maximum delay between sending a message and its inclusion in a block.
 const DELAY: u64 = 2;
 /// Time within which an online voter's current vote reaches the channel.
 const MARGIN: u64 = DELAY + 2;
@@ -248,7 +248,7 @@ impl Episode {
         });
     }
 
-    /// Orders a block of the arrived messages, mixed with replayed envelopes.
+    /// Orders a block containing the messages that have arrived, mixed with replayed envelopes.
     fn order(&mut self) {
         let sent = std::mem::take(&mut self.sent).into_iter();
         let (arrived, left): (Vec<_>, Vec<_>) = sent.partition(|sent| sent.at <= self.now);

@@ -1,8 +1,8 @@
 //! Payment channels with sub-channels and hash locks, in which both keys sign arbitrary states.
 //!
-//! These episodes test the channel and the guard; `routes` covers members that negotiate their states. The payout is
-//! compared with the one that the rules prescribe for all states registered in time, and is never based on an older
-//! state than the honest member's guard has.
+//! These episodes test the channel and the guard; `routes` covers members that negotiate their states. The actual
+//! payout is compared with the payout that the rules prescribe for the states registered in time. It must never be
+//! based on a state older than the one held by the honest member's guard.
 
 use std::collections::BTreeMap;
 
@@ -218,7 +218,7 @@ impl Episode {
         }
     }
 
-    /// The beats at which the secrets were revealed, by their hashes.
+    /// Returns the beat at which each secret was revealed, keyed by hash.
     fn revealed(&self) -> BTreeMap<Bytes, u64> {
         let mut revealed = BTreeMap::new();
         for (beat, kind) in &self.world.accepted {

@@ -1,4 +1,4 @@
-//! A payment channel of `families` and its sub-channels, with all states that both keys have signed.
+//! A payment channel and its sub-channels, with all states that both keys have signed. Used by the `families` episodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use state::wire::settlement::{
 };
 
 const SUBS: usize = 3;
-/// Maximum distance of an expiry from the earliest possible one.
+/// Maximum number of beats by which a lock's expiry exceeds the earliest possible expiry.
 const EXPIRY_MAX: u64 = 16;
 
 pub(super) struct Family {
@@ -28,14 +28,14 @@ pub(super) struct Family {
     keys: [AccountKey; 2],
     pub(super) params: Params,
     pub(super) id: Bytes,
-    /// The honest member's part, if any.
+    /// The honest member's role, if it is a party to this payment channel.
     pub(super) part: Option<Part>,
     /// Ledger states by version.
     states: Vec<(LedgerState, Signed)>,
     /// The version that the guard has.
     known: usize,
     subs: Vec<SubChannel>,
-    /// Hashes and expiries of the locks that the guard has seen in time to reveal them.
+    /// Hashes and expiries of the locks that the guard has seen early enough to reveal their preimages.
     seen: BTreeSet<(Bytes, u64)>,
 }
 
@@ -200,7 +200,7 @@ impl Family {
         let from = if random.random_bool(0.5) { recent } else { 0 };
         let (state, signed) = self.states[from..].choose(random).expect("version 0");
         let mut ledger = (state.version > 0).then(|| signed.clone());
-        // Only the adversary's own keys sign such numbers.
+        // Corrupted states are signed only if the adversary holds both keys.
         if self.part.is_none() && random.random_bool(0.5) {
             let mut odd = state.clone();
             corrupt(random, &mut odd);
@@ -233,7 +233,8 @@ impl Family {
         }
     }
 
-    /// Records a check by the guard: from now on it can claim the locks it sees that expire at `earliest` or later.
+    /// Records a check by the guard. From now on, the guard can claim each lock that it has seen, provided that the
+    /// lock expires at `earliest` or later.
     pub(super) fn see(&mut self, shown: Option<&LedgerState>, earliest: u64) {
         let own = &self.states[self.known].0;
         let locks = std::iter::once(own).chain(shown).flat_map(|state| &state.locks);

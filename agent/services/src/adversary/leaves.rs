@@ -25,7 +25,7 @@ const REQUESTS: u64 = 9;
 /// How many numbers are tried per tree.
 const NUMBERS_MAX: u64 = 40;
 
-/// Leaves of all requests: signed by the application, and by the supplier itself.
+/// Two sets of leaves for all requests: one signed by the application, and one signed by the supplier itself.
 static SIGNED: LazyLock<[Vec<LeafProof>; 2]> = LazyLock::new(|| {
     [application(), supplier()].map(|key| {
         let leaf = |number| {

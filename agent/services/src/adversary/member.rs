@@ -1,5 +1,5 @@
-//! The honest member's side of a payment channel: the real [`Pair`](payments::pair::Pair), its accounts, and its
-//! guard's record.
+//! The honest member's side of a payment channel: the real [`Pair`](payments::pair::Pair), the member's bookkeeping,
+//! and its guard's record.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -24,7 +24,7 @@ pub(super) struct Member {
     pub(super) decided: Option<u64>,
     /// The latest complete state, with its version.
     newest: (u64, Option<Signed>),
-    /// The member's balance in this payment channel, by its own accounts.
+    /// The member's balance in this payment channel, according to its own bookkeeping.
     counted: i128,
     backup: Record,
 }
@@ -65,7 +65,8 @@ impl Member {
         channel_id(&self.params)
     }
 
-    /// Applies a step to the guard's record first, then to the accounts. Returns whether the guard has a newer state.
+    /// Applies a step to the guard's record first, then to the member's bookkeeping. Returns whether the guard has a
+    /// newer state.
     pub(super) fn apply_step(&mut self, step: &Step, fault: Fault) -> bool {
         let version = self.pair.complete().version;
         let is_newer = version > self.newest.0;
@@ -97,8 +98,8 @@ impl Member {
         };
     }
 
-    /// Returns the member's guaranteed minimum balance: either the latest complete state is paid out, or a newer one
-    /// that it has signed.
+    /// Returns the member's guaranteed minimum balance. The payout uses either the latest complete state or a newer
+    /// state that the member has signed.
     pub(super) fn least(&self) -> i128 {
         let record = self.pair.record();
         let complete = balance(self.pair.complete(), self.part());

@@ -27,8 +27,8 @@
 //!
 //! | the adversary | succeeds with |
 //! |---|---|
-//! | sells a service, refuses each request and claims all | `SignsOn`, `BelievesSupplier`, `refusals-cost-nothing` |
-//! | claims requests that it never got, and ignores the challenge | `SilentIsFree` |
+//! | sells a service, refuses every request and claims them all | `SignsOn`, `BelievesSupplier`, `refusals-cost-nothing` |
+//! | claims requests that it never received, and ignores the challenge | `SilentIsFree` |
 //! | chooses its secret after the requests, or the closest leaf itself | `AnySecret`, `AnyClosest` |
 //! | opens sessions of one request each | `WholeBond`, `ServesUncovered` |
 //! | offers a service under many free accounts | `FreeOffers` |
@@ -37,7 +37,7 @@
 //! | replays organisations' messages from an older channel of the same name | `messages-of-older-channels-count` |
 //! | redeems dust | `SmallRedemptions` |
 //! | profits when voters have left the channel | `LeaversAreSilent`, `leavers-cannot-hand-over` |
-//! | wants a setup without votes while redemptions are unpaid | `UnpaidIsForgotten` |
+//! | tries to remove the votes module while redemptions are unpaid | `UnpaidIsForgotten` |
 //! | withholds new blocks from a member, and pays it in a closed payment channel | `AcceptsOutdated` |
 //! | waits for a guard that checks too late | `GuardChecksLate`, `GuardIsBehind` |
 //!

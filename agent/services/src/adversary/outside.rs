@@ -69,7 +69,7 @@ impl Outside {
     }
 }
 
-/// The view of one voter's listener.
+/// One voter's listener and its view of the external chain.
 #[derive(Default)]
 pub(super) struct Listener {
     read: Vec<Block>,

@@ -1,8 +1,8 @@
 //! Payments between an honest member and the adversary, in several payment channels concurrently.
 //!
-//! If the member is honest and its guard checks in time, it ends with no less than the minimum over its latest complete
-//! state and the newer states it has signed, and a unilateral close takes no longer than `docs/spec/services.md` §2.5
-//! allows. Sometimes the member receives no new blocks for a while.
+//! If the member is honest and its guard checks in time, two properties hold. The member receives at least its lowest
+//! balance among the latest complete state and any newer states that it has signed. A unilateral close takes no longer
+//! than `docs/spec/services.md` §2.5 allows. In some episodes, the member receives no new blocks for a while.
 
 use std::ops::Range;
 
@@ -39,7 +39,7 @@ struct Episode {
     world: World,
     fault: Fault,
     lines: Vec<Line>,
-    /// The beats of the next checks of the channel.
+    /// The beats at which the guard and the member next check the channel.
     guard_check_at: u64,
     member_check_at: u64,
     /// The beat of the member's last check.
@@ -65,7 +65,7 @@ pub(super) fn play(seed: u64, fault: Fault, is_traced: bool) -> World {
     let loses_disk = world.random.random_bool(0.2);
     let lost = world.random.random_range(0..beats);
     let cut_off = if world.random.random_bool(0.2) {
-        // Early enough for a payment channel to be closed and paid out in the meantime.
+        // Start early enough that a payment channel can be closed and paid out while the member is cut off.
         world.random.random_range(0..=beats / 3)
     } else {
         LAST_BEAT
@@ -205,8 +205,8 @@ impl Episode {
         age <= W - self.world.delay || self.fault == Fault::AcceptsOutdated
     }
 
-    /// The honest member applies a step, in the order of §2.6. The guard also checks the channel when it receives a
-    /// state, because the member may not have seen a dispute yet.
+    /// The honest member applies a step, in the order specified in §2.6. The guard also checks the channel when it
+    /// receives a state, because the member may not have seen a dispute yet.
     fn take(&mut self, at: usize, step: &Step) {
         let Line { member, partner } = &mut self.lines[at];
         let is_newer = member.apply_step(step, self.fault);

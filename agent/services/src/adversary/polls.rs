@@ -246,7 +246,8 @@ impl Episode {
         });
     }
 
-    /// Generates votes: from all present voters on one poll, from some on random polls, and some replays.
+    /// Generates a mix of votes: all present voters vote on one poll, some voters vote on random polls, and some
+    /// earlier votes are replayed.
     fn words(&mut self) -> Vec<Word> {
         if self.polls.is_empty() || self.random.random_bool(0.15) {
             self.add_poll();
@@ -307,7 +308,7 @@ impl Episode {
         }
     }
 
-    /// Counts votes by the power at the start of the block, then executes the polls that passed.
+    /// Tallies the votes using the voting power at the start of the block, then executes the polls that passed.
     fn decide(&mut self, beat: u64) {
         let seats = self.voters.iter().filter(|(_, voter)| voter.has_vote());
         let seats: BTreeMap<_, _> = seats.map(|(name, voter)| (name.clone(), voter.clone())).collect();

@@ -1,8 +1,8 @@
 //! Withdrawals to an external chain: accounts redeem, voters sign, and a contract pays.
 //!
 //! Voters leave the channel and are replaced, an adversary redeems the smallest possible amounts, and administrators
-//! try to remove the votes module. In the end the contract has paid every redemption, and none that is worth less than
-//! the cost of paying it (`docs/spec/services.md` §3.6).
+//! try to remove the votes module. In the end, the contract must have paid every redemption, and no redemption may be
+//! worth less than the cost of paying it (`docs/spec/services.md` §3.6).
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -33,7 +33,7 @@ use state::wire::setup::Setup;
 const ROUNDS: usize = 20;
 /// Initial balance of each of the two accounts.
 const MONEY: u64 = 100;
-/// Smallest amount that is worth the cost of paying it.
+/// Smallest amount that justifies the cost of a payout.
 const SMALLEST: u32 = 10;
 
 /// Addresses of the release keys, in the order of [`ORGS`].
@@ -56,7 +56,7 @@ static FUNDED: LazyLock<Chain> = LazyLock::new(|| {
     chain
 });
 
-/// The next setup, with these voters.
+/// Builds the next setup with the given voters.
 fn next(chain: &Chain, voters: &[&str]) -> Setup {
     let voters: Vec<_> = voters.iter().map(|name| (*name, 1)).collect();
     let mut next = next_setup(chain, &voters);
@@ -126,7 +126,8 @@ impl Episode {
         )
     }
 
-    /// Some voters leave or rejoin the channel. A new setup may name the present ones as voters.
+    /// Some voters leave or rejoin the channel. A new setup may list the organisations that are now present as the
+    /// voters.
     fn change_voters(&mut self) -> Result<(), String> {
         if self.random.random_bool(0.2) {
             let random = &mut self.random;
@@ -148,7 +149,7 @@ impl Episode {
         all.filter(|name| !self.gone.contains(name)).collect()
     }
 
-    /// Administrators try to remove the module that all payouts need. Returns whether the channel accepts that.
+    /// Administrators try to remove the module that all payouts need. Returns whether the channel accepts the removal.
     fn leave_out_votes(&mut self) -> Result<bool, String> {
         let mut next = next(&self.chain, &self.present());
         next.modules.retain(|module| module.name != resolution::NAME);
@@ -202,7 +203,7 @@ impl Episode {
         }
     }
 
-    /// Returns votes from all present voters that the contract has paid everything.
+    /// Returns a vote from each present voter confirming that the contract has paid all redemptions.
     fn votes_on_paid(&self) -> Vec<Bytes> {
         let paid = RedemptionsPaid {
             asset: ETHER.to_owned(),

@@ -47,15 +47,15 @@ enum Strategy {
     Honest,
     /// Serves only the requests that count, and claims them.
     Selective,
-    /// Stops serving as soon as its sample is worth more than its work.
+    /// Stops serving as soon as its sampled requests would pay more than the price of all signed requests.
     QuitsAhead,
-    /// Searches for a better secret after the requests.
+    /// Searches for a more profitable secret after receiving the requests.
     Grinds,
-    /// Adds signed requests that miss the difficulty.
+    /// Adds signed requests that do not meet the difficulty.
     Pads,
     /// Adds a subtree that does not exist.
     HidesSubtree,
-    /// Answers the path with a real leaf that is not the closest.
+    /// Responds to the challenge with a real leaf that is not the closest to the challenged path.
     WrongClosest,
 }
 
@@ -152,7 +152,7 @@ impl Episode {
         }
     }
 
-    /// The price of all signed requests.
+    /// Returns the total price of all signed requests.
     fn work(&self) -> u64 {
         self.signed.len() as u64 * PRICE
     }
@@ -165,7 +165,7 @@ impl Episode {
             .collect()
     }
 
-    /// The tree that the supplier claims, with its secret.
+    /// Returns the tree that the supplier claims, together with the supplier's secret.
     fn tree(&mut self) -> (Tree, Sampler) {
         let mut leaves = self.sample(&self.committed);
         let (real, extra) = (leaves.len() as u64, self.world.random.random_range(1..=40));
@@ -255,7 +255,8 @@ impl Episode {
         );
     }
 
-    /// Challenges the claim, and lets the supplier answer. Returns whether the answer deserves payment.
+    /// Challenges the claim and lets the supplier respond. Returns whether the response entitles the supplier to
+    /// payment.
     fn challenge(&mut self, tree: &Tree, count: u64) -> bool {
         let numbers = [(); NUMBERS].map(|()| self.world.random.random_range(0..count));
         let (path, id): (smst::Path, Bytes) = (self.world.random.random(), self.header.id.clone());
@@ -288,7 +289,7 @@ impl Episode {
     }
 }
 
-/// Sums over many episodes: the payout, the forfeited bonds, and the price of the signed requests.
+/// Returns the total payout, forfeited bonds and price of the signed requests over many episodes.
 fn totals(strategy: Strategy, episodes: u64) -> [u64; 3] {
     (0..episodes).fold([0; 3], |[paid, lost, work], seed| {
         let episode = play(World::on(MARKET.clone(), seed, Fault::Nothing, false), strategy);

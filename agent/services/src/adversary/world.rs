@@ -52,7 +52,7 @@ pub(super) struct World {
     pub(super) chain: Chain,
     /// The source of all random choices in the episode.
     pub(super) random: StdRng,
-    /// Maximum delay between sending a message and its block, in beats.
+    /// Maximum delay between sending a message and its inclusion in a block, in beats.
     pub(super) delay: u64,
     /// Whether the honest side's messages are ordered as late as allowed.
     pub(super) is_slow: bool,
@@ -234,7 +234,7 @@ impl World {
     }
 }
 
-/// The state without the records that make a rejection final.
+/// Returns the state, excluding the records that make a rejection final.
 fn without_numbers(chain: &Chain) -> Vec<(Vec<u8>, Vec<u8>)> {
     let is_in = |key: &[u8], area: &[u8]| key.starts_with(&state::fold::record_key(asset::NAME, area));
     let mut records: Vec<_> = chain.state.clone().into_iter().collect();

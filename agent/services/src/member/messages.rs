@@ -61,9 +61,9 @@ pub enum MessageError {
 }
 
 impl Member {
-    /// Submits a message to a custom module on behalf of this member's organisation, and returns its result code once
-    /// the state reflects it. The message is persisted before it is sent. Submitting an identical message while one is
-    /// pending waits for the pending one.
+    /// Submits a message to a custom module on behalf of this member's organisation, and returns the result code once
+    /// the message has been applied to the state. The message is persisted before it is sent. If an identical message
+    /// is already pending, this call waits for that message instead.
     pub async fn submit_message(&self, module: &str, data: &[u8]) -> Result<Code, MessageError> {
         check_module(&self.0.rules, &self.next_setup()?, module)?;
         self.submit_bounded(module, data).await

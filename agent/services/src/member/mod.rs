@@ -1,4 +1,4 @@
-//! A member of a channel: a single handle for all of its agent's work on that channel.
+//! A channel member: a single handle to everything that an agent does on one channel.
 //!
 //! ```text
 //! orderers ──> Replica ──> state, events ──┬──> Payments <── links ──> agents of other members
@@ -118,7 +118,7 @@ pub enum MemberError {
     /// The order timed out before reaching an orderer, and was cancelled.
     #[error("the order timed out, so the agent cancelled it: {0}; try again later")]
     TakenBack(String),
-    /// The order is not in a block after a long time, but may still be executed.
+    /// The order was not included in a block before the timeout, but may still be executed.
     #[error(
         "the order is not in a block yet and may still be executed: {0}; do not repeat it until `statement` \
          shows its outcome"
@@ -303,8 +303,8 @@ impl Member {
         Ok(self.0.submitter.submit(&key, setup::NAME, &message).await?)
     }
 
-    /// Resolves when the member's tasks have ended, either through [`stop`](Self::stop) or through a bug, which is
-    /// logged.
+    /// Resolves when the member's tasks have ended, either because [`stop`](Self::stop) was called or because of a bug,
+    /// which is logged.
     pub async fn ended(&self) {
         self.0.tasks.ended().await;
     }

@@ -38,7 +38,7 @@ impl Member {
         match self.wait_for_result(&key, submitted).await? {
             code @ (Code::Ok | Code::OldNumber) => Ok(code),
             code if self.rejections_are_final(asset::NAME) => Ok(code),
-            // Only a successful issue consumes a number.
+            // Only a successful issuance consumes a number.
             code => Err(replayable(code)),
         }
     }

@@ -13,7 +13,7 @@ pub struct MemberOptions {
 }
 
 impl MemberOptions {
-    /// Sets how to handle the account's payment channels of which the member has no record.
+    /// Sets how to handle payment channels that belong to the account but are missing from the member's records.
     #[must_use]
     pub fn with_unknown_channels(mut self, unknown_channels: UnknownChannels) -> Self {
         self.unknown_channels = unknown_channels;

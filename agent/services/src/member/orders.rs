@@ -18,7 +18,7 @@ use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
 /// How long a caller waits for the block. Longer than orderers usually need to elect a leader or restart.
 pub(super) const RESULT_TIMEOUT: Duration = Duration::from_mins(3);
-/// Key prefixes of orders and issues.
+/// Key prefixes for orders and issuances.
 pub(super) const ORDER: &str = "order/";
 pub(super) const ISSUE: &str = "issue/";
 

@@ -1,5 +1,5 @@
-//! Prevents the replay of rejected orders when the channel's rules allow it, which is the case before rules version 3
-//! and for custom modules.
+//! Prevents rejected orders from being replayed. The channel allows such replays before rules version 3, and for custom
+//! modules.
 //!
 //! ```text
 //! try it on the replica ──rejected──> not sent
@@ -24,7 +24,7 @@ use state::wire::relay::{Offer, RelayMessage, relay_message};
 const EXPOSED: &[u8] = b"exposed order";
 /// How long to wait for new blocks that may make a message valid after the replica has rejected the message.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Suffix of the submission key of an order that voids a rejected one.
+/// Submission key suffix for an order that voids a rejected order.
 pub(super) const VOID: &str = "/void";
 const NOTE: &str = "voids a rejected order";
 
@@ -41,7 +41,7 @@ impl Member {
         rules >= RulesVersion::V3 && [asset::NAME, relay::NAME].contains(&module)
     }
 
-    /// The code with which the channel would reject a message now.
+    /// Returns the code with which the channel would currently reject a message, if any.
     pub(super) async fn foresee_rejection(
         &self,
         module: &str,
@@ -80,7 +80,7 @@ impl Member {
         self.0.store.read(EXPOSED)
     }
 
-    /// The number of a rejected order that any member can still replay.
+    /// Returns the number of a rejected order that any member can still replay, if there is one.
     pub fn replayable_order(&self) -> Result<Option<u64>, StoreError> {
         let Some(number) = self.recorded_order()? else {
             return Ok(None);
@@ -89,7 +89,7 @@ impl Member {
         Ok((!is_open && number == self.next_order()?).then_some(number))
     }
 
-    /// Returns the code of a rejected order once it cannot be replayed.
+    /// Returns a rejected order's result code once the order can no longer be replayed.
     pub(super) async fn finalize(&self, module: &str, number: u64, code: Code) -> Result<Code, MemberError> {
         let is_used_up = self.rejections_are_final(module) && self.next_order()? > number;
         if code == Code::OldNumber || is_used_up || self.void(number).await? {
@@ -185,7 +185,7 @@ impl Member {
     }
 }
 
-/// The error for a rejection that is not final.
+/// Returns the error for a rejection that is not final.
 pub(super) fn replayable(code: Code) -> MemberError {
     MemberError::Open(format!(
         "one submission was rejected with {code}, but under the channel's rules any member can replay the \

@@ -21,7 +21,7 @@ const PART_EVENTS: usize = 10_000;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Booking {
     pub block: u64,
-    /// The sender's date, in seconds since 1970, or 0 for a booking made by the channel itself.
+    /// The sender's timestamp, in seconds since the Unix epoch, or 0 for a booking made by the channel itself.
     pub sent_at: i64,
     pub booked: Booked,
 }

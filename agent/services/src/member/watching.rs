@@ -1,4 +1,4 @@
-//! Watched payment channels of an application's custom protocol.
+//! Watches payment channels that an application runs with its own protocol.
 
 use bytes::Bytes;
 use prost::Message as _;

@@ -1,7 +1,7 @@
 //! An in-memory disk with injectable power cuts and temporary failures.
 //!
-//! The disk tracks synced and unsynced data separately. After a power cut every call fails. A seed decides what
-//! survives: all synced data, and all, none or some sectors of each later write.
+//! The disk tracks synced and unsynced data separately. After a power cut every call fails. All synced data survives,
+//! and a seed determines whether all, some or none of the sectors in each later write survive.
 
 use std::fmt;
 use std::io;
@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use redb::{BackendError, StorageBackend};
 
-/// The unit that a power cut keeps or loses as a whole.
+/// Sector size in bytes. In a power cut, each sector is either kept or lost as a whole.
 const SECTOR_BYTES: usize = 512;
 
 /// A disk with one file. Clones share the same disk.
@@ -28,7 +28,7 @@ struct State {
     changes: Vec<Change>,
     /// Number of changes and syncs so far.
     steps: u64,
-    /// The power is cut during the step that follows this many steps.
+    /// Number of steps that complete before the power is cut during the next step.
     cut_after: Option<u64>,
     fault: Option<Trouble>,
 }

@@ -162,7 +162,7 @@ async fn message_is_durable_before_sending_and_survives_power_loss() {
     }
 }
 
-/// Otherwise the agent would not recognise the messages in blocks, and would resend them forever.
+/// Without a new signature, the agent would not recognise the messages in blocks and would resend them forever.
 #[tokio::test]
 async fn pending_messages_are_signed_again_after_certificate_change() {
     let faults = Faults {

@@ -21,7 +21,8 @@ use std::path::Path;
 use crate::store::Store;
 use disk::Disk;
 
-/// Returns the steps at which to cut a scenario of `steps` steps: all of them, or `most` evenly spaced ones.
+/// Returns the steps at which to cut the power in a scenario with `steps` steps: either every step, or `most` evenly
+/// spaced steps.
 pub fn cuts(steps: u64, most: u64) -> impl Iterator<Item = u64> {
     assert!(steps > 0, "nothing was written");
     let stride = steps.div_ceil(most);

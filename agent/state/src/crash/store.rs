@@ -1,5 +1,5 @@
-//! Crash tests for concurrent writers that share syncs. Each writes a number under two keys, and replaces a large page
-//! with it.
+//! Crash tests for concurrent writers that share syncs. Each writer stores a number under two keys and replaces a large
+//! page in the same batch.
 
 use std::iter::zip;
 use std::path::Path;
@@ -31,7 +31,7 @@ fn page(writer: usize, number: u64) -> Vec<u8> {
     key(writer, &format!("page {number:02}"))
 }
 
-/// Builds one atomic batch of a writer.
+/// Builds one atomic batch for a writer.
 fn batch(writer: usize, number: u64) -> Writes {
     let value = Some(number.to_be_bytes().to_vec());
     Writes::from([

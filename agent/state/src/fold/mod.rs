@@ -220,8 +220,8 @@ impl Fold {
         Ok(found.map(|module| (module.name(), Arc::clone(module))).collect())
     }
 
-    /// Returns the rules of a setup that this program lacks, with the first block that needs them, so that they can be
-    /// reported in advance.
+    /// Returns an error if this binary does not support the rules that a setup requires. The error includes the first
+    /// block that needs those rules, so that the problem can be reported in advance.
     pub fn missing(&self, setup: &Setup) -> Option<FoldError> {
         self.modules(setup, setup.from_block).err()
     }

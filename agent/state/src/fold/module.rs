@@ -120,7 +120,7 @@ pub struct BlockCtx<'a> {
     pub rules: RulesVersion,
     /// The config that was active at the start of the block.
     pub config: &'a Bundle,
-    /// Results of the signatures that were verified in advance.
+    /// Results for the signatures that were verified in advance.
     pub checked: [&'a BTreeMap<Claim, bool>; 2],
     /// The resolution types of all modules in this program.
     pub types: &'a Types,
@@ -145,7 +145,7 @@ impl BlockCtx<'_> {
     }
 }
 
-/// Converts a duration to beats of a channel with this setup, rounding up.
+/// Converts a duration to beats using the setup's beat interval, rounding up.
 pub fn beats(setup: &Setup, duration: Duration) -> u64 {
     let millis = u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
     millis.div_ceil(setup.interval_ms.max(1))

@@ -14,9 +14,9 @@ use prost::Message;
 
 use super::Event;
 
-/// Key prefix of the modules' records.
+/// Key prefix for the modules' records.
 const RECORDS: u8 = b's';
-/// Key prefix of the deadline index.
+/// Key prefix for the deadline index.
 const DUE: u8 = b'd';
 /// First bytes of the keys that the fold writes.
 pub(crate) const STATE_AREAS: [u8; 2] = [DUE, RECORDS];
@@ -59,7 +59,7 @@ pub fn key(parts: &[&[u8]]) -> Vec<u8> {
     parts.concat()
 }
 
-/// The transaction of one message or one due entry.
+/// The transaction in which one message or one due entry is applied.
 ///
 /// A store failure appears as a missing value, and aborts the fold before anything is stored, so modules do not need to
 /// handle it.
@@ -72,7 +72,7 @@ pub struct StateTx<'a> {
     events: Vec<Event>,
 }
 
-/// The changes of a message, which are kept or discarded as a whole.
+/// The changes made by a message, which are kept or discarded as a whole.
 #[derive(Debug, Default)]
 pub(super) struct MessageEffects {
     pub(super) writes: Writes,
@@ -433,7 +433,7 @@ mod tests {
         }
     }
 
-    /// Otherwise a block with many writes would slow down every following block.
+    /// If scans read more than they need, a block with many writes would slow down every following block.
     #[test]
     fn scan_reads_no_more_records_than_needed() {
         let written = |number: usize| ([b"a", &number.to_be_bytes()[..]].concat(), Some(vec![1]));

@@ -15,7 +15,8 @@ use crate::wire::settlement::{Open, Reveal, SettlementMessage, settlement_messag
 
 const FRAGILE: &str = "fragile";
 
-/// Records each message with its block, and the beat two beats later. Some messages make it panic midway.
+/// A test module that records each message with its block number, and records the current beat again two beats later.
+/// Some messages make the module panic midway.
 struct Fragile;
 
 impl Module for Fragile {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `acct/{account}/{asset}` | balance |
 //! | `acct/{account}/next` | the account's next order number |
-//! | `asset/{name}` | [`Total`]: in circulation, next issue, next redemption |
+//! | `asset/{name}` | [`Total`]: the amount in circulation, and the next issue and redemption numbers |
 //! | `held/{module}/{asset}` | funds that a module has taken from accounts and not returned |
 //! | `rejected/{tx id}` | an `Issue` that was rejected without using up a number |
 //! | `redeemed/{asset}/{number}` | [`Redeemed`] of an external asset, for the voters who sign its payment |
@@ -29,24 +29,24 @@ use crate::wire::setup::asset::Source as Backing;
 use crate::wire::setup::{Asset, Setup};
 
 pub const NAME: &str = "asset";
-/// The signature purpose of a transfer order.
+/// The signature purpose for a transfer order.
 pub const TRANSFER: Purpose = Purpose {
     module: NAME,
     kind: "transfer",
 };
-/// The signature purpose of a redemption order.
+/// The signature purpose for a redemption order.
 pub const REDEEM: Purpose = Purpose {
     module: NAME,
     kind: "redeem",
 };
 
-/// Shares a key prefix with an account's balances, so no asset may have this name.
+/// This key shares a prefix with an account's balances, so no asset may have this name.
 pub(super) const NEXT: &str = "next";
 const TEXT_BYTES_MAX: usize = 64;
 const ADDRESS_DIGITS: usize = 40;
 /// Maximum number of redemptions that are summed.
 const SUMMED_MAX: u64 = 1000;
-/// Quota for records of rejected issues. Each record results from a mistake by the organisation itself, so an honest
+/// Quota for records of rejected issuances. Each record results from a mistake by the organisation itself, so an honest
 /// organisation stays far below this limit.
 const REJECTED_ISSUES: Quota = Quota {
     kind: "rejected",

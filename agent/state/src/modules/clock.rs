@@ -7,8 +7,8 @@
 //! | key | record |
 //! |---|---|
 //! | `beat` | the current beat, as a [`Tick`] without digests |
-//! | `ticked/{organisation}` | present if it has ticked for the next beat |
-//! | `wake/{organisation}` | the beat until which it keeps the clock running |
+//! | `ticked/{organisation}` | present if the organisation has ticked for the next beat |
+//! | `wake/{organisation}` | the beat until which the organisation keeps the clock running |
 //!
 //! Source: `docs/spec/services.md` §1.2.
 
@@ -21,8 +21,8 @@ use crate::wire::clock::clock_message::Kind;
 use crate::wire::clock::{ClockMessage, Tick, Ticked, Wake};
 
 pub const NAME: &str = "clock";
-/// How far ahead an organisation can keep the clock running under rules version 1. Also the limit for a lock of a paid
-/// dispute.
+/// How far ahead an organisation can keep the clock running under rules version 1. The same limit applies to a lock
+/// that remains after a dispute's balances have been paid.
 pub const WAKE_MAX: Duration = Duration::from_hours(30 * 24);
 /// A running clock costs one message per ticker and beat, about ten thousand a day, so a wake request must be renewed
 /// every hour.
@@ -178,7 +178,7 @@ mod tests {
     use crate::modules::resolution::testing::config_without;
     use crate::testing::{Chain, tick_for};
 
-    /// Otherwise no payment channel could be closed any more.
+    /// Without this fallback, payment channels could no longer be closed.
     #[test]
     fn orderers_tick_after_all_named_tickers_have_left() {
         for (rules, codes) in [

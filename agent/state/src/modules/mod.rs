@@ -50,8 +50,8 @@ pub use setup::Setups;
 pub use swap_channel::SwapChannels;
 pub use version::RulesVersion;
 
-/// Size of the largest envelopes that members send: votes and proofs of metered services, including a certificate. A
-/// channel's `absolute_max_bytes` must allow this size.
+/// Size of the largest envelopes that members send, including the certificate. The largest envelopes carry votes or
+/// proofs for metered services. A channel's `absolute_max_bytes` must allow this size.
 pub const ENVELOPE_BYTES_MAX: u32 = 96 << 10;
 
 /// All module versions that a program supports, and the resolution types.
@@ -93,9 +93,9 @@ impl Rules {
         self
     }
 
-    /// Registers a resolution type that a module of these rules executes. Organisations can vote on it while the active
-    /// setup has this version of the module. The module should be the application's own, since every agent that has the
-    /// module must also have this type.
+    /// Registers a resolution type that is executed by one of the modules in these rules. Organisations can vote on
+    /// such resolutions while the active setup lists this version of the module. The module should be the application's
+    /// own, since every agent that has the module must also have this type.
     pub fn register_resolution(
         &mut self,
         module: &str,
@@ -122,7 +122,7 @@ impl Rules {
         self.0.iter().find(is_it)
     }
 
-    /// Whether the program supports a name in a setup: a module, a module's app, or the rules version.
+    /// Whether this binary supports a setup entry, which may name a module, a module's app or the rules version.
     pub(crate) fn has(&self, name: &str, version: u32) -> bool {
         let has_app = |(module, app): (&str, &str)| {
             let mut modules = self.0.iter().filter(|found| found.name() == module);

@@ -25,7 +25,7 @@ const ROLES: [(&str, MspRoleType); 4] = [
 pub struct OrgPrincipal<'a> {
     /// The MSP ID.
     pub organisation: &'a str,
-    /// The required role. Empty allows any role.
+    /// The required role. If empty, any role is allowed.
     pub role: &'a str,
 }
 
@@ -37,7 +37,7 @@ impl<'a> OrgPrincipal<'a> {
         Self { organisation, role }
     }
 
-    /// Whether the sender of a message has the role. The caller must have verified its organisation.
+    /// Whether the sender of a message has the role. The caller must have verified the sender's organisation.
     pub(crate) fn is_sender(self, message: &Message, block: &BlockCtx<'_>) -> bool {
         self.role.is_empty()
             || self
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(missing("north", user("north")), None);
     }
 
-    /// No identity could act for the organisation any more.
+    /// If such a name went undetected, no identity could act for the organisation any more.
     #[test]
     fn name_that_changes_meaning_under_newer_rules_is_detected() {
         let chain = Chain::new(Rules::default());

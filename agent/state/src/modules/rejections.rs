@@ -12,7 +12,7 @@ use crate::fold::{BlockCtx, Message, StateTx};
 use crate::wire::asset::asset_message::Kind;
 use crate::wire::asset::{AssetMessage, Order};
 
-/// Maximum distance between the next order number and the number of a rejected order that is still consumed. Without
+/// A rejected order consumes its number only if that number is at most this far ahead of the next order number. Without
 /// this bound, one order with the highest number would lock its account permanently.
 const SKIPPED_MAX: u64 = 1 << 32;
 

@@ -28,7 +28,7 @@ use crate::wire::setup::setup_message::Kind;
 use crate::wire::setup::{Asset, IdentitySignature, Setup, SetupMessage, SignedSetup, Voter, Windows};
 
 pub const NAME: &str = "setup";
-/// The signature purpose of a setup.
+/// The signature purpose for a setup.
 pub const SETUP: Purpose = Purpose {
     module: NAME,
     kind: "setup",
@@ -58,7 +58,8 @@ const HELD: &[u8] = b"held";
 const ASSETS_MAX: usize = 1000;
 const NAME_MAX: usize = 32;
 const ADDRESS_BYTES: usize = 20;
-/// Prefix of a `modules` entry that names an asset, and whose version is the minimum redemption.
+/// Name prefix for a `modules` entry that sets an asset's minimum redemption. The asset name follows the prefix, and
+/// the entry's version field holds the amount.
 const SMALLEST: &str = "smallest redemption of ";
 
 #[derive(Clone, Copy, Debug)]
@@ -202,7 +203,7 @@ pub(super) fn is_older_than_tags(state: &StateTx<'_>, setup: &Setup, asset: &str
         || has_no_tags(&current(state))
 }
 
-/// Returns the active setup, which has default values before the first one.
+/// Returns the active setup, or default values if the channel has no setup yet.
 pub fn current(state: &StateTx<'_>) -> Setup {
     state.read_of(NAME, NOW).unwrap_or_default()
 }
@@ -411,7 +412,8 @@ pub fn unknown_name<'a>(setup: &'a Setup, last: &Setup, config: &Bundle) -> Opti
     })
 }
 
-/// Returns the ticker or voter entry of `organisation` that requires a role which its agent's identity `creator` lacks.
+/// Returns the ticker or voter entry for `organisation` if that entry requires a role that the agent's identity,
+/// `creator`, lacks.
 pub fn missing_role<'a>(
     setup: &'a Setup,
     organisation: &str,
@@ -460,8 +462,8 @@ fn follows(setup: &Setup, last: &Setup, rules: RulesVersion) -> bool {
     setup.interval_ms == last.interval_ms && last.assets.iter().all(is_kept)
 }
 
-/// Returns the ticking organisations: those of the setup that are still in the config, or else the orderer
-/// organisations.
+/// Returns the organisations that tick. These are the setup's tickers that are still in the config, with the orderer
+/// organisations as the fallback.
 pub fn tickers(setup: &Setup, config: &Bundle) -> BTreeSet<String> {
     let rules = RulesVersion::of(setup);
     let named = setup.tickers.iter().map(|name| OrgPrincipal::of(name, rules));

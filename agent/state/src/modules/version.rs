@@ -25,9 +25,9 @@ pub enum RulesVersion {
     /// asset of one channel. Metered services: bonds scale with the claim, sessions can reserve part of a stake, and
     /// offers require a stake. A `Wake` lasts an hour. Signatures for paid redemptions are deleted.
     V2 = 2,
-    /// Rejected orders and issues are final. Ticks carry a hash of the whole state. Changes of an escrow's voters are delayed.
-    /// Records that cost nothing to create are limited. Metered services: sessions can be sampled, a bond exceeds its claim, and an
-    /// unanswered challenge forfeits it.
+    /// Rejected orders and issuances are final. Ticks carry a hash of the whole state. Changes to an escrow's voters
+    /// are delayed. Records that cost nothing to create are limited. For metered services, sessions can be sampled, a
+    /// bond exceeds its claim, and an unanswered challenge forfeits the bond.
     V3 = 3,
 }
 

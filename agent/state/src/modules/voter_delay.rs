@@ -18,7 +18,7 @@ use crate::fold::{StateTx, beats};
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Module, Setup};
 
-/// Name of the entry among a setup's modules whose version is the delay in seconds.
+/// Name of the setup's `modules` entry for the voter delay. The entry's version field holds the delay in seconds.
 pub const ENTRY: &str = "voter delay";
 /// The default for a setup that does not specify a delay.
 pub const DEFAULT: Duration = Duration::from_hours(7 * 24);
@@ -31,7 +31,7 @@ pub fn entry(seconds: u32) -> Module {
     }
 }
 
-/// Returns the delay of a setup.
+/// Returns the voter delay that applies under a setup.
 pub fn of(setup: &Setup) -> Duration {
     setup::version_of(setup, ENTRY).map_or(DEFAULT, |seconds| Duration::from_secs(seconds.into()))
 }
@@ -99,7 +99,7 @@ mod tests {
     use crate::wire::resolution::{ValidatorJoin, ValidatorRemove};
 
     const OLD: [(&str, u64); 2] = [("bank", 1), ("north", 1)];
-    /// Two beats of the test channel.
+    /// A delay equal to two beats on the test channel.
     const DELAY_SECONDS: u32 = 4 * 3600;
     const END: u64 = 3;
 

@@ -13,7 +13,7 @@
 //! | `f`, `t`, `u` | the pruning progress of the [history](super::history) |
 //! | `h` | the sum from which the [state hash](super::hash) is derived |
 //! | `p{sequence}` | a setup with its administrators' signatures, used to verify snapshots |
-//! | `o{tx id}` | [`Outcome`] of a message of this agent |
+//! | `o{tx id}` | [`Outcome`] of a message sent by this agent |
 //! | `s...`, `d...` | the state (`fold::state`) |
 //! | `w{id}` | the [`Event`] that started a swap channel's dispute; not part of the state |
 //! | `z{number}` | [`Event`]; sorts last, since appending at the end fills the file's pages completely |
@@ -48,15 +48,15 @@ const PART_BYTES: usize = 2 << 20;
 /// Key of the fold's progress record.
 pub(super) const TIP: &[u8] = b"r";
 pub(super) const CONFIG: &[u8] = b"c";
-/// Key prefix of the events.
+/// Key prefix for the events.
 pub(super) const EVENTS: u8 = b'z';
-/// Key prefix of the index from payment channels to events.
+/// Key prefix for the index from payment channels to events.
 pub(super) const ABOUT: u8 = b'a';
-/// Key prefix of the outcomes.
+/// Key prefix for the outcomes.
 pub(super) const OUTCOMES: u8 = b'o';
-/// Key prefix of the signed setups.
+/// Key prefix for the signed setups.
 pub(super) const SIGNED_SETUPS: u8 = b'p';
-/// Key prefix of the events that started swap channel disputes.
+/// Key prefix for the events that started swap channel disputes.
 pub(super) const SWAP_CLOSINGS: u8 = b'w';
 
 pub(super) fn signed_setup_key(sequence: u64) -> Vec<u8> {
@@ -157,7 +157,7 @@ impl Source for Batch<'_> {
 }
 
 impl Batch<'_> {
-    /// Makes the events so far readable through [`Source`].
+    /// Makes the events emitted so far readable through [`Source`].
     fn include_events(&mut self) {
         self.writes.extend(self.event_writes.drain(..));
     }

@@ -28,14 +28,14 @@ const INTERVAL: Duration = Duration::from_mins(10);
 /// The number of most recent blocks for which history is kept. `None` keeps all history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// Events other than bookings, and outcomes.
+    /// Retention for message outcomes and for all events except bookings.
     pub events: Option<u64>,
-    /// Bookings, which make up account statements.
+    /// Retention for bookings, which make up account statements.
     pub bookings: Option<u64>,
 }
 
 impl Default for Retention {
-    /// A million blocks cover more than a month of a clock with three tickers and the default interval.
+    /// A million blocks cover more than a month of clock ticks with three tickers at the default interval.
     fn default() -> Self {
         Self {
             events: Some(1_000_000),

@@ -43,7 +43,7 @@ fn chain() -> Chain {
     chain
 }
 
-/// Creates an applier with small parts, so that one call writes several.
+/// Creates an applier with a small part size, so that one call writes several parts.
 fn new_applier(store: &Store, rules: Rules) -> BlockApplier {
     let own = signer("bank").creator().clone();
     let mut applier = BlockApplier::open(store.clone(), &MATERIAL.genesis, rules, own).unwrap();
@@ -51,7 +51,7 @@ fn new_applier(store: &Store, rules: Rules) -> BlockApplier {
     applier
 }
 
-/// Applies the missing blocks, `together` at a time.
+/// Applies the missing blocks in batches of `together` blocks.
 async fn fold_on(store: &Store, blocks: &[SealedBlock], together: usize) -> Result<(), ReplicaError> {
     let mut applier = new_applier(store, Rules::default());
     let folded = usize::try_from(applier.position().height).unwrap();
@@ -224,7 +224,7 @@ async fn reader_leaves_an_orderer_whose_blocks_only_trickle() {
     let start = || FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, vec![MATERIAL.genesis.clone()]);
     let ((slow, first), (fast, second)) = (start().await, start().await);
     let (store, task_group) = (open(&Disk::default()), TaskGroup::default());
-    // Often enough that the stream is never silent.
+    // Add blocks often enough that the stream never goes idle.
     task_group.spawn(async move {
         loop {
             slow.append(Vec::new());

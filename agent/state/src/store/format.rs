@@ -1,4 +1,5 @@
-//! The file format version. A program refuses an unknown version, since it would drop the new fields of the records.
+//! The file format version. A binary refuses to open a file with an unknown version, because it would drop any new
+//! fields from the records.
 //!
 //! | format | |
 //! |---|---|
@@ -46,7 +47,7 @@ pub async fn raise(store: &Store) -> Result<(), StoreError> {
     raise_for(store, RulesVersion::NEWEST).await
 }
 
-/// Locks out only the programs that lack these rules.
+/// Raises a file's format just enough to lock out binaries that do not support these rules.
 pub async fn raise_for(store: &Store, rules: RulesVersion) -> Result<(), StoreError> {
     if stored_version(store)? >= rules as u64 {
         return Ok(());

@@ -129,8 +129,8 @@ impl Submitter {
         Ok(submitter)
     }
 
-    /// Submits a message and returns its result code. A call with the key of a pending message joins that submission.
-    /// Dropping the future does not withdraw the message.
+    /// Submits a message and returns its result code. If a message with the same key is already pending, the call waits
+    /// for that submission. Dropping the future does not withdraw the message.
     pub async fn submit(
         &self,
         key: &[u8],
@@ -337,8 +337,8 @@ impl Submitter {
     }
 }
 
-/// Returns the result, and the requester's response channel if the message was withdrawn before an orderer could have
-/// it.
+/// Returns the submission's result. If the message was withdrawn before any orderer could have received it, also
+/// returns the channel on which to respond to the withdrawal request.
 async fn or_take_back(
     sending: impl Future<Output = Result<(Code, Receipt), StoreError>>,
     progress: &Progress,

@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const KEY: &[u8] = b"issue";
 
-/// Builds an issue. A second copy gets `OLD_NUMBER`.
+/// Builds an `Issue` message. A second copy is rejected with `OLD_NUMBER`.
 fn issue() -> AssetMessage {
     let issue = Issue {
         asset: EURO.to_owned(),
@@ -93,7 +93,7 @@ impl Bank {
     }
 }
 
-/// Otherwise the caller would issue again.
+/// If the earlier copy were ignored, the caller would issue the funds a second time.
 #[tokio::test]
 async fn earlier_copy_counts_if_ordered_after_a_later_refusal() {
     let chain = Chain::new(Rules::default());
@@ -118,8 +118,8 @@ async fn earlier_copy_counts_if_ordered_after_a_later_refusal() {
     bank.task_group.end().await;
 }
 
-/// Orderers reject an expired certificate until it is replaced. Otherwise the message and all later ones would wait
-/// forever.
+/// Orderers reject an expired certificate until it is replaced. Without a new signature, the message and all later
+/// messages would wait forever.
 #[tokio::test]
 async fn repeatedly_refused_message_is_signed_with_a_new_certificate() {
     let address = SocketAddr::from(([127, 0, 0, 1], devnet::ports::free().unwrap()));
@@ -208,7 +208,7 @@ async fn unrecorded_message_is_sent_while_the_disk_is_full() {
     bank.task_group.end().await;
 }
 
-/// Otherwise the message would be invisible to its sender, and the next start would execute it.
+/// If the message were not listed, its sender could not see it, and the agent would execute it after the next start.
 #[tokio::test]
 async fn message_waiting_for_the_disk_is_listed_and_withdrawable() {
     let chain = Chain::new(Rules::default());

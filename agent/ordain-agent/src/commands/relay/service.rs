@@ -18,7 +18,7 @@ use crate::api::v1::{
 use crate::commands::arguments;
 use crate::config::DIFFICULTY_METADATA;
 
-/// Key prefix of the relay module's records for difficulties above 1.
+/// Key prefix for the relay module's records for difficulties above 1.
 const DIFFICULTY_PREFIX: &[u8] = b"difficulty/";
 
 /// Set the price of a service, or list the services.
@@ -112,7 +112,8 @@ impl Args {
     }
 }
 
-/// The difficulty in a response of `SetService`. Agents without sampling report none.
+/// Returns the difficulty reported in a `SetService` response. Agents that do not support sampling report no
+/// difficulty.
 fn reported_difficulty(metadata: &MetadataMap) -> u64 {
     let text = metadata
         .get(DIFFICULTY_METADATA)
@@ -120,7 +121,8 @@ fn reported_difficulty(metadata: &MetadataMap) -> u64 {
     text.and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
-/// Difficulties above 1, by service. One page of records covers all services that `ListServices` returns.
+/// Reads the difficulty of each service whose difficulty is above 1. One page of records covers all services that
+/// `ListServices` returns.
 async fn read_difficulties(transport: Channel, channel: String) -> Result<BTreeMap<String, u64>, Failure> {
     let request = ListModuleRecordsRequest {
         channel,

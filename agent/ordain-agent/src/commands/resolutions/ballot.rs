@@ -25,7 +25,7 @@ pub(super) fn text_of(bytes: &[u8]) -> String {
     }
 }
 
-/// The fields of a body, if its type is known.
+/// Converts the fields of a resolution body to JSON, if its type is known.
 pub(super) fn to_json(kind: &str, body: &Bytes) -> Value {
     let fields = match kind {
         KV_SET => KvSet::decode(body.clone())
@@ -131,7 +131,7 @@ fn release_key(text: &str) -> Result<Bytes, Failure> {
     Ok(Bytes::copy_from_slice(&key))
 }
 
-/// The voter record of an organisation, empty if it never was a voter.
+/// Returns an organisation's voter record, or an empty record if the organisation has never been a voter.
 async fn voter(api: &mut Votes, channel: &str, organisation: &str) -> Result<Voter, Failure> {
     let request = ChannelRequest {
         channel: channel.to_owned(),
@@ -146,7 +146,7 @@ async fn voter(api: &mut Votes, channel: &str, organisation: &str) -> Result<Vot
     }))
 }
 
-/// The values of arguments such as `power=1`, in the order of `names`.
+/// Returns the values of arguments such as `power=1`, in the order given by `names`.
 fn fields<'a, const N: usize>(
     words: &'a [String],
     names: [&str; N],

@@ -16,14 +16,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::demo::{POLL_INTERVAL, TIMEOUT};
 
-/// Chain id of Anvil.
+/// Anvil's chain id.
 pub(super) const CHAIN: u64 = 31_337;
 const PROGRAM: &str = "anvil";
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Wei in a unit of the asset.
+/// Number of wei per unit of the asset.
 const UNIT: u128 = 1_000_000_000;
-/// `deposit(bytes32)`.
+/// Function selector for `deposit(bytes32)`.
 const DEPOSIT: &str = "b214faa5";
 
 /// Stops the node when dropped.
@@ -159,7 +159,7 @@ impl Anvil {
         self.send(transaction).await.map(drop)
     }
 
-    /// Returns a wallet that is not a voter's, because voters pay the fees for releases.
+    /// Returns a wallet that does not belong to a voter, because voters pay the fees for releases.
     fn payer(&self) -> Result<&str, Failure> {
         let last = self.wallets.last();
         let last = last.ok_or_else(|| Failure::new(format!("{PROGRAM} has no funded accounts")))?;
@@ -176,7 +176,7 @@ impl Anvil {
 }
 
 impl Wallet {
-    /// ABI-encoded address.
+    /// Returns the ABI-encoded address.
     fn word(&self) -> String {
         let digits = self.address.trim_start_matches("0x").to_ascii_lowercase();
         format!("{digits:0>64}")

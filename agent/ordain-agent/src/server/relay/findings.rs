@@ -12,11 +12,11 @@ use crate::format::{duration, short};
 /// A snapshot of a channel's metered services.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshot {
-    /// Parts that failed to start, with the reason.
+    /// Error messages for the components that failed to start.
     errors: Vec<String>,
     /// Sessions that are not settled.
     sessions: Vec<Session>,
-    /// Services in the settings.
+    /// Status of each configured service.
     served: Vec<ServiceStatus>,
     /// Services priced in an asset other than the one their gateway pays in.
     refused: Vec<RefusedService>,
@@ -40,7 +40,7 @@ struct ServiceStatus {
     /// The service's record on the channel.
     service: Option<Service>,
     is_offered: bool,
-    /// This member's stake, in the asset of the service.
+    /// This member's stake in the asset that the service is priced in.
     staked: Staked,
 }
 

@@ -1,4 +1,4 @@
-//! Gateways of a member, through which HTTP clients on its machine use metered services.
+//! A member's gateways, through which local HTTP clients use metered services.
 //!
 //! There is one gateway per service: two would sign requests with the same numbers and challenge each other's claims.
 //! If a gateway stops while its sessions are open, a replacement without a listener takes over, because suppliers still
@@ -31,10 +31,10 @@ use crate::config::{GatewayConfig, RelayConfig};
 
 /// Maximum number of sessions read at a time.
 const SESSIONS_MAX: usize = 1000;
-/// Longer than the 5 s grace period for requests in flight.
+/// Shutdown timeout. It exceeds the 5 s grace period for in-flight requests.
 const STOP_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The gateways of a member on one channel.
+/// A member's gateways on one channel.
 pub(crate) struct Gateways {
     member: Member,
     config: RelayConfig,
@@ -165,7 +165,7 @@ impl Gateways {
         Ok((opened?, guard))
     }
 
-    /// Stops the gateway of a service.
+    /// Stops the gateway for a service.
     async fn close(&self, service: &str) {
         let _one_at_a_time = self.changing.lock().await;
         self.end(service).await;
@@ -225,7 +225,7 @@ impl Gateways {
         all.peek().is_some() && all.all(is_here)
     }
 
-    /// Sessions that this member pays for and that are not settled.
+    /// Returns the unsettled sessions that this member pays for.
     pub(super) fn sessions(&self) -> Result<Vec<ApplicationSession>, ChannelError> {
         let running = self.running.lock().clone();
         let mut sessions = Vec::new();
@@ -235,7 +235,7 @@ impl Gateways {
         Ok(sessions)
     }
 
-    /// The services of gateways that accept requests, with the assets in which they pay.
+    /// Returns the service and payment asset of each gateway that is accepting requests.
     pub(super) fn assets(&self) -> Vec<(String, ServiceAsset)> {
         let running = self.running.lock();
         let listening = running.iter().filter(|(_, gateway)| gateway.address.is_some());
@@ -244,7 +244,7 @@ impl Gateways {
             .collect()
     }
 
-    /// Stops all gateways, and prevents new ones.
+    /// Stops all gateways and prevents new gateways from starting.
     pub(crate) async fn stop(&self) {
         self.over.cancel();
         let _one_at_a_time = self.changing.lock().await;
@@ -257,7 +257,8 @@ async fn stop(relays: &Relays) {
     within(STOP_TIMEOUT, relays.stop()).await;
 }
 
-/// Limits the time to stop: a gateway's final write blocks while the disk is full, but the agent must still exit.
+/// Waits for `stopping` with a timeout. A gateway's final write blocks while the disk is full, but the agent must still
+/// exit.
 async fn within(time: Duration, stopping: impl Future<Output = Result<(), ChannelError>>) {
     let reason = match timeout(time, stopping).await {
         Ok(Ok(())) => return,
@@ -272,7 +273,7 @@ async fn within(time: Duration, stopping: impl Future<Output = Result<(), Channe
 struct Buyer {
     member: Member,
     channel: MemberChannel,
-    /// Staked for each session.
+    /// Amount staked for each session.
     stake: u64,
     highest_difficulty: u64,
     /// The asset that the operator specified.
@@ -284,7 +285,7 @@ struct Buyer {
 }
 
 impl Buyer {
-    /// Returns a channel whose sessions this buyer opens.
+    /// Returns a channel handle that uses this buyer to open sessions.
     fn channel(self) -> MemberChannel {
         let member = self.member.clone();
         let open: Open = Arc::new(move |opening| {

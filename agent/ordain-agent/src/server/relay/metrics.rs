@@ -1,4 +1,4 @@
-//! Metrics of metered services.
+//! Metrics for metered services.
 
 use metrics::family::Family;
 use metrics::registry::Registry;
@@ -78,7 +78,7 @@ impl Families {
         }
     }
 
-    /// Counters for the relay miner of a channel.
+    /// Returns the counters for a channel's relay miner.
     pub(crate) fn counts(&self, channel: &str) -> Counts {
         let refused = RelayError::REFUSALS.map(|name| (name, self.refused.with(&[channel, name])));
         Counts {

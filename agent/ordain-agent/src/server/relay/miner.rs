@@ -1,4 +1,4 @@
-//! The relay miner of a member: serves the services in the settings, and claims payment for served requests.
+//! A member's relay miner, which serves the configured services and claims payment for served requests.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ use crate::config::RelayConfig;
 
 /// Subfolder of the channel's folder that stores served requests.
 const FOLDER: &str = "relays";
-/// Longer than the 5 s grace period for requests in flight.
+/// Shutdown timeout. It exceeds the 5 s grace period for in-flight requests.
 const STOP_TIMEOUT: Duration = Duration::from_secs(7);
 
 #[derive(Clone, Debug, Default)]
@@ -37,7 +37,7 @@ pub(crate) struct Miner {
     proxy: Arc<HttpProxy>,
     sessions: Arc<LoggedSessions>,
     meter: RelayMeter,
-    /// The assets of the lowest prices, by service.
+    /// The asset in which each service's minimum price is denominated.
     assets: BTreeMap<String, ServiceAsset>,
 }
 
@@ -104,7 +104,7 @@ impl Miner {
         self.proxy.addresses()
     }
 
-    /// The asset of a service's lowest price, if it has one.
+    /// Returns the asset in which a service's minimum price is denominated, if the service has a minimum price.
     pub(super) fn price_asset(&self, service: &str) -> Option<&str> {
         self.assets.get(service)?.chosen()
     }
@@ -114,7 +114,7 @@ impl Miner {
         self.meter.clone()
     }
 
-    /// Sessions that are not settled.
+    /// Returns the status of each unsettled session.
     pub(super) fn status(&self) -> Vec<SessionStatus> {
         self.sessions.status()
     }

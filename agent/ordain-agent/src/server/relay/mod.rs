@@ -19,7 +19,7 @@
 //! | [`findings`] | problems |
 //! | `challenger` | challenges in other accounts' sessions |
 //! | [`metrics`] | metrics |
-//! | [`service`] | the calls of the API |
+//! | [`service`] | the API handlers |
 
 mod challenger;
 mod findings;
@@ -55,7 +55,7 @@ pub(crate) struct Relay {
     /// `None` if the miner failed to start. The reason is in `errors`.
     miner: Option<Miner>,
     gateways: Arc<Gateways>,
-    /// Parts that failed to start, with the reason.
+    /// Error messages for the components that failed to start.
     errors: Vec<String>,
 }
 
@@ -109,7 +109,7 @@ impl Relay {
         }
     }
 
-    /// Sessions that are not settled: first those that this member serves, then those that it pays for.
+    /// Returns the unsettled sessions that this member serves, followed by those that it pays for.
     pub(crate) fn sessions(&self) -> Result<Vec<Session>, ChannelError> {
         let served = self.miner.as_ref().map(Miner::status).unwrap_or_default();
         let account = self.member.account();

@@ -32,9 +32,9 @@ use crate::refusal::{accept, failed};
 use crate::server::channels::Channels;
 use crate::server::receipts;
 
-/// Maximum number of listed services, and of suppliers for each.
+/// Maximum number of services to list, and maximum number of suppliers to list per service.
 const LISTED_MAX: usize = 1000;
-/// Default listener of a gateway.
+/// Default listen address for a gateway.
 const FREE_PORT: &str = "127.0.0.1:0";
 
 type RpcResult<T> = Result<Response<T>, Status>;
@@ -239,7 +239,7 @@ fn to_api(session: Session) -> RelaySession {
     }
 }
 
-/// The difficulty in the metadata of `SetService`, or else the current one.
+/// Returns the difficulty from the `SetService` request metadata, or the current difficulty if none is given.
 fn difficulty(metadata: &MetadataMap, rules: RulesVersion, current: u64) -> Result<u64, Status> {
     let Some(text) = metadata.get(DIFFICULTY_METADATA) else {
         return Ok(current);

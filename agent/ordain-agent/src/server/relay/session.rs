@@ -32,11 +32,11 @@ pub(crate) struct Session {
     pub(crate) role: &'static str,
     /// One of [`STAGES`].
     pub(crate) stage: &'static str,
-    /// Served or signed requests.
+    /// Number of requests served or signed.
     pub(crate) requests: u64,
     /// Total price of the requests, capped by the stake.
     pub(crate) amount: u64,
-    /// Minimum remaining time of the stage.
+    /// Minimum time remaining in the current stage.
     pub(crate) left: Duration,
     /// Human-readable description of the next step.
     pub(crate) next: &'static str,
@@ -53,7 +53,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// Time until the beat `last` is over.
+    /// Returns the time until beat `last` ends.
     fn until(self, last: u64) -> Duration {
         let beats = (last + 1).saturating_sub(self.beat);
         self.interval
@@ -66,7 +66,7 @@ impl Clock {
     }
 }
 
-/// A session that this member serves, with its claim on the channel.
+/// Describes a session that this member serves, given the member's claim on the channel.
 pub(super) fn served(session: SessionStatus, claimed: Option<&Claimed>, clock: Clock) -> Session {
     let SessionStatus { header, relays, .. } = session;
     let is_asked = |claimed: &Claimed| claimed.challenges.iter().any(|paid| !paid.is_answered);
@@ -111,7 +111,7 @@ pub(super) fn served(session: SessionStatus, claimed: Option<&Claimed>, clock: C
     }
 }
 
-/// A session that this member pays for.
+/// Describes a session that this member pays for.
 pub(super) fn paid(session: ApplicationSession, clock: Clock) -> Session {
     let ApplicationSession {
         header,
@@ -200,7 +200,7 @@ pub(super) mod tests {
         }
     }
 
-    /// Stage, remaining seconds, and whether a message is late.
+    /// Returns the stage, the remaining seconds, and whether a message is late.
     fn summary(row: &Session) -> (&'static str, u64, bool) {
         (row.stage, row.left.as_secs(), row.is_late)
     }

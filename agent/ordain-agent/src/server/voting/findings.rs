@@ -1,4 +1,4 @@
-//! Findings about votes and listeners: warnings only, as payments work without them.
+//! Findings about votes and listeners. These are only warnings, because payments do not depend on votes or listeners.
 
 use std::time::Duration;
 
@@ -112,7 +112,7 @@ fn listener(location: &str, info: &ListenerInfo) -> Option<Finding> {
     Some(Finding::warning(location, what, next))
 }
 
-/// Warnings from the listener itself.
+/// Returns the warnings that the listener itself reports.
 fn warnings(location: &str, info: &ListenerInfo) -> Vec<Finding> {
     let warning = |warning: &String| {
         let usual = "no action is needed as long as the listener keeps up; if the warning persists, fix or replace the \

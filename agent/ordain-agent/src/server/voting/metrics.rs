@@ -1,4 +1,4 @@
-//! Metrics of votes and listeners.
+//! Metrics for votes and listeners.
 
 use metrics::Gauge;
 use metrics::family::Family;

@@ -36,7 +36,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VotingStatus {
     open: usize,
-    /// Number of resolutions that lack each current or former voter's vote.
+    /// For each current or former voter, the number of resolutions that lack its vote.
     missing: BTreeMap<String, usize>,
     /// For each voter, the number of overdue resolutions that lack its vote. A resolution counts against another
     /// organisation only if this agent's organisation has voted for it.
@@ -120,8 +120,8 @@ pub(super) fn listen(member: &Member, listeners: &BTreeMap<String, Settings>) {
     }
 }
 
-/// Signs voter lists independently of the listener, because a former voter must still sign the list that removes it
-/// after its listener has stopped.
+/// Signs voter lists independently of the listener. A former voter's listener has stopped, but the voter must still
+/// sign the list that removes it.
 async fn sign_lists(member: Member, settings: Settings) {
     let mut position = member.replica().position();
     loop {

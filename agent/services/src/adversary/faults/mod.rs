@@ -35,9 +35,9 @@ pub(super) enum Fault {
     /// Clock, asset, votes: any certificate of an organisation can act for it, regardless of the role in the setup.
     AnyCertificate,
 
-    /// Clock: one tick fewer than a majority starts a beat.
+    /// Clock: a beat starts when the ticks are one short of a majority.
     FewerTicks,
-    /// Clock: ticks of an organisation count after the setup has removed it from the tickers.
+    /// Clock: an organisation's ticks still count after the setup has removed it from the tickers.
     RemovedTick,
     /// Clock: windows are shorter than configured.
     ShortWindow,
@@ -57,17 +57,17 @@ pub(super) enum Fault {
     OldRefusesAll,
     /// Settlement: a sub-channel's state counts only with a newer ledger state.
     SubNeedsLedger,
-    /// Settlement: the window of sub-channels ends earlier.
+    /// Settlement: the dispute window ends earlier for sub-channels.
     ShortSubWindow,
     /// Settlement: version 0, which has no signatures, cannot start a dispute.
     ZeroNeedsSignatures,
     /// Settlement: a final state pays out immediately although it has locks.
     LockedPaysAtOnce,
-    /// Settlement: balances are paid again with the locks.
+    /// Settlement: balances are paid a second time when the locks are paid out.
     PaidTwice,
     /// Settlement: a closed payment channel can be opened again.
     ClosedIsForgotten,
-    /// Settlement: a reveal at the expiry counts.
+    /// Settlement: a preimage revealed at the expiry beat still counts.
     LateReveal,
 
     /// Relay: one supplier can have several shares of a session.
@@ -84,7 +84,7 @@ pub(super) enum Fault {
     AnyKey,
     /// Relay: a leaf answers a challenge for any number.
     AnyNumber,
-    /// Relay: an unanswered challenge costs the bond in sessions of older rules too.
+    /// Relay: an unanswered challenge forfeits the bond even in sessions opened under older rules.
     SilentBond,
     /// Relay: an unanswered challenge never costs the bond.
     SilentIsFree,
@@ -96,7 +96,7 @@ pub(super) enum Fault {
     PaysOverShare,
     /// Relay: a unit of each share stays reserved.
     ShareKept,
-    /// Relay: a claim of any sum needs the whole bond.
+    /// Relay: every claim requires the full bond, regardless of its amount.
     WholeBond,
     /// Relay: offers need no stake.
     FreeOffers,
@@ -113,7 +113,7 @@ pub(super) enum Fault {
     AwayInTotal,
     /// Votes: an organisation that rejoins the config continues its old term.
     ReturnsWithOldTerm,
-    /// Votes: a removed voter starts with its first term again.
+    /// Votes: a voter's term number is reset after the voter is removed.
     TermIsForgotten,
     /// Votes: withdrawing a vote has no effect.
     TakeBackIgnored,
@@ -183,7 +183,7 @@ pub(super) enum Fault {
     ClaimsUnsynced,
     /// A supplier sends proofs without checking them first.
     ShowsUnchecked,
-    /// A listener stores its cursor before it has reported the events up to it.
+    /// A listener stores its cursor before reporting the events that precede the cursor.
     CursorFirst,
     /// A withdrawn event is not reported again if it occurs after all.
     TakenBackIsKnown,

@@ -83,7 +83,7 @@ impl FaultySettlement {
         Self { module, fault }
     }
 
-    /// Runs after a successful Register: changes its effects, or rejects it after all.
+    /// Runs after a successful Register and either changes its effects or turns it into a rejection.
     fn registered(
         &self,
         state: &mut StateTx<'_>,

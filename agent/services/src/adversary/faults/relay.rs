@@ -139,7 +139,7 @@ fn replace_root(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) 
     Some(Code::Ok)
 }
 
-/// Replaces the commitment with that of the claim's secret. The real rules then decide.
+/// Replaces the stored commitment with a commitment to the claim's secret. The real rules then validate the claim.
 fn adopt_secret(state: &mut StateTx<'_>, signed: &Signed) -> Option<Code> {
     let claim = SampledClaim::decode(signed.body.clone()).ok()?;
     let mut sample = sample(state, &claim.session, Account::from_bytes(&signed.account).ok()?)?;
@@ -148,7 +148,7 @@ fn adopt_secret(state: &mut StateTx<'_>, signed: &Signed) -> Option<Code> {
     None
 }
 
-/// Replaces the paths of all challenges with that of the proof's last leaf. The real rules then decide.
+/// Replaces the path of every challenge with the path of the proof's last leaf. The real rules then validate the proof.
 fn adopt_path(state: &mut StateTx<'_>, signed: &Signed) -> Option<Code> {
     let proof = Proof::decode(signed.body.clone()).ok()?;
     let mut sample = sample(state, &proof.session, Account::from_bytes(&signed.account).ok()?)?;

@@ -135,7 +135,7 @@ fn return_in_old_term(state: &mut StateTx<'_>, config: &Bundle) {
     }
 }
 
-/// Adds the missing votes where two thirds, rounded down, are in favour.
+/// Adds the missing votes to resolutions that would pass if the two-thirds threshold were rounded down.
 fn round_down(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     let names = voters(state).into_keys();
     let seats = names.map(|name| {

@@ -24,10 +24,10 @@ const OFFERS_MAX: usize = 3;
 /// When an application challenges a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ChallengePolicy {
-    /// When a claim counts more requests than the application has signed. The only honest habit.
+    /// Challenges a claim that counts more requests than the application has signed. This is the only honest policy.
     Fair,
     Always,
-    /// When there is barely time left to respond.
+    /// Challenges a claim when the supplier has barely enough time left to respond.
     Late,
     Never,
 }

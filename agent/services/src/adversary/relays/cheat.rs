@@ -97,8 +97,8 @@ impl Supplier {
         trees.insert(tree.root.clone(), tree);
     }
 
-    /// If the application named a colluding challenger, has that challenger challenge a real leaf before any other
-    /// challenge is made.
+    /// If the application named a challenger that colludes with the supplier, makes that accomplice challenge a real
+    /// leaf before any other challenge is made.
     fn challenge_through_accomplice(
         &self,
         world: &mut World,
@@ -119,7 +119,7 @@ impl Supplier {
         }
     }
 
-    /// Proves the leaves it has, and occasionally tries to forge the rest.
+    /// Proves the leaves that the supplier has, and occasionally tries to forge the rest.
     fn respond(&self, world: &mut World, trees: &Trees, header: &SessionHeader, claimed: &Claimed) {
         let is_open = |asked: &&Challenged| !asked.is_answered;
         for asked in claimed.challenges.iter().filter(is_open) {

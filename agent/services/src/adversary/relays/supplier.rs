@@ -33,7 +33,7 @@ pub(super) struct File {
     pub(super) header: SessionHeader,
     /// Served requests that are on disk.
     pub(super) log: Vec<LeafProof>,
-    /// Served requests that a crash loses.
+    /// Served requests that are only in memory and would be lost in a crash.
     memory: Vec<LeafProof>,
     /// Built and persisted when the session ends.
     tree: Option<Tree>,
@@ -104,7 +104,7 @@ impl Supplier {
         })
     }
 
-    /// Returns the stake needed for all served but unclaimed requests, outside the session `except`.
+    /// Returns the stake needed for all served but unclaimed requests, excluding those in the session `except`.
     fn bonds(&self, state: &StateTx<'_>, except: &[u8]) -> u64 {
         let account = self.key.account();
         let is_unclaimed = |file: &&File| {
@@ -120,7 +120,8 @@ impl Supplier {
             .sum()
     }
 
-    /// Also buys with the same stake: a session reserves part of the stake that it does not need as a supplier.
+    /// Makes the supplier act as a buyer too. The new session reserves part of the stake that the supplier does not
+    /// need for bonds.
     pub(super) fn buy(&self, world: &mut World, fault: Fault) {
         let account = self.key.account();
         let free = world.chain.read(|state| {
@@ -210,7 +211,7 @@ impl File {
         tree
     }
 
-    /// Submits the claim or the requested proofs, until they are ordered.
+    /// Submits the claim or the requested proofs, and resends them until they are ordered.
     fn go_on(&self, key: &AccountKey, world: &mut World, fault: Fault) {
         let (id, account) = (&self.header.id, key.account());
         let Some(tree) = &self.tree else {

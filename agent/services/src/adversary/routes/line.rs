@@ -53,7 +53,7 @@ pub(super) struct Line {
 }
 
 impl Line {
-    /// `keys` are those of the honest member and the adversary, in that order.
+    /// `keys` contains the honest member's key followed by the adversary's key.
     pub(super) fn new(keys: [AccountKey; 2], leads: bool, tag: ChannelTag, fault: Fault) -> Self {
         let mut parts = keys.each_ref();
         if !leads {
@@ -105,7 +105,7 @@ impl Line {
         }
     }
 
-    /// Applies the honest member's steps: complete states go to its guard, decided payments to its accounts, and
+    /// Applies the honest member's steps: complete states go to its guard, decided payments to its bookkeeping, and
     /// signatures to the adversary.
     pub(super) fn apply_steps(&mut self, steps: Steps) {
         let is_newer = steps.ledger.is_newer;

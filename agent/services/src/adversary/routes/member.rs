@@ -1,4 +1,5 @@
-//! The honest member: the real rules, with the real order of learning preimages, updating the guard and signing.
+//! The honest member. It uses the real rules, and it learns preimages, updates the guard and signs in the same order as
+//! a real agent.
 
 use bytes::Bytes;
 use rand::RngExt as _;

@@ -1,8 +1,9 @@
 //! Payments from, to and through the honest member, alongside sub-channels. The member has a payment channel with each
 //! of the adversary's accounts.
 //!
-//! If the member is honest and its guard checks in time, it pays only in exchange for receipts, receives its invoice
-//! amounts once it has used their preimages, and loses nothing by forwarding payments (`docs/spec/services.md` §2.7).
+//! If the member is honest and its guard checks in time, the member pays only in exchange for receipts, receives its
+//! invoice amounts once it has used their preimages, and loses nothing by forwarding payments (`docs/spec/services.md`
+//! §2.7).
 //!
 //! | file | contents |
 //! |---|---|
@@ -34,7 +35,7 @@ use state::testing::key;
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{Balances, Conclude, LedgerState, PaymentChannel, Register, Reveal};
 
-/// Number of the adversary's secrets. The secrets of the honest member's invoices follow them.
+/// Number of secrets that the adversary holds. The secrets for the honest member's invoices are numbered after them.
 const SECRETS: u8 = 12;
 const INVOICES: u8 = 4;
 /// Maximum lifetime of a lock, in beats.
@@ -149,7 +150,8 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
 }
 
 impl Episode {
-    /// `leads` says whether the honest member is the leader with each of the adversary's accounts.
+    /// `leads` specifies, for each of the adversary's accounts, whether the honest member is the leader of their
+    /// payment channel.
     fn new(mut world: World, fault: Fault, leads: [bool; 2]) -> Self {
         let tag = *world.chain.fold.channel();
         let line = |(number, leads)| Line::new([key(1), key(number)], leads, tag, fault);
@@ -280,7 +282,7 @@ impl Episode {
         self.world.order(&message(Kind::Reveal(Reveal { preimage })));
     }
 
-    /// All preimages that the channel has seen.
+    /// Returns all preimages that have been revealed on the channel.
     fn revealed(&self) -> Vec<Preimage> {
         let accepted = self.world.accepted.iter();
         let revealed = accepted.filter_map(|(_, kind)| match kind {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Amount routed through the member, under the first secret.
+/// Amount routed through the member, locked with the first secret.
 const AMOUNT: u64 = 4;
 
 /// The honest member leads both payment channels, and its messages are ordered as late as allowed, after one beat.
@@ -98,7 +98,7 @@ fn forwarding_a_half_signed_payment_is_exploitable() {
     });
 }
 
-/// The adversary requests the cancellation of the lock that pays it, and never signs that state.
+/// The adversary asks to cancel the lock in its favour, and never signs the resulting state.
 #[test]
 fn refunding_before_outgoing_lock_ends_is_exploitable() {
     check(Fault::SeesNewestLocks, |episode| {

@@ -1,5 +1,5 @@
-//! Two complete agents pay each other, and one loses power in the middle of a write. `routes` has three agents, and
-//! `restored` has one with only a backup.
+//! Two complete agents pay each other, and one loses power in the middle of a write. `routes` tests three agents, and
+//! `restored` tests an agent that has only a backup.
 
 mod restored;
 mod routes;
@@ -21,7 +21,7 @@ use state::testing::{Chain, EURO, MATERIAL, client};
 
 /// Each payment has a distinct power of two as its amount, so the balances show which payments were applied.
 const PAYMENTS: usize = 10;
-/// Each party's deposit: its whole balance, and more than it pays.
+/// Each party's deposit. It is the party's entire balance and exceeds the total of its payments.
 const DEPOSIT: u64 = 2000;
 const CUTS_MAX: u64 = 25;
 /// Maximum number of scenarios that run concurrently.
@@ -119,7 +119,7 @@ async fn agents(orderer: SocketAddr) -> [Agent; 2] {
     [Agent::start(alice, orderer, Disk::default()).await, bob]
 }
 
-/// An orderer of a channel on which Alice and Bob have [`DEPOSIT`] each.
+/// Starts an orderer for a channel on which Alice and Bob each have a balance of [`DEPOSIT`].
 async fn funded_orderer() -> (Arc<FakeOrderer>, SocketAddr) {
     let mut chain = Chain::new(Rules::default());
     for key in [alice(), bob()] {
@@ -194,7 +194,7 @@ async fn rejected_payment_channel_is_removed_on_both_sides() {
     }
 }
 
-/// After a start from a backup the state is empty, and so lists no payment channel as open.
+/// After the agent starts from a backup, its state is empty and therefore lists no open payment channels.
 #[tokio::test]
 async fn payment_channel_is_closed_only_once_in_a_block() {
     let (_orderer, address) = funded_orderer().await;
@@ -227,8 +227,8 @@ async fn pay(agents: &[Agent; 2], id: &Bytes, number: usize) -> bool {
     }
 }
 
-/// Runs the whole scenario. `cut` selects the disk that loses power, and after how many steps. Returns the step counts
-/// of both disks.
+/// Runs the whole scenario. `cut` specifies which disk loses power and after how many steps. Returns the step counts of
+/// both disks.
 async fn play(cut: Option<(usize, u64)>) -> [u64; 2] {
     let (_orderer, address) = funded_orderer().await;
     let mut agents = agents(address).await;

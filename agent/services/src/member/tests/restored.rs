@@ -53,7 +53,7 @@ async fn restored_member_waits_for_partners_latest_state() {
     }
 }
 
-/// Happens after restoring a backup that predates the payment channel, or with no backup at all.
+/// A payment channel is unrecorded if the restored backup predates it, or if there is no backup at all.
 #[tokio::test]
 async fn unrecorded_channel_closes_with_partners_latest_state() {
     let (_orderer, address) = funded_orderer().await;

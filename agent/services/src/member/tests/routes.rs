@@ -227,8 +227,8 @@ async fn sub_channel_carries_payments_until_it_is_settled() {
     route.end().await;
 }
 
-/// Runs the whole scenario. `cut` selects the disk that loses power, and after how many steps. Returns the step counts
-/// of all disks.
+/// Runs the whole scenario. `cut` specifies which disk loses power and after how many steps. Returns the step counts of
+/// all disks.
 async fn play(cut: Option<(usize, u64)>) -> [u64; 3] {
     let mut route = Route::new().await;
     let invoice = route.agents[2].payments.request(EURO, AMOUNT).await.unwrap();

@@ -12,7 +12,7 @@ use crate::modules::{Rules, clock};
 use crate::testing::{Chain, EURO, key};
 use crate::wire::resolution::{Outcome, RedemptionsPaid};
 
-/// Number of blocks until a setup takes effect, for tests that need blocks before it.
+/// Number of blocks by which to delay a setup, for tests that need to order blocks before the setup takes effect.
 const LATER: u64 = 10;
 
 /// Builds the next setup without a module, effective from the next block.
@@ -45,7 +45,7 @@ fn one_with_money() -> Chain {
     chain
 }
 
-/// Both voters vote, in this attempt, for a deposit of 10 to the first account.
+/// Casts both voters' votes in the given attempt for a deposit of 10 to the first account.
 fn credit(chain: &mut Chain, attempt: u64) {
     let item = full(resolution::CREDIT_ACCOUNT, &deposit(1, 10), attempt, attempt);
     let votes = ["bank", "north"].map(|by| vote(by, 1, vec![item.clone()]));

@@ -12,7 +12,8 @@ const REFUSED: u32 = 8;
 /// Number of unserved requests that a served request offsets, in addition to itself. If a served request offset all
 /// unserved requests, a supplier that serves one request in eight could claim the other seven indefinitely.
 const MADE_UP: u32 = 2;
-/// The count while throttled. Throttling ends after three served requests with no refusal between them.
+/// Value of the unserved count while throttled. Throttling ends after three served requests with no refusal between
+/// them.
 const PAUSED: u32 = UNSERVED_MAX + 2 * (1 + MADE_UP);
 /// Backoff before each request while throttled.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_mins(5));
@@ -23,7 +24,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 pub struct SigningAllowance {
     /// Signed requests that have not been offset by served ones.
     unserved: u32,
-    /// Number of these requests that were delayed by the backoff.
+    /// Number of unserved requests that were delayed by the backoff.
     paused: u32,
     /// The end of the current delay.
     next: Duration,
@@ -142,7 +143,8 @@ mod tests {
         assert!(silent < UNSERVED_MAX + 35, "{silent}");
     }
 
-    /// Number of requests signed within `seconds` for a supplier that refuses one in `count`.
+    /// Returns the number of requests signed within `seconds` for a supplier that refuses one in every `count`
+    /// requests.
     fn signed_if_one_is_refused_of(count: u32, seconds: u64) -> u32 {
         let mut number = 0_u32;
         signed_within(seconds, |allowance, now| {

@@ -153,7 +153,7 @@ pub(super) fn prove(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
     if proof.leaves.len() != NUMBERS + usize::from(terms.is_sampled()) {
         return Err(Code::Bad);
     }
-    // Checked before the leaves, so that no other account can forfeit the supplier's bond.
+    // Check the signature before the leaves, so that no other account can cause the supplier to forfeit its bond.
     check_signature(signed, PROOF, block)?;
     let sample = sample(state, &header.id, supplier).unwrap_or_default();
     let tree = ClaimedTree {

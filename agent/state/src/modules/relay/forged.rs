@@ -26,8 +26,8 @@ struct PlacedLeaf {
 }
 
 impl Tree {
-    /// Forges a tree that claims `count` leaves of this price. The real leaves get the first of the ascending
-    /// `numbers`.
+    /// Forges a tree that claims `count` leaves at the given price. The real leaves are assigned the first entries of
+    /// `numbers`, which must be in ascending order.
     pub fn forged(leaves: &[LeafProof], numbers: &[u64], count: u64, price: u64) -> Self {
         let hash = |leaf: &LeafProof| (Leaf::new(&leaf.key, &leaf.value, leaf.weight), leaf.clone());
         let mut leaves: Vec<_> = leaves.iter().map(hash).collect();

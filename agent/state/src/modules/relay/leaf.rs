@@ -32,8 +32,8 @@ impl ClaimedTree<'_> {
         self.has_leaves(numbers, path, leaves) && leaves.iter().all(is_signed)
     }
 
-    /// Like [`is_answered_by`](Self::is_answered_by), without the application's signatures, which the fold verifies in
-    /// batches.
+    /// Like [`is_answered_by`](Self::is_answered_by), but skips the application's signatures, which the fold verifies
+    /// in batches.
     pub(super) fn has_leaves(&self, numbers: &[u64], path: &[u8], leaves: &[LeafProof]) -> bool {
         let (Some(root), Some((numbered, rest))) = (
             Root::from_bytes(self.root),
@@ -54,7 +54,7 @@ impl ClaimedTree<'_> {
             && leaves.iter().all(|leaf| self.is_payable(leaf))
     }
 
-    /// Whether a leaf holds a payable request of this session and supplier.
+    /// Whether a leaf holds a payable request for this session and supplier.
     fn is_payable(&self, leaf: &LeafProof) -> bool {
         let Ok(relay) = Relay::decode(leaf.value.clone()) else {
             return false;

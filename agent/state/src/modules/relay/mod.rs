@@ -83,27 +83,27 @@ const fn purpose(kind: &'static str) -> Purpose {
     Purpose { module: NAME, kind }
 }
 
-/// The signature purpose of an order to set a service.
+/// The signature purpose for an order to set a service.
 pub const SET_SERVICE: Purpose = purpose("set_service");
-/// The signature purpose of an order to make or withdraw an offer.
+/// The signature purpose for an order to make or withdraw an offer.
 pub const OFFER: Purpose = purpose("offer");
-/// The signature purpose of an order to add to a stake.
+/// The signature purpose for an order to add to a stake.
 pub const STAKE: Purpose = purpose("stake");
-/// The signature purpose of an order to withdraw from a stake.
+/// The signature purpose for an order to withdraw from a stake.
 pub const UNSTAKE: Purpose = purpose("unstake");
-/// The signature purpose of an application's order to open a session.
+/// The signature purpose for an application's order to open a session.
 pub const OPEN_SESSION: Purpose = purpose("open_session");
-/// The signature purpose of a supplier's commitment.
+/// The signature purpose for a supplier's commitment.
 pub const COMMIT: Purpose = purpose("commit");
-/// The signature purpose of a supplier's claim.
+/// The signature purpose for a supplier's claim.
 pub const CLAIM: Purpose = purpose("claim");
-/// The signature purpose of a challenge by the application or another challenger.
+/// The signature purpose for a challenge by the application or another challenger.
 pub const CHALLENGE: Purpose = purpose("challenge");
-/// The signature purpose of a supplier's proof.
+/// The signature purpose for a supplier's proof.
 pub const PROOF: Purpose = purpose("proof");
-/// The signature purpose of an application's request.
+/// The signature purpose for an application's request.
 pub const REQUEST: Purpose = purpose("request");
-/// The signature purpose of a supplier's response.
+/// The signature purpose for a supplier's response.
 pub const RESPONSE: Purpose = purpose("response");
 
 #[derive(Clone, Copy, Debug)]

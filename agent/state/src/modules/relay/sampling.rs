@@ -1,4 +1,4 @@
-//! Sampled sessions: which relays count, and the supplier's commitment to the secret that decides it.
+//! Sampled sessions. A supplier commits to a secret, and the secret determines which relays count.
 //!
 //! | party | cannot | because |
 //! |---|---|---|

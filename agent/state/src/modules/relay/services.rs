@@ -10,7 +10,7 @@ use crate::modules::{RulesVersion, asset};
 use crate::wire::asset::Order;
 use crate::wire::relay::{Offer, SampledService, Service, SetService};
 
-/// The highest difficulty of a service. It limits the variance that an owner can impose on suppliers.
+/// Maximum difficulty that a service can have. It limits the payout variance that an owner can impose on suppliers.
 pub const DIFFICULTY_MAX: u64 = 10_000;
 const NAME_BYTES_MAX: usize = 32;
 const ADDRESS_BYTES_MAX: usize = 256;
@@ -76,7 +76,8 @@ pub(super) fn offer(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>
     asset::check_order(order, OFFER, block)
 }
 
-/// Same rules as for asset names, so that a name is easy to type and unambiguous in keys.
+/// Validates a service name using the same rules as for asset names, so that the name is easy to type and unambiguous
+/// in keys.
 fn is_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
@@ -128,8 +129,8 @@ pub fn offer_of(state: &StateTx<'_>, service: &str, supplier: Account) -> Option
 }
 
 /// Returns the suppliers that could serve another session, in account order, starting at `first` and wrapping around. A
-/// random `first` keeps suppliers with low accounts from hiding the others. Offers are free, so suppliers whose stake
-/// does not cover a bond are skipped.
+/// random `first` prevents suppliers whose accounts sort first from hiding the others. Offers are free, so suppliers
+/// whose stake does not cover a bond are skipped.
 pub fn offers_from(state: &StateTx<'_>, name: &str, first: Account, max: usize) -> Vec<(Account, String)> {
     let Some(service) = service(state, name) else {
         return Vec::new();

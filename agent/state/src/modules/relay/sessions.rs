@@ -190,7 +190,7 @@ pub(super) fn end_if_settled(state: &mut StateTx<'_>, header: &SessionHeader, bl
         return;
     }
     state.remove(&session_key(&header.id));
-    // Removing a missing key would change the digests of older rules.
+    // Removing a missing key would change the digests computed under older rules.
     if terms(state, &header.id) != SessionTerms::default() {
         state.remove(&terms_key(&header.id));
     }

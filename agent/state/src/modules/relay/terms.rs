@@ -1,5 +1,5 @@
-//! The terms that rules version 3 adds to a session. They are fixed when it opens, so a rules change never raises the
-//! bond for relays that were already served.
+//! The terms that rules version 3 adds to a session. They are fixed when the session opens, so a rules change never
+//! raises the bond for relays that were already served.
 
 use super::{NAME, bond};
 use crate::fold::{StateTx, key};

@@ -178,7 +178,7 @@ pub fn open_session_of(chain: &Chain, key: &AccountKey, suppliers: &[Account], a
     say(Kind::OpenSession(order(chain, key, OPEN_SESSION, &open)))
 }
 
-/// Reserves `amount`, and accepts a difficulty up to `difficulty_max`.
+/// Builds an order to open a session that reserves `amount` and accepts a difficulty of up to `difficulty_max`.
 pub fn open_sampled_session(
     chain: &Chain,
     key: &AccountKey,

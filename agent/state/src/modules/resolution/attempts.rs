@@ -119,7 +119,7 @@ pub(super) fn open(
     Ok(next)
 }
 
-/// Creates an attempt that opens now, with the ends of its window and of the following delay.
+/// Creates an attempt that opens now, and computes when its voting window and the subsequent retry delay end.
 fn next(number: u64, duration: Duration, block: &BlockCtx<'_>) -> Attempt {
     let delay = Duration::from_millis(windows(block.setup).resolution_pause_ms);
     let expiry = block.beat + block.beats(duration);

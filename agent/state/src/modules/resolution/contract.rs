@@ -59,12 +59,12 @@ impl OutsideContract {
     }
 }
 
-/// [`OutsideContract::release_digest`] for a contract that is not bound to a channel.
+/// Like [`OutsideContract::release_digest`], for a contract that is not bound to a channel.
 pub fn release_digest(chain_id: u64, contract: &Address, number: u64, to: &Address, amount: u64) -> Digest {
     untagged(chain_id, contract).release_digest(number, to, amount)
 }
 
-/// [`OutsideContract::voters_digest`] for a contract that is not bound to a channel.
+/// Like [`OutsideContract::voters_digest`], for a contract that is not bound to a channel.
 pub fn voters_digest(chain_id: u64, contract: &Address, number: u64, voters: &[(Address, u64)]) -> Digest {
     untagged(chain_id, contract).voters_digest(number, voters)
 }

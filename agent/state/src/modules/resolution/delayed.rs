@@ -45,7 +45,7 @@ pub(in crate::modules) fn delayed_until(state: &StateTx<'_>) -> Option<u64> {
     Some(u64::from_be_bytes(*suffix.first_chunk()?))
 }
 
-/// Whether the delay of any change has passed.
+/// Whether any delayed change is due.
 pub(super) fn is_due(state: &StateTx<'_>, block: &BlockCtx<'_>) -> bool {
     delayed_until(state).is_some_and(|until| until <= block.beat)
 }

@@ -6,10 +6,10 @@
 //! | `seen` | the setup and config against which the voters were last checked |
 //! | `try/{id}` | the latest `Attempt`, until the resolution is done |
 //! | `res/{id}`, `open/{id}` | an open `Resolution`, and its entry in the index of open ones |
-//! | `opened/{organisation}` | number of open resolutions that it proposed |
-//! | `vote/{id}/{organisation}` | `Cast`: its latest vote, until the resolution is done |
+//! | `opened/{organisation}` | number of open resolutions that the organisation proposed |
+//! | `vote/{id}/{organisation}` | `Cast`: the organisation's latest vote, until the resolution is done |
 //! | `waits/{block}{id}` | marks votes that have been waiting for a tally since that block |
-//! | `done/{id}` | the block in which it was executed, kept permanently |
+//! | `done/{id}` | the block in which the resolution was executed, kept permanently |
 //! | `credited/{source}` | marks a credited deposit, kept permanently |
 //! | `delayed/{beat}{count}`, `delays` | a `Resolution` that changes a voter at that beat, and the count of delayed changes |
 //! | `kv/{key}` | `KvRecord` |

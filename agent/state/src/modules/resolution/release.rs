@@ -5,10 +5,11 @@
 //! other voters ─────> SignVoters of each old voter ───────^
 //! ```
 //!
-//! Voter lists are numbered, and each is signed with the keys of the previous list, which the contract has at that
-//! point. Removed voters therefore sign too. A contract starts with the list that is current when a setup names it, and
-//! accepts no older one. Since rules version 2 a signature is self-authenticating: anyone can submit it, even for
-//! voters that have left the channel. Source: `docs/spec/services.md` §3.6.
+//! Voter lists are numbered. Each list is signed with the keys in the previous list, because those are the keys that
+//! the contract holds at that point. Removed voters therefore sign too. A contract starts with the list that is current
+//! when a setup names the contract, and accepts no older list. Since rules version 2 a signature is
+//! self-authenticating: anyone can submit it, even for voters that have left the channel. Source:
+//! `docs/spec/services.md` §3.6.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -91,7 +92,8 @@ pub fn newest_list(state: &StateTx<'_>) -> u64 {
     state.read_of(NAME, NEWEST).unwrap_or_default()
 }
 
-/// Returns the number of the initial list of an asset's contract. That list and earlier ones need no signatures.
+/// Returns the number of the voter list that an asset's contract started with. That list and earlier lists need no
+/// signatures.
 pub fn first_list(state: &StateTx<'_>, asset: &str) -> Option<u64> {
     state.read_of(NAME, &key(&[b"base/", asset.as_bytes()]))
 }

@@ -1,8 +1,8 @@
 //! The tally at the end of each block, which executes the resolutions that have enough votes.
 //!
-//! The tally covers the resolutions that received a vote in the block, and all open ones after a change of voters or
-//! config. Each block tallies a bounded number and the rest go first in the next block, so opening many resolutions
-//! cannot starve others.
+//! The tally covers the resolutions that received a vote in the block, and all open resolutions after the voters or the
+//! config change. Each block tallies a limited number of resolutions. The rest take priority in the next block, so
+//! opening many resolutions cannot starve others.
 
 use super::attempts::{self, all_open, attempt, resolution};
 use super::types::Type;
@@ -13,7 +13,7 @@ use crate::wire::resolution::{Attempt, Resolution};
 
 /// Maximum number of resolutions tallied per block.
 const COUNTED_MAX: usize = 1000;
-/// Length of the block number in a key.
+/// Length in bytes of the block number in a key.
 const SINCE_BYTES: usize = 8;
 /// Maximum stored length of a failure reason.
 const REASON_MAX: usize = 200;

@@ -1,4 +1,4 @@
-//! Voting fixtures. A beat is two hours long, so an attempt lasts 12 beats and the delay after it 2.
+//! Voting fixtures. A beat is two hours long, so an attempt lasts 12 beats and the retry delay lasts 2 beats.
 
 use std::sync::Arc;
 

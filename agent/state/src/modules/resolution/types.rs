@@ -28,7 +28,7 @@ pub struct Ratio {
 }
 
 impl Ratio {
-    /// The usual threshold. Less than a third of the power can neither pass nor block a resolution.
+    /// The usual threshold. Voters with less than a third of the voting power can neither pass nor block a resolution.
     pub const TWO_THIRDS: Self = Self {
         numerator: 2,
         denominator: 3,

@@ -21,7 +21,7 @@ pub struct OpenResolution {
     pub resolution: Resolution,
     /// Organisations whose votes count.
     pub votes: Vec<String>,
-    /// Voters who have not voted for it.
+    /// Voters that have not voted for the resolution.
     pub missing: Vec<String>,
     pub power: u128,
     /// The power required to pass. `None` if the channel does not currently have this type.

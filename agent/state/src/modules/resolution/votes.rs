@@ -28,12 +28,12 @@ impl Cast {
     }
 }
 
-/// Returns the casts of all organisations.
+/// Returns every organisation's latest vote or withdrawal on a resolution.
 pub(super) fn casts(state: &StateTx<'_>, id: &[u8]) -> Vec<(Vec<u8>, Cast)> {
     state.list_of(NAME, &cast_key(id, ""), VOTERS_MAX)
 }
 
-/// Deletes the casts of a completed resolution.
+/// Deletes the stored votes and withdrawals for a completed resolution.
 pub(super) fn forget(state: &mut StateTx<'_>, id: &[u8]) {
     for (organisation, _) in casts(state, id) {
         state.remove(&key(&[b"vote/", id, b"/", &organisation]));
@@ -44,7 +44,7 @@ fn cast_key(id: &[u8], organisation: &str) -> Vec<u8> {
     key(&[b"vote/", id, b"/", organisation.as_bytes()])
 }
 
-/// Applies a vote, skipping invalid items. If all are invalid, returns the error of the first.
+/// Applies a vote, skipping invalid items. If all items are invalid, returns the first item's error.
 pub(super) fn vote(
     state: &mut StateTx<'_>,
     vote: &Vote,

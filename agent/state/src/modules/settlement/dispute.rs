@@ -145,7 +145,8 @@ fn add(paid: &mut Balances, more: &Balances) -> Result<(), Code> {
     Ok(())
 }
 
-/// Returns the recipient of a lock, if it is decided. A timely reveal stays valid permanently.
+/// Returns the party that receives a lock's funds, if the lock is decided. A preimage that was revealed in time stays
+/// valid permanently.
 fn decide(state: &StateTx<'_>, lock: &Lock, block: &BlockCtx<'_>) -> Option<Part> {
     let from = Part::try_from(lock.from).ok()?;
     let revealed = revealed_at(state, &lock.hash);

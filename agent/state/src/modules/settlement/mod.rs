@@ -3,7 +3,7 @@
 //! | key | record |
 //! |---|---|
 //! | `chan/{id}` | [`PaymentChannel`], until it is fully paid out |
-//! | `closed/{id}` | the last beat at which it could be reopened, kept until that beat has passed |
+//! | `closed/{id}` | the last beat at which the payment channel could be reopened, kept until that beat has passed |
 //! | `until/{beat}{id}` | expiry index of these records, ordered by beat |
 //! | `revealed/{hash}` | the beat of the reveal; kept for [`REVEAL_RETENTION`] since rules version 3 |
 //! | `forget/{beat}{hash}` | expiry index of the reveals, ordered by beat |
@@ -215,7 +215,7 @@ pub fn is_closed(state: &StateTx<'_>, id: &[u8]) -> bool {
     until.is_some()
 }
 
-/// Returns the beat at which a hash was revealed.
+/// Returns the beat at which the preimage of `hash` was revealed.
 pub fn revealed_at(state: &StateTx<'_>, hash: &[u8]) -> Option<u64> {
     state.read_of(NAME, &key(&[b"revealed/", hash]))
 }

@@ -24,7 +24,7 @@ pub const CLOSE: Purpose = purpose("close");
 pub const LEDGER_STATE: Purpose = purpose("ledger_state");
 /// The signature purpose with which both parties sign each sub-channel state.
 pub const SUB_STATE: Purpose = purpose("sub_state");
-/// The signature purpose of a party's forced move in a dispute.
+/// The signature purpose for a party's forced move in a dispute.
 pub const MOVE: Purpose = purpose("move");
 
 /// Maximum number of assets per payment channel.
@@ -36,7 +36,7 @@ pub const LOCKS_MAX: usize = 256;
 /// Maximum number of moves in an app.
 pub const MOVES_MAX: u32 = 1000;
 const NONCE_MAX: usize = 32;
-/// Length of a lock's hash.
+/// Length in bytes of a lock's hash.
 pub const HASH_BYTES: usize = 32;
 
 /// The ID of a payment channel or sub-channel.
@@ -149,7 +149,7 @@ impl Balances {
             .collect()
     }
 
-    /// Returns the amounts of a party.
+    /// Returns a party's amounts.
     pub fn of(&self, part: Part) -> &Vec<u64> {
         match part {
             Part::Leader => &self.leader,
@@ -157,7 +157,7 @@ impl Balances {
         }
     }
 
-    /// Returns the amounts of a party mutably.
+    /// Returns a mutable reference to a party's amounts.
     pub fn of_mut(&mut self, part: Part) -> &mut Vec<u64> {
         match part {
             Part::Leader => &mut self.leader,

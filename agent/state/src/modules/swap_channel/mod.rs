@@ -1,6 +1,6 @@
 //! The `swap_channel` module: one ledger's half of a payment channel that holds funds on two ordering channels.
 //!
-//! A ledger cannot see the other one, so watchers copy states between them. A state that is registered in the last beat
+//! Neither ledger can read the other, so watchers copy states between them. A state that is registered in the last beat
 //! of one window needs extra time on the other ledger, and that time must not benefit the party that withheld the
 //! state.
 //!
@@ -43,8 +43,8 @@ pub const NAME: &str = "swap_channel";
 /// Number of windows during which a state can be copied: one for a watcher to start the dispute on the other ledger,
 /// two for that ledger's window on a clock at half speed, and one to copy the state back.
 const LATE_WINDOWS: u64 = 4;
-/// Number of windows until the payout. The ledger on which the leader gains outlasts every deadline of the other
-/// ledger, so a leaked permit costs the leader nothing.
+/// Number of windows until the payout. The ledger on which the leader gains keeps accepting a state until every
+/// deadline on the other ledger has passed, so a leaked permit costs the leader nothing.
 const LAST_WINDOWS: u64 = 8;
 /// Quota for cancellations, which are stored permanently. An honest member needs one cancellation per failed opening.
 const CANCELLATIONS: Quota = Quota {
@@ -97,7 +97,7 @@ pub fn find(state: &StateTx<'_>, id: &[u8]) -> Option<SwapChannel> {
     state.read_of(NAME, &key(&[b"chan/", id]))
 }
 
-/// Returns the first `max` swap channels of an account that hold funds on this ledger.
+/// Returns the IDs of the first `max` swap channels that belong to `account` and hold funds on this ledger.
 pub fn ids_of(state: &StateTx<'_>, account: Account, max: usize) -> Vec<Id> {
     let listed = state.list_of::<()>(NAME, &key(&[b"of/", &account.0]), max);
     listed.into_iter().map(|(id, ())| id.into()).collect()

@@ -11,8 +11,8 @@ pub(super) struct Beats {
     beat_at: Duration,
     /// How far the channel's clock was ahead of the agent's at `beat_at`.
     ahead: Duration,
-    /// How far the channel's clock was behind. Offsets the beats that arrive soon after `late_at`, since a backlog
-    /// arrives in several steps.
+    /// How far the channel's clock was behind the agent's. This lag offsets the beats that arrive soon after `late_at`,
+    /// since a backlog arrives in several steps.
     late: Duration,
     late_at: Duration,
 }

@@ -21,7 +21,7 @@ use super::{Closed, delay};
 pub(super) const AGE_MAX: Duration = Duration::from_secs(10);
 /// Evidence age at which the reader switches orderers, early enough to keep the gate open.
 const SWITCH_AGE: Duration = Duration::from_secs(4);
-/// Evidence age at which a probe is sent in place of the heights.
+/// Evidence age at which the gate sends a probe instead of relying on reported heights.
 const PROBE_AGE: Duration = Duration::from_secs(5);
 /// How long probes continue to be scheduled for a window after the window was last checked.
 const WINDOW_TTL: Duration = Duration::from_mins(1);
@@ -33,7 +33,7 @@ pub(super) struct ReplicaView {
     pub(super) beat: u64,
     /// Maximum number of Byzantine consenters. `None` unless the channel uses BFT.
     pub(super) byzantine_max: Option<usize>,
-    /// The fold is working through a backlog.
+    /// Whether the fold is working through a backlog.
     pub(super) is_busy: bool,
     pub(super) is_stuck: bool,
     /// Whether a majority of the tickers has a different state.
@@ -60,7 +60,7 @@ pub(super) struct Freshness {
     is_clock_fast: bool,
     /// Why the orderers reject the probe.
     refusal: Option<String>,
-    /// The shortest window that was checked recently, and when.
+    /// The shortest window that was checked recently, and the time of that check.
     window: Option<(u64, Duration)>,
 }
 
@@ -124,7 +124,7 @@ impl Freshness {
     /// Records that the probe signed at `sent_at` is in an applied block.
     pub(super) fn probe_returned(&mut self, sent_at: Duration, now: Duration) {
         (self.probed_at, self.refusal) = (Some(sent_at), None);
-        // A probe from before the outage may be in an old block of the backlog.
+        // A probe sent before the outage may appear in an old block within the backlog.
         if sent_at >= self.outage_at || age(self.probed_at, now) <= AGE_MAX {
             self.unconfirmed_since = None;
         }

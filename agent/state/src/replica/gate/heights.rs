@@ -15,7 +15,7 @@ const PENDING_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default)]
 struct Reports {
-    /// Heights that the replica has not reached, ascending, with the time of the request.
+    /// Reported heights that the replica has not yet reached, in ascending order, each with the time of its request.
     pending: VecDeque<(u64, Duration)>,
     vouched_at: Option<Duration>,
     last: Option<u64>,
@@ -65,8 +65,8 @@ impl Heights {
         times[times.len().checked_sub(quorum)?]
     }
 
-    /// Returns the highest height reported by more orderers than may be Byzantine, or the lowest height while fewer
-    /// have responded.
+    /// Returns the highest height reported by at least f + 1 orderers, where f orderers may be Byzantine. If fewer
+    /// orderers have responded, returns the lowest reported height.
     pub(super) fn height(&self) -> u64 {
         let mut heights: Vec<_> = self.0.iter().filter_map(|reports| reports.last).collect();
         heights.sort_unstable();
@@ -74,7 +74,7 @@ impl Heights {
         heights.get(index).copied().unwrap_or(0)
     }
 
-    /// Whether more orderers than may be Byzantine have blocks that the replica lacks.
+    /// Whether at least f + 1 orderers have blocks that the replica lacks, where f orderers may be Byzantine.
     pub(super) fn are_ahead(&self) -> bool {
         (0..self.len()).filter(|orderer| self.is_ahead(*orderer)).count() >= self.witnesses()
     }

@@ -48,7 +48,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const TICK: Duration = Duration::from_secs(1);
 /// How long [`Gate::check_soon`] waits after the gate has closed: several blocks with typical settings.
 const REOPEN_TIMEOUT: Duration = Duration::from_secs(15);
-/// Submitter key of the probe.
+/// The key under which the probe is submitted.
 const PROBE: &[u8] = b"probe";
 
 /// Proof that the gate was open a moment ago. Use it immediately, and read the state only after obtaining it.
@@ -97,7 +97,7 @@ struct Shared {
 struct State {
     clock: Uptime,
     core: Freshness,
-    /// The error of each orderer's last height request.
+    /// The error from each orderer's last height request.
     errors: Vec<Option<String>>,
 }
 

@@ -4,7 +4,7 @@ use super::beats::Beats;
 use super::*;
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Windows in beats.
+/// Dispute window lengths, in beats.
 const DAY: u64 = 24 * 360;
 const HOUR: u64 = 360;
 

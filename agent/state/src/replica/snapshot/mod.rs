@@ -36,15 +36,16 @@ pub use super::hash::WHOLE_STATE;
 pub use file::Writer;
 pub use verify::Confirmation;
 
-/// Size of each write batch of an import, in bytes.
+/// Size in bytes of each write batch during an import.
 const BATCH_BYTES: usize = 8 << 20;
 
 /// Which records a snapshot contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// The records that an agent needs to continue, which the tickers' hash covers.
+    /// The records that an agent needs in order to follow the channel. The tickers' state hash covers these records.
     State = 0,
-    /// Also all other events and the outcomes of the agent's messages, so that statements stay complete.
+    /// The state records, plus all other events and the outcomes of the agent's messages, so that statements stay
+    /// complete.
     WithHistory = 1,
 }
 

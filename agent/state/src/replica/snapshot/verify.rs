@@ -41,16 +41,16 @@ const BLOCKS_PER_WRITE_MAX: usize = 64;
 const WRONG_CONFIG: SnapshotError =
     SnapshotError::Wrong("its config does not match the channel config at its height");
 
-/// The evidence for a snapshot.
+/// The evidence that a snapshot is correct.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Confirmation {
-    /// The block at whose end the hashes were compared.
+    /// The block after which the hashes were compared.
     pub block: u64,
     /// The organisations that have published the same hash: a majority of the tickers.
     pub tickers: BTreeSet<String>,
 }
 
-/// The comparison for one beat.
+/// The state hash comparison for one beat.
 struct Tally {
     beat: u64,
     hash: Bytes,
@@ -59,7 +59,7 @@ struct Tally {
 }
 
 impl Import {
-    /// Like [`verify`](Self::verify), with the orderers of a connection file.
+    /// Like [`verify`](Self::verify), but uses the orderers listed in a connection file.
     pub async fn verify_with(
         &self,
         file: &ConnectionFile,

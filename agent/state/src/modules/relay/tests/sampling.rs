@@ -100,7 +100,7 @@ impl Market {
         self.send(sampled_challenge(&self.tag(), key, part, numbers, path))
     }
 
-    /// Number of records that only unsettled sessions may have.
+    /// Counts the records that should exist only while a session is unsettled.
     fn leftovers(&self) -> usize {
         let count = |prefix: &str| {
             self.chain

@@ -34,7 +34,7 @@ fn price(value: &str) -> Item {
     full(KV_SET, &kv_set("price", value, 1), 1, 1)
 }
 
-/// Each of these organisations votes, in its first term.
+/// Casts a vote from each of these organisations, using its first term.
 fn all_vote(chain: &mut Chain, voters: &[&str], item: &Item) -> Vec<Code> {
     let all = voters.iter().map(|by| vote(by, 1, vec![item.clone()]));
     chain.send(all.collect())

@@ -219,7 +219,8 @@ fn voter_at_the_proposal_limit_can_still_approve() {
     assert_eq!(chain.send(vec![vote("bank", 1, capacity)]), [Code::Ok]);
 }
 
-/// Of 1,400 resolutions, 1,000 are tallied in that block and the rest in the next, ahead of newer ones.
+/// Of 1,400 resolutions, 1,000 are tallied in one block. The rest are tallied in the next block, ahead of newer
+/// resolutions.
 #[test]
 fn tally_overflow_goes_first_in_the_next_block() {
     let mut chain = three();
@@ -280,7 +281,8 @@ fn garbage_changes_nothing() {
     assert!(chain.state == before);
 }
 
-/// No turn could follow the maximum, so a single certificate of an organisation could silence it permanently.
+/// No turn can follow the maximum turn number. Without a limit on skipped turns, any one of an organisation's
+/// certificates could permanently prevent the organisation from voting.
 #[test]
 fn organisation_cannot_exhaust_its_turns() {
     let mut chain = three();
