@@ -31,9 +31,9 @@ pub enum FabricError {
     Record {
         /// The block file.
         file: PathBuf,
-        /// Where the record begins, in bytes.
+        /// Byte offset of the record.
         offset: u64,
-        /// The block that should be there.
+        /// The block expected at this offset.
         block: BlockNumber,
         reason: RecordProblem,
     },
@@ -107,7 +107,7 @@ impl FabricBlocks {
         })
     }
 
-    /// Bytes in all files.
+    /// Returns the total size of all files in bytes.
     pub fn bytes(&self) -> io::Result<u64> {
         let len = |name: &String| self.folder.open(name)?.len();
         self.remaining_files.iter().map(len).sum()
@@ -256,7 +256,7 @@ mod tests {
         (0..count).map(&mut next).collect()
     }
 
-    /// A folder with two files, the first with three blocks.
+    /// Creates a folder with two block files, the first of which holds three blocks.
     fn folder(blocks: &[Block]) -> Arc<dyn Directory> {
         let folder = SimDisk::new(1).root();
         for (name, part) in [

@@ -44,7 +44,7 @@ pub enum InspectedRecord {
 pub struct DamagedPart {
     /// The expected block and the fault.
     pub corruption: CorruptRecord,
-    /// Its length in bytes.
+    /// Length of the corrupt part in bytes.
     pub bytes: u64,
     /// The block at which reading resumes. `None` at the end of the newest file.
     pub resumes_at: Option<BlockNumber>,
@@ -56,7 +56,7 @@ pub struct DamagedPart {
 #[derive(Debug)]
 pub struct Inspection {
     folder: Arc<dyn Directory>,
-    /// All segment files, by their first blocks.
+    /// The first block of each segment file.
     segments: Vec<BlockNumber>,
     first: BlockNumber,
     kept: BTreeSet<BlockNumber>,
@@ -90,7 +90,7 @@ impl Inspection {
         })
     }
 
-    /// The block that the records begin with: 0, unless the chain is pruned.
+    /// Returns the number of the first record's block, which is 0 unless the chain is pruned.
     pub fn first(&self) -> BlockNumber {
         self.first
     }
@@ -109,7 +109,7 @@ impl Inspection {
         kept::read(&*self.folder, number)
     }
 
-    /// Bytes in all segment files.
+    /// Returns the total size of all segment files in bytes.
     pub fn bytes(&self) -> io::Result<u64> {
         let len = |first: &BlockNumber| self.folder.open(&file_name(*first))?.len();
         self.segments.iter().map(len).sum()
@@ -257,7 +257,7 @@ impl Inspection {
 impl Iterator for Inspection {
     type Item = Result<InspectedRecord, ReadError>;
 
-    /// Ends after an error.
+    /// Iteration ends after an error.
     fn next(&mut self) -> Option<Self::Item> {
         let found = self.step();
         if found.is_err() {

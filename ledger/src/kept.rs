@@ -19,14 +19,14 @@ use crate::segment::record::Head;
 use crate::segment::recover::{CorruptRecord, ReadFault, read_head, read_record};
 use crate::segment::{self, Listing};
 
-/// The name of a kept block until it is durable.
+/// The temporary file name that a kept block has until it is durable.
 const UNFINISHED: &str = "kept.tmp";
 
 pub(crate) fn file_name(number: BlockNumber) -> String {
     format!("kept-{:020}.v1", number.0)
 }
 
-/// The block that a file of this name holds.
+/// Parses the block number from a kept block's file name.
 pub(crate) fn parse_number(name: &str) -> Option<BlockNumber> {
     let number = BlockNumber(name.strip_prefix("kept-")?.strip_suffix(".v1")?.parse().ok()?);
     (file_name(number) == name).then_some(number)

@@ -34,7 +34,7 @@ pub(crate) struct RecordLocator {
 }
 
 struct RecentLocations {
-    /// First blocks of all segment files, ascending.
+    /// The first block of each segment file, in ascending order.
     segments: Vec<BlockNumber>,
     /// The first block in `recent`. Earlier blocks have been added to the index.
     first: BlockNumber,
@@ -84,7 +84,7 @@ impl RecordLocator {
         BlockNumber(self.first.load(Ordering::Acquire))
     }
 
-    /// First blocks of all segment files, ascending.
+    /// Returns the first block of each segment file, in ascending order.
     pub(crate) fn segments(&self) -> Vec<BlockNumber> {
         let newest = self.newest.read().unwrap_or_else(PoisonError::into_inner);
         newest.segments.clone()
@@ -118,7 +118,7 @@ impl RecordLocator {
 
     /// Adds the locations that the index lacks. If the update fails, the locations stay in memory.
     ///
-    /// Only the one writer of the channel calls this, so nothing is added between the two locks.
+    /// Only the channel's single writer calls this, so nothing is added between the two lock acquisitions.
     pub(crate) fn flush_to_index(&self) {
         let (first, locations) = {
             let newest = self.newest.read().unwrap_or_else(PoisonError::into_inner);
@@ -155,7 +155,7 @@ impl RecordLocator {
         last(read.into_iter().chain(indexed)).unwrap_or(segment_start)
     }
 
-    /// Notes where the record after a read block begins, for a read of the next block.
+    /// Remembers where the next record begins, to speed up sequential reads.
     pub(crate) fn remember_read(&self, next: RecordStart) {
         let mut starts = self.recent_reads();
         if starts.len() == RECENT_READS_MAX {

@@ -27,7 +27,7 @@ impl From<&CorruptRecord> for UnreadableBlock {
     }
 }
 
-/// Called each time a read fails, on the thread that read. Must not block or panic.
+/// Called on the reading thread each time a read fails. Must not block or panic.
 pub type CorruptionWatcher = Box<dyn Fn(UnreadableBlock) + Send + Sync>;
 
 type Watcher<T> = Box<dyn Fn(T) + Send + Sync>;

@@ -287,7 +287,8 @@ impl BlockReader {
         self.0.height()
     }
 
-    /// The block from which all blocks are stored: 0, unless the chain was pruned or started later. Never decreases.
+    /// Returns the first block of the contiguous stored range, which is 0 unless the chain was pruned or started at a
+    /// later block. Never decreases.
     pub fn first(&self) -> BlockNumber {
         self.0.locator.first()
     }
@@ -297,7 +298,7 @@ impl BlockReader {
         self.0.kept().iter().copied().collect()
     }
 
-    /// The segment files that hold durable blocks, the oldest first. The last one may grow.
+    /// Returns the segment files that hold durable blocks, oldest first. The last file may still grow.
     pub fn segments(&self) -> Vec<Segment> {
         let height = self.height().next_number();
         let mut firsts = self.0.locator.segments();
@@ -341,7 +342,7 @@ impl BlockReader {
         }
     }
 
-    /// The block with this number, if it is one of the newest, which are in memory. Never waits for the disk.
+    /// Returns block `number` if it is in the cache of recent blocks. Never waits for the disk.
     pub fn recent(&self, number: BlockNumber) -> Option<SealedBlock> {
         if number.0 >= self.height().0 || self.0.removed.load(Ordering::Acquire) {
             return None;

@@ -14,7 +14,7 @@ const SEEDS: u64 = 3000;
 const STEPS: u64 = 60;
 const CHAIN_BLOCKS_MAX: usize = 200;
 
-/// A separate seeded generator, so that the disk's behaviour does not depend on the test's draws.
+/// A separate seeded generator, so that the disk's behaviour does not depend on the test's random choices.
 struct Chance(u64);
 
 impl Chance {
@@ -34,7 +34,7 @@ struct World {
     disk: SimDisk,
     index: Arc<MemoryIndex>,
     chain: Vec<SealedBlock>,
-    /// The greatest height any reader was shown.
+    /// The greatest height that any reader has observed.
     seen: Height,
 }
 

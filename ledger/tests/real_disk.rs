@@ -1,4 +1,4 @@
-//! The data folder on the operating system's disk, with the index on disk too.
+//! Tests of the data folder on the real file system, with an on-disk index.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -138,7 +138,7 @@ fn created_files_are_private_to_owner() {
     }
 }
 
-/// Every path below `root` with its content.
+/// Returns every path under `root`, together with its content.
 fn snapshot(root: &Path) -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
     let mut to_visit = vec![root.to_owned()];

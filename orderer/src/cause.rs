@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
-/// Any error. It is shared, so that the error that holds it can be cloned.
+/// A type-erased error. It is reference-counted so that the enclosing error can be cloned.
 pub type Cause = Arc<dyn Error + Send + Sync>;
 
 pub(crate) type BoxedError = Box<dyn Error + Send + Sync>;

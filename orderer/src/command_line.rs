@@ -24,7 +24,7 @@ use crate::tools::{config_check, doctor, ledger};
 
 /// Exit status for an invalid command line or invalid settings. It is 2 in the other binaries, but here 2 means [`NODE_FAILURE`].
 const USAGE: u8 = 1;
-/// Exit status for faults of the node rather than of its settings.
+/// Exit status for node failures that are not caused by the settings.
 const NODE_FAILURE: u8 = 2;
 
 const TEACHING: &str = "\

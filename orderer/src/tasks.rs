@@ -11,14 +11,14 @@ use tokio::sync::watch;
 /// Keeps the lines of a report short, since some names come from clients.
 const NAME_CHARACTERS_MAX: usize = 100;
 
-/// Counts the running tasks of a node. Clones share it.
+/// Counts a node's running tasks. Clones share the same counts.
 #[derive(Clone, Debug, Default)]
 pub struct Tasks(Arc<Mutex<BTreeMap<Task, usize>>>);
 
 /// A task's activity and its subject, usually a channel.
 type Task = (&'static str, String);
 
-/// Counts a task until it is dropped.
+/// Counts a task as running until this guard is dropped.
 #[derive(Debug)]
 pub struct RunningTask {
     tasks: Tasks,

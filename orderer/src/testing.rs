@@ -19,7 +19,7 @@ use protos::wire::orderer::{BatchSize, BatchTimeout, ConsensusType, SeekInfo};
 use crate::multichannel::NodeContext;
 use crate::multichannel::refused::Reports;
 
-/// Folder of the vectors with Ed25519 keys.
+/// Returns the folder that holds the Ed25519 test vectors.
 pub(crate) fn vectors() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/vectors/ed25519")
 }
@@ -35,7 +35,7 @@ pub(crate) fn idemix_channel() -> configtx::Bundle {
     configtx::Bundle::from_block(&Block::decode(idemix_vector("genesis.block")).unwrap()).unwrap()
 }
 
-/// The identity in an MSP folder below the vectors' `crypto`.
+/// Loads the identity from an MSP folder under the test vectors' `crypto` folder.
 pub(crate) fn identity(msp_id: &str, folder: &str) -> SigningIdentity {
     identity_of(&vectors(), msp_id, folder)
 }
@@ -64,7 +64,7 @@ pub(crate) fn client() -> SigningIdentity {
     )
 }
 
-/// A peer of Org1, which may read only.
+/// An Org1 peer with read-only access.
 pub(crate) fn peer() -> SigningIdentity {
     identity(
         "Org1MSP",
@@ -87,18 +87,18 @@ pub(crate) fn non_member() -> SigningIdentity {
     )
 }
 
-/// Folder of the vectors with P-256 keys.
+/// Returns the folder that holds the P-256 test vectors.
 fn p256_vectors() -> PathBuf {
     vectors().join("../ecdsa")
 }
 
-/// A consenter of the BFT channel `bft-four`, from 1 to 4.
+/// Returns consenter `number` (1 to 4) of the BFT channel `bft-four`.
 pub(crate) fn bft_consenter(number: u32) -> SigningIdentity {
     let folder = format!("ordererOrganizations/ord.vec.test/orderers/o{number}.ord.vec.test");
     identity_of(&p256_vectors(), "OrdererMSP", &folder)
 }
 
-/// A client of that channel.
+/// Returns a client of the BFT channel `bft-four`.
 pub(crate) fn bft_client() -> SigningIdentity {
     let folder = "peerOrganizations/org1.vec.test/users/User1@org1.vec.test";
     identity_of(&p256_vectors(), "Org1MSP", folder)
@@ -122,7 +122,7 @@ pub(crate) struct Genesis {
     pub(crate) consensus: ConsensusType,
     pub(crate) batch: BatchSize,
     pub(crate) timeout: &'static str,
-    /// Endpoints of the orderer organisation. If empty, the vector's are kept.
+    /// Endpoints of the orderer organisation. If empty, the test vector's endpoints are kept.
     pub(crate) endpoints: Vec<String>,
 }
 
@@ -323,7 +323,7 @@ pub(crate) fn seek(signer: &SigningIdentity, channel: &str, info: &SeekInfo) -> 
     )
 }
 
-/// Waits until `done`, for a few seconds at most.
+/// Waits up to a few seconds for `done` to return true.
 pub(crate) async fn until(mut done: impl FnMut() -> bool) {
     let waiting = async {
         while !done() {

@@ -17,12 +17,12 @@ const KNOWN_BY_KEY: &str = "until then, the node presents the old certificate to
      this node by the old key; next: ordain config rotate (updates the configs and switches keys without a \
      restart)";
 
-/// The certificates of the gRPC listeners, and of calls to other orderers.
+/// The key pairs used by the gRPC listeners and for calls to other orderers.
 #[derive(Clone, Debug, Default)]
 pub struct OwnPairs {
     /// The key pair of the general listener, or `None` if TLS is disabled.
     pub general: Option<Arc<OwnPair>>,
-    /// The separate cluster listener, if there is one.
+    /// The key pair of the separate cluster listener, if there is one.
     pub cluster: Option<Arc<OwnPair>>,
     /// The key pair for calls to other orderers, or `None` if the node cannot make any.
     pub client: Option<Arc<OwnPair>>,

@@ -126,7 +126,7 @@ Admin:
         std::fs::read_to_string(self.path("log")).expect("a log")
     }
 
-    /// Waits until `text` is in the log `times` times.
+    /// Waits until `text` has appeared in the log `times` times.
     fn wait_for(&self, text: &str, times: usize) {
         let started_at = Instant::now();
         while self.log().matches(text).count() < times {

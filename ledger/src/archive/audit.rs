@@ -24,7 +24,7 @@ pub(super) struct State {
     pub(super) is_listed: bool,
     /// Keyed by first block.
     pub(super) spans: BTreeMap<BlockNumber, Span>,
-    /// The spans that could not be read, by their first blocks.
+    /// The spans that could not be read, keyed by first block.
     pub(super) faults: BTreeMap<BlockNumber, Fault>,
     pub(super) record: Record,
     /// The reason that this may not be the ledger's archive.
@@ -39,7 +39,7 @@ pub(super) struct Fault {
 }
 
 impl State {
-    /// The blocks before `first` that cannot be read from the archive and are in none of `gaps`.
+    /// Returns the blocks before `first` that cannot be read from the archive, excluding those in `gaps`.
     fn unreadable(&self, first: BlockNumber, gaps: &[Range<u64>]) -> BlockRanges {
         let intact = self
             .spans
@@ -60,12 +60,12 @@ impl State {
     }
 }
 
-/// The pruned part of a ledger, which may be open or not.
+/// The pruned part of a ledger. The ledger need not be open.
 struct PrunedChain<'a> {
     folder: &'a dyn Directory,
     first: Boundary,
     kept: Vec<BlockNumber>,
-    /// The closed segments from `first` on.
+    /// The closed segments, starting at block `first`.
     on_disk: Vec<Span>,
 }
 
@@ -77,7 +77,7 @@ impl PrunedChain<'_> {
 }
 
 impl ChannelArchive {
-    /// Determines which parts of the chain of `reader` the archive has. Writes nothing.
+    /// Determines which parts of `reader`'s chain are in the archive. Writes nothing.
     pub fn list(&self, reader: &BlockReader) -> Result<(), ArchiveError> {
         self.list_open(reader, false)
     }
@@ -105,7 +105,7 @@ impl ChannelArchive {
     /// ledger adopts this archive: a marker whose name contains `random` is written to the archive, and a record is
     /// written to the ledger. Gaps are not an error here, so that new segments are still archived.
     ///
-    /// Returns the pruned blocks that this call assumes were never archived, because the ledger had no record.
+    /// Returns the pruned blocks that are assumed never to have been archived because the ledger had no record.
     pub fn attach(&self, reader: &BlockReader, random: u64) -> Result<BlockRanges, ArchiveError> {
         self.list(reader)?;
         let mut record = {
@@ -143,7 +143,8 @@ impl ChannelArchive {
         Ok(missing)
     }
 
-    /// The blocks that [`accept`](Self::accept) would give up, including those that were given up earlier.
+    /// Returns the blocks that [`accept`](Self::accept) would mark as no longer required, including those already
+    /// marked.
     pub fn preview_acceptance(&self, reader: &BlockReader) -> Result<BlockRanges, ArchiveError> {
         self.list_open(reader, true)?;
         Ok(self.state().unreadable(reader.first(), &[]))
@@ -225,7 +226,7 @@ impl ChannelArchive {
         self.compare(&chain, searches_gaps)
     }
 
-    /// With `searches_gaps`, also looks for unknown objects among the blocks that were given up.
+    /// If `searches_gaps` is set, also looks for unknown objects in the ranges that are no longer required.
     fn compare(&self, chain: &PrunedChain<'_>, searches_gaps: bool) -> Result<(), ArchiveError> {
         let names = self.archive.store.list(&self.channel);
         let listing = Listing::new(names.map_err(|source| self.store_error("list", "", source))?);
@@ -286,7 +287,7 @@ impl ChannelArchive {
         Ok(())
     }
 
-    /// The chain's spans before its first block. Adds their boundaries to `record`.
+    /// Returns the spans that precede the chain's first block, and adds their boundaries to `record`.
     fn pruned_spans(
         &self,
         chain: &PrunedChain<'_>,

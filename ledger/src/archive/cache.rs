@@ -23,7 +23,7 @@ struct CachedPart {
 pub(super) struct PartCache(Mutex<VecDeque<CachedPart>>);
 
 impl PartCache {
-    /// The part with block `number`.
+    /// Returns the cached part that contains block `number`.
     pub(super) fn get(
         &self,
         channel: &ChannelId,

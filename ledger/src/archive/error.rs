@@ -1,4 +1,4 @@
-//! Errors of an archive.
+//! Archive error types.
 
 use std::fmt;
 use std::io;
@@ -28,7 +28,7 @@ pub enum ArchiveError {
     Audit(#[from] AuditError),
     #[error("cannot write {file}: {source}")]
     WriteRecord { file: PathBuf, source: io::Error },
-    /// An error of the ledger.
+    /// Reading from the ledger failed.
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error("cannot decode block {0}")]
@@ -108,7 +108,7 @@ impl BlockRanges {
         self.0.iter().map(|range| range.end - range.start).sum()
     }
 
-    /// The blocks before `end` that are in none of `others`.
+    /// Returns the blocks before `end` that are not covered by `others`.
     pub(super) fn before(end: BlockNumber, others: impl IntoIterator<Item = Range<u64>>) -> Self {
         let (mut rest, mut next) = (Vec::new(), 0);
         for other in Self::from_iter(others).0 {

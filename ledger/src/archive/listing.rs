@@ -9,7 +9,7 @@ use super::manifest::{ShortHash, Span, parse_object_name};
 /// A position in a chain: a block number and the hash of the previous block.
 pub(super) type Boundary = (BlockNumber, ShortHash);
 
-/// The names in the folder of a channel, which several chains may share.
+/// The object names in a channel's archive folder. Several chains may share the folder.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     names: BTreeSet<String>,
@@ -17,7 +17,7 @@ pub(super) struct Listing {
     spans: BTreeMap<(Boundary, Boundary), Span>,
     /// Maps each end boundary to the first block and the last span of the longest run of spans that leads to it.
     runs: BTreeMap<Boundary, (BlockNumber, Span)>,
-    /// The first block that any name mentions.
+    /// The lowest block number in any object name.
     pub(super) oldest: Option<BlockNumber>,
 }
 
@@ -63,7 +63,7 @@ impl Listing {
         self.spans.values()
     }
 
-    /// Whether all spans fit into one chain: none overlap, and adjacent ones link.
+    /// Returns true if all spans form one chain: no spans overlap, and adjacent spans are linked by their hashes.
     pub(super) fn is_one_chain(&self) -> bool {
         let mut pairs = self.spans().zip(self.spans().skip(1));
         pairs.all(|(span, next)| span.segment.end < next.segment.first || span.end() == next.start())

@@ -79,7 +79,7 @@ impl Span {
     }
 }
 
-/// The first block, the end and the revision in the name of an object with blocks.
+/// Parses the first block, the end and the revision from the name of a block object.
 pub(super) fn parse_object_name(name: &str) -> Option<(BlockNumber, BlockNumber, u8)> {
     let (stem, revision) = split_revision(name.strip_suffix(OBJECT_SUFFIX)?)?;
     let mut fields = stem.split('-');
@@ -165,7 +165,7 @@ impl Part {
         self.offset..self.offset.saturating_add(self.bytes)
     }
 
-    /// The blocks in `bytes`, which were read from its range.
+    /// Decodes the blocks in `bytes`, which must have been read from this part's byte range.
     pub(super) fn blocks(&self, mut bytes: Bytes) -> Result<Vec<SealedBlock>, Corruption> {
         if sha256(&bytes) != self.sha256 {
             return Err(Corruption::Checksum(self.offset));
@@ -190,8 +190,7 @@ fn sha256(bytes: &[u8]) -> String {
     hex::encode(data_hash([bytes]))
 }
 
-/// Builds the object for a segment in memory, because a store needs the whole object for a write that must not
-/// overwrite.
+/// Builds a segment's object in memory, because a create-only write needs the whole object up front.
 pub(super) struct ObjectBuilder {
     part_bytes: usize,
     bytes: Vec<u8>,

@@ -52,7 +52,7 @@ pub use store::{FolderStore, ObjectStore};
 const PART_BYTES: usize = 4 << 20;
 /// A hundred times the manifest size of the largest segment.
 const MANIFEST_BYTES_MAX: u64 = 4 << 20;
-/// Limits the copies that a store receives if it corrupts every object.
+/// Limits the number of copies written to a store that corrupts every object.
 const REVISION_MAX: u8 = 9;
 
 /// The archive of a node. Performs blocking I/O.
@@ -140,8 +140,8 @@ impl ChannelArchive {
         self.store(span, builder)
     }
 
-    /// Reads and verifies the whole object of a segment, and returns its size. A failure counts for the [`audit`](Self::audit) until
-    /// a later call succeeds.
+    /// Reads and verifies a segment's whole object, and returns its size. After a failure, [`audit`](Self::audit)
+    /// treats the segment as unreadable until a later call succeeds.
     pub fn confirm(&self, segment: Segment) -> Result<u64, ArchiveError> {
         let span = self.known(segment).ok_or(ArchiveError::Missing(segment.first))?;
         let checked = self
@@ -152,12 +152,12 @@ impl ChannelArchive {
         Ok(bytes)
     }
 
-    /// The archived segments, the oldest first.
+    /// Returns the archived segments, oldest first.
     pub fn segments(&self) -> Vec<Segment> {
         self.state().spans.values().map(|span| span.segment).collect()
     }
 
-    /// The segments whose last read failed, and that were not given up.
+    /// Returns the segments that are still required and whose last read failed.
     pub fn faulty(&self) -> Vec<Segment> {
         let state = self.state();
         let firsts = state
@@ -345,7 +345,8 @@ fn closed(reader: &BlockReader) -> Vec<Segment> {
     segments
 }
 
-/// Returns the hash of the block before `number`. Either of the two blocks provides it, so one of them may be corrupt.
+/// Returns the hash of the block before `number`. The hash can be taken from that block or from block `number`, so this
+/// works even if one of them is corrupt.
 fn hash_before(reader: &BlockReader, number: BlockNumber) -> Result<Hash, ArchiveError> {
     let Some(before) = number.0.checked_sub(1).map(BlockNumber) else {
         return Ok(Hash::default());

@@ -29,7 +29,7 @@ pub(crate) struct Record {
     /// Blocks that the archive is not required to hold: blocks from before a late join, blocks pruned without being
     /// archived, and blocks whose loss an operator accepted.
     pub(super) gaps: Vec<Range<u64>>,
-    /// The first blocks of the objects that failed verification, so that a restart does not resume pruning.
+    /// The first block of each object that failed verification. Persisted so that a restart does not resume pruning.
     pub(super) failed: BTreeSet<u64>,
     /// For each boundary of a pruned segment, the hash of the block before it in hex. These identify the chain's objects on both
     /// sides of a gap. A hash that was taken from an object's name has only eight bytes.
@@ -103,7 +103,7 @@ impl Record {
         });
     }
 
-    /// Remembers the hash of the block before `number`, unless at least as many bytes of it are known.
+    /// Records the hash of the block before `number`, unless a prefix of at least the same length is already recorded.
     pub(super) fn add_hash(&mut self, number: BlockNumber, hash: &[u8]) {
         let known = self.hashes.entry(number.0).or_default();
         if known.len() < 2 * hash.len() {
@@ -121,7 +121,7 @@ impl Record {
         hex::decode(self.hashes.get(&number.0)?).ok()?.try_into().ok()
     }
 
-    /// The blocks whose predecessors' hashes are known, ascending.
+    /// Returns the blocks whose previous hash is known, in ascending order.
     pub(super) fn boundaries(&self) -> impl DoubleEndedIterator<Item = BlockNumber> {
         self.hashes.keys().copied().map(BlockNumber)
     }
@@ -132,7 +132,7 @@ impl Record {
 pub struct NoArchive<'a>(pub &'a BlockReader);
 
 impl NoArchive<'_> {
-    /// Fails if blocks were pruned into an archive, which the node then no longer serves.
+    /// Fails if blocks were pruned into an archive, because the node can no longer serve those blocks.
     pub fn check(&self) -> Result<(), AuditError> {
         let record = self.record()?;
         let is_needed = !record.required(self.0.first()).is_empty();
@@ -156,7 +156,7 @@ impl NoArchive<'_> {
         record.save(self.0)
     }
 
-    /// Forgets the archive, and gives up all pruned blocks.
+    /// Detaches the archive, and marks all pruned blocks as no longer required.
     pub fn accept(&self) -> Result<(), ArchiveError> {
         let mut record = self.record().unwrap_or_default();
         record.archive = None;

@@ -17,13 +17,13 @@ pub struct Restoration<'a> {
     /// The blocks added so far.
     span: Span,
     builder: ObjectBuilder,
-    /// False if the object replaces a corrupt one, whose boundaries it must have.
+    /// False if the object replaces a corrupt object and must therefore cover the same blocks.
     may_end_early: bool,
     last_hash: Hash,
 }
 
 impl ChannelArchive {
-    /// The segments before block `first` whose objects are deleted or corrupt, and that were not given up.
+    /// Returns the segments before block `first` that are still required but whose objects are deleted or corrupt.
     pub fn lost(&self, first: BlockNumber) -> Vec<Segment> {
         let state = self.state();
         let covered = state.spans.values().map(Span::blocks);

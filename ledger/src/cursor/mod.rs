@@ -55,7 +55,7 @@ impl Cursor {
         })
     }
 
-    /// The next step at a chain of `height`, which never decreases between two calls.
+    /// Returns the next step for a chain of the given `height`. The height must not decrease between calls.
     pub fn step(&mut self, height: Height) -> Step {
         if let Some(status) = self.ended {
             return Step::End(status);

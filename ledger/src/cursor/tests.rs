@@ -29,7 +29,7 @@ fn seek(words: &[&str]) -> SeekInfo {
     }
 }
 
-/// Steps until it waits or ends.
+/// Advances the cursor until it waits or ends.
 fn run(cursor: &mut Cursor, height: Height) -> String {
     let mut out = Vec::new();
     loop {

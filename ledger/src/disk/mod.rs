@@ -95,7 +95,7 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// True for a file without content.
+    /// Returns true if the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         self.len().map(|len| len == 0)
     }

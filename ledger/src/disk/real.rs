@@ -1,4 +1,4 @@
-//! The operating system's disk.
+//! The disk implementation backed by the real file system.
 
 use std::fs;
 use std::io::{self, IoSlice, Seek, SeekFrom, Write};
@@ -15,7 +15,7 @@ const FILE_MODE: u32 = 0o600;
 /// A sentinel write position that forces the next write to seek.
 const POSITION_UNKNOWN: u64 = u64::MAX;
 
-/// A folder of the operating system.
+/// A folder in the real file system.
 #[derive(Debug)]
 pub struct RealDisk {
     path: PathBuf,
@@ -158,8 +158,8 @@ struct RealLock {
 
 impl LockGuard for RealLock {}
 
-/// An open file. Reads are `pread`; writes are vectored at a remembered position, so that an append in
-/// sequence is one system call.
+/// An open file. Reads use `pread`. Writes are vectored and track the file position, so a sequential append takes one
+/// system call.
 #[derive(Debug)]
 struct RealFile {
     file: fs::File,

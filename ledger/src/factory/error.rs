@@ -1,4 +1,4 @@
-//! Errors of a data folder and its channels.
+//! Error types for the data folder and its channels.
 
 use std::io;
 use std::path::PathBuf;
@@ -66,7 +66,7 @@ pub enum RemoveError {
     /// The channel's folder has files in a foreign or unknown format.
     #[error("channel {channel}: {source}")]
     Folder { channel: ChannelId, source: FolderFault },
-    /// A step failed; a removal that has begun continues with the next call or start.
+    /// A step failed. If the removal has begun, it resumes on the next call or restart.
     #[error("removing channel {channel}: {source}")]
     Disk { channel: ChannelId, source: io::Error },
     /// The removal hook failed. The removal resumes on the next call or restart.

@@ -20,7 +20,7 @@ impl LedgerFactory {
             .collect()
     }
 
-    /// The second copy of the channel's newest config block.
+    /// Returns the spare copy of the channel's newest config block.
     pub fn config_copy(&self, channel: &ChannelId) -> Option<SealedBlock> {
         let has_folder = has_entry(&*self.chains, channel.as_str()).is_ok_and(|found| found);
         let folder = has_folder.then(|| self.chains.folder(channel.as_str()).ok())??;

@@ -43,7 +43,7 @@ pub const OLDER_INDEX: &str = "index";
 const PENDING: &str = "pendingops";
 const PENDING_REMOVE: &str = "remove";
 
-/// The error of a [`RemovalHook`].
+/// The error returned by a [`RemovalHook`].
 pub type HookError = Box<dyn std::error::Error + Send + Sync>;
 /// Deletes data about a channel outside of its ledger when the channel is removed.
 pub type RemovalHook<'a> = &'a dyn Fn(&ChannelId) -> Result<(), HookError>;
@@ -131,14 +131,14 @@ impl LedgerFactory {
     /// Opens the data folder, creating it if it is missing, and finishes removals that a crash interrupted.
     ///
     /// # Errors
-    /// - [`FactoryError::Locked`]: another process uses it.
+    /// - [`FactoryError::Locked`]: another process is using the folder.
     /// - [`FactoryError::Foreign`]: the folder was written by Fabric. Nothing was changed.
     /// - [`FactoryError::Disk`]: an I/O error occurred.
     pub fn open(options: LedgerOptions) -> Result<Self, FactoryError> {
         Self::open_with(options, &|_| Ok(()))
     }
 
-    /// Like [`open`](Self::open); `hook` is called for each channel whose removal is finished, see
+    /// Like [`open`](Self::open), but calls `hook` for each interrupted removal that it finishes. See
     /// [`remove_with`](Self::remove_with).
     pub fn open_with(options: LedgerOptions, hook: RemovalHook<'_>) -> Result<Self, FactoryError> {
         let location = options.location.clone();
@@ -156,7 +156,7 @@ impl LedgerFactory {
         Self::with_lock(&root, index, state, options, lock, hook)
     }
 
-    /// Like [`open`](Self::open), with any disk and index. Ignores `options.location`.
+    /// Like [`open`](Self::open), but uses the given disk and index. Ignores `options.location`.
     pub fn open_on(
         root: &Arc<dyn Directory>,
         index: Arc<dyn Index>,
@@ -215,9 +215,9 @@ impl LedgerFactory {
     /// Opens a channel's chain, or creates an empty one, and performs crash recovery.
     ///
     /// # Errors
-    /// - [`OpenError::AlreadyOpen`]: its writer exists.
+    /// - [`OpenError::AlreadyOpen`]: the channel already has a writer.
     /// - [`OpenError::RemovalPending`]: call [`remove`](Self::remove) first.
-    /// - [`OpenError::Store`]: its files are damaged, foreign or unreadable. Nothing was changed.
+    /// - [`OpenError::Store`]: the channel's files are corrupt, foreign or unreadable. Nothing was changed.
     pub fn open_channel(&self, channel: &ChannelId) -> Result<BlockStore, OpenError> {
         self.claim_to_open(channel)?;
         let opened = self.open_store(channel);
@@ -346,7 +346,7 @@ impl LedgerFactory {
         }
     }
 
-    /// Writes the marker of a removal.
+    /// Writes the removal marker.
     fn mark(&self, channel: &ChannelId) -> Result<(), RemoveError> {
         make_marker(&*self.markers, channel).map_err(|source| remove_error(channel, source))
     }

@@ -39,12 +39,12 @@ fn marker_name(channel: &ChannelId) -> String {
     format!("{channel}{MARKER_SUFFIX}")
 }
 
-/// The channel that the marker `name` is for.
+/// Parses the channel ID from the marker file name `name`.
 pub(super) fn marked_channel(name: &str) -> Option<ChannelId> {
     ChannelId::parse(name.strip_suffix(MARKER_SUFFIX)?).ok()
 }
 
-/// Creates the marker of a removal, durably.
+/// Durably creates a removal marker.
 pub(super) fn make_marker(markers: &dyn Directory, channel: &ChannelId) -> io::Result<()> {
     match markers.create(&marker_name(channel)) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),

@@ -8,7 +8,7 @@ use protos::{BlockNumber, ChannelId};
 use super::{Entry, Index, IndexError, kept, with_last_entry};
 use crate::segment::RecordLocation;
 
-/// An index in memory: empty after each start.
+/// An in-memory index, which is empty after each restart.
 #[derive(Debug, Default)]
 pub struct MemoryIndex {
     channels: Mutex<BTreeMap<ChannelId, BTreeMap<BlockNumber, RecordLocation>>>,

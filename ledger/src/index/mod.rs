@@ -50,7 +50,7 @@ pub type Entry = (BlockNumber, RecordLocation);
 
 /// The locations of block records, for all channels of a node.
 pub trait Index: Send + Sync {
-    /// The last block up to `number` that has an entry.
+    /// Returns the nearest entry at or before block `number`.
     fn nearest(&self, channel: &ChannelId, number: BlockNumber) -> Result<Option<Entry>, IndexError>;
 
     /// Adds the locations of the durable blocks starting at `first`, replacing any existing entries for those blocks.
@@ -70,7 +70,7 @@ pub trait Index: Send + Sync {
     /// Removes the entries of a channel.
     fn forget(&self, channel: &ChannelId) -> Result<(), IndexError>;
 
-    /// Writes buffered entries, so that less is read again after a crash. Guarantees no durability.
+    /// Writes buffered entries, so that fewer blocks must be reread after a crash. Does not guarantee durability.
     fn flush(&self) -> Result<(), IndexError>;
 
     /// The height up to which blocks are known to be durable.

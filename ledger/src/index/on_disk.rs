@@ -1,4 +1,4 @@
-//! The index on disk, in sled.
+//! The on-disk index, backed by sled.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -9,16 +9,16 @@ use protos::{BlockNumber, ChannelId};
 use super::{Entry, Index, IndexError, kept, older, with_last_entry};
 use crate::segment::RecordLocation;
 
-/// Memory sled may use for its pages, for all channels together.
+/// Size of sled's page cache, shared by all channels.
 const SLED_CACHE_BYTES: u64 = 16 << 20;
-/// Number of attempts, and their interval, to open a locked database: 2 seconds in total.
+/// The retry count and interval for opening a locked database, which add up to 2 seconds.
 const LOCK_TRIES: u32 = 200;
 const LOCK_WAIT: Duration = Duration::from_millis(10);
-/// The file with sled's log.
+/// The name of sled's log file.
 const SLED_FILE: &str = "db";
 /// Key of the older index's fingerprint. Channels have trees of their own.
 const OLDER_KEY: &str = "older index";
-/// Three integers of 8 bytes.
+/// Size of an encoded location: three 8-byte integers.
 const LOCATION_BYTES: usize = 24;
 
 impl From<sled::Error> for IndexError {
@@ -42,7 +42,7 @@ fn is_locked(error: &sled::Error) -> bool {
 #[derive(Debug)]
 pub struct SledIndex {
     database: sled::Db,
-    /// Folder of the index of earlier versions.
+    /// The folder in which earlier versions keep their index.
     older: Option<PathBuf>,
 }
 

@@ -33,7 +33,7 @@ fn nearest(index: &dyn Index, number: u64) -> Option<u64> {
     })
 }
 
-/// All blocks with an entry.
+/// Returns the numbers of all indexed blocks.
 fn entries(index: &dyn Index) -> Vec<u64> {
     let height = index.height(&channel()).unwrap().0;
     let mut entries: Vec<_> = (0..height).filter_map(|number| nearest(index, number)).collect();
@@ -99,7 +99,7 @@ fn a_forgotten_channel_has_no_entry_and_others_keep_theirs() {
     });
 }
 
-/// A folder with a current index of 100 blocks, and an index of an earlier version.
+/// Creates a folder that holds a current index of 100 blocks and a legacy index.
 fn with_an_older_one() -> (tempfile::TempDir, PathBuf, PathBuf) {
     let folder = tempfile::tempdir().unwrap();
     let (ours, older) = (folder.path().join("ours"), folder.path().join("older"));

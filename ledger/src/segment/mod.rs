@@ -5,9 +5,9 @@
 //!                  blocks-0000000000000000<n>.v1    blocks n.., the active segment
 //! ```
 //!
-//! A file's name has its first block and the record format version. The file contains only a sequence of records
-//! (`record.rs`). A block is never split. A full file is synced before the next one is created, so every file but the
-//! last is complete.
+//! A file's name contains its first block number and the record format version. The file contains only a sequence of
+//! records (`record.rs`). A block is never split. A full file is synced before the next one is created, so every file
+//! but the last is complete.
 //!
 //! `SegmentWriter` appends and syncs. At startup, `recover.rs` determines how far the files are intact, and `gap.rs`
 //! handles blocks that are missing before that point.
@@ -146,7 +146,7 @@ pub enum FolderFault {
     Disk { folder: PathBuf, source: io::Error },
 }
 
-/// The files of a channel's folder.
+/// The files in a channel's folder.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     /// The chain is pruned up to this block.
@@ -155,7 +155,7 @@ pub(crate) struct Listing {
     pub(crate) segments: Vec<BlockNumber>,
     /// Individual blocks kept before `first`.
     pub(crate) kept: BTreeSet<BlockNumber>,
-    /// Names of files that an interrupted pruning has left.
+    /// Names of files left behind by an interrupted pruning.
     pub(crate) leftovers: Vec<String>,
 }
 
@@ -219,7 +219,7 @@ pub(crate) struct SegmentWriter {
     folder: Arc<dyn Directory>,
     segment_bytes_max: u64,
     active: Option<ActiveSegment>,
-    /// The block the next record holds.
+    /// The number of the next block to append.
     next: BlockNumber,
     /// Every block below this height is durable.
     durable: Height,
@@ -279,7 +279,7 @@ impl SegmentWriter {
         }
     }
 
-    /// The block the next record holds.
+    /// Returns the number of the next block to append.
     pub(crate) fn next(&self) -> BlockNumber {
         self.next
     }
@@ -290,7 +290,7 @@ impl SegmentWriter {
         self.durable
     }
 
-    /// Writes the record of the next block. Not yet durable.
+    /// Writes the next block's record without syncing it.
     ///
     /// If the disk is full, the log is truncated and the caller may retry from [`next`](Self::next). That is this
     /// block, or an earlier one if syncing the previous file failed.

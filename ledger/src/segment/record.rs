@@ -1,4 +1,4 @@
-//! The record: one block in a segment file. The only user of bincode in this crate.
+//! The record format, which stores one block in a segment file. This is the only module in the crate that uses bincode.
 //!
 //! ```text
 //! version: u8 = 1 | number: u64 | durable: u64 | len: u32 | body crc32c: u32 | head crc32c: u32 | block bytes
@@ -11,7 +11,7 @@
 use bincode::config::{Configuration, Fixint, LittleEndian};
 use protos::{BlockNumber, Height};
 
-/// Version of the record format, its first byte. Segment files of another version have another name.
+/// The record format version, stored in a record's first byte. Segment files of other versions have different names.
 const VERSION: u8 = 1;
 
 /// Length of a record's head in bytes.
@@ -23,12 +23,12 @@ const HEAD_BYTES_CHECKED: usize = HEAD_BYTES - 4;
 /// Maximum block size: ten times the default gRPC message limit.
 pub(crate) const BLOCK_BYTES_MAX: usize = 1 << 30;
 
-/// Longest record: head and block.
+/// Maximum record length, including the head.
 pub(crate) const RECORD_BYTES_MAX: u64 = (HEAD_BYTES + BLOCK_BYTES_MAX) as u64;
 
 const FORMAT: Configuration<LittleEndian, Fixint> = bincode::config::legacy();
 
-/// The head in the order of its fields on disk.
+/// The record head, with its fields in on-disk order.
 #[derive(bincode::Encode, bincode::Decode)]
 struct HeadOnDisk {
     version: u8,
@@ -60,13 +60,13 @@ pub enum RecordFault {
     /// The record's file does not exist.
     #[error("the file is missing")]
     Missing,
-    /// Version byte or checksum of the head are wrong.
+    /// The head's version byte or checksum is wrong.
     #[error("the record header is corrupt")]
     Head,
     /// The checksum of the block bytes is wrong.
     #[error("block checksum mismatch")]
     Body,
-    /// An intact record of another block.
+    /// The record is intact but holds a different block.
     #[error("the record contains block {found} instead")]
     WrongNumber { found: BlockNumber },
     /// The checksum matches, but the bytes are not a block.
@@ -116,7 +116,7 @@ impl Head {
         out
     }
 
-    /// Reads a head; its version and checksum are checked.
+    /// Decodes a head, and checks its version and checksum.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
         let bytes = bytes.get(..HEAD_BYTES).ok_or(RecordFault::Short)?;
         // Checking the first byte quickly rules out most offsets when a corrupt file is searched.
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn the_checksum_is_crc32c() {
-        // The check value of the CRC catalogue for CRC-32/ISCSI.
+        // The check value that the CRC catalogue lists for CRC-32/ISCSI.
         assert_eq!(crc32c::crc32c(b"123456789"), 0xe306_9283);
     }
 

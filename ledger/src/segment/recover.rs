@@ -38,7 +38,7 @@ pub struct CorruptRecord {
     pub file: PathBuf,
     /// Byte offset of the record.
     pub offset: u64,
-    /// The block that should be there.
+    /// The block expected at this offset.
     pub block: BlockNumber,
     pub fault: RecordFault,
 }
@@ -122,14 +122,15 @@ pub(crate) struct ScanPosition {
     pub(crate) segment: BlockNumber,
     /// Byte offset in the file.
     pub(crate) offset: u64,
-    /// The block expected there.
+    /// The block expected at this offset.
     pub(crate) number: BlockNumber,
     /// The expected previous hash. `None` for block 0.
     pub(crate) previous: Option<Hash>,
 }
 
 impl ScanPosition {
-    /// The beginning of a chain's segment files: block `first`, which follows the hash `previous`.
+    /// Returns the position at the start of a chain's segment files, where block `first` must link to the hash
+    /// `previous`.
     pub(crate) fn chain_start(first: BlockNumber, previous: Option<Hash>) -> Self {
         Self {
             segment: first,
@@ -171,7 +172,7 @@ impl ScanPosition {
     }
 }
 
-/// Returns true if `block` links to `previous`. Always true without `previous`, as for block 0.
+/// Returns true if `block` links to `previous`, or if `previous` is `None`, as it is for block 0.
 pub(crate) fn links(previous: Option<&Hash>, block: &SealedBlock) -> bool {
     previous.is_none_or(|hash| block.previous_hash() == hash)
 }
@@ -314,7 +315,7 @@ impl RecoveryScan<'_> {
         Ok(())
     }
 
-    /// Writes the records that are not known to be durable again, and syncs.
+    /// Rewrites and syncs the records that are not known to be durable.
     fn make_durable(&self, file: &dyn File, entries: &[Entry]) -> io::Result<()> {
         if self.known_durable.0 <= self.at.segment.0 {
             // Even the file's name may not be durable yet.

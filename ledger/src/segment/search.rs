@@ -9,7 +9,8 @@ use super::record::{HEAD_BYTES, Head, RecordFault};
 use super::recover::{ReadFault, read_head};
 use crate::disk::File;
 
-/// The first window for searching a corrupt file. It is small because a file can have many short corrupt regions.
+/// The initial window size for searching a corrupt file. It is small because a file can have many short corrupt
+/// regions.
 const SEARCH_BYTES_MIN: usize = 4 << 10;
 /// The window doubles up to this size.
 const SEARCH_BYTES_MAX: usize = 1 << 20;
@@ -60,7 +61,8 @@ pub(crate) fn search_start(file: &dyn File, at: u64, due: BlockNumber) -> u64 {
     }
 }
 
-/// Finds the next intact head of a block after `due`, which is unreadable at offset `at`, in a file of `len` bytes.
+/// Searches a file of `len` bytes for the next intact head of a block after `due`. The unreadable record of block `due`
+/// is at offset `at`.
 pub(crate) fn next_head(
     file: &dyn File,
     at: u64,

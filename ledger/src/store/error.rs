@@ -1,4 +1,4 @@
-//! Errors of a channel's block store.
+//! Error types for a channel's block store.
 
 use std::io;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ pub enum AppendError {
     /// The block does not have the next number. Nothing was written.
     #[error("block {got} is out of order, expected block {expected}")]
     NotNext { expected: BlockNumber, got: BlockNumber },
-    /// Its previous hash is not the header hash of the block before it. Nothing was written.
+    /// The block's previous hash does not match its predecessor's header hash. Nothing was written.
     #[error("previous hash of block {number} does not match the header hash of the preceding block")]
     BrokenLink { number: BlockNumber },
     /// The block exceeds the maximum record size. Nothing was written.

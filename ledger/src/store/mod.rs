@@ -1,4 +1,4 @@
-//! [`BlockStore`]: the one writer of a channel's chain.
+//! [`BlockStore`], the single writer of a channel's chain.
 
 mod error;
 mod prune;
@@ -136,7 +136,7 @@ impl BlockStore {
 
     /// Appends `block`. It is neither durable nor visible until [`sync`](Self::sync).
     ///
-    /// On disk: one record as described in `segment/record.rs`. The block's bytes are not copied.
+    /// The block is stored as one record, as described in `segment/record.rs`. Its bytes are not copied.
     ///
     /// # Errors
     /// - [`AppendError::NotNext`], [`AppendError::BrokenLink`], [`AppendError::TooLarge`]: nothing was written.
@@ -189,12 +189,12 @@ impl BlockStore {
         self.writer.next()
     }
 
-    /// The durable height, the one readers see.
+    /// Returns the durable height, which is the height that readers see.
     pub fn height(&self) -> Height {
         self.shared.height()
     }
 
-    /// A reader of this channel.
+    /// Returns a reader for this channel.
     pub fn reader(&self) -> BlockReader {
         BlockReader::new(Arc::clone(&self.shared))
     }
@@ -208,7 +208,7 @@ impl BlockStore {
         spare::write(&*self.folder, block)
     }
 
-    /// The number of the block that has a second copy.
+    /// Returns the number of the block that has a spare copy.
     pub fn copied(&self) -> Option<BlockNumber> {
         spare::read(&*self.folder).map(|block| block.number())
     }
@@ -222,7 +222,7 @@ impl BlockStore {
         (Arc::downgrade(&self.shared), Arc::downgrade(&self.alive))
     }
 
-    /// Header hash of the block before the next one.
+    /// Returns the header hash of the last appended block.
     fn last_hash(&self) -> Option<&Hash> {
         let unsynced = self.unsynced.last().map(|(block, _)| block.hash());
         unsynced.or(self.durable_tip.as_ref())

@@ -69,7 +69,7 @@ fn position_from_index(
     (fits && segments.first() == Some(&listing.first)).then(|| ScanPosition::after(&block, &location))
 }
 
-/// True when the file that begins with `first` ends with the record of block `last`.
+/// Returns true if the file that begins with block `first` ends with the record of block `last`.
 fn ends_with(
     channel: &ChannelId,
     folder: &dyn Directory,

@@ -12,7 +12,7 @@ const LIMITS: StoreLimits = StoreLimits {
     cache_bytes_max: 300,
 };
 
-/// Block `number` after a header with hash `previous`.
+/// Builds block `number` with `previous` as its previous hash.
 fn block(number: u64, previous: &Hash) -> SealedBlock {
     let entry = Bytes::from(vec![7; 20 + usize::try_from(number % 5).unwrap() * 40]);
     SealedBlock::seal(&protos::block::next(BlockNumber(number), previous, vec![entry])).unwrap()
@@ -527,7 +527,7 @@ fn pruned_chain_with_readable_tip_opens_without_kept_block() {
     assert_eq!(open(&disk).reader().tip().unwrap().as_ref(), blocks.last());
 }
 
-/// Three blocks, and a later segment file that begins with block `first` and holds `content`.
+/// Writes three blocks, plus a later segment file that begins with block `first` and holds `content`.
 fn chain_with_gap(disk: &SimDisk, first: u64, content: &[u8]) -> Arc<dyn Directory> {
     let mut store = open(disk);
     append_all(&mut store, &chain(3));

@@ -7,7 +7,7 @@
 //! | [`throttle`] | limits the rate of each client |
 //! | [`request_trace`] | writes requests to files, for debugging |
 //!
-//! Not here: checks and ordering (`multichannel`).
+//! Validation and ordering are implemented in `multichannel`.
 
 pub mod admin;
 pub mod broadcast;

@@ -1,7 +1,8 @@
 //! Writes requests to files, for debugging clients (`Debug.BroadcastTraceDir`, `Debug.DeliverTraceDir`).
 //!
-//! Each request is one file with the bytes as received, named `<nanoseconds since 1970>_<number>.Broadcast` or `.Deliver`.
-//! A thread writes them from a bounded queue: a slow or full disk loses files, and delays no client. Losses are logged.
+//! Each request is written as received to a file named `<nanoseconds since 1970>_<number>.Broadcast` or `.Deliver`. A
+//! thread writes the files from a bounded queue, so a slow or full disk causes files to be dropped but never delays a
+//! client. Losses are logged.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -24,7 +25,7 @@ const QUEUE_BYTES_MAX: usize = 32 << 20;
 /// Shortest time between two log lines about lost requests.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Writes requests to a folder. Clones share it.
+/// Writes requests to a folder. Clones share the same queue.
 #[derive(Clone, Debug)]
 pub struct RequestTrace(Arc<Shared>);
 
@@ -52,7 +53,7 @@ struct Request {
 }
 
 impl RequestTrace {
-    /// Starts the thread. It creates the folder, and tries again with each request if that fails.
+    /// Starts the writer thread. The thread creates the folder, and retries with each request if that fails.
     ///
     /// # Errors
     /// Returns an error if the thread cannot be spawned.
@@ -234,7 +235,7 @@ mod tests {
 
     #[test]
     fn trace_queue_is_bounded() {
-        // Kept, but never read.
+        // The receiver is kept alive but never read.
         let (queue, _queued) = crossbeam_channel::bounded(QUEUE_MAX);
         let folder = PathBuf::from("nowhere");
         let trace = RequestTrace(Arc::new(Shared {

@@ -1,4 +1,4 @@
-//! Reconnect backoff. Pure.
+//! Computes reconnect backoff delays. Performs no I/O.
 
 use std::time::Duration;
 

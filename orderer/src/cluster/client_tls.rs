@@ -46,7 +46,7 @@ impl ClientTls {
         self.own_certificate.cert.first().map_or(&[], AsRef::as_ref)
     }
 
-    /// Returns whether both present the same certificate.
+    /// Returns whether `self` and `other` present the same certificate.
     pub(super) fn has_same_certificate(&self, other: &Self) -> bool {
         self.own_certificate.cert == other.own_certificate.cert
     }
@@ -77,7 +77,7 @@ impl ClientTls {
                 &self.own_certificate,
             ))));
         config.alpn_protocols = vec![b"h2".to_vec()];
-        // A resumed session would skip the check of the key.
+        // A resumed session would skip the key check.
         config.resumption = Resumption::disabled();
         Ok((Arc::new(config), presented))
     }

@@ -15,9 +15,9 @@ pub enum RefusalReason {
     NotAuthorized,
     /// The bytes cannot be decoded.
     Undecodable,
-    /// Neither a consensus message nor an envelope.
+    /// The message is neither a consensus message nor an envelope.
     NeitherKind,
-    /// Longer than `General.MaxRecvMsgSize`.
+    /// The message exceeds `General.MaxRecvMsgSize`.
     TooLarge,
     /// The consenter rejected the message.
     Bad,
@@ -40,7 +40,7 @@ impl RefusalReason {
         Self::NoLeader,
     ];
 
-    /// The label in metrics.
+    /// Returns the metric label.
     pub fn name(self) -> &'static str {
         match self {
             Self::NoCertificate => "no_certificate",
@@ -70,27 +70,27 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Calls and messages that were refused for `reason`.
+    /// Returns the number of calls and messages rejected for `reason`.
     pub fn refused(&self, reason: RefusalReason) -> u64 {
         read(&self.refused[reason as usize])
     }
 
-    /// Received messages that were dropped because the chain's inbox was full.
+    /// Returns the number of received messages dropped because the chain's inbox was full.
     pub fn inbox_full(&self) -> u64 {
         read(&self.inbox_full)
     }
 
-    /// Messages to others that were dropped because their queue was full.
+    /// Returns the number of outgoing messages dropped because their queue was full.
     pub fn dropped(&self, kind: MessageKind) -> u64 {
         read(&self.dropped[kind as usize])
     }
 
-    /// Outgoing connections.
+    /// Returns the number of outgoing connections.
     pub fn connections(&self) -> u64 {
         read(&self.connections)
     }
 
-    /// Outgoing streams that were closed because the peer stopped reading.
+    /// Returns the number of outgoing streams closed because the peer stopped reading.
     pub fn streams_stalled(&self) -> u64 {
         read(&self.streams_stalled)
     }

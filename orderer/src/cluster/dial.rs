@@ -1,4 +1,4 @@
-//! One outgoing connection: TCP, TLS to the expected server, HTTP/2.
+//! Establishes an outgoing connection: connects over TCP, verifies the server with TLS, and starts HTTP/2.
 
 use std::fmt;
 use std::io;
@@ -16,9 +16,10 @@ use super::client_tls::{ClientTls, PinnedKeyVerifier, ServerCheck};
 use super::tls_key::TlsKey;
 use crate::cause::{Cause, cause};
 
-/// Streams that may be opened before the peer's HTTP/2 settings are known. This node accepts 1024 on a connection.
+/// Number of streams that may be opened before the peer's HTTP/2 settings are known. This node accepts 1024 streams per
+/// connection.
 const STREAMS_BEFORE_SETTINGS: usize = 1024;
-/// Bytes of one stream that HTTP/2 buffers beyond the peer's window.
+/// Number of bytes per stream that HTTP/2 buffers beyond the peer's window.
 const STREAM_SEND_BUFFER_BYTES: usize = 256 << 10;
 /// Idle connections are probed after this time, so that dead ones are noticed.
 const TCP_IDLE_TIME: Duration = Duration::from_secs(10);
@@ -39,9 +40,9 @@ impl fmt::Display for Target {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// Time for TCP, TLS and the HTTP/2 handshake together.
+    /// Total timeout for the TCP, TLS and HTTP/2 handshakes.
     pub(super) dial: Duration,
-    /// Time that sent bytes may be unacknowledged.
+    /// How long sent bytes may remain unacknowledged.
     pub(super) unacknowledged: Duration,
 }
 

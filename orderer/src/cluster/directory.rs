@@ -47,7 +47,7 @@ pub(super) struct Directory {
     others: Mutex<HashSet<CallerKey>>,
 }
 
-/// The peers that may call for a channel.
+/// The peers that are authorized to call this node on a channel.
 #[derive(Debug)]
 pub(super) struct Callers {
     /// Identifies the channel transport that registered these peers.
@@ -60,13 +60,13 @@ pub(super) struct Callers {
 /// How a caller is recognised.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum CallerKey {
-    /// `Cluster/Step`: by the public key of its TLS certificate.
+    /// `Cluster/Step` identifies a caller by the public key of its TLS certificate.
     Tls(TlsKey),
-    /// `ClusterNodeService/Step`: by its id and the public key of its enrolment certificate.
+    /// `ClusterNodeService/Step` identifies a caller by its ID and the public key of its enrolment certificate.
     Enrolment(ConsenterId, Arc<PublicKey>),
 }
 
-/// A peer that may call.
+/// A peer that is authorized to call this node.
 #[derive(Debug)]
 pub(super) struct Caller {
     pub(super) id: ConsenterId,
@@ -90,7 +90,7 @@ impl Directory {
         }
     }
 
-    /// The consenter of `channel` with this key.
+    /// Returns the consenter in `channel` that has this key.
     pub(super) fn caller(
         &self,
         channel: &str,
@@ -125,7 +125,7 @@ impl Directory {
         key.ok_or(AuthError::UnknownCaller(from))
     }
 
-    /// The consenters of `channel` with their keys, for the log.
+    /// Formats the consenters of `channel` and their keys for logging.
     pub(super) fn describe(&self, channel: &str) -> String {
         let channels = self.channels.read();
         let peers = channels.get(channel).map(|callers| &callers.peers);
@@ -138,7 +138,7 @@ impl Directory {
         known.join(", ")
     }
 
-    /// Whether this node orders `channel` with others.
+    /// Returns whether this node orders `channel` as part of a cluster.
     pub(super) fn has(&self, channel: &str) -> bool {
         self.channels.read().contains_key(channel)
     }

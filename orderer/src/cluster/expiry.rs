@@ -1,4 +1,4 @@
-//! Warns of certificates of other orderers that expire soon (`docs/spec/behaviour.md` §6.3).
+//! Warns when other orderers' certificates are about to expire (`docs/spec/behaviour.md` §6.3).
 
 use std::time::{Duration, Instant, SystemTime};
 

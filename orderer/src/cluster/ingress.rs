@@ -39,7 +39,7 @@ const BATCH_COUNT_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Memory budget for incoming large messages from one BFT member. A message above the budget is received on its own.
 const MEMBER_BUDGET_BYTES: u32 = 64 << 20;
-/// Upper bound of the bytes that a stream adds around a consensus message.
+/// Upper bound on the framing overhead of a consensus message, in bytes.
 const FRAMING_BYTES: usize = 64;
 
 /// Returns the size limit for a message on a stream, given the node's limit and the largest message of the chain.
@@ -296,7 +296,8 @@ impl Stream {
         let mut checked_at = None;
         let mut leaderless = None;
         loop {
-            // The config may have changed. A `ViewChange` precedes the large messages on their stream, so they get a current limit.
+            // The config may have changed. A `ViewChange` precedes the large messages on the same stream, so the limit
+            // is refreshed before they arrive.
             if let Some(channel) = &self.channel {
                 messages.set_bytes_max(self.bytes_max(channel));
             }

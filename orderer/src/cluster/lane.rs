@@ -53,7 +53,7 @@ struct State {
     phase: Phase,
     queue: VecDeque<QueuedMessage>,
     bytes: usize,
-    /// The link serves this lane.
+    /// Whether this lane is registered with the link.
     is_registered: bool,
     /// Open a stream even before the first message is queued.
     eager: bool,
@@ -61,7 +61,7 @@ struct State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// No stream; the next message opens one.
+    /// No stream is open. The next message opens one.
     Ready,
     Open,
     /// The peer closed the stream; it is reopened after a backoff.
@@ -101,7 +101,7 @@ impl Lane {
         })
     }
 
-    /// Queues a message, as [`Transport::send`](consensus::Transport::send).
+    /// Queues a message. See [`Transport::send`](consensus::Transport::send).
     pub(super) fn send(self: &Arc<Self>, message: QueuedMessage) -> Result<(), SendError> {
         let mut state = self.state.lock();
         self.request_stream_locked(&mut state);
@@ -330,7 +330,7 @@ struct LaneSeries {
     streams: Lease<Gauge>,
 }
 
-/// A lane's part of a gauge, removed when it is dropped.
+/// A lane's contribution to a gauge, which is subtracted on drop.
 #[derive(Debug)]
 struct Share {
     gauge: Lease<Gauge>,
@@ -347,7 +347,7 @@ impl Share {
         share
     }
 
-    /// Called under the lane's lock only.
+    /// Must be called with the lane's lock held.
     fn set(&self, part: usize) {
         let before = self.part.swap(part, Ordering::Relaxed);
         if before != part {
@@ -389,7 +389,7 @@ impl LaneSeries {
         }
     }
 
-    /// Updates the length of the queue.
+    /// Updates the queue length metric.
     fn waits(&self, state: &State) {
         self.length.set(state.queue.len());
         self.bytes.set(state.bytes);

@@ -72,7 +72,7 @@ pub(super) struct Shared {
     pub(super) is_down: AtomicBool,
     expiry: Arc<Expiry>,
     pub(super) metrics: Arc<Metrics>,
-    /// Open connections, of all links.
+    /// Number of open connections across all links.
     connections: Gauge,
     lane_sender: mpsc::UnboundedSender<Arc<Lane>>,
     /// Notified when the peer calls, to cut the reconnect backoff short.
@@ -156,11 +156,11 @@ impl Drop for Link {
 impl Shared {
     /// Makes the link serve `lane`.
     pub(super) fn register(&self, lane: Arc<Lane>) {
-        // Fails if the link has ended, and then the lane is closed.
+        // Sending fails if the link has ended, in which case the lane is closed.
         let _ = self.lane_sender.send(lane);
     }
 
-    /// Notes whether the peer refuses the streams of a channel.
+    /// Records whether the peer rejects a channel's streams.
     pub(super) fn set_refused(&self, channel: &ChannelId, is_refused: bool) {
         let mut refused = self.refused.lock();
         if is_refused {
@@ -174,7 +174,7 @@ impl Shared {
         self.refused.lock().contains(channel)
     }
 
-    /// When the peer last called.
+    /// Subscribes to the time of the peer's last call.
     pub(super) fn last_call(&self) -> watch::Receiver<Option<Instant>> {
         self.last_call.subscribe()
     }

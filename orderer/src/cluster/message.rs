@@ -16,17 +16,17 @@ use protos::{ConfigSeq, ConsenterId, Envelope};
 
 use crate::codec;
 
-/// Field of `StepRequest` and `ClusterNodeServiceStepRequest`.
+/// Field number in `StepRequest` and `ClusterNodeServiceStepRequest`.
 const CONSENSUS_REQUEST: u32 = 1;
-/// Field of `StepRequest` and `ClusterNodeServiceStepRequest`.
+/// Field number in `StepRequest` and `ClusterNodeServiceStepRequest`.
 const SUBMIT_REQUEST: u32 = 2;
-/// Field of `ConsensusRequest`.
+/// Field number in `ConsensusRequest`.
 const CONSENSUS_PAYLOAD: u32 = 2;
-/// Field of `SubmitRequest`.
+/// Field number in `SubmitRequest`.
 const SUBMIT_PAYLOAD: u32 = 3;
-/// Field of `NodeConsensusRequest`.
+/// Field number in `NodeConsensusRequest`.
 const NODE_CONSENSUS_PAYLOAD: u32 = 1;
-/// Field of `NodeTransactionOrderRequest`.
+/// Field number in `NodeTransactionOrderRequest`.
 const NODE_SUBMIT_PAYLOAD: u32 = 2;
 /// Payloads below this size are copied into a contiguous buffer.
 const COPIED_BYTES_MAX: usize = 4 << 10;
@@ -64,7 +64,7 @@ fn consensus_message(payload: Bytes, metadata: Bytes) -> Result<ClusterMessage, 
     Ok(ClusterMessage::Consensus { payload, metadata })
 }
 
-/// Decodes one `StepRequest`: its channel and message. The message shares the memory of `bytes`.
+/// Decodes a `StepRequest` into its channel and message. The message shares memory with `bytes`.
 pub fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageError> {
     match StepRequest::decode(bytes)?.payload {
         Some(Payload::ConsensusRequest(request)) => Ok((
@@ -139,7 +139,7 @@ impl From<ClusterMessage> for QueuedMessage {
 #[derive(Debug, Default)]
 pub struct Outgoing {
     pieces: Vec<Bytes>,
-    /// Bytes since the last piece.
+    /// Bytes appended since the last complete piece.
     open: BytesMut,
     bytes: usize,
     count: u64,

@@ -91,9 +91,9 @@ pub use tls_key::TlsKey;
 /// Logger name of this module, the same as in Fabric.
 pub const LOGGER: &str = "orderer.common.cluster";
 
-/// The method for raft channels.
+/// The gRPC method for Raft channels.
 pub const STEP: &str = "/orderer.Cluster/Step";
-/// The method for BFT channels.
+/// The gRPC method for BFT channels.
 pub const NODE_STEP: &str = "/orderer.ClusterNodeService/Step";
 
 /// Minimum interval between log messages about the same peer error.
@@ -101,7 +101,7 @@ const MESSAGE_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval between warnings that a config lists a different certificate for this node.
 const OTHER_KEY_INTERVAL: Duration = Duration::from_mins(5);
 
-/// Separates a fault from the advice in texts.
+/// Separates the problem from the suggested fix in an error message.
 pub const NEXT: &str = "; next: ";
 
 /// Returns advice for when a config with `members` members lists a different key for this node at `address`.
@@ -122,7 +122,7 @@ pub fn key_mismatch_advice(address: &str, members: usize) -> String {
 
 /// This node's connections to the other orderers.
 pub struct Cluster {
-    /// Why channels with several consenters cannot run here.
+    /// The missing setting, if any, that prevents this node from running multi-consenter channels.
     missing_setting: Option<&'static str>,
     /// The client certificate for outgoing calls, if configured.
     client_pair: Option<Arc<OwnPair>>,
@@ -140,7 +140,7 @@ pub struct Cluster {
     parts: LinkContext,
     directory: Directory,
     links: Mutex<BTreeMap<(Target, MessageKind), Weak<Link>>>,
-    /// Counts transports.
+    /// A counter that gives each transport a unique token.
     tokens: AtomicU64,
 }
 
@@ -250,8 +250,8 @@ impl Cluster {
         self.transport_speaking(Protocol::Cluster, channel)
     }
 
-    /// Creates the transport of a BFT channel in which this node is consenter `own`. Peers authenticate it by
-    /// signatures of `identity`.
+    /// Creates the transport for a BFT channel in which this node is consenter `own`. The node authenticates to its
+    /// peers by signing with `identity`.
     pub fn node_transport(
         self: &Arc<Self>,
         channel: &ChannelId,
@@ -283,7 +283,7 @@ impl Cluster {
         self.use_roots(&held);
     }
 
-    /// Reads the TLS files again. If the certificate has changed, connections are replaced; its key stays the same.
+    /// Reloads the TLS files. If the certificate has changed, the connections are replaced. The key stays the same.
     ///
     /// On error, the previous settings stay in use.
     pub fn reload(&self) -> Result<(), TlsError> {

@@ -18,7 +18,7 @@ use sdk::tls::TlsSession;
 use super::directory::{AuthError, CallerKey, Directory};
 use crate::codec;
 
-/// Label of the keying material.
+/// The label used to export TLS keying material.
 const LABEL: &[u8] = b"orderer v3 authentication label";
 
 /// This node's identity on a BFT channel.

@@ -66,7 +66,7 @@ impl Protocol {
         }
     }
 
-    /// How the listener of `peer` is verified.
+    /// Returns the check to apply to `peer`'s server certificate.
     pub(super) fn server_check(&self, peer: &Peer) -> Result<ServerCheck, UnusablePeer> {
         match self {
             Self::Cluster => TlsKey::from_pem(&peer.server_tls_cert)
@@ -79,7 +79,7 @@ impl Protocol {
         }
     }
 
-    /// How calls of `peer` are recognised.
+    /// Returns the key that identifies calls from `peer`.
     pub(super) fn caller_key(&self, peer: &Peer) -> Result<CallerKey, UnusablePeer> {
         match self {
             Self::Cluster => TlsKey::from_pem(&peer.client_tls_cert)

@@ -11,7 +11,7 @@ use super::tls_key::describe;
 pub(super) struct Refusal {
     pub(super) reason: RefusalReason,
     pub(super) status: Status,
-    /// For the log only.
+    /// Details that appear only in the log.
     pub(super) detail: String,
     /// Empty if the message does not identify a channel.
     pub(super) channel: String,
@@ -56,7 +56,7 @@ impl Refusal {
         }
     }
 
-    /// The caller was a consenter of `channel` when the stream began.
+    /// The caller was a consenter of `channel` when the stream began, but no longer is.
     pub(super) fn stale(from: u64, channel: &str) -> Self {
         let text = format!("stream {from} is stale");
         Self {

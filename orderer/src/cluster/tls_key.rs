@@ -24,18 +24,19 @@ pub enum TlsKeyError {
 }
 
 impl TlsKey {
-    /// The key of a certificate in DER.
+    /// Extracts the key from a DER certificate.
     pub fn from_der(certificate: &[u8]) -> Result<Self, TlsKeyError> {
         Ok(Self(Arc::from(parse(certificate)?.public_key().raw)))
     }
 
-    /// The key of the first certificate of a PEM text.
+    /// Extracts the key from the first certificate in PEM text.
     pub fn from_pem(text: &[u8]) -> Result<Self, TlsKeyError> {
         Self::from_der(&der_from_pem(text)?)
     }
 }
 
-/// `sha256:` and the first eight bytes of the key's hash in hex: enough to tell keys apart.
+/// Formats the key as `sha256:` followed by the first eight bytes of its hash in hex, which is enough to distinguish
+/// keys.
 impl fmt::Display for TlsKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("sha256:")?;
@@ -50,7 +51,7 @@ impl fmt::Debug for TlsKey {
     }
 }
 
-/// Subject, serial number, expiry and key of a certificate, for the log.
+/// Formats a certificate's subject, serial number, expiry and key for logging.
 pub(super) fn describe(certificate: &[u8]) -> String {
     match parse(certificate) {
         Ok(parsed) => format!(

@@ -1,4 +1,4 @@
-//! Connects one channel to its peers: a lane for each peer and kind.
+//! Connects one channel to its peers, with one lane per peer and message kind.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -35,12 +35,12 @@ pub(super) struct ChannelTransport {
     /// Distinguishes transports of the same channel.
     token: u64,
     routes: Mutex<BTreeMap<ConsenterId, Route>>,
-    /// Routes to removed peers, until they end.
+    /// Tasks that keep routes to removed peers open for a short time.
     lingering: Mutex<JoinSet<()>>,
     submit_streams: SubmitStreams,
 }
 
-/// Lanes and connections to one peer. When it is dropped, its streams end.
+/// The lanes and connections to one peer. Dropping the route closes its streams.
 struct Route {
     target: Target,
     lanes: [Arc<Lane>; 3],

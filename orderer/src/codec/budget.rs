@@ -1,4 +1,4 @@
-//! Limits the memory for large messages of the process.
+//! Limits the memory that the process uses for large messages.
 //!
 //! A message is *large* above [`LARGE_BYTES_MIN`]. Memory for its full length is reserved before more than its first
 //! frame is buffered, and released when the last reference to its bytes is dropped, after it is rejected or written to
@@ -22,7 +22,7 @@ use tonic::Status;
 /// Maximum size in bytes of a message that is exempt from the budget.
 pub const LARGE_BYTES_MIN: usize = 256 << 10;
 
-/// Budget of a process: slightly more than two maximum-size messages at the default settings.
+/// The process-wide budget, which is slightly more than two maximum-size messages at the default settings.
 const BUDGET_BYTES: u32 = 256 << 20;
 
 /// How often the transfer rate of a large message is checked.
@@ -31,7 +31,7 @@ const PACE_WINDOW: Duration = Duration::from_secs(5);
 /// Minimum number of bytes per window while other messages are waiting.
 const PACE_BYTES_MIN: usize = 1 << 20;
 
-/// The budget, shared by all streams. Clones share it.
+/// The memory budget for all streams. Clones share the same budget.
 #[derive(Clone, Debug)]
 pub struct ReceiveBudget {
     capacity: Arc<Semaphore>,
@@ -53,7 +53,7 @@ impl Default for ReceiveBudget {
 }
 
 impl ReceiveBudget {
-    /// A budget of `bytes` bytes.
+    /// Creates a budget of `bytes` bytes.
     pub fn with_bytes(bytes: u32) -> Self {
         Self {
             capacity: Arc::new(Semaphore::new(bytes as usize)),
@@ -69,7 +69,7 @@ impl ReceiveBudget {
         self
     }
 
-    /// Begins the first window of a message.
+    /// Starts measuring a message's transfer rate.
     pub fn pace(&self) -> TransferRate {
         TransferRate {
             window: self.pace_window,
@@ -78,7 +78,7 @@ impl ReceiveBudget {
         }
     }
 
-    /// Waits for memory for a message of `bytes` bytes, at most the whole budget.
+    /// Waits until `bytes` bytes can be reserved for a message. The reservation is capped at the whole budget.
     pub async fn take(&self, bytes: usize) -> Result<MemoryPermit, Status> {
         let _waiting = WaitGuard::new(&self.waiting);
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes);
@@ -94,13 +94,13 @@ impl ReceiveBudget {
         Arc::strong_count(&self.waiting) > 1
     }
 
-    /// True while a message waits.
+    /// Returns true if any message is waiting for memory.
     pub fn is_wanted(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 }
 
-/// Counts a waiting message until it is dropped.
+/// Counts a message as waiting until the guard is dropped.
 struct WaitGuard<'a>(&'a AtomicUsize);
 
 impl<'a> WaitGuard<'a> {
@@ -116,7 +116,7 @@ impl Drop for WaitGuard<'_> {
     }
 }
 
-/// The bytes of a message with their memory.
+/// A message's bytes together with their memory permit.
 struct OwnedMessage {
     bytes: Vec<u8>,
     _permit: MemoryPermit,

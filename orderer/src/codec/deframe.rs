@@ -1,4 +1,4 @@
-//! Splits byte chunks into gRPC messages. No IO.
+//! Splits byte chunks into gRPC messages. Performs no I/O.
 
 use std::collections::VecDeque;
 
@@ -7,23 +7,23 @@ use tonic::Status;
 
 use super::budget::LARGE_BYTES_MIN;
 
-/// Bytes before each message: a flag, and the length as u32, big-endian.
+/// Length of the prefix before each message: a flag byte and a big-endian `u32` length.
 pub const PREFIX_BYTES: usize = 5;
 
 /// Reason that a request body cannot be split into acceptable messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// Longer than the listener allows (`General.MaxRecvMsgSize`).
+    /// The message exceeds the listener's limit (`General.MaxRecvMsgSize`).
     #[error("received message larger than max ({bytes} vs. {bytes_max})")]
     TooLarge {
-        /// Length in the prefix.
+        /// The length declared in the prefix.
         bytes: usize,
         bytes_max: usize,
     },
-    /// The compression flag is set, although no compression was agreed on.
+    /// The compression flag is set, although no compression was negotiated.
     #[error("message is compressed, but compression was not negotiated")]
     Compressed,
-    /// The body ended within a message.
+    /// The body ended in the middle of a message.
     #[error("request ended in the middle of a message")]
     Truncated,
 }
@@ -43,7 +43,7 @@ impl From<FrameError> for Status {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deframed {
     Message(Bytes),
-    /// The prefix of a message above [`LARGE_BYTES_MIN`], of this length: continue with [`Deframer::pull_large`].
+    /// The next message has this length, which exceeds [`LARGE_BYTES_MIN`]. Read it with [`Deframer::pull_large`].
     Large(usize),
     /// More bytes are needed.
     Incomplete,
@@ -62,7 +62,7 @@ pub struct Deframer {
 }
 
 impl Deframer {
-    /// Refuses messages longer than `bytes_max`.
+    /// Creates a deframer that rejects messages longer than `bytes_max`.
     pub fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
@@ -72,7 +72,7 @@ impl Deframer {
         }
     }
 
-    /// Refuses messages longer than `bytes_max` from the next one on.
+    /// Sets the size limit for subsequent messages.
     pub fn set_bytes_max(&mut self, bytes_max: usize) {
         self.bytes_max = bytes_max;
     }
@@ -115,7 +115,7 @@ impl Deframer {
         whole
     }
 
-    /// True between messages.
+    /// Returns true if no partial message is buffered.
     pub fn is_empty(&self) -> bool {
         self.buffered == 0 && self.announced.is_none()
     }

@@ -1,4 +1,4 @@
-//! The messages of one request body.
+//! Reads gRPC messages from a request body.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
@@ -11,7 +11,7 @@ use super::budget::{ReceiveBudget, hold};
 use super::deframe::{Deframed, Deframer, FrameError};
 use crate::metrics::Counter;
 
-/// The messages of one request body.
+/// A stream of the gRPC messages in one request body.
 #[derive(Debug)]
 pub struct MessageStream<B> {
     body: B,
@@ -30,7 +30,7 @@ enum BatchEnd {
     Large(usize),
 }
 
-/// A growing batch with its limits.
+/// A batch under construction, and its limits.
 struct Batch<'a> {
     messages: &'a mut Vec<Bytes>,
     bytes: usize,
@@ -54,7 +54,8 @@ where
     B: Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,
 {
-    /// Reads messages of at most `bytes_max` bytes out of `body`. Large ones take memory from `budget`.
+    /// Creates a stream that reads messages of at most `bytes_max` bytes from `body`. Large messages reserve memory
+    /// from `budget`.
     pub fn new(body: B, bytes_max: usize, budget: ReceiveBudget) -> Self {
         Self {
             body,
@@ -66,15 +67,15 @@ where
         }
     }
 
-    /// Counts messages into `received`, once for each batch.
+    /// Adds the number of messages to the `received` counter after each batch.
     #[must_use]
     pub fn counting(mut self, received: &Counter) -> Self {
         self.received = received.clone();
         self
     }
 
-    /// Releases the memory of large messages on receipt instead of with their last reference. For receivers that have
-    /// their own limits and must not wait for others.
+    /// Releases a large message's reservation on receipt, instead of when its last reference is dropped. Intended for
+    /// receivers that have their own limits and must not wait for other receivers.
     #[must_use]
     pub fn with_memory_while_receiving(mut self) -> Self {
         self.keeps_memory = false;
@@ -197,7 +198,7 @@ where
         }
     }
 
-    /// Reads the next chunk of the body, or notes its end.
+    /// Reads the next chunk of the body, or records that the body has ended.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
         match Pin::new(&mut self.body).poll_frame(cx) {
             Poll::Ready(Some(Ok(frame))) => self.push(frame),

@@ -1,4 +1,4 @@
-//! gRPC messages in and out of HTTP/2 bodies, without copying and without decoding them.
+//! Reads and writes gRPC messages in HTTP/2 bodies, without copying or decoding them.
 //!
 //! ```text
 //! DATA frames -> Deframer -> MessageStream::next_batch -> handler -> ReplySink -> ReplyBody -> DATA frames, trailers
@@ -42,7 +42,7 @@ enum Reply {
     End(Box<Status>),
 }
 
-/// Queues the replies of a handler. Bounded, so a slow client slows its handler.
+/// Queues a handler's replies. The queue is bounded, so a slow client applies backpressure to the handler.
 #[derive(Clone, Debug)]
 pub struct ReplySink {
     replies: mpsc::Sender<Reply>,
@@ -87,7 +87,7 @@ impl ReplySink {
         let _ = self.replies.send(Reply::End(Box::new(status))).await;
     }
 
-    /// Ready once the client has disconnected.
+    /// Completes when the client has disconnected.
     pub async fn closed(&self) {
         self.replies.closed().await;
     }
@@ -193,7 +193,7 @@ pub fn reply_channel(replies_max: usize, call: Call) -> (ReplySink, Response<Rep
     (sink, response)
 }
 
-/// A response without messages, for a refused call.
+/// Builds the response to a rejected call, which carries no messages.
 pub fn refusal(status: &Status, mut call: Call) -> Response<ReplyBody> {
     call.end(status.code());
     let (sink, mut response) = reply_channel(1, call);

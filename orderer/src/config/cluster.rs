@@ -24,9 +24,9 @@ pub struct ClusterSettings {
     pub dial_timeout: Duration,
     /// How long a peer may leave a message unread before its stream is closed. Default 7 s.
     pub rpc_timeout: Duration,
-    /// Fetching blocks from other orderers.
+    /// Settings for fetching blocks from other orderers.
     pub replication: Replication,
-    /// Remaining validity at which certificates of other orderers cause a warning. Default 168 h.
+    /// How long before another orderer's certificate expires to start logging warnings. Default 168 h.
     pub certificate_warning_time: Duration,
     /// Section `General.Backoff`. The gRPC defaults apply if none of its keys is set.
     pub backoff: Backoff,
@@ -41,7 +41,7 @@ pub struct ClusterListener {
     pub tls: ServerTls,
 }
 
-/// Fetching blocks from other orderers (`General.Cluster.Replication*`).
+/// Settings for fetching blocks from other orderers (`General.Cluster.Replication*`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replication {
     /// Maximum size of received blocks that are not durable yet. Default 20 MiB.
@@ -66,9 +66,9 @@ pub struct Backoff {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Consensus {
-    /// Folder of the consenter's log, created at start. Default `etcdraft/wal` below `FileLedger.Location`.
+    /// Folder for the consenter's log, created at startup. Defaults to `etcdraft/wal` under `FileLedger.Location`.
     pub wal_dir: PathBuf,
-    /// Folder of the consenter's checkpoints, created at startup. Default `etcdraft/snapshot` below
+    /// Folder for the consenter's checkpoints, created at startup. Defaults to `etcdraft/snapshot` under
     /// `FileLedger.Location`.
     pub snap_dir: PathBuf,
     /// How long a member without a leader waits before it asks whether it was removed. Default 10 min.

@@ -1,4 +1,4 @@
-//! The table of all keys of `orderer.yaml` (`docs/spec/behaviour.md` §10.2).
+//! The table of all keys in `orderer.yaml` (`docs/spec/behaviour.md` §10.2).
 //!
 //! Parsing, defaults, environment names, warnings and suggestions read this table. A new key is added here and in
 //! `assemble`, and explained in `packaging/orderer.yaml` and `docs/operating/configuration.md`.
@@ -196,7 +196,7 @@ pub const KEYS: &[Key] = &[
     key("Consensus.TickIntervalOverride", Kind::Duration, ""),
 ];
 
-/// The table for the crate `settings`.
+/// The key table passed to the `settings` crate.
 pub static TABLE: Table = Table {
     prefix: "ORDERER",
     keys: KEYS,

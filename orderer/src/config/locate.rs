@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 
 use super::{ConfigError, Environment};
 
-/// The folder of packaged installations.
+/// The config folder used by packaged installations.
 const SYSTEM_FOLDER: &str = "/etc/hyperledger/fabric";
 
-/// The entry of an [`Environment`] that holds the file of the flag `--config`, which takes precedence over the search.
+/// The [`Environment`] entry that holds the path passed with `--config`. This path takes precedence over the search.
 pub(crate) const FILE_FLAG: &str = "--config";
 
-/// First `orderer.yaml` or `orderer.yml` in `$FABRIC_CFG_PATH`, the working directory, `/etc/hyperledger/fabric`.
+/// Returns the first `orderer.yaml` or `orderer.yml` found in `$FABRIC_CFG_PATH`, the working directory or
+/// `/etc/hyperledger/fabric`, in that order.
 ///
 /// The path is absolute if the working directory is known, so that paths relative to the file stay valid.
 pub fn locate(environment: &Environment) -> Result<PathBuf, ConfigError> {

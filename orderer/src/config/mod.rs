@@ -67,7 +67,7 @@ fn joined(paths: &[PathBuf]) -> String {
     shown.join(", ")
 }
 
-/// All settings of `orderer.yaml` and `ORDERER_*`, checked.
+/// The validated settings from `orderer.yaml` and the `ORDERER_*` variables.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// The file that was read.
@@ -91,7 +91,7 @@ pub struct Config {
 /// Section `General`: the listener for clients and the node's identity.
 #[derive(Clone, Debug, PartialEq)]
 pub struct General {
-    /// Address of Broadcast and Deliver. Default `127.0.0.1:7050`.
+    /// Listen address for Broadcast and Deliver. Default `127.0.0.1:7050`.
     pub listen: Listen,
     /// TLS config of the general listener; `None` means plaintext.
     pub tls: Option<ServerTls>,
@@ -106,9 +106,9 @@ pub struct General {
     pub local_msp_dir: PathBuf,
     /// MSP id of this node's organisation. Default `SampleOrg`.
     pub local_msp_id: String,
-    /// The store of the signing key.
+    /// Where the signing key is stored.
     pub bccsp: Bccsp,
-    /// Checks on the age of requests and identities.
+    /// Settings for the request timestamp and certificate expiry checks.
     pub authentication: Authentication,
     /// The meaning of SUCCESS for a Broadcast client. Default [`Acknowledge::Accepted`].
     pub acknowledge: Acknowledge,
@@ -135,9 +135,10 @@ pub struct General {
 /// Section `General.Tracing`: traces of sampled envelopes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tracing {
-    /// `http://HOST:PORT/PATH` of a collector for OTLP over HTTP in JSON; the default path is `/v1/traces`.
+    /// The URL (`http://HOST:PORT/PATH`) of a collector that accepts JSON-encoded OTLP over HTTP. The default path is
+    /// `/v1/traces`.
     pub endpoint: http::Uri,
-    /// Share of sampled envelopes, 0 to 1. Default 0.01.
+    /// Fraction of envelopes to sample, from 0 to 1. Default 0.01.
     pub sample_ratio: f64,
 }
 
@@ -150,10 +151,10 @@ pub struct Throttling {
     pub inactivity_timeout: Duration,
 }
 
-/// Section `General.DiskGuard` with a `MinFree` above 0.
+/// Section `General.DiskGuard`, present only if `MinFree` is above 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskGuard {
-    /// Intake stops when a file system with data of this node has fewer free bytes. Default 100 MB.
+    /// Intake stops when any file system that holds this node's data has fewer free bytes than this. Default 100 MB.
     pub min_free_bytes: u64,
     /// Intake resumes when all file systems have this many free bytes. Default 1.5 times the minimum.
     pub resume_free_bytes: u64,
@@ -164,9 +165,9 @@ pub struct DiskGuard {
 /// Location of the signing key (`General.BCCSP`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bccsp {
-    /// `SHA2` or `SHA3`.
+    /// The hash family, `SHA2` or `SHA3`.
     pub hash: String,
-    /// 256 or 384.
+    /// The security level in bits, 256 or 384.
     pub security_bits: u32,
     /// Folder containing the private keys. If `None`, `<LocalMSPDir>/keystore` is used.
     pub key_store: Option<PathBuf>,
@@ -174,7 +175,7 @@ pub struct Bccsp {
     pub pkcs11: Option<sdk::pkcs11::Pkcs11Config>,
 }
 
-/// Checks on the age of requests and identities.
+/// Settings for the request timestamp and certificate expiry checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authentication {
     /// How much a Deliver request's timestamp may differ from this node's time. Default 15 min.
@@ -189,7 +190,7 @@ pub enum Acknowledge {
     /// Once the chain has accepted the envelope, as in Fabric.
     #[default]
     Accepted,
-    /// Once its block is durable on this node and committed by the quorum.
+    /// Once the envelope's block is durable on this node and committed by the quorum.
     Committed,
 }
 
@@ -199,14 +200,14 @@ pub struct FileLedger {
     pub location: PathBuf,
     /// Bytes of blocks read per second to detect corruption; 0 disables the check. Default 1 MB.
     pub check_rate: u64,
-    /// Size at which a file of blocks is closed. Default 64 MB.
+    /// Size at which a segment file is closed. Default 64 MB.
     pub segment_bytes: u64,
     /// The range of each channel's blocks to keep on disk. If `None`, all blocks are kept.
     pub retain: Option<Window>,
     pub archive: Option<ArchiveLocation>,
 }
 
-/// Section `Admin`: the listener of the channel participation API.
+/// Section `Admin`: the listener for the channel participation API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Admin {
     /// Default `127.0.0.1:9443`.
@@ -215,7 +216,7 @@ pub struct Admin {
     pub tls: Option<ServerTls>,
 }
 
-/// Section `Operations`: the listener of probes, logging spec and metrics.
+/// Section `Operations`: the listener for health probes, the logging spec and metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operations {
     /// Default `127.0.0.1:0`, a free port.

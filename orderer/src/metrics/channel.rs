@@ -1,4 +1,4 @@
-//! The metrics of one channel: handles that are looked up once.
+//! Per-channel metrics, whose handles are looked up only once.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ pub struct MessageType(Option<HeaderType>);
 const TYPES: usize = 8;
 
 impl MessageType {
-    /// The type with this number.
+    /// Converts a numeric header type.
     pub fn from_header_type(header_type: i32) -> Self {
         Self(HeaderType::try_from(header_type).ok())
     }
@@ -112,14 +112,14 @@ impl WritingSeries {
 #[derive(Debug)]
 pub struct RaftSeries {
     pub config_proposals: Counter,
-    /// Proposed non-config envelopes.
+    /// Number of non-config envelopes proposed.
     pub normal_proposals: Counter,
     pub leader_changes: Counter,
     /// Envelopes that were not accepted.
     pub proposal_failures: Counter,
     /// Log write latency.
     pub persist: Histogram,
-    /// Block of the newest checkpoint.
+    /// Block number of the newest checkpoint.
     pub snapshot_block: Gauge,
 }
 
@@ -163,7 +163,7 @@ impl ChannelMetrics {
         forget();
     }
 
-    /// A series of `family`, whose first label is the channel.
+    /// Returns this channel's series in `family`. The channel must be the family's first label.
     pub fn member<T: Instrument>(&self, family: &Family<T>, more: &[&str]) -> T {
         let is_open = self.is_open.read();
         if !*is_open {
@@ -180,7 +180,7 @@ impl ChannelMetrics {
         self.accepted[kind.index()].get_or_init(|| self.response_series(kind, Status::Success))
     }
 
-    /// Metrics of envelopes with this type and status. Looked up each time.
+    /// Returns the metrics for envelopes with this type and status. The series are looked up on each call.
     pub fn response_series(&self, kind: MessageType, status: Status) -> ResponseSeries {
         let labels = [kind.name(), status.as_str_name()];
         let broadcast = &self.families.broadcast;

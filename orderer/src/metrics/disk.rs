@@ -1,4 +1,4 @@
-//! Free space of file systems.
+//! Reports free space on file systems.
 
 use std::io;
 use std::path::Path;
@@ -13,7 +13,7 @@ pub struct FileSystem {
     pub size: u64,
 }
 
-/// Queries the file system of `folder`. Blocks if the file system hangs.
+/// Queries the file system that contains `folder`. Blocks if the file system hangs.
 pub fn file_system(folder: &Path) -> io::Result<FileSystem> {
     let found = statvfs(folder)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 pub use ::metrics::grpc::{Call, Method, OpenConnection};
 use ::metrics::{Registry, grpc};
 
-/// `grpc_comm_*`, `grpc_server_*`.
+/// The `grpc_comm_*` and `grpc_server_*` metrics.
 pub struct Grpc {
     families: grpc::Families,
     /// `orderer.AtomicBroadcast/Broadcast`.

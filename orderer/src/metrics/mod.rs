@@ -81,7 +81,7 @@ impl Metrics {
         &self.families
     }
 
-    /// The metrics of a channel that this node has; created on the first call.
+    /// Returns the metrics for one of this node's channels, creating them on the first call.
     pub fn open_channel(&self, channel: &ChannelId) -> Arc<ChannelMetrics> {
         if let Some(known) = self.channel(channel.as_str()) {
             return known;
@@ -99,7 +99,7 @@ impl Metrics {
         opened.unwrap_or_else(|| Arc::new(ChannelMetrics::new(channel.clone(), Arc::clone(&self.families))))
     }
 
-    /// The metrics of the channel of this name, if this node has it. Takes no lock.
+    /// Returns the metrics for the named channel, if this node has that channel. Takes no lock.
     pub fn channel(&self, channel: &str) -> Option<Arc<ChannelMetrics>> {
         self.channels.load().get(channel).map(Arc::clone)
     }
@@ -163,7 +163,7 @@ impl Metrics {
         (text::CONTENT_TYPE, Bytes::from(text::encode(&self.collect())))
     }
 
-    /// Name, kind and description of all families.
+    /// Returns the registry, which holds each family's name, kind and description.
     pub fn registry(&self) -> &Registry {
         &self.registry
     }

@@ -25,8 +25,8 @@ pub trait ClusterServices: Send + Sync {
         None
     }
 
-    /// The index of this node in `members`: the one whose server certificate has the public key of this node's cluster
-    /// listener (`docs/spec/rules.md` §12).
+    /// Returns the index in `members` of this node, which is the member whose server certificate has the same public
+    /// key as this node's cluster listener (`docs/spec/rules.md` §12).
     fn own_index(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity>;
 
     /// Returns advice for the case where no member matches this node, but one has its address with a different key.
@@ -34,11 +34,11 @@ pub trait ClusterServices: Send + Sync {
         None
     }
 
-    /// Sends messages to the other consenters of `channel`.
+    /// Returns the transport to the other consenters of `channel`.
     fn transport(&self, channel: &ChannelId) -> Arc<dyn Transport>;
 
-    /// Returns the transport for a BFT channel in which this node is consenter `own`. Peers authenticate it by
-    /// signatures of `identity`.
+    /// Returns the transport for a BFT channel in which this node is consenter `own`. The node authenticates to its
+    /// peers by signing with `identity`.
     fn node_transport(
         &self,
         _channel: &ChannelId,
@@ -48,7 +48,7 @@ pub trait ClusterServices: Send + Sync {
         Arc::new(NoopTransport)
     }
 
-    /// Fetches blocks for the channel of `appender`.
+    /// Returns a block source for the channel that `appender` writes to.
     fn block_source(&self, appender: Arc<dyn Appender>) -> Arc<dyn BlockSource>;
 
     /// Fetches blocks that this node has lost. Must be called within a `tokio` runtime.
@@ -56,7 +56,7 @@ pub trait ClusterServices: Send + Sync {
         async { Err(FetchError::NoOthers) }.boxed()
     }
 
-    /// The address of another orderer that serves these blocks.
+    /// Returns the address of another orderer that serves the given blocks.
     fn find_holder(&self, _wanted: BlockRange) -> BoxFuture<'static, Option<String>> {
         async { None }.boxed()
     }
@@ -74,12 +74,12 @@ pub trait ClusterServices: Send + Sync {
     fn follow(&self, spec: FollowerSpec) -> Arc<dyn Follower>;
 }
 
-/// The inputs of a follower.
+/// The parameters for starting a follower.
 pub struct FollowerSpec {
     pub appender: Arc<dyn Appender>,
     /// Decides after each config whether to continue.
     pub host: Arc<dyn Host>,
-    /// The block that the channel was joined with, until the ledger has it.
+    /// The join block, or `None` once it is in the ledger.
     pub join: Option<JoinBlock>,
 }
 
@@ -95,7 +95,7 @@ pub trait Follower: Send + Sync {
     fn ended(&self) -> BoxFuture<'static, FollowerEnd>;
 }
 
-/// Other orderers could not recognise this node.
+/// The error returned when this node has no identity that other orderers could recognise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this node cannot participate in a multi-orderer channel: {missing}")]
 pub struct NoClusterIdentity {

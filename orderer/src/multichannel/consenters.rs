@@ -20,14 +20,14 @@ use crate::metrics::Metrics;
 use crate::metrics::raft_log::TimedLog;
 use crate::multichannel::manager::retry_while_locked;
 
-/// The folder of the raft log below `Consensus.WALDir`.
+/// The name of the Raft log folder under `Consensus.WALDir`.
 const RAFT_LOG: &str = ".raft-engine";
 
 /// The consenters of a running node.
 pub struct NodeConsenters {
-    /// By consensus type.
+    /// The consenters, keyed by consensus type.
     pub table: ConsenterTable,
-    /// Set to the reason once only a restart can repair the raft log.
+    /// Holds the reason if the Raft log has failed in a way that requires a restart.
     pub log_needs_restart: Arc<OnceLock<String>>,
 }
 
@@ -73,7 +73,7 @@ impl NodeConsenters {
 #[error("cannot open the raft log: {0}")]
 pub struct OpenLogError(#[from] LogError);
 
-/// Logs of the consenters of a stopped node, by consensus type.
+/// A stopped node's consenter logs, keyed by consensus type.
 #[derive(Default)]
 pub struct StoppedLogs(BTreeMap<&'static str, Box<dyn StoppedLog>>);
 

@@ -51,7 +51,7 @@ struct State {
     failures: u64,
     /// The error of the last failed repair.
     last_error: Option<Arc<RepairError>>,
-    /// The block of the last failed repair.
+    /// The block whose repair failed most recently.
     failed: Option<BlockNumber>,
 }
 

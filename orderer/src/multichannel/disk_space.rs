@@ -11,7 +11,7 @@ use tokio::sync::watch;
 #[derive(Clone, Debug)]
 pub struct DiskSpace {
     waiting: watch::Sender<usize>,
-    /// Why intake is refused.
+    /// The reason that intake is rejecting envelopes, if any.
     low: Arc<ArcSwapOption<String>>,
 }
 
@@ -40,7 +40,7 @@ impl DiskSpace {
         self.low.store(reason.map(Arc::new));
     }
 
-    /// Why intake is refused, for clients.
+    /// Returns the client-facing reason that intake is rejecting envelopes, if any.
     pub fn low(&self) -> Option<Arc<String>> {
         self.low.load_full()
     }

@@ -32,7 +32,7 @@ pub enum JoinError {
     /// A channel of that name was not removed completely.
     #[error("cannot join: channel removal failure")]
     RemovalFailed,
-    /// The disk or this process failed.
+    /// A disk error or an internal error occurred.
     #[error("cannot join: {0}")]
     Internal(#[source] Cause),
 }
@@ -74,7 +74,7 @@ pub enum UpdateError {
     /// Validation or the chain rejected the update. The reason is the same that a broadcast client would receive.
     #[error("cannot update: failed update config of channel {channel}: {source}")]
     Refused { channel: ChannelId, source: Cause },
-    /// This process failed.
+    /// An internal error occurred.
     #[error("cannot update: {0}")]
     Internal(#[source] Cause),
 }
@@ -95,7 +95,7 @@ pub enum RemoveError {
 /// Why a part of a channel was not deleted.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CleanupError {
-    /// The message of a [`Consenter`](consensus::Consenter), whose methods return text.
+    /// An error message from a [`Consenter`](consensus::Consenter), whose methods return errors as strings.
     #[error("{0}")]
     Consenter(String),
     #[error("cannot delete the join file: {0}")]
@@ -109,7 +109,8 @@ pub(super) enum CleanupError {
 /// Why this node can neither order nor follow a channel under a config.
 #[derive(Debug, thiserror::Error)]
 pub enum RoleError {
-    /// The message of a [`Consenter`](consensus::Consenter) or [`Membership`](consensus::Membership), whose methods return text.
+    /// An error message from a [`Consenter`](consensus::Consenter) or [`Membership`](consensus::Membership), whose
+    /// methods return errors as strings.
     #[error("{0}")]
     Consenter(String),
     #[error(transparent)]

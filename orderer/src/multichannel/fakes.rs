@@ -29,7 +29,7 @@ use crate::cluster::catchup::Appender;
 use crate::cluster::onboarding::{FollowDecision, FollowerEnd, FollowerState, FollowerStatus};
 use crate::testing;
 
-/// The channel of the vectors' raft blocks.
+/// The channel that the Raft blocks in the test vectors belong to.
 pub(super) const CHANNEL: &str = "raft-three";
 
 /// Returns a block of the channel as ordered by Fabric. Blocks 0 and 3 are config blocks.
@@ -46,7 +46,7 @@ pub(super) struct Fakes {
 }
 
 impl Fakes {
-    /// This node is the consenter on `host`.
+    /// Creates fakes in which this node is the consenter on `host`.
     pub(super) fn on(host: &'static str) -> Self {
         Self {
             consenter: Arc::default(),

@@ -12,12 +12,12 @@ pub enum Health {
     /// Being opened.
     Starting,
     Running,
-    /// Fetching its blocks from others.
+    /// Fetching blocks from other orderers.
     Following {
         /// The reason the node does not order, if the config lists it as a consenter.
         reason: Option<String>,
     },
-    /// Stopped on purpose, with everything written.
+    /// Stopped deliberately, after all data was written.
     Stopped,
     Removing,
     /// The channel's removal failed. Another removal request or the next start completes the removal.
@@ -49,7 +49,7 @@ pub struct HealthCell {
 }
 
 impl HealthCell {
-    /// A channel that is being opened.
+    /// Creates the cell for a channel that is being opened.
     pub fn starting(channel: impl fmt::Display) -> Self {
         Self {
             channel: channel.to_string(),

@@ -13,7 +13,7 @@ use super::error::{JoinError, RoleError};
 use super::membership::ConfiguredRole;
 use super::node_context::NodeContext;
 
-/// A block that this node can join its channel with.
+/// A validated join block.
 pub(super) struct CheckedJoin {
     pub(super) channel: ChannelId,
     pub(super) block: Block,

@@ -19,7 +19,7 @@ const SUFFIX: &str = ".join";
 /// File name suffix while the file is being written.
 const SUFFIX_TEMPORARY: &str = ".join~";
 
-/// The folder of the join files.
+/// The folder that holds the join files.
 #[derive(Clone, Debug)]
 pub(super) struct JoinFiles {
     folder: PathBuf,
@@ -42,12 +42,12 @@ impl JoinFiles {
         Ok(Self { folder })
     }
 
-    /// Writes the file of `channel`, durably.
+    /// Durably writes the join file for `channel`.
     pub(super) fn save(&self, channel: &ChannelId, join: &Bytes) -> io::Result<()> {
         AtomicFile::create(&self.path(channel), "~", 0o600)?.write(join)
     }
 
-    /// Deletes the file of `channel`, if there is one.
+    /// Deletes the join file for `channel`, if there is one.
     pub(super) fn remove(&self, channel: &ChannelId) -> io::Result<()> {
         match fs::remove_file(self.path(channel)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

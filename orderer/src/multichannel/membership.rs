@@ -1,4 +1,4 @@
-//! Whether this node orders a channel or follows it (`docs/spec/rules.md` §12).
+//! Determines whether this node orders a channel or follows it (`docs/spec/rules.md` §12).
 
 use std::sync::Arc;
 
@@ -41,7 +41,8 @@ impl NodeContext {
     /// This node's role under `config`.
     ///
     /// # Errors
-    /// The consenters in the config cannot be read, or other orderers could not recognise this node.
+    /// Returns an error if the consenters in the config cannot be read, or if other orderers could not recognise this
+    /// node.
     pub fn role(&self, config: &Bundle) -> Result<ConfiguredRole, RoleError> {
         let Some(members) = self.members(config)? else {
             return Ok(ConfiguredRole::Standalone);
@@ -120,7 +121,7 @@ impl NodeContext {
         }
     }
 
-    /// Returns true if other nodes also order the channel of `config`.
+    /// Returns true if other nodes also order the channel that `config` describes.
     pub(super) fn has_others(&self, config: &Bundle) -> bool {
         let members = self.members(config).ok().flatten().unwrap_or_default();
         members.len() > 1 || matches!(self.role(config), Ok(ConfiguredRole::Follower))

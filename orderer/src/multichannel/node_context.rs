@@ -38,7 +38,7 @@ pub struct NodeContext {
     /// Signals that this node presents new TLS keys to other orderers.
     pub tls_key_changes: watch::Sender<()>,
     pub pool: WriterPool,
-    /// The consensus types of this build.
+    /// The consensus types that this build supports.
     pub consenters: Arc<ConsenterTable>,
     pub cluster: Arc<dyn ClusterServices>,
     /// Signals that a block is unreadable.
@@ -50,7 +50,7 @@ pub struct NodeContext {
 }
 
 impl NodeContext {
-    /// A node without other orderers.
+    /// Creates the context for a node that has no connections to other orderers.
     pub fn standalone(
         identity: Arc<SigningIdentity>,
         reports: Reports,

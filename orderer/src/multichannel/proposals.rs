@@ -20,7 +20,7 @@ use crate::processor::{ProcessError, Rules};
 const LOGGER: &str = "orderer.consensus.smartbft";
 const VERIFIER: &str = "orderer.consensus.smartbft.verifier";
 
-/// Entries that a thread checks at a time, in a few milliseconds at most.
+/// Number of entries that a thread checks at a time. Checking them takes at most a few milliseconds.
 const ENTRIES_PER_CHECK: usize = 32;
 
 /// The validation threads, started with the first proposal. The queue is bounded by the number of proposals that a
@@ -30,7 +30,7 @@ pub struct ProposalChecks(OnceLock<Option<VerifyPool<Check>>>);
 
 type Verdict = Result<(), ProcessError>;
 
-/// The check of a part of a proposal.
+/// A job that validates part of a proposal.
 struct Check {
     entries: usize,
     run: Box<dyn FnOnce() -> Verdict + Send>,
@@ -75,7 +75,7 @@ impl NodeContext {
     /// chain.
     ///
     /// # Errors
-    /// Returns the error of an invalid entry.
+    /// Returns an error if any entry is invalid.
     pub(super) fn check_entries(
         self: &Arc<Self>,
         rules: &Arc<Rules>,

@@ -1,7 +1,7 @@
 //! Committed configs that do not follow the current config, which indicates a fork, a corrupt ledger or a bug.
 //!
-//! The channel is quarantined, and an operator finds both configs in a report below the data folder,
-//! `quarantine/<channel>-block-<number>.txt`.
+//! The channel is quarantined, and both configs are written to the report `quarantine/<channel>-block-<number>.txt` in
+//! the data folder.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ use super::LOGGER;
 pub struct RefusedConfig {
     pub block: BlockNumber,
     pub reason: String,
-    /// The config before it.
+    /// The config that was active before the block.
     pub active_config: Arc<Bundle>,
     pub active_config_block: BlockNumber,
     /// The config in the block, if one can be read.
@@ -56,7 +56,7 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// The reports of the data folder `location`.
+    /// Creates a report writer for the data folder `location`.
     pub fn below(location: &Path) -> Self {
         Self {
             folder: location.join("quarantine"),

@@ -57,7 +57,7 @@ pub enum ChannelError {
     /// The config is not valid.
     #[error("config block: {0}")]
     Bundle(#[from] configtx::bundle::BundleError),
-    /// The newest config does not follow the one before it.
+    /// The newest config is not a valid successor of the previous config.
     #[error(transparent)]
     Refused(#[from] Box<RefusedConfig>),
     /// The batch limits of the config contradict each other.
@@ -88,7 +88,7 @@ impl View {
         Ok((view, newest))
     }
 
-    /// The blocks of `reader` under the config `bundle`.
+    /// Creates a view of `reader`'s blocks, with `bundle` as the current config.
     pub(super) fn under(
         bundle: Arc<Bundle>,
         reader: BlockReader,
@@ -150,7 +150,7 @@ impl View {
         &self.retention
     }
 
-    /// The durable height, as it grows.
+    /// Subscribes to the durable height.
     pub fn heights(&self) -> watch::Receiver<Height> {
         self.heights.clone()
     }

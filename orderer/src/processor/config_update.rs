@@ -5,8 +5,8 @@
 //!          -> the consenter's checks before ordering -> consenter entries against the MSPs -> ValidEnvelope
 //! ```
 //!
-//! Tools rely on this order: an update with several faults is refused for the first. The steps and their statuses are those
-//! of `docs/spec/behaviour.md` §1.4 and `docs/spec/rules.md` §8.
+//! Tools rely on this order, because an update with several faults is rejected with the first error found. The steps
+//! and their statuses follow `docs/spec/behaviour.md` §1.4 and `docs/spec/rules.md` §8.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -31,7 +31,7 @@ use protos::wire::common::{
 
 use super::{ProcessError, Rules, ValidEnvelope};
 
-/// Random bytes in the header of a CONFIG envelope.
+/// Length in bytes of the nonce in a CONFIG envelope's header.
 pub const NONCE_BYTES: usize = 24;
 
 /// The context in which a config is created.
@@ -40,11 +40,11 @@ pub struct Proposer<'a> {
     pub identity: &'a SigningIdentity,
     /// The consensus types that this node knows.
     pub consenters: &'a ConsenterTable,
-    /// Random for each config.
+    /// A fresh random nonce for each config.
     pub nonce: [u8; NONCE_BYTES],
     /// The members that the channel's chain knows of.
     pub members: &'a Members,
-    /// For the timestamp, and to check certificates.
+    /// The current time, used for the timestamp and for certificate checks.
     pub now: SystemTime,
 }
 
@@ -146,7 +146,7 @@ impl AdmittedUpdate {
             .map_err(ProcessError::MaintenanceStep)
     }
 
-    /// Metadata validator of the consensus type in `config`.
+    /// Returns the metadata validator for the consensus type in `config`.
     fn validator<'a>(
         &self,
         config: &Bundle,
@@ -185,7 +185,7 @@ impl AdmittedUpdate {
     }
 }
 
-/// The signed CONFIG envelope of `docs/spec/rules.md` §4. `last_update` is kept byte for byte.
+/// Builds the signed CONFIG envelope described in `docs/spec/rules.md` §4. `last_update` is preserved byte for byte.
 fn config_envelope(
     bundle: &Bundle,
     last_update: &Bytes,

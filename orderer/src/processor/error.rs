@@ -11,10 +11,10 @@ use protos::wire::common::{HeaderType, Status};
 
 use super::config_update::UpdateRefusal;
 
-/// Why an envelope was refused before ordering. The text is the `info` of the response.
+/// The reason an envelope was rejected before ordering. The message becomes the response's `info` field.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProcessError {
-    /// Envelope, payload or channel header cannot be read.
+    /// The envelope, payload or channel header cannot be decoded.
     #[error("could not determine channel ID: {0}")]
     Unreadable(OpenError),
     /// This node does not order for the channel.
@@ -23,7 +23,7 @@ pub enum ProcessError {
     /// The channel exists, but cannot order now.
     #[error("{reason}")]
     Unavailable { reason: String },
-    /// A change of members cannot be checked yet.
+    /// A membership change cannot be validated yet.
     #[error("it is not known yet which consenters are alive: the leader has not reported them to this node")]
     MembersUnknown,
     /// A CONFIG envelope, which only orderers may create.
@@ -35,7 +35,7 @@ pub enum ProcessError {
     /// Only config updates are allowed.
     #[error("normal transactions are rejected: maintenance mode")]
     Maintenance,
-    /// A type that the consensus type does not order.
+    /// The channel's consensus type does not order this message type.
     #[error(
         "message is of type {found}, and channels of consensus type {consensus} order endorser transactions (type {}) only",
         HeaderType::EndorserTransaction as i32
@@ -49,7 +49,7 @@ pub enum ProcessError {
     Empty,
     #[error("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes")]
     TooLarge {
-        /// Payload, signature and unknown fields.
+        /// Total size of the payload, signature and unknown fields.
         bytes: usize,
         /// `BatchSize.absolute_max_bytes`.
         bytes_max: usize,
@@ -79,10 +79,11 @@ pub enum ProcessError {
         channel: ChannelId,
         reason: Arc<UpdateRefusal>,
     },
-    /// The new config, wrapped in an envelope of this node, is invalid: it grew too large, or this node may not write.
+    /// The envelope in which this node wrapped the new config is invalid, because it is too large or this node lacks
+    /// write permission.
     #[error("config update for existing channel did not pass final checks: {0}")]
     FinalChecks(Box<Self>),
-    /// A forbidden step into, within or out of maintenance.
+    /// The update breaks the rules for entering, remaining in or leaving maintenance mode.
     #[error(
         "config update for existing channel did not pass maintenance checks: config transaction inspection failed: {0}"
     )]

@@ -1,4 +1,4 @@
-//! The checks of an envelope before it is ordered.
+//! Validates envelopes before they are ordered.
 //!
 //! ```text
 //! bytes -> Opened -> classify -> maintenance -> empty -> size -> expiry -> signer may write -> signature
@@ -19,7 +19,7 @@
 //! | `proposal`, `verified` | validation of other consenters' BFT proposals, and its cache |
 //! | [`verify_pool`] | threads for the checks |
 //!
-//! The order of the checks and their texts are those of `docs/spec/behaviour.md` §1.2, §1.3.
+//! The order of the checks and their error messages follow `docs/spec/behaviour.md` §1.2 and §1.3.
 
 pub mod config_update;
 pub mod error;
@@ -40,7 +40,7 @@ pub use config_update::{AdmittedUpdate, Proposer};
 pub use error::ProcessError;
 pub use rules::{Rules, UnverifiedEnvelope, ValidEnvelope, Verdict};
 
-/// How an envelope is treated, by its header type alone.
+/// How an envelope is handled, based only on its header type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
     /// Ordered unchanged. Covers all types without special handling, including unknown ones.
@@ -50,7 +50,7 @@ pub enum Class {
 }
 
 impl Class {
-    /// Wraps the error of a filter as clients expect it for this class.
+    /// Wraps a filter error in the form that clients expect for this class.
     fn refusal(self, error: ProcessError) -> ProcessError {
         match self {
             Self::Normal => error,

@@ -22,7 +22,7 @@ use super::filter::{kind, size};
 use super::{AdmittedUpdate, ProcessError, Proposer, Rules};
 
 impl Rules {
-    /// Whether `signed` is by a consenter who may write blocks.
+    /// Returns whether `signed` was signed by a consenter that may write blocks.
     pub fn is_signed_by_consenter(&self, signed: &SignedData<'_>, signatures: &BatchVerifier) -> bool {
         let identity = self.orderer_writers.signer(self.bundle(), signed.identity);
         identity.is_ok_and(|identity| {

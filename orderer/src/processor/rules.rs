@@ -15,7 +15,7 @@ use super::filter::{empty, expiry, kind, maintenance, size};
 use super::verified::VerifiedEntries;
 use super::{AdmittedUpdate, Class, ProcessError, classify};
 
-/// The checks of one channel under one config. Replaced when the config changes.
+/// The validation rules for one channel under one config. Replaced when the config changes.
 #[derive(Debug)]
 pub struct Rules {
     bundle: Arc<Bundle>,
@@ -43,7 +43,7 @@ pub struct UnverifiedEnvelope {
 /// The result of the checks.
 #[derive(Debug)]
 pub enum Verdict {
-    /// To be ordered as it is.
+    /// The envelope can be ordered unchanged.
     Ready(ValidEnvelope),
     /// A config update whose resulting config has not been computed yet.
     Update(Box<AdmittedUpdate>),
@@ -65,14 +65,14 @@ pub struct ValidEnvelope {
     /// The envelope to order.
     pub envelope: Envelope,
     pub kind: SubmissionKind,
-    /// The config that it was checked against.
+    /// The sequence number of the config that the envelope was validated against.
     pub config_seq: ConfigSeq,
-    /// The new config, if that changes the consensus type.
+    /// The new config, if it changes the consensus type.
     pub type_change_config: Option<Arc<Bundle>>,
 }
 
 impl Rules {
-    /// The checks under `bundle`. `no_expiration_checks` is the node's setting.
+    /// Creates the rules for `bundle`. `no_expiration_checks` is the node's setting.
     ///
     /// # Errors
     /// Returns an error if the batch limits are inconsistent, which cannot happen with a validated config.
@@ -117,7 +117,7 @@ impl Rules {
         }
     }
 
-    /// All checks before the signature, in the order of `docs/spec/behaviour.md` §1.2.
+    /// Runs all checks that precede signature verification, in the order given in `docs/spec/behaviour.md` §1.2.
     pub fn prepare(
         self: &Arc<Self>,
         opened: Opened,

@@ -14,7 +14,7 @@ const ENTRIES_MAX: usize = 32_768;
 /// A MAC of an entry. Collisions cannot be constructed without the key, and it is much cheaper than SHA-256.
 type Tag = u128;
 
-/// Tags of recent entries.
+/// Tags of recently verified entries.
 pub(super) struct VerifiedEntries {
     /// Uses a random key that never leaves the process.
     hasher: SipHasher24,

@@ -103,7 +103,8 @@ impl<W: Work> Shared<W> {
 }
 
 impl<W: Work> Queue<W> {
-    /// Takes the share of one of `threads` threads from the front of the queue: at least one piece.
+    /// Takes one thread's share of the work from the front of the queue, assuming `threads` threads. Takes at least one
+    /// item.
     fn take(&mut self, threads: usize) -> Vec<W> {
         let share = self.waiting.len().div_ceil(threads);
         let mut taken = Vec::with_capacity(share.min(TAKEN_MAX));

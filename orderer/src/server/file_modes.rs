@@ -3,8 +3,8 @@
 use rustix::fs::Mode;
 use rustix::process::umask;
 
-/// Makes all files that this process creates readable for its own user only: blocks are confidential. Call it before
-/// there are other threads.
+/// Makes all files that this process creates readable only by their owner, because blocks are confidential. Must be
+/// called before any other thread is started.
 ///
 /// A stricter existing umask is preserved.
 pub fn restrict_to_owner() {

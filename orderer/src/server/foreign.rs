@@ -22,7 +22,7 @@ const SNAPSHOT_BEGIN: u8 = 0x08;
 pub enum ForeignError {
     #[error(transparent)]
     Data(#[from] FactoryError),
-    /// The folder of the raft log or of its checkpoints.
+    /// The Raft log folder or the checkpoint folder contains a Fabric file.
     #[error(
         "{file} is part of a Fabric Raft log; nothing was changed. Set Consensus.WALDir and \
          Consensus.SnapDir to other folders, and run `orderer ledger import --fabric` to copy the channels"
@@ -48,7 +48,7 @@ pub fn refuse(config: &Config) -> Result<(), ForeignError> {
     log.map_or(Ok(()), |file| Err(ForeignError::Log { file }))
 }
 
-/// Finds a file of a Fabric Raft log. Returns `None` if Ordain's log exists, regardless of other files.
+/// Finds a file that belongs to a Fabric Raft log. Returns `None` if Ordain's log exists, regardless of other files.
 fn find_log(wal_dir: &Path, snap_dir: &Path) -> io::Result<Option<PathBuf>> {
     if wal_dir.join(OWN_LOG).exists() {
         return Ok(None);

@@ -113,7 +113,7 @@ pub(super) fn sample_certificate(metrics: &Metrics, role: &str, end: Option<Syst
     days.with(&[role]).set(left / DAY_SECONDS);
 }
 
-/// Copies the numbers of checked and written log entries.
+/// Copies the counts of checked and written log entries into the metrics.
 pub(super) fn sample_log(metrics: &Metrics, counted: &[LevelCounts]) {
     let logging = &metrics.families().logging;
     for level in counted {
@@ -201,7 +201,7 @@ fn sample_retention(
     counted.member(&families.missing_requests, &[]).raise_to(missing);
 }
 
-/// The load of a follower: blocks that it still has to fetch.
+/// Returns a follower's load, which is the number of blocks that it still has to fetch.
 fn following(status: &FollowerStatus) -> ChainLoad {
     ChainLoad {
         behind: status.known.0.saturating_sub(status.height.0),

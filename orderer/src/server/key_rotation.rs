@@ -30,7 +30,7 @@ pub(super) struct KeyRotation {
 struct PairOnDisk<'a> {
     in_use: &'a OwnPair,
     pending: Option<Arc<CertifiedKey>>,
-    /// PEM of the pending certificate, or else of the one in use.
+    /// The pending certificate in PEM format, or the certificate in use if none is pending.
     newest: String,
 }
 

@@ -51,7 +51,7 @@ pub(super) struct ListenerContext {
     pub(super) stopping: watch::Receiver<bool>,
     pub(super) stop: CancellationToken,
     pub(super) metrics: Arc<Metrics>,
-    /// Memory for large messages.
+    /// Memory budget for large messages.
     pub(super) budget: ReceiveBudget,
     /// Memory budget for outgoing blocks.
     pub(super) memory: MemoryBudget,
@@ -87,7 +87,7 @@ pub(super) async fn start_grpc(
     start_http2(config, &manager.node().metrics, endpoint, routes, front.stop).await
 }
 
-/// Writes requests to files, if `folder` is set.
+/// Starts a request trace that writes to `folder`, if a folder is set.
 pub(super) fn trace(
     folder: Option<&PathBuf>,
     function: &'static str,
@@ -241,7 +241,7 @@ fn bounds(listener: &'static str, general: &General, metrics: &Metrics) -> Bound
     Bounds::from_limits(&general.limits, refused(metrics, listener, "too_many"))
 }
 
-/// Counts connections of `listener` that are refused or closed for this reason.
+/// Returns a counter for `listener`'s connections that are refused or closed for the given reason.
 fn refused(metrics: &Metrics, listener: &'static str, reason: &'static str) -> Counter {
     let connections = &metrics.families().protection.connections;
     connections.with(&[listener, reason])

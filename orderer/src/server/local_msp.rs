@@ -23,7 +23,7 @@ pub enum LocalMspError {
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// A folder is empty.
@@ -37,10 +37,10 @@ pub enum LocalMspError {
     NoKey {
         keystore: PathBuf,
         certificate: PathBuf,
-        /// The error of the last key.
+        /// The error from the last key that was tried.
         source: SigningIdentityError,
     },
-    /// The HSM does not sign with the key of the certificate.
+    /// The HSM cannot sign with the certificate's key.
     #[error(transparent)]
     Token(#[from] Pkcs11Error),
 }
@@ -55,7 +55,7 @@ impl LocalMspError {
     }
 }
 
-/// Reads the identity of `General.LocalMSPDir` and `General.LocalMSPID`.
+/// Loads the identity specified by `General.LocalMSPDir` and `General.LocalMSPID`.
 pub fn load(general: &General) -> Result<SigningIdentity, LocalMspError> {
     load_observed(general, drop)
 }
@@ -114,7 +114,7 @@ fn load_from_files(general: &General) -> Result<SigningIdentity, LocalMspError> 
     }
 }
 
-/// The first certificate of a folder, with its file.
+/// Returns the first certificate in a folder, together with its path.
 pub(super) fn certificate(folder: &Path) -> Result<(PathBuf, String), LocalMspError> {
     for file in files(folder)? {
         if let Some(text) = Certificate::pem_text(&read(&file)?) {
@@ -126,7 +126,7 @@ pub(super) fn certificate(folder: &Path) -> Result<(PathBuf, String), LocalMspEr
     })
 }
 
-/// Returns the files of a folder, sorted by name. Fails if there are none.
+/// Returns the files in a folder, sorted by name. Fails if there are none.
 fn files(folder: &Path) -> Result<Vec<PathBuf>, LocalMspError> {
     let unreadable = |source| LocalMspError::Unreadable {
         path: folder.to_owned(),

@@ -81,10 +81,10 @@ const WRITERS_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long startup waits for an unreachable HSM. Long enough that systemd's restart limit is never reached.
 const HSM_WAIT_TIMEOUT: Duration = Duration::from_mins(5);
-/// The first and the longest delay between attempts. Cloud HSMs count each attempt against a quota.
+/// The initial and maximum delay between attempts. Cloud HSMs count each attempt against a quota.
 const START_RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
 
-/// Why the node does not start, or stops without a signal.
+/// An error that prevents the node from starting, or stops it unexpectedly.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// Threads or signal handlers could not be set up.
@@ -117,7 +117,7 @@ pub enum RunError {
     Listen {
         listener: &'static str,
         address: String,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }
@@ -170,7 +170,7 @@ pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
         node.stop().await;
         Ok::<_, RunError>((context, operations, failure))
     });
-    // The tasks own the channels; when these are dropped, their writers close the ledgers.
+    // The tasks own the channels. When the channels are dropped, their writers close the ledgers.
     runtime.shutdown_timeout(RUNTIME_STOP_TIMEOUT);
     let (context, operations, failure) = served?;
     wait_for_writers(&context);

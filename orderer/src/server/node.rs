@@ -1,4 +1,4 @@
-//! A node: its parts, and the order in which they start and stop.
+//! The components of a node, and the order in which they start and stop.
 
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
@@ -67,7 +67,7 @@ pub struct Node {
     admin: RunningListener,
     /// True once the chains have stopped.
     stopping: watch::Sender<bool>,
-    /// Cancelled last: closes the listeners.
+    /// Closes the listeners. This token is cancelled last.
     stop: CancellationToken,
 }
 
@@ -260,7 +260,7 @@ impl Node {
     }
 }
 
-/// Sets the status of the node and of each service: probes may ask for one by name.
+/// Sets the status of the node and of each service, because probes may query a service by name.
 async fn set_health(health: &HealthReporter, status: ServingStatus, with_cluster: bool) {
     let services = ["", "orderer.AtomicBroadcast", "grpc.health.v1.Health"];
     for service in services
@@ -327,7 +327,7 @@ fn start_statsd(config: &Config, metrics: &Arc<Metrics>, stop: &CancellationToke
     Some(Task::permanent("statsd").spawn(writing))
 }
 
-/// When each certificate of the node expires.
+/// Returns an expiry time source for each of the node's certificates.
 fn certificates(
     enrolment_end: SystemTime,
     cluster: &Arc<Cluster>,

@@ -1,4 +1,4 @@
-//! Number of files that this process may open.
+//! Manages the process's limit on open files.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -12,7 +12,7 @@ pub fn raise_bound() -> Option<u64> {
         current: before.maximum,
         ..before
     };
-    // On an error the old limit stays.
+    // On error, the old limit remains in effect.
     let _ = setrlimit(Resource::Nofile, raised);
     getrlimit(Resource::Nofile).current
 }

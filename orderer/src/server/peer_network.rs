@@ -17,7 +17,7 @@ use crate::cluster::onboarding::recent::{self, RecentBlocks};
 use crate::cluster::onboarding::{self, FollowerEnd, FollowerStatus, Gap, JoinBlock, gap};
 use crate::multichannel::cluster_services::{ClusterServices, Follower, FollowerSpec, NoClusterIdentity};
 
-/// The other orderers of a node.
+/// A node's access to the other orderers.
 pub(super) struct PeerNetwork {
     pub(super) cluster: Arc<Cluster>,
     pub(super) puller: Arc<Puller>,

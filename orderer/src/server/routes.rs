@@ -31,7 +31,7 @@ const HEALTH: &str = "/grpc.health.v1.Health/";
 /// Path of the health service's unary method.
 const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 
-/// The services of the listener for clients.
+/// The services on the client listener.
 #[derive(Clone)]
 pub struct Routes {
     broadcast: Arc<Broadcast>,
@@ -67,7 +67,7 @@ impl Routes {
         }
     }
 
-    /// Serves one call of `peer`.
+    /// Serves one call from `peer`.
     pub async fn call<B>(&self, request: Request<B>, peer: &Peer) -> Reply
     where
         B: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -176,7 +176,7 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
     content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// The response on a connection that exceeds the limit.
+/// Builds the response for a connection that exceeds the connection limit.
 fn too_many_connections() -> Reply {
     let text = "this listener has reached its connection limit (General.Limits.Connections)";
     codec::refusal(&Status::unavailable(text), Call::unseen()).map(Either::Left)

@@ -23,7 +23,7 @@ use crate::server::report;
 use crate::server::running_node::RunningNode;
 use crate::tasks::stop_requested;
 
-/// Exit status after SIGQUIT, as after a failure of the node.
+/// Exit status after SIGQUIT, the same as after a node failure.
 pub const QUIT_STATUS: u8 = 2;
 /// Added to the signal's number if a second signal ends the process.
 const KILLED_STATUS: i32 = 128;
@@ -63,7 +63,7 @@ impl Signals {
 
     /// Routes signals to `node`, on the current runtime.
     pub(super) fn serve(&self, node: Arc<RunningNode>) {
-        // There is one node in a process.
+        // A process runs only one node.
         let _ = self.node.0.set((node, Handle::current()));
     }
 

@@ -1,4 +1,4 @@
-//! When recent blocks were written and first delivered.
+//! Tracks when recent blocks were written and first delivered.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::SystemTime;
@@ -57,7 +57,7 @@ impl Blocks {
         block.is_some_and(|block| block.delivered.is_none())
     }
 
-    /// Spans of an envelope that is in this block.
+    /// Returns the spans for an envelope in this block.
     pub(super) fn finish(
         &mut self,
         trace: &EnvelopeTrace,

@@ -76,7 +76,7 @@ impl EnvelopeTrace {
         spans
     }
 
-    /// Returns the root span, followed by the spans that precede the chain.
+    /// Returns the root span, followed by the spans for the steps before the chain accepts the envelope.
     fn intake_spans(&self, channel: &str, now: SystemTime) -> Vec<Span> {
         let whole = Period {
             begin: self.received,

@@ -52,7 +52,7 @@ const QUEUE_MAX: usize = 4096;
 /// Trace timeout for an envelope whose client does not wait for the block.
 const TRACE_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Collects traces and exports them. Clones share everything.
+/// Collects and exports traces. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Telemetry(Arc<Shared>);
 

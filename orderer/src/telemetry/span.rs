@@ -1,5 +1,5 @@
-//! Spans, and the JSON form of OTLP: `opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest` with ids in
-//! hexadecimal and 64-bit numbers as text.
+//! Spans and their OTLP JSON encoding, which is `opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest` with
+//! IDs in hexadecimal and 64-bit numbers as strings.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -33,7 +33,7 @@ pub struct Span {
     pub error: Option<String>,
 }
 
-/// A value of an attribute.
+/// An attribute value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Attribute {
     Text(String),
@@ -101,7 +101,7 @@ pub fn request(service: &[(&'static str, String)], spans: &[Span]) -> Value {
     })
 }
 
-/// `SpanKind` and `StatusCode` of OTLP.
+/// OTLP `SpanKind` and `StatusCode` values.
 const KIND_INTERNAL: u8 = 1;
 const KIND_SERVER: u8 = 2;
 const STATUS_OK: u8 = 1;

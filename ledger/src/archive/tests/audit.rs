@@ -72,7 +72,7 @@ impl Pruned {
         segments.map(|segment| segment.first.0..segment.end.0).collect()
     }
 
-    /// The archive after a restart.
+    /// Attaches the archive again, as a restart would.
     fn attached(&self) -> ChannelArchive {
         let archive = archive_on(&self.stored);
         archive.attach(&self.store.reader(), 7).unwrap();
@@ -111,7 +111,7 @@ impl Pruned {
     }
 }
 
-/// The same headers with other metadata, as another node stores them.
+/// Returns blocks with the same headers but different metadata, as another node would store them.
 fn with_other_signatures(blocks: &[SealedBlock]) -> Vec<SealedBlock> {
     let resigned = blocks.iter().map(|sealed| {
         let mut block = sealed.decode().unwrap();

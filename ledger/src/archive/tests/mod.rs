@@ -324,7 +324,8 @@ impl SimNode {
         number <= 1 || verifies || number + 1 >= first
     }
 
-    /// Starts, checks the stored data, does some work and loses power. Returns the first block at startup.
+    /// Starts the node, checks the stored data, does some work and simulates a power loss. Returns the first block at
+    /// startup.
     fn run(&mut self) -> u64 {
         let ledgers = factory(&self.disk, &self.index);
         let mut store = ledgers.open_channel(&channel()).unwrap();

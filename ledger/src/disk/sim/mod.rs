@@ -20,10 +20,10 @@ use state::{Inode, State};
 #[derive(Clone)]
 pub struct SimDisk(Arc<Mutex<State>>);
 
-/// A failure to inject, once.
+/// A one-time failure to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The next [`File::write_at`] writes a part and fails.
+    /// The next [`File::write_at`] fails after a partial write.
     Write,
     /// The next [`File::sync`] fails, and the unsynced data is lost.
     Sync,
@@ -78,7 +78,7 @@ impl SimDisk {
         self.state().calls_left = Some(count);
     }
 
-    /// Removes the limits on bytes and calls, and pending faults.
+    /// Removes the capacity and call limits, and clears pending faults.
     pub fn heal(&self) {
         let mut state = self.state();
         state.capacity = None;

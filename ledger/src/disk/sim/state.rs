@@ -243,7 +243,7 @@ impl State {
         outcome
     }
 
-    /// How many of the bytes are written, and the result of the call.
+    /// Decides how many bytes a write stores and what the call returns.
     fn plan_write(&mut self, file: Inode, offset: usize, len: usize) -> io::Result<(usize, io::Result<()>)> {
         if self.take_fault(Fault::Write) {
             let error = io::Error::other("injected write error");
@@ -336,7 +336,7 @@ impl State {
         self.boot += 1;
     }
 
-    /// Frees files and folders without a name.
+    /// Frees files and folders that no directory entry refers to.
     fn drop_unreachable(&mut self) {
         let mut reachable = BTreeSet::from([Self::ROOT]);
         let mut to_visit = vec![Self::ROOT];

@@ -39,7 +39,7 @@ pub enum RepairError {
     /// The blocks that are being written cannot be made durable.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// The disk fails, or is full.
+    /// An I/O error occurred, or the disk is full.
     #[error("cannot rewrite the segment file: {0}")]
     Disk(#[from] io::Error),
 }
@@ -65,7 +65,7 @@ pub struct SegmentRepair {
     /// The read offset in the old file.
     offset: u64,
     new: Arc<dyn File>,
-    /// Where the blocks are in the new file.
+    /// The locations of the blocks in the new file.
     locations: Vec<RecordLocation>,
 }
 
@@ -101,7 +101,7 @@ impl BlockStore {
 }
 
 impl SegmentRepair {
-    /// Starts with the file that contains blocks `segment..end`, which must no longer be written to.
+    /// Starts repairing the file that contains blocks `segment..end`. The file must no longer be written to.
     fn begin(folder: Arc<dyn Directory>, segment: BlockNumber, end: BlockNumber) -> io::Result<Self> {
         let old = match folder.open(&file_name(segment)) {
             Ok(file) => Some((file.len()?, file)),
@@ -126,10 +126,10 @@ impl SegmentRepair {
         BlockNumber(self.segment.0.saturating_add(self.locations.len() as u64))
     }
 
-    /// Copies blocks up to the next gap, and returns it. Returns `None` when the new file is complete.
+    /// Copies blocks up to the next gap, and returns the gap. Returns `None` when the new file is complete.
     ///
     /// # Errors
-    /// The new file cannot be written.
+    /// Returns an error if the new file cannot be written.
     pub fn next_gap(&mut self) -> Result<Option<Gap>, RepairError> {
         while self.next_number() < self.end {
             let first = self.next_number();
@@ -154,7 +154,7 @@ impl SegmentRepair {
         if got != expected {
             return Err(RepairError::NotNext { expected, got });
         }
-        // All blocks before it are durable.
+        // All earlier blocks are durable.
         let head = Head::for_block(got, Height(got.0), block.bytes()).ok_or(RepairError::TooLarge(got))?;
         self.write(&head, block.bytes())
     }
@@ -179,7 +179,7 @@ impl SegmentRepair {
         Ok(())
     }
 
-    /// Block `number`, if its record is at `offset` and intact.
+    /// Returns block `number` if its record is at `offset` and is intact.
     fn read(&self, offset: u64, number: BlockNumber) -> Option<(Head, SealedBlock)> {
         let (file, _) = self.old.as_ref()?;
         let head = read_head(&**file, offset).ok()?;

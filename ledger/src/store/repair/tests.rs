@@ -27,7 +27,7 @@ fn filled(disk: &SimDisk, index: &Arc<MemoryIndex>, blocks: &[SealedBlock]) -> B
     store
 }
 
-/// The same block with the longer signatures of another orderer.
+/// Returns a copy of the block with another orderer's longer signatures.
 fn with_other_signatures(block: &SealedBlock) -> SealedBlock {
     let mut copy = block.decode().unwrap();
     copy.metadata.get_or_insert_default().metadata = vec![vec![9; 77].into()];
@@ -36,7 +36,7 @@ fn with_other_signatures(block: &SealedBlock) -> SealedBlock {
     copy
 }
 
-/// Repairs the file of block `number`, and returns the gaps that were found.
+/// Repairs the file that contains block `number`, and returns the gaps that were found.
 fn repair(
     store: &mut BlockStore,
     number: u64,

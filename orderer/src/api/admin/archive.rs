@@ -1,5 +1,5 @@
-//! The archive resource of a channel: PUT accepts the archive in its current state, and GET reports which blocks would
-//! be given up.
+//! A channel's archive resource. PUT accepts the archive in its current state, and GET reports which blocks would no
+//! longer be required.
 
 use axum::body::Body;
 use axum::http::{Response, StatusCode};

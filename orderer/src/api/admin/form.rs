@@ -1,4 +1,4 @@
-//! The multipart body of a join or an update: exactly one file part under one key.
+//! Parses the multipart body of a join or update request, which must contain exactly one file part.
 
 use std::time::Duration;
 
@@ -23,10 +23,10 @@ const PARTS_MAX: usize = 8;
 /// Reason for rejecting a request body. All variants map to HTTP 400.
 #[derive(Debug, thiserror::Error)]
 pub enum FormError {
-    /// Not `multipart/form-data`.
+    /// The content type is not `multipart/form-data`.
     #[error("unsupported Content-Type: [{0}]")]
     ContentType(String),
-    /// Larger than `ChannelParticipation.MaxRequestBodySize`. The message matches Fabric's, which omits the limit.
+    /// The body exceeds `ChannelParticipation.MaxRequestBodySize`. The message matches Fabric's, which omits the limit.
     #[error("cannot read form from request body: http: request body too large")]
     TooLarge { bytes_max: usize },
     /// The body timed out or is malformed.

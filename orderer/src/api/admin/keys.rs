@@ -17,7 +17,7 @@ use crate::cause::Cause;
 /// Maximum request body size, which is far more than two certificates need.
 const BODY_BYTES_MAX: usize = 64 * 1024;
 
-/// The keys of this node. Both calls read files.
+/// Access to this node's keys. Both methods read files.
 pub trait NodeKeys: Send + Sync + 'static {
     fn status(&self) -> Result<KeyStatus, KeyError>;
 
@@ -54,7 +54,7 @@ async fn serve(State(keys): State<Arc<dyn NodeKeys>>, request: Request) -> Respo
     }
 }
 
-/// Why the body of a request is invalid.
+/// Reason for rejecting a request body.
 #[derive(Debug, thiserror::Error)]
 enum BodyError {
     #[error("read failed (at most {BODY_BYTES_MAX} bytes are allowed): {0}")]

@@ -13,13 +13,13 @@ use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneR
 
 /// The channels of this node.
 pub trait Registrar: Send + Sync + 'static {
-    /// Names of all channels, sorted, whatever their state.
+    /// Returns the sorted names of all channels, regardless of their state.
     fn channels(&self) -> Vec<ChannelId>;
 
     /// Returns the state of the named channel.
     fn channel(&self, channel: &ChannelId) -> Option<ChannelInfo>;
 
-    /// Joins the channel of `block`. Completes once the join is durable.
+    /// Joins the channel that `block` belongs to. Completes once the join is durable.
     fn join(&self, block: Block) -> BoxFuture<'_, Result<ChannelInfo, JoinError>>;
 
     /// Joins with a ledger that starts at block `at`, or by default at the channel's newest block.
@@ -61,7 +61,7 @@ pub trait Registrar: Send + Sync + 'static {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelInfo {
     pub name: ChannelId,
-    /// `consensusRelation`.
+    /// Reported as `consensusRelation`.
     pub relation: Relation,
     pub status: Status,
     /// Number of blocks on this node.

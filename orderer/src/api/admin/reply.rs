@@ -186,7 +186,7 @@ pub(super) fn redirect(status: StatusCode, path: &str) -> Response<Body> {
     with_text(reply, LOCATION, path)
 }
 
-/// `{"error": text}`.
+/// Builds a response with the body `{"error": text}`.
 pub(super) fn error(status: StatusCode, text: &str) -> Response<Body> {
     let error = &Excerpt::message(text).to_string();
     json(status, &ErrorJson { error })
@@ -257,8 +257,8 @@ pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response<Body> 
     reply
 }
 
-/// Escapes as Go's encoder does: safe inside HTML, with a newline at the end. The escaped characters occur only inside
-/// of JSON strings.
+/// Escapes JSON as Go's encoder does, so that it is safe to embed in HTML, and appends a newline. The escaped
+/// characters occur only inside JSON strings.
 fn escaped(json: &str) -> String {
     let mut text = String::with_capacity(json.len() + 1);
     for character in json.chars() {

@@ -1,4 +1,4 @@
-//! Paths, methods, and the order of checks: method, Accept, channel name, body, then the channels.
+//! Routes admin requests. The checks run in this order: method, `Accept` header, channel name, body and channel state.
 
 use std::sync::Arc;
 
@@ -22,9 +22,9 @@ use super::reply::{self, CHANNELS_PATH};
 use super::{archive, prune};
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 
-/// Form key of a join.
+/// The form key that holds the join block.
 const JOIN_KEY: &str = "config-block";
-/// Form key of a config update.
+/// The form key that holds the config update.
 const UPDATE_KEY: &str = "config-update-envelope";
 
 struct Api<R> {

@@ -1,4 +1,4 @@
-//! Requests over loopback against a fake registrar.
+//! Tests that send requests over loopback to a fake registrar.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -258,7 +258,7 @@ async fn get(to: SocketAddr, path: &str) -> Reply {
 
 const POST: &str = "POST /participation/v1/channels HTTP/1.1\nContent-Type: multipart/form-data; boundary=xx";
 
-/// A form of (key, is a file, content) parts with boundary `xx`.
+/// Builds a multipart form with boundary `xx`. Each part is a `(key, is_file, content)` tuple.
 fn form(parts: &[(&str, bool, &[u8])]) -> Vec<u8> {
     let mut body = Vec::new();
     for (key, is_file, content) in parts {

@@ -52,12 +52,12 @@ pub struct Broadcast {
     pub acknowledge: Acknowledge,
     /// Maximum message size in bytes.
     pub recv_bytes_max: usize,
-    /// Memory for large messages.
+    /// Memory budget for large messages.
     pub budget: ReceiveBudget,
     /// Set on shutdown, which closes idle streams.
     pub stopping: watch::Receiver<bool>,
     pub refusals: Arc<Refusals>,
-    /// The open streams of the node.
+    /// Tracks the node's open streams.
     pub tasks: Tasks,
     /// Writes envelopes to files, if that is enabled.
     pub trace: Option<RequestTrace>,

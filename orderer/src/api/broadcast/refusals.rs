@@ -1,7 +1,7 @@
 //! Rate-limited logging of rejected envelopes, so that retrying clients cannot flood the log.
 //!
-//! Client errors are logged as often as tools may expect them. An unavailable channel is logged at most once per
-//! second. Both kinds of line include the number of suppressed messages.
+//! Client errors are logged often enough for tools that wait for these messages. An unavailable channel is logged at
+//! most once per second. Both kinds of message include the number of suppressed messages.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Broadcast responses. SUCCESS is a constant, so a whole batch of them is one slice.
+//! Encodes Broadcast responses. The SUCCESS response is constant, so a whole batch can be sent as one slice.
 
 use bytes::Bytes;
 use prost::Message;
@@ -8,7 +8,7 @@ use protos::wire::orderer::BroadcastResponse;
 use crate::codec;
 use crate::multichannel::intake::Refusal;
 
-/// One SUCCESS, framed: prefix, then field 1 = 200.
+/// A framed SUCCESS response: the gRPC prefix, followed by field 1 with the value 200.
 const SUCCESS: [u8; 8] = [0, 0, 0, 0, 3, 0x08, 0xc8, 0x01];
 
 /// Maximum number of SUCCESS responses in one slice.
@@ -16,12 +16,12 @@ pub const SUCCESSES_MAX: usize = 128;
 
 static SUCCESSES: [[u8; SUCCESS.len()]; SUCCESSES_MAX] = [SUCCESS; SUCCESSES_MAX];
 
-/// `count` framed SUCCESS responses, at most [`SUCCESSES_MAX`].
+/// Returns `count` framed SUCCESS responses, up to [`SUCCESSES_MAX`].
 pub fn successes(count: usize) -> Bytes {
     Bytes::from_static(SUCCESSES[..count.min(SUCCESSES_MAX)].as_flattened())
 }
 
-/// The framed response to a refused envelope.
+/// Returns the framed response for a rejected envelope.
 pub fn refused(refusal: &Refusal) -> Bytes {
     response(refusal.status, refusal.info.clone())
 }

@@ -81,7 +81,7 @@ fn may_read(request: &SeekRequest, rules: &Rules) -> Result<(), AccessDenied> {
     policy
         .evaluate(&[signed])
         .map_err(|error| AccessDenied::Policy(cause(error)))?;
-    // A policy that needs no signature also admits a creator that cannot be read.
+    // A policy that requires no signature also admits a creator that cannot be parsed.
     let reader = bundle.msps().any_identity(request.creator());
     let checked = reader.map_or(Ok(()), |reader| reader.check_pseudonym());
     checked.map_err(|error| AccessDenied::Policy(cause(error)))

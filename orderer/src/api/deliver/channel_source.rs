@@ -1,4 +1,4 @@
-//! The channels of the Manager, as Deliver reads them.
+//! Gives Deliver read access to the Manager's channels.
 
 use std::sync::Arc;
 

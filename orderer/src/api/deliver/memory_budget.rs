@@ -21,7 +21,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::metrics::Gauge;
 
-/// Budget of a process: more than a hundred blocks of 2 MiB.
+/// The process-wide budget, enough for more than a hundred 2 MiB blocks.
 const BUDGET_BYTES: usize = 256 << 20;
 /// A reader's share is the free memory divided by this value.
 const SHARE: usize = 8;
@@ -34,7 +34,7 @@ const SHORT_BYTES: usize = 1 << 20;
 /// Maximum number of concurrent disk reads. Their bytes are not yet counted in the budget.
 pub(super) const READS_MAX: usize = 16;
 
-/// The memory for blocks in flight. Clones share it.
+/// The memory budget for in-flight blocks. Clones share the same budget.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget(Arc<Shared>);
 
@@ -67,7 +67,7 @@ struct InFlight {
     sent: Notify,
 }
 
-/// Allows one read from the disk.
+/// A permit for one disk read.
 pub type ReadPermit = OwnedSemaphorePermit;
 
 impl Default for MemoryBudget {
@@ -77,12 +77,12 @@ impl Default for MemoryBudget {
 }
 
 impl MemoryBudget {
-    /// The budget of a process. `gauge` shows the bytes in use.
+    /// Creates the process-wide budget. `gauge` reports the bytes in use.
     pub fn with_gauge(gauge: Gauge) -> Self {
         Self::new(BUDGET_BYTES, gauge)
     }
 
-    /// A budget of `bytes_max` bytes.
+    /// Creates a budget of `bytes_max` bytes.
     pub fn new(bytes_max: usize, gauge: Gauge) -> Self {
         Self(Arc::new(Shared {
             bytes_max,
@@ -92,7 +92,7 @@ impl MemoryBudget {
         }))
     }
 
-    /// A reader with nothing in flight.
+    /// Creates a reader with no bytes in flight.
     pub fn reader(&self) -> Reader {
         Reader {
             budget: self.clone(),
@@ -189,7 +189,7 @@ impl Reader {
     }
 }
 
-/// Bytes that were not sent yet.
+/// Bytes that have not been sent yet.
 struct TrackedBytes {
     bytes: Bytes,
     budget: MemoryBudget,

@@ -18,7 +18,7 @@
 //! | `chunk` | blocks that are sent, whole or in parts |
 //! | [`source`], `channel_source` | the channels, as the streams read them |
 //!
-//! Not here: positions (`ledger::cursor`), policies (`configtx`).
+//! Seek positions are handled in `ledger::cursor`, and policies in `configtx`.
 
 pub mod access;
 mod channel_source;
@@ -57,7 +57,7 @@ use source::Channels;
 /// Logger name of this service, the same as in Fabric.
 pub const LOGGER: &str = "common.deliver";
 
-/// Frames queued for a client that reads slowly: about four blocks of two frames each.
+/// Maximum number of frames queued for a slow client. This is about four blocks, at two frames per block.
 const REPLIES_MAX: usize = 8;
 
 /// The Deliver service of one listener.
@@ -69,11 +69,11 @@ pub struct Deliver {
     pub time_window: Duration,
     /// Accept expired certificates, for recovery.
     pub no_expiration_checks: bool,
-    /// Whether requests must carry the hash of the client's TLS certificate: on listeners with mutual TLS.
+    /// Whether requests must carry the hash of the client's TLS certificate. True on listeners with mutual TLS.
     pub binds_to_tls: bool,
     /// Maximum request size in bytes, capped at [`LARGE_BYTES_MIN`] on every listener.
     pub recv_bytes_max: usize,
-    /// Memory for large messages; requests need none.
+    /// Memory budget for large messages. Deliver requests are too small to use it.
     pub budget: ReceiveBudget,
     /// Memory budget for outgoing blocks.
     pub memory: MemoryBudget,
@@ -81,7 +81,7 @@ pub struct Deliver {
     pub stopping: watch::Receiver<bool>,
     /// Rate-limits log messages about rejected requests.
     pub refusals: Arc<ClientErrorLimiter>,
-    /// The open streams and requests of the node.
+    /// Tracks the node's open streams and requests.
     pub tasks: Tasks,
     /// Writes requests to files, if that is enabled.
     pub trace: Option<RequestTrace>,

@@ -1,4 +1,4 @@
-//! A Deliver request: a signed envelope around a `SeekInfo`, and the checks on its headers.
+//! Parses a Deliver request (a signed envelope that contains a `SeekInfo`) and checks its headers.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -18,7 +18,7 @@ pub struct SeekRequest {
 /// Reason for rejecting a request before the channel lookup. Clients see only `BAD_REQUEST`.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RequestError {
-    /// Envelope, payload or channel header cannot be read.
+    /// The envelope, payload or channel header cannot be decoded.
     #[error(transparent)]
     Unreadable(#[from] OpenError),
     /// The signature header is absent or cannot be read.
@@ -58,7 +58,7 @@ impl SeekRequest {
         })
     }
 
-    /// Checks that the request was made within `window` of `now`, before or after.
+    /// Checks that the request's timestamp is within `window` of `now`, in either direction.
     pub fn check_time(&self, now: SystemTime, window: Duration) -> Result<(), RequestError> {
         let created_at = self.timestamp().ok_or(RequestError::NoTimestamp)?;
         let skew = now

@@ -241,7 +241,7 @@ impl Seek {
     fn read_limit(&self, number: BlockNumber, height: Height) -> BlockNumber {
         let stop = self.cursor.stop().next();
         let end = height.next_number();
-        // A request that starts beyond its stop never ends.
+        // A request that starts beyond its stop position never ends.
         if stop > number { stop.min(end) } else { end }
     }
 

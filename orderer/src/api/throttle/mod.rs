@@ -32,7 +32,7 @@ use shares::Shares;
 /// Maximum batch size on a throttled stream. The responses to a batch are sent together.
 pub const BATCH_COUNT_MAX: usize = 16;
 
-/// Limits the clients of a node. Clones share it.
+/// Rate-limits a node's clients. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Throttle(Arc<Inner>);
 

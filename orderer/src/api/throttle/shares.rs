@@ -1,4 +1,4 @@
-//! Equal shares of a rate among active clients. Pure: the time is an argument.
+//! Divides a rate equally among active clients. The caller passes in the current time.
 //!
 //! A share refills continuously and may be overdrawn, in which case the client waits for the refill. The streams of one
 //! client are therefore served in arrival order.
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::config::Throttling;
 
-/// Identifies a client: a hash, so that all certificates cost the same memory.
+/// Identifies a client. A hash is used so that memory use does not depend on the certificate's size.
 pub type Key = [u8; 32];
 
 /// Maximum number of shares. Additional clients use one common share, because a client can create many identities if

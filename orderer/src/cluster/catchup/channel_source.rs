@@ -1,4 +1,4 @@
-//! [`consensus::BlockSource`]: what a chain needs of the channel's other orderers.
+//! Implements [`consensus::BlockSource`], through which a chain queries the channel's other orderers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -182,7 +182,7 @@ async fn query_heights(links: &[Link], time: Duration) -> Vec<Height> {
         .iter()
         .map(|link| with_timeout(time, link.height_and_certificate()));
     let responses = join_all(requests).await.into_iter().filter_map(Result::ok);
-    // A node with two addresses counts once, since a majority may depend on it.
+    // Count a node with two addresses only once, because the count may decide a majority.
     let mut seen = BTreeSet::new();
     responses
         .filter(|(_, certificate)| certificate.clone().is_none_or(|shown| seen.insert(shown)))
@@ -190,7 +190,8 @@ async fn query_heights(links: &[Link], time: Duration) -> Vec<Height> {
         .collect()
 }
 
-/// The height that the consenter itself reports, identified by its key; 0 if it does not have the channel.
+/// Returns the height reported by the consenter itself, which is identified by its key. Returns 0 if the consenter does
+/// not have the channel.
 async fn query_height(consenter: &Member, link: Option<&Link>, time: Duration) -> Option<Height> {
     let link = link?;
     let key = TlsKey::from_pem(&consenter.server_tls_cert).ok()?;

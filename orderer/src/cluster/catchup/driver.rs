@@ -47,7 +47,7 @@ pub struct Job {
     pub endpoints: Option<Vec<Endpoint>>,
     /// A block with a trusted header.
     pub anchor: Option<Anchor>,
-    /// The config at the anchor, or a later one, requires a signature quorum.
+    /// Whether the config at the anchor, or a later config, requires a signature quorum.
     pub has_quorum: bool,
 }
 
@@ -55,10 +55,10 @@ pub trait Watcher: Send {
     /// Called when config block `number` is durable and `config` is active. Return false to stop the fetch.
     fn config_applied(&mut self, number: BlockNumber, config: &Arc<Bundle>) -> bool;
 
-    /// Reports why no blocks are arriving, or `None` once they are.
+    /// Reports why no blocks are arriving. Called with `None` once blocks arrive again.
     fn report_error(&mut self, error: Option<String>);
 
-    /// The highest height that a source has reported.
+    /// Called with the greatest height that any source has reported.
     fn height_known(&mut self, _height: Height) {}
 
     /// Completes when the fetch should stop before reaching its goal.
@@ -95,7 +95,7 @@ pub async fn drive(job: Job, watcher: &mut dyn Watcher) -> Result<(), WriteError
     Driver::new(job, &bundle, verifier).run(watcher).await
 }
 
-/// The result of one step of a source.
+/// The result of one request to a source.
 enum Outcome {
     Height(Result<Height, SourceError>),
     Block(Result<(Box<DeliverStream>, SealedBlock), SourceError>),
@@ -103,7 +103,7 @@ enum Outcome {
 
 type Step = Pin<Box<dyn Future<Output = Result<(SourceId, Outcome), Aborted>> + Send>>;
 
-/// The driver's state of a source.
+/// The driver's state for one source.
 struct Slot {
     link: Arc<Link>,
     /// Cancels the running step.
@@ -403,7 +403,7 @@ impl Slot {
     }
 }
 
-/// Reads the next block of a source, on a new stream if there is none.
+/// Reads the next block from a source, opening a stream if necessary.
 async fn read(
     link: &Link,
     stream: Option<Box<DeliverStream>>,

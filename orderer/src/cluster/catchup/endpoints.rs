@@ -12,13 +12,13 @@ use sdk::Address;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// Address of its Deliver service.
+    /// Address of the orderer's Deliver service.
     pub address: Address,
     /// DER-encoded TLS CA certificates of the orderer's organisation.
     pub root_cas: Vec<Bytes>,
 }
 
-/// The orderers in `config`, without duplicates and invalid addresses.
+/// Returns the orderers in `config`, skipping duplicates and invalid addresses.
 pub fn endpoints(config: &Bundle) -> Vec<Endpoint> {
     let mut found = Vec::new();
     for org in config.orderer().organizations.values() {

@@ -1,4 +1,4 @@
-//! Finds other orderers that serve a range of blocks before this node deletes it.
+//! Finds other orderers that serve a range of blocks, before this node deletes its own copy.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

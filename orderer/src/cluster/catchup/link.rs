@@ -18,7 +18,8 @@ use super::plan::SourceError;
 use super::puller::Puller;
 use crate::cause::cause;
 
-/// Ranges of fewer blocks use the shared connection: a consenter that lags by a few blocks should not wait for a handshake.
+/// Ranges shorter than this use the shared connection, so that a consenter that lags by a few blocks does not wait for
+/// a handshake.
 const SHORT_RANGE_BLOCKS: u64 = 16;
 
 #[derive(Debug)]
@@ -77,7 +78,7 @@ impl Link {
         self.height().await.map(|height| (height, certificate))
     }
 
-    /// The newest block, without its data if the source supports that.
+    /// Fetches the newest block, without its data if the source supports that.
     pub async fn newest(&self) -> Result<SealedBlock, SourceError> {
         let seek = Seek {
             headers_only: true,
@@ -100,7 +101,7 @@ impl Link {
         self.fetch_one(seek).await
     }
 
-    /// Block `number`, not verified.
+    /// Fetches block `number` without verifying it.
     pub async fn block(&self, number: BlockNumber) -> Result<SealedBlock, SourceError> {
         self.fetch_one(one(Position::Number(number))).await
     }
@@ -228,7 +229,7 @@ fn source_error(error: DeliverError) -> SourceError {
     }
 }
 
-/// Whether a message exceeds the limit of gRPC.
+/// Returns true if `status` reports that a message exceeded the gRPC size limit.
 fn is_too_large(status: &tonic::Status) -> bool {
     matches!(status.code(), Code::OutOfRange)
 }

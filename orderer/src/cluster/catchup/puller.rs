@@ -20,9 +20,9 @@ use crate::cause::cause;
 use crate::config::General;
 use crate::tls::{OwnPair, OwnPairs, TlsError, roots};
 
-/// How often other sources are asked for their heights while one is followed.
+/// Interval at which the other sources' heights are polled while one source is being followed.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
-/// Largest block that is accepted, in bytes: the limit of gRPC.
+/// Maximum accepted block size in bytes, equal to the gRPC message limit.
 const BLOCK_BYTES_MAX: usize = 100 << 20;
 
 /// Connects to other orderers to fetch blocks. Shared by all channels of a node.
@@ -34,8 +34,8 @@ pub struct Puller {
     /// Reads the consenters of a config.
     consenters: Arc<ConsenterTable>,
     limits: Limits,
-    /// Connections for heights, for short ranges of blocks, and for streams that follow a channel. Long ranges get their own, so
-    /// that a channel with a slow disk does not delay others.
+    /// Connections shared by height probes, short block ranges and streams that follow a channel. Long ranges use
+    /// dedicated connections, so that a channel with a slow disk does not delay other channels.
     shared: Mutex<BTreeMap<String, Connection>>,
 }
 
@@ -142,7 +142,7 @@ impl Puller {
         Ok(connection)
     }
 
-    /// A connection that other channels may use too.
+    /// Returns a connection that may be shared with other channels.
     pub(super) async fn connect_shared(&self, endpoint: &Endpoint) -> Result<Connection, SourceError> {
         let key = key(endpoint);
         let known = self.shared.lock().get(&key).cloned();

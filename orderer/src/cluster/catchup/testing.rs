@@ -35,7 +35,7 @@ use crate::tasks::Tasks;
 use crate::testing::{self, Genesis};
 use crate::tls::{Acceptor, Incoming};
 
-/// A signed chain of channel `ch` that grows.
+/// A growing, signed chain for channel `ch`.
 pub(crate) struct Chain {
     blocks: Mutex<Vec<SealedBlock>>,
     heights: watch::Sender<Height>,
@@ -45,7 +45,7 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    /// The genesis block alone, whose config lists `endpoints`.
+    /// Creates a chain with only a genesis block, whose config lists `endpoints`.
     pub(crate) fn new(endpoints: Vec<String>) -> Arc<Self> {
         let genesis = Genesis {
             endpoints,
@@ -157,7 +157,7 @@ pub(crate) struct TestOrderer {
     sent: Arc<Mutex<BTreeSet<u64>>>,
 }
 
-/// The source of a [`TestOrderer`].
+/// The block source that a [`TestOrderer`] serves from.
 struct Served {
     chain: Arc<Chain>,
     fault: Fault,
@@ -225,7 +225,7 @@ fn forged(block: &SealedBlock) -> SealedBlock {
     SealedBlock::seal(&forged).unwrap()
 }
 
-/// Orderers with these faults that serve a chain of `blocks` blocks, which lists them.
+/// Starts orderers with the given faults. They serve a chain of `blocks` blocks whose config lists their addresses.
 pub(crate) async fn orderers(blocks: usize, faults: &[Fault]) -> (Arc<Chain>, Vec<TestOrderer>) {
     let mut listeners = Vec::new();
     for _ in faults {
@@ -302,7 +302,7 @@ impl TestOrderer {
         }
     }
 
-    /// How many blocks it has sent.
+    /// Returns the number of blocks that the orderer has sent.
     pub(crate) fn sent(&self) -> usize {
         self.sent.lock().len()
     }
@@ -416,7 +416,7 @@ pub(crate) fn limits() -> Limits {
     }
 }
 
-/// A node that signs with `identity`.
+/// Returns a puller that signs with `identity`.
 pub(crate) fn puller(identity: SigningIdentity) -> Arc<Puller> {
     Arc::new(Puller::plain(Arc::new(identity), limits()))
 }

@@ -207,7 +207,7 @@ async fn heights_include_only_responding_sources() {
     assert_eq!(config, chain.genesis().decode().unwrap());
 }
 
-/// A node that uses `pair` for `General.TLS`, and therefore as its client certificate.
+/// Returns a puller that uses `pair` for `General.TLS`, and therefore as its client certificate.
 fn puller_over_tls(files: &Files, pair: &Pair) -> Arc<Puller> {
     let (certificate, key) = (
         files.write("own.crt", &pair.certificate),

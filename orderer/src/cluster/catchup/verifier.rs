@@ -1,4 +1,4 @@
-//! Verifies received blocks against the chain so far. Pure.
+//! Verifies received blocks against the chain so far. Performs no I/O.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ pub struct VerifiedBlock {
     pub received_bytes: usize,
 }
 
-/// The result for several blocks.
+/// The result of verifying a batch of blocks.
 #[derive(Debug)]
 pub struct Verdict {
     pub good: Vec<VerifiedBlock>,

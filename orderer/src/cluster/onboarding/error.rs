@@ -1,4 +1,4 @@
-//! Errors of fetching lost or recent blocks from other orderers.
+//! Errors that occur while fetching lost or recent blocks from other orderers.
 
 use configtx::chain_verify::ChainError;
 use consensus::WriteError;
@@ -10,7 +10,7 @@ use crate::cluster::NEXT;
 use crate::cluster::catchup::plan::SourceError;
 use crate::cluster::tls_key::TlsKeyError;
 
-/// Why blocks were not fetched. A `report` lists the orderers, each with its failure.
+/// An error from fetching blocks. The `report` fields list each orderer and its failure.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     #[error("there is no other orderer to fetch blocks from")]

@@ -31,7 +31,7 @@ use crate::processor::verify_pool::panic_text;
 /// Initial delay before block 0 is requested again from all sources; it doubles up to the retry timeout.
 const INITIAL_GENESIS_DELAY: Duration = Duration::from_millis(100);
 
-/// The block that a channel is joined with.
+/// The block used to join a channel.
 #[derive(Clone, Debug)]
 pub struct JoinBlock {
     block: SealedBlock,
@@ -49,7 +49,7 @@ pub enum JoinBlockError {
 }
 
 impl JoinBlock {
-    /// Reads a join block that was checked at the join.
+    /// Parses a join block that was validated when the channel was joined.
     pub fn read(block: &Block) -> Result<Self, JoinBlockError> {
         Ok(Self {
             block: SealedBlock::seal(block)?,
@@ -75,7 +75,7 @@ pub struct FollowerSpec {
     pub puller: Arc<Puller>,
     /// The channel's ledger. It may be empty if there is a join block.
     pub appender: Arc<dyn Appender>,
-    /// The join block, until the ledger has it.
+    /// The join block, or `None` once it is in the ledger.
     pub join: Option<JoinBlock>,
     /// Decides after each config block whether to continue.
     pub host: Arc<dyn Host>,

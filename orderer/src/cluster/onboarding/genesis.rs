@@ -27,7 +27,7 @@ pub(super) struct Genesis {
 pub(super) struct Round {
     /// The block that most orderers have.
     pub(super) chosen: Option<Genesis>,
-    /// Faults, with the index of their source.
+    /// The errors, each paired with the index of its source.
     pub(super) errors: Vec<(usize, SourceError)>,
 }
 

@@ -24,7 +24,7 @@ pub enum FollowDecision {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerStatus {
-    /// `status` of the REST interface.
+    /// Reported as `status` in the REST API.
     pub state: FollowerState,
     /// Number of blocks, including those that are not durable yet.
     pub height: Height,

@@ -38,7 +38,7 @@ fn start(ledger: &Arc<MemoryLedger>, join: Option<&SealedBlock>, host: &Arc<Reco
     })
 }
 
-/// Config blocks 40 and 81 among 100.
+/// Builds a chain of 100 blocks, of which 40 and 81 are config blocks.
 async fn reconfigured(faults: &[Fault]) -> (Arc<Chain>, Vec<crate::cluster::catchup::testing::TestOrderer>) {
     let (chain, served) = orderers(40, faults).await;
     assert_eq!(chain.reconfigure("3s"), BlockNumber(40));

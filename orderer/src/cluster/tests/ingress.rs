@@ -77,7 +77,7 @@ fn message(channel: &str) -> Bytes {
     outgoing.take().concat().into()
 }
 
-/// A node with channel `ch`, whose consenter 1 is the holder of a certificate.
+/// A node with channel `ch`, plus a certificate that authenticates as consenter 1.
 struct Server {
     world: World,
     node: Node,

@@ -1,4 +1,4 @@
-//! Messages between nodes, over real TLS on loopback.
+//! Tests of messaging between nodes over real TLS on loopback.
 
 mod egress;
 mod ingress;

@@ -65,7 +65,7 @@ pub(super) fn text_of(message: &ClusterMessage) -> Vec<u8> {
     }
 }
 
-/// Section `General` of a file with this content.
+/// Parses `content` as a settings file and returns its `General` section.
 pub(super) fn general(content: &str) -> General {
     let config = Config::parse(Path::new("/etc/orderer.yaml"), content, &Environment::new());
     config.unwrap().general
@@ -83,7 +83,7 @@ impl World {
         }
     }
 
-    /// A node that serves others on its general listener.
+    /// Starts a node that serves cluster traffic on its general listener.
     pub(super) async fn node(&self, id: u64) -> Node {
         self.start(id, false).await
     }
@@ -103,7 +103,7 @@ pub(super) struct Node {
     pub(super) id: ConsenterId,
     pub(super) pair: Pair,
     pub(super) files: Files,
-    /// Its enrolment certificate and key.
+    /// The node's enrolment certificate and key.
     pub(super) enrolment: Pair,
     /// The PEM-encoded TLS CAs.
     trusted: String,
@@ -193,7 +193,7 @@ General:
         }
     }
 
-    /// The next message that the chain of channel `name` gets.
+    /// Returns the next message received by the chain of channel `name`.
     pub(super) async fn next(&mut self, name: &str) -> (ConsenterId, ClusterMessage) {
         if !self.received.contains_key(name) {
             let receiver = self.chains.receiver_of(&channel(name));
@@ -209,7 +209,7 @@ General:
         self.acceptor.reload().unwrap();
     }
 
-    /// Cuts all connections and closes the port.
+    /// Drops all connections and closes the port.
     pub(super) async fn kill(&mut self) {
         let Some((serving, stopping, stop)) = self.serving.take() else {
             return;
@@ -219,7 +219,7 @@ General:
         until(serving).await.unwrap();
     }
 
-    /// Serves, on the same port as before.
+    /// Resumes serving on the same port.
     pub(super) async fn restart(&mut self) {
         let listen = Listen {
             host: "127.0.0.1".to_owned(),
@@ -314,7 +314,7 @@ impl Receivers for Chains {
     }
 }
 
-/// A chain that keeps the messages it gets.
+/// A chain that records the messages it receives.
 struct RecordingChain {
     sender: mpsc::UnboundedSender<Received>,
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Received>>>,

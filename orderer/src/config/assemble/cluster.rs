@@ -1,5 +1,5 @@
-//! `General.Cluster`, `General.Backoff` and `Consensus`, with the relations between their keys
-//! (`docs/spec/behaviour.md` §10.2).
+//! Builds the `General.Cluster`, `General.Backoff` and `Consensus` settings, and checks the constraints between their
+//! keys (`docs/spec/behaviour.md` §10.2).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use ::settings::{Assembly, CertificatePair, ServerTls};
 use crate::config::FileLedger;
 use crate::config::cluster::{Backoff, ClusterListener, ClusterSettings, Consensus, Replication};
 
-/// Keys of the cluster listener. Either all or none must be set.
+/// Settings for the cluster listener. Either all or none must be set.
 const LISTENER_KEYS: [&str; 4] = [
     "General.Cluster.ListenAddress",
     "General.Cluster.ListenPort",
@@ -17,7 +17,7 @@ const LISTENER_KEYS: [&str; 4] = [
     "General.Cluster.ServerPrivateKey",
 ];
 
-/// Keys of the certificate for outgoing calls. Either both or neither must be set.
+/// Settings for the client certificate used in outgoing calls. Either both or neither must be set.
 const CLIENT_KEYS: [&str; 2] = [
     "General.Cluster.ClientCertificate",
     "General.Cluster.ClientPrivateKey",

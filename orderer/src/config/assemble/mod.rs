@@ -1,4 +1,4 @@
-//! Builds [`Config`] from typed values, and checks relations between keys.
+//! Builds [`Config`] from typed values, and checks the constraints between keys.
 
 mod cluster;
 mod derived;
@@ -17,7 +17,7 @@ use super::{
 use cluster::{cluster, consensus};
 use protection::{disk_guard, throttling};
 
-/// Bounds of `FileLedger.SegmentSize`. A segment is in memory while it is archived.
+/// The allowed range for `FileLedger.SegmentSize`. A segment is held in memory while it is archived.
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 30;
 
 /// Builds the configuration, or reports all problems.

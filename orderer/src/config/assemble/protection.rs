@@ -5,8 +5,8 @@ use ::settings::{Assembly, ServerTls};
 
 use crate::config::{DiskGuard, Throttling};
 
-/// Default of `DiskGuard.ResumeFree`, in halves of `MinFree`. Without a gap between the two, intake would stop and
-/// resume with each block.
+/// The default for `DiskGuard.ResumeFree` is `MinFree` times this value, divided by two. Without a gap between the
+/// thresholds, intake would stop and resume with each block.
 const RESUME_HALVES: u64 = 3;
 
 /// Builds the throttling settings. `general` is the TLS config of the general listener.

@@ -188,7 +188,7 @@ fn file_with(settings: &[(&str, String)]) -> String {
         }
         section.insert(last.to_owned(), serde_json::json!(value));
     }
-    // JSON is YAML.
+    // JSON is valid YAML.
     serde_json::Value::Object(tree).to_string()
 }
 

@@ -13,7 +13,7 @@ pub(super) const COMMIT_BOUNDS: &[f64] = &[0.005, 0.01, 0.015, 0.05, 0.1, 1.0, 1
 const FSYNC_BOUNDS: &[f64] = &[
     0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192,
 ];
-/// `broadcast_*`: by channel, header type and status.
+/// The `broadcast_*` metrics, labelled by channel, header type and status.
 pub struct Broadcast {
     pub processed: Family<Counter>,
     /// Time to validate a batch.
@@ -48,7 +48,7 @@ impl Broadcast {
     }
 }
 
-/// `deliver_*`.
+/// The `deliver_*` metrics.
 pub struct Deliver {
     pub blocks_sent: Family<Counter>,
     /// Requests for existing channels.
@@ -82,12 +82,12 @@ impl Deliver {
     }
 }
 
-/// `cluster_comm_*`. The label `host` is the address of a consenter in the channel's config.
+/// The `cluster_comm_*` metrics. The `host` label is a consenter's address in the channel config.
 pub struct Cluster {
     /// Maximum number of messages queued for a peer.
     pub queue_capacity: Family<Gauge>,
     pub queue_length: Family<Gauge>,
-    /// Tasks that serve queues.
+    /// Number of tasks that serve the send queues.
     pub queue_workers: Family<Gauge>,
     /// Outgoing streams.
     pub streams: Family<Gauge>,
@@ -150,20 +150,20 @@ impl Cluster {
     }
 }
 
-/// `blockcutter_*`, `consensus_etcdraft_*`.
+/// The `blockcutter_*` and `consensus_etcdraft_*` metrics.
 pub struct Consensus {
-    /// Time from a block's first envelope until it is cut.
+    /// Time from the arrival of a block's first envelope until the block is cut.
     pub fill: Family<Histogram>,
     pub active_nodes: Family<Gauge>,
-    /// Members.
+    /// Number of members.
     pub cluster_size: Family<Gauge>,
     /// Number of the newest block.
     pub committed_block: Family<Gauge>,
     pub is_leader: Family<Gauge>,
-    /// Block of the newest checkpoint.
+    /// Block number of the newest checkpoint.
     pub snapshot_block: Family<Gauge>,
     pub config_proposals: Family<Counter>,
-    /// Proposed non-config envelopes.
+    /// Number of non-config envelopes proposed.
     pub normal_proposals: Family<Counter>,
     pub leader_changes: Family<Counter>,
     /// Envelopes that were not accepted.
@@ -244,9 +244,9 @@ impl Consensus {
     }
 }
 
-/// `consensus_BFT_*`. The Raft families are also reported for BFT channels.
+/// The `consensus_BFT_*` metrics. The Raft families are also reported for BFT channels.
 pub struct Bft {
-    /// Members.
+    /// Number of members.
     pub cluster_size: Family<Gauge>,
     /// Number of the newest block.
     pub committed_block: Family<Gauge>,
@@ -281,7 +281,7 @@ impl Bft {
     }
 }
 
-/// `ledger_*`.
+/// The `ledger_*` metrics.
 pub struct Ledger {
     pub height: Family<Gauge>,
     /// Time to write and sync blocks.
@@ -307,7 +307,7 @@ impl Ledger {
     }
 }
 
-/// `participation_*`.
+/// The `participation_*` metrics.
 pub struct Participation {
     /// This node's relation to the channel.
     pub relation: Family<Gauge>,
@@ -331,7 +331,7 @@ impl Participation {
     }
 }
 
-/// `logging_*`.
+/// The `logging_*` metrics.
 pub struct Logging {
     /// Log entries that passed the logging spec.
     pub checked: Family<Counter>,

@@ -5,7 +5,7 @@ use ::metrics::{Counter, Gauge, Histogram, Registry};
 
 use super::CHANNEL;
 
-/// Buckets for the stages of an envelope, in seconds. Some take less than a millisecond.
+/// Buckets for the duration of each envelope processing stage, in seconds. Some stages take less than a millisecond.
 const STAGE_BOUNDS: &[f64] = &[
     0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
@@ -32,11 +32,11 @@ impl OrdainFamilies {
 }
 
 pub struct ChannelFamilies {
-    /// Missing blocks.
+    /// Number of blocks that this node is behind.
     pub lag: Family<Gauge>,
     pub leader_id: Family<Gauge>,
     pub term: Family<Gauge>,
-    /// Active members.
+    /// Number of active members.
     pub quorum_have: Family<Gauge>,
     /// Members needed for a quorum.
     pub quorum_need: Family<Gauge>,
@@ -240,7 +240,7 @@ impl PeerFamilies {
 }
 
 pub struct HostFamilies {
-    /// Free bytes of file systems.
+    /// Free bytes on each file system.
     pub disk_free: Family<Gauge>,
     pub disk_size: Family<Gauge>,
     /// Whether intake is paused until disk space is available.

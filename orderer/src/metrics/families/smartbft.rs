@@ -16,7 +16,7 @@ type Read = fn(&BftState) -> u64;
 const TOO_LARGE: &str = "MAX_BYTES";
 const POOL_FULL: &str = "SEMAPHORE_ACQUIRE_FAIL";
 
-/// Name, description, and where the value comes from.
+/// The name, description and value source of each gauge.
 const GAUGES: [(&str, &str, Read); 10] = [
     (
         "consensus.smartbft.pool_count_of_elements",

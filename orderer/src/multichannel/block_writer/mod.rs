@@ -132,7 +132,7 @@ impl BlockWriter {
         self.push(block.number(), QueuedBlock::Fetched { block, config })
     }
 
-    /// Calls `work` with the ledger, between two groups of blocks. Must be short, and may block.
+    /// Calls `work` with the ledger between two groups of blocks. `work` may block, but must finish quickly.
     pub(super) fn with_store<T>(&self, work: impl FnOnce(&mut BlockStore) -> T) -> T {
         work(self.queue.store.lock().store())
     }

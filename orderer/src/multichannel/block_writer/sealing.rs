@@ -7,7 +7,7 @@ use protos::block::{self, SealError};
 use protos::wire::common::{Block, MetadataSignature};
 use protos::{BlockNumber, SealedBlock};
 
-/// Random bytes in the header of each block signature.
+/// Length in bytes of the nonce in each block signature's header.
 const NONCE_BYTES: usize = 24;
 
 /// A block that only needs the signature over [`message`](Self::message).

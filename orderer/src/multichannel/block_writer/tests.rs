@@ -14,7 +14,7 @@ use crate::multichannel::{ChannelLedger, NodeContext};
 use crate::testing::{self, Genesis};
 use consensus::ConsenterSupport as _;
 
-/// Some channels on one simulated disk.
+/// A test fixture with several channels on one simulated disk.
 struct World {
     disk: SimDisk,
     ledgers: LedgerFactory,

@@ -198,7 +198,7 @@ impl ChainSupport {
             .map_or(Height::EMPTY, |view| view.reader().height())
     }
 
-    /// True until the ledger has the block that the channel was joined with.
+    /// Returns true until the join block is in the ledger.
     pub fn is_onboarding(&self) -> bool {
         let number = self.join.as_ref().map(|join| join.block.number());
         number.is_some_and(|number| self.height().0 <= number.0)

@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
 
-    /// Refuses submissions, with its name as the reason.
+    /// A stub chain that rejects submissions and gives its name as the reason.
     struct RefusingChain(&'static str);
 
     impl Chain for RefusingChain {

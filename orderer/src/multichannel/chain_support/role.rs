@@ -25,14 +25,14 @@ use crate::multichannel::membership::{ConfiguredRole, StopWhenConsenter};
 use crate::multichannel::view::{ChannelError, NewestBlock};
 use crate::processor::verify_pool::panic_text;
 
-/// Roles that end sooner count as failed starts.
+/// A role that ends within this time counts as a failed start.
 const SHORT_ROLE: Duration = Duration::from_secs(2);
 /// Consecutive short roles allowed without a delay. One is normal for a node that became a consenter while it was down.
 const SHORT_ROLES_MAX: u32 = 3;
-/// Delay after further short roles.
+/// Delay before the next role starts, once too many consecutive roles have ended early.
 const SHORT_ROLES_DELAY: Duration = Duration::from_secs(5);
 
-/// How long the last blocks of a role may take to be durable.
+/// How long to wait for the previous role's last blocks to become durable.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// This node's role in a channel.
@@ -68,7 +68,7 @@ enum NextRole {
     Follower(FollowReason),
 }
 
-/// A role that was not started yet.
+/// A role that has not been started yet.
 enum PreparedRole {
     Chain {
         chain: Arc<dyn Chain>,
@@ -116,7 +116,7 @@ struct RoleSupervisor {
     ledger: Arc<ChannelLedger>,
     /// Start time of the current role.
     started: Instant,
-    /// Roles in a row that ended early.
+    /// Number of consecutive roles that ended early.
     short_roles: u32,
 }
 

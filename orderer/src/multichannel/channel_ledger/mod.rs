@@ -172,7 +172,7 @@ impl ChannelLedger {
     ) -> Result<(), WriteError> {
         let mut tip = self.tip.lock();
         let number = tip.next();
-        // A genesis block links to nothing.
+        // A genesis block has no predecessor.
         let links = previous == tip.hash || tip.height == Height::EMPTY;
         if found != number || !links {
             let reason = format!(

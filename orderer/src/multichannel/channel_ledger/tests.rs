@@ -15,7 +15,7 @@ use super::*;
 use crate::multichannel::fakes::Fakes;
 use crate::testing::{self, bft_block, bft_client, bft_consenter};
 
-/// The channel `bft-four` on the node of one of its consenters.
+/// A node that is a consenter in the channel `bft-four`.
 struct Node {
     ledger: Arc<ChannelLedger>,
     /// Dropping the factory closes the ledger.
@@ -81,7 +81,7 @@ async fn appended_blocks_keep_signatures_and_are_idempotent() {
     let Node { ledger, _ledgers } = Node::for_consenter(1);
     for number in 1..4 {
         ledger.append_block(bft_block(1, number)).await.unwrap();
-        // The same block, signed by others.
+        // The same block, signed by different consenters.
         ledger.append_block(bft_block(2, number)).await.unwrap();
     }
     for number in 0..4 {

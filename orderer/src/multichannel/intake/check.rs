@@ -44,7 +44,7 @@ impl Checker for Manager {
                 report(index, self.verdicts(batch, verified, now));
             }
         }
-        // Computing a config may take long: the other streams do not wait for it.
+        // Computing a config can be slow, so these batches are handled last to avoid delaying other streams.
         for (index, batch, verified) in slow {
             report(index, self.verdicts(batch, verified, now));
         }
@@ -129,7 +129,7 @@ impl Manager {
         Ok((channel.id().clone(), chain, rules))
     }
 
-    /// The results, once the signatures are verified.
+    /// Returns a batch's results, given the outcome of signature verification.
     fn verdicts(&self, batch: Batch, verified: impl IntoIterator<Item = bool>, now: SystemTime) -> Verdicts {
         let candidates = batch.candidates.into_iter().zip(verified);
         let verdicts = candidates.map(|(candidate, verified)| self.verdict(candidate, verified, now));

@@ -1,4 +1,4 @@
-//! Config updates over REST: the same checks as on Broadcast, and the same chain.
+//! Handles config updates sent over REST. They pass the same checks and go to the same chain as Broadcast updates.
 //!
 //! The channel name is taken from the update; the name in the header only has to be present (`docs/spec/behaviour.md`
 //! §8).

@@ -1,4 +1,4 @@
-//! Intake of envelopes: checks them, and hands them to the chain of their channel.
+//! Envelope intake, which validates envelopes and passes them to their channel's chain.
 //!
 //! ```text
 //! broadcast ── Intake::check ──> pool ── Manager::check_all: signatures of many streams together ─┐
@@ -64,7 +64,7 @@ pub struct CheckedEnvelope {
     /// The channel named in the envelope header.
     pub channel: ChannelId,
     pub chain: Arc<dyn Chain>,
-    /// The type in its header.
+    /// The message type in the envelope header.
     pub kind: MessageType,
     /// The submission for the chain to order.
     pub submission: Submission,
@@ -77,7 +77,7 @@ pub struct Refusal {
     pub info: String,
     /// The channel named in the header; empty if the header cannot be decoded.
     pub channel: String,
-    /// The type in its header, if that can be read.
+    /// The message type in the envelope header, if the header can be decoded.
     pub kind: MessageType,
     /// The metric label.
     pub reason: &'static str,

@@ -1,5 +1,5 @@
-//! Config updates that are already in a block. BFT clients send each update to all members, and it often reaches the
-//! last ones after it has been committed, when it no longer applies (`docs/spec/bft.md` §3.2).
+//! Detects config updates that are already in a block. BFT clients send each update to all members. The update often
+//! reaches the last members after it has been committed, when it no longer applies (`docs/spec/bft.md` §3.2).
 
 use configtx::config_block::ConfigBlock;
 use consensus::SubmissionKind;
@@ -9,10 +9,11 @@ use protos::{BlockNumber, ConfigSeq, Envelope, block};
 
 use crate::processor::{self, ValidEnvelope, config_update};
 
-/// Config blocks to compare, newest first.
+/// Maximum number of config blocks to compare, starting with the newest.
 const CONFIG_BLOCKS_MAX: usize = 8;
 
-/// Returns the config envelope that `update` produced. The chain recognises it and responds when it is submitted.
+/// Returns the config envelope that `update` produced. When this envelope is submitted, the chain recognises it and
+/// responds.
 pub(super) fn find(reader: &BlockReader, update: &Envelope) -> Option<ValidEnvelope> {
     let mut newest = reader.tip().ok()??;
     for _ in 0..CONFIG_BLOCKS_MAX {

@@ -141,7 +141,7 @@ impl Intake {
                 // Fails if the client has disconnected.
                 let _ = sender.send(result);
             });
-            // A chain may have to wait, and uses the timers of the runtime.
+            // A chain may have to wait, which requires the runtime's timers.
             let _entered = runtime.enter();
             if enqueuing.as_mut().now_or_never().is_none() {
                 // Free this thread to check other envelopes.
@@ -163,7 +163,7 @@ impl Intake {
         self.pool.put(QueuedBatch { envelopes, request });
     }
 
-    /// Begins the traces of sampled envelopes.
+    /// Starts a trace for each sampled envelope.
     fn sample(&self, count: usize, parent: Option<TraceParent>) -> Vec<(usize, EnvelopeTrace)> {
         let Some(telemetry) = &self.node.telemetry else {
             return Vec::new();
@@ -173,7 +173,8 @@ impl Intake {
     }
 }
 
-/// Checks batches together. After a panic, each batch without results is checked alone, so that only one fails.
+/// Checks batches together. After a panic, each batch without results is checked separately, so that only the offending
+/// batch fails.
 fn check_batches(checker: &dyn Checker, batches: Vec<QueuedBatch>) {
     let parts = batches
         .into_iter()
@@ -218,7 +219,7 @@ mod tests {
     use crate::metrics::MessageType;
     use crate::testing;
 
-    /// Refuses each message with its own text, and panics at `panic`.
+    /// A stub checker that rejects each message, using the message's text as the reason. Panics on the message `panic`.
     struct Echo;
 
     impl Checker for Echo {

@@ -20,7 +20,7 @@ use crate::multichannel::health::Health;
 use crate::multichannel::join_block::CheckedJoin;
 use crate::multichannel::membership::ConfiguredRole;
 
-/// A channel that was joined just now.
+/// A newly joined channel.
 #[derive(Debug)]
 pub struct JoinedChannel {
     pub channel: Arc<ChainSupport>,
@@ -31,7 +31,8 @@ pub struct JoinedChannel {
 }
 
 impl Manager {
-    /// Joins the channel of `join`. Completes when the join is durable and the chain or follower has started.
+    /// Joins the channel that the block `join` belongs to. Completes when the join is durable and the chain or follower
+    /// has started.
     pub async fn join(self: &Arc<Self>, join: Block) -> Result<JoinedChannel, JoinError> {
         let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
         self.join_checked(join, None).await

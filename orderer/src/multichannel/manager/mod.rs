@@ -58,12 +58,12 @@ pub struct Manager {
     lost: SyncMutex<HashSet<ChannelId>>,
     /// Channels that are being removed.
     removing: SyncMutex<HashSet<ChannelId>>,
-    /// True once every envelope is refused.
+    /// Set once intake is closed and all envelopes are rejected.
     is_closed: AtomicBool,
 }
 
 impl Manager {
-    /// The channel of this name.
+    /// Returns the channel with the given name.
     pub fn get(&self, channel: &str) -> Option<Arc<ChainSupport>> {
         self.channels.load().get(channel).cloned()
     }
@@ -73,7 +73,7 @@ impl Manager {
         self.channels.load_full()
     }
 
-    /// Verifies the signatures of envelopes.
+    /// Returns the verifier for envelope signatures.
     pub fn signatures(&self) -> &BatchVerifier {
         &self.node.signatures
     }
@@ -111,7 +111,7 @@ impl Manager {
         }
     }
 
-    /// Takes a channel out of the table.
+    /// Removes a channel from the table.
     fn forget(&self, channel: &ChannelId) {
         self.channels.rcu(|channels| {
             let mut channels = Channels::clone(channels);
@@ -123,7 +123,7 @@ impl Manager {
         self.node.configs.send_modify(|count| *count += 1);
     }
 
-    /// Puts a channel into the table.
+    /// Adds a channel to the table.
     fn insert(&self, channel: &Arc<ChainSupport>) {
         self.insert_all(std::slice::from_ref(channel));
     }

@@ -1,11 +1,12 @@
-//! Removing a channel from this node, with its blocks (`docs/spec/behaviour.md` §4.5).
+//! Removes a channel and its blocks from this node (`docs/spec/behaviour.md` §4.5).
 //!
 //! ```text
 //! intake closes ─> chain or follower halts ─> marker ─> consenter's log, join file ─> index, files ─> marker gone ─> 204
 //!                   Raft state is retained     from here on, a crash only delays it
 //! ```
 //!
-//! A removal that fails leaves the channel half removed, with the reason. Another request, or the next start, finishes it.
+//! A failed removal leaves the channel partially removed and records the reason. Another request or the next restart
+//! completes the removal.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Opening the data folder, and every channel in it.
+//! Opens the data folder and every channel in it.
 
 use std::collections::{HashSet, VecDeque};
 use std::path::Path;
@@ -23,7 +23,7 @@ use crate::multichannel::node_context::NodeContext;
 /// How long to retry opening a locked data folder.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Threads that open channels at the start.
+/// Maximum number of threads that open channels at startup.
 const OPENERS_MAX: usize = 8;
 
 /// Why the data folder cannot be used.
@@ -41,7 +41,7 @@ pub enum OpenError {
     },
 }
 
-/// A channel to be opened at the start.
+/// A channel to open at startup.
 enum StoredChannel {
     Join(JoinFile),
     Ledger(ChannelId),
@@ -148,7 +148,7 @@ impl Manager {
         opened.unwrap_or_else(|| self.joined(channel, joined))
     }
 
-    /// Joins a channel with the block of a file.
+    /// Joins a channel using the block in a join file.
     pub(super) fn finish_join(&self, file: JoinFile) -> Arc<ChainSupport> {
         let channel = file.channel.clone();
         let joined = self.try_join(file);

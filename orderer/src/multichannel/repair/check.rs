@@ -14,7 +14,7 @@ use crate::multichannel::view::View;
 const STEP_BYTES: u64 = 256 << 10;
 /// Maximum number of blocks read per step.
 const STEP_BLOCKS_MAX: usize = 256;
-/// Shortest pause between two steps.
+/// Minimum delay between two steps.
 const STEP_DELAY_MIN: Duration = Duration::from_millis(50);
 /// Minimum duration of a round over all channels, so that a small ledger is not read continuously.
 const ROUND_TIME_MIN: Duration = Duration::from_hours(24);

@@ -60,11 +60,11 @@ impl GapFetch<'_> {
 /// A verified block for the repair, and the sender for the result of writing it.
 type FetchedBlock = (SealedBlock, oneshot::Sender<Result<(), RepairError>>);
 
-/// Hands the blocks of a gap to the thread that repairs.
+/// Passes the blocks that fill a gap to the repair thread.
 struct GapFiller {
     reader: BlockReader,
     end: Mutex<End>,
-    /// Bounded by the blocks that a fetch keeps open.
+    /// Bounded by the number of blocks that a fetch keeps in flight.
     blocks: mpsc::UnboundedSender<FetchedBlock>,
 }
 
@@ -93,7 +93,7 @@ impl GapFiller {
     }
 }
 
-/// The config that is current after block `number`, and its block.
+/// Returns the config in effect after block `number`, and the number of its config block.
 fn config_at(
     reader: &BlockReader,
     mut number: BlockNumber,

@@ -40,7 +40,7 @@ pub(super) use filler::GapFetch;
 /// since an attempt may copy a whole file.
 const INITIAL_RETRY_DELAY: Duration = Duration::from_mins(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_hours(1);
-/// How long repairs of one channel may fail before the other channels have their turn.
+/// How long to spend on one channel's failing repairs before moving on to the other channels.
 const FAILURE_TIME_BUDGET: Duration = Duration::from_secs(10);
 /// How often the thread checks whether the node has shut down.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -230,8 +230,9 @@ impl ChannelRepair {
     }
 }
 
-/// Calls `repair` for each corrupt block until all are repaired or have failed, or failures have taken `timeout`.
-/// Returns false if any block remains. Clients can trigger repairs at will, so a repeated failure is logged only once.
+/// Calls `repair` for each corrupt block until every block has been tried, or failed attempts have used up `timeout`.
+/// Returns false if any block remains corrupt. Clients can trigger repairs at will, so a repeated failure is logged
+/// only once.
 fn repair_each(
     channel: &ChannelId,
     damaged_blocks: &DamagedBlocks,

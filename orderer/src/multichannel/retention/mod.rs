@@ -48,7 +48,7 @@ const READS_MAX: usize = 4;
 const READ_TIMEOUT: Duration = Duration::from_mins(1);
 /// Minimum interval between warnings, because clients can trigger read failures at will.
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
-/// Work that takes longer is reported: calls to a folder on a network file system have no timeout.
+/// Work that takes longer than this is reported as hung, because calls to a network file system have no timeout.
 const HANG_THRESHOLD: Duration = Duration::from_mins(15);
 
 /// Retention state shared by all channels of a node.
@@ -75,7 +75,7 @@ impl Retention {
         })
     }
 
-    /// Runs `work` of the background thread, so that a hang is noticed.
+    /// Runs the background thread's `work` and records its start time, so that a hang can be detected.
     fn watched<T>(&self, work: impl FnOnce() -> T) -> T {
         *self.busy_since.lock() = Some(Instant::now());
         let result = work();
@@ -97,7 +97,7 @@ impl Retention {
 /// The storage locations of a channel's blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetentionInfo {
-    /// All blocks from this one on are on the disk.
+    /// The first block of the contiguous range stored on disk.
     pub first: BlockNumber,
     pub window: Option<Window>,
     /// The range of archived blocks, or `None` if there is no archive.
@@ -129,12 +129,12 @@ struct State {
     leaving: Option<(Range<BlockNumber>, BTreeSet<BlockNumber>)>,
     /// Whether the next pass should start immediately.
     is_turn_requested: bool,
-    /// The heights that other consenters last reported, by their addresses.
+    /// The heights that other consenters last reported, keyed by address.
     heights: Vec<(String, u64)>,
     held_back: Option<String>,
-    /// Why the last turn failed, unless the audit of the archive is the reason.
+    /// The error from the last turn, unless the turn failed because of the archive audit.
     turn_error: Option<String>,
-    /// The result of the audit that was logged last.
+    /// The most recently logged audit result.
     logged_audit: Option<AuditError>,
     /// The result of the audit on a node without an archive, and the blocks concerned.
     unset_archive: Option<(AuditError, BlockRanges)>,
@@ -272,12 +272,12 @@ impl ChannelRetention {
         })
     }
 
-    /// A pruned block from the archive. Blocks the calling thread, which may be running a task.
+    /// Reads a pruned block from the archive. Blocks the calling thread, which may be running an async task.
     pub(super) fn read_pruned(&self, number: BlockNumber) -> Option<SealedBlock> {
         if self.archive.is_none() || number >= self.reader.first() {
             return None;
         }
-        // The client of a bucket has its own runtime, which must not be entered from a task.
+        // A bucket client has its own runtime, which must not be entered from an async task.
         std::thread::scope(|scope| {
             let reading = std::thread::Builder::new().spawn_scoped(scope, || self.read(number, 1));
             reading.ok()?.join().ok()?.pop()
@@ -297,7 +297,7 @@ impl ChannelRetention {
     }
 }
 
-/// The operator's next step.
+/// Returns advice for the operator on how to resolve `error`.
 fn audit_advice(error: &AuditError) -> &'static str {
     match error {
         AuditError::OtherArchive { .. } | AuditError::NothingToAdopt { .. } | AuditError::NotSet { .. } => {

@@ -45,7 +45,8 @@ pub(super) fn outside(files: &[SegmentFile], window: Window) -> usize {
 }
 
 /// Returns how many of the `due` oldest `files` may be pruned, and which consenters hold back the rest. Blocks that a
-/// consenter lacks are kept while it responds, and otherwise for one more window.
+/// consenter lacks are kept as long as that consenter responds. If it does not respond, they are kept for one more
+/// window.
 pub(super) fn prunable_count(
     files: &[SegmentFile],
     due: usize,
@@ -82,7 +83,7 @@ fn describe(other: &Consenter, window: Window) -> String {
 mod tests {
     use super::*;
 
-    /// Ten files of 10 blocks and 100 bytes, of which the oldest is 10 s old and the newest 1 s.
+    /// Returns ten files, each with 10 blocks and 100 bytes. The oldest is 10 s old and the newest is 1 s old.
     fn files() -> Vec<SegmentFile> {
         let file = |index: u64| SegmentFile {
             segment: Segment {

@@ -94,7 +94,7 @@ impl From<ArchiveError> for PruneError {
 pub struct Pruning {
     pub(super) view: Arc<View>,
     ledger: Weak<ChannelLedger>,
-    /// The other consenters, if this node is one.
+    /// The other consenters, if this node is a consenter.
     members: Vec<Member>,
     /// The other orderers, if they have the channel.
     pub(super) others: Option<Arc<dyn ClusterServices>>,
@@ -318,7 +318,8 @@ impl Pruning {
             return Ok(None);
         }
         // Two nodes must not both prune the same blocks because each saw them on the other. A node therefore stops
-        // serving the blocks before the deciding query. The first query spares the last holder that interruption.
+        // serving the blocks before the deciding query. The first query avoids that interruption if this node holds the
+        // last copy.
         let staying = reader.to_keep(segment.end)?;
         self.retention().state.lock().leaving = Some((first_leaving(segment)..segment.end, staying));
         self.holder(segment)

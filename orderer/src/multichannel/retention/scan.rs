@@ -12,7 +12,7 @@ use sdk::Backoff;
 use super::ChannelRetention;
 use crate::multichannel::Manager;
 
-/// About how many bytes are read in one step.
+/// Approximate number of bytes read per step.
 const STEP_BYTES: u64 = 256 << 10;
 /// An object counts as at least this large, which limits the rate of requests.
 const OBJECT_BYTES_MIN: u64 = 16 << 10;
@@ -30,7 +30,7 @@ pub(super) struct ArchiveScan {
     rate: u64,
     due: Instant,
     rounds: u32,
-    /// The rest of this round.
+    /// The objects that remain to be verified in this round.
     pending: Vec<(ChannelId, Segment)>,
 }
 
@@ -44,7 +44,7 @@ impl ArchiveScan {
         }
     }
 
-    /// Verifies some objects, if that is due. Performs blocking I/O.
+    /// Verifies some objects if a step is due. Performs blocking I/O.
     pub(super) fn step(&mut self, manager: &Weak<Manager>) {
         if self.rate == 0 || Instant::now() < self.due {
             return;

@@ -27,12 +27,12 @@ pub trait Work: Send + Sync {
     fn run(&self) -> NextRun;
 }
 
-/// When a channel is to run again.
+/// When a channel should run next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextRun {
-    /// Once it is scheduled again.
+    /// Run when the channel is scheduled again.
     Idle,
-    /// After the others that are ready.
+    /// Run again after the other ready channels.
     Again,
     After(Duration),
 }
@@ -74,7 +74,7 @@ impl std::fmt::Debug for WriterPool {
 }
 
 impl WriterPool {
-    /// Queues a channel that is not queued.
+    /// Queues a channel. The channel must not already be queued.
     ///
     /// # Errors
     /// Returns an error if the pool has no thread and none can be spawned.

@@ -5,7 +5,7 @@ use configtx::orderer_config::ConsensusState;
 
 use crate::processor::ProcessError;
 
-/// True if the channel is in maintenance: other policies apply then.
+/// Returns true if the channel is in maintenance mode, in which different policies apply.
 pub fn is_on(config: &OrdererConfig) -> bool {
     config.capabilities.maintenance_mode() && config.consensus_type.state == ConsensusState::Maintenance
 }

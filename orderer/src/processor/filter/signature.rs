@@ -13,7 +13,8 @@ use configtx::policy::PolicyError;
 
 use crate::processor::ProcessError;
 
-/// Signers cached per channel. Beyond this number the most recent signers are kept, up to twice as many (about 200 MB).
+/// Number of signers cached per channel. Beyond this number only the most recent signers are kept, and the cache holds
+/// at most twice as many (about 200 MB).
 const SIGNERS_MAX: usize = 16_384;
 
 /// Number of valid signatures needed to clear a bad one.
@@ -23,7 +24,7 @@ const GOOD_NEEDED: u32 = 1000;
 pub enum WritersPath {
     /// `/Channel/Writers`.
     Normal,
-    /// `/Channel/Orderer/Writers`: in maintenance, and for consenters.
+    /// `/Channel/Orderer/Writers`, which applies in maintenance mode and to consenters.
     Orderers,
 }
 
@@ -41,7 +42,7 @@ impl WritersPath {
 pub struct Writers {
     path: WritersPath,
     known: IdentityCache,
-    /// Good signatures that are still needed.
+    /// Number of valid signatures still needed to clear the last bad signature.
     good_needed: AtomicU32,
 }
 
@@ -99,7 +100,7 @@ impl Writers {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
     }
 
-    /// True after a bad signature, until enough good ones were seen.
+    /// Returns true after a bad signature, until enough valid signatures have been seen.
     pub fn has_recent_bad_signatures(&self) -> bool {
         self.good_needed.load(Ordering::Relaxed) > 0
     }

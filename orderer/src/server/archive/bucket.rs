@@ -36,7 +36,7 @@ pub struct Bucket {
     cloud: Cloud,
     prefix: Path,
     location: String,
-    /// The variable that names the server.
+    /// The environment variable that sets the server's endpoint.
     endpoint: &'static str,
     /// A dedicated runtime, so that the bucket works in commands without one and during node shutdown. `None` only
     /// during drop.

@@ -15,7 +15,7 @@ use super::variables::Fault;
 use super::*;
 use crate::config::Cloud;
 
-/// The status with which the server refuses a PUT that has these headers.
+/// Returns the status with which the server rejects a PUT that has these headers, if any.
 type Rule = fn(&HeaderMap) -> Option<StatusCode>;
 
 struct Server {

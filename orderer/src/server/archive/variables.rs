@@ -1,5 +1,5 @@
-//! The environment variables of a bucket. They are validated here because `object_store` panics on some malformed values, and does
-//! not name the variable for others.
+//! The environment variables that configure a bucket. They are validated here because `object_store` panics on some
+//! malformed values, and rejects others without naming the variable.
 
 use std::io;
 use std::path::Path;
@@ -39,7 +39,7 @@ pub enum Fault {
     Without(&'static str),
 }
 
-/// The variables of a cloud.
+/// The environment variable names for one cloud provider.
 pub(super) struct Names {
     prefix: &'static str,
     /// The first variable that is set is used.
@@ -121,7 +121,7 @@ pub fn has_endpoint(cloud: Cloud, environment: &Environment) -> bool {
     environment.contains_key(Names::for_cloud(cloud).endpoint(environment))
 }
 
-/// Builds the clients of a bucket. The clients differ only in how they upload objects.
+/// Builds the clients for a bucket. The clients differ only in how they upload objects.
 pub(super) fn clients(
     cloud: Cloud,
     bucket: &str,

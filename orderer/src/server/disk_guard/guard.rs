@@ -1,10 +1,10 @@
-//! Decides when intake stops for lack of disk space, and when it resumes. Pure.
+//! Decides when intake stops for lack of disk space, and when it resumes. Performs no I/O.
 
 use std::path::PathBuf;
 
 use crate::config::DiskGuard;
 
-/// A folder with data of the node, and its free space.
+/// One of the node's data folders, and its free space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataFolder {
     /// The setting that configures the folder.

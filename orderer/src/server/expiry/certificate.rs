@@ -1,4 +1,4 @@
-//! A certificate with its dates.
+//! A certificate and its validity period.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -9,7 +9,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 /// The purpose of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// Signs blocks and requests of this node.
+    /// Signs this node's blocks and requests.
     Enrollment,
     /// TLS server certificate of the named listener.
     Server(&'static str),

@@ -35,7 +35,8 @@ pub use certificate::{ExpiringCertificate, Role};
 use supervisor::Task;
 use warnings::ExpiryWarnings;
 
-/// How often the dates are checked: often enough to notice a certificate that was installed an hour before its expiry.
+/// How often expiry dates are checked. The interval is short enough to detect a certificate that was installed an hour
+/// before it expires.
 const POLL_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Logs the expiry dates of this node's certificates, and warns about upcoming expiry until the channels are dropped.
@@ -54,7 +55,7 @@ pub fn start(config: &Config, manager: &Arc<Manager>, own_pairs: OwnPairs) {
     Task::permanent("certificate expiry").spawn(async move {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            // Reads files.
+            // The check reads files, so it runs on a blocking thread.
             let checked = tokio::task::spawn_blocking(move || task.check().then_some(task)).await;
             match checked {
                 Ok(Some(again)) => task = again,

@@ -1,4 +1,4 @@
-//! Decides which expiry warnings are due. Pure.
+//! Decides which expiry warnings are due. Performs no I/O.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -26,7 +26,7 @@ impl ExpiryWarnings {
         }
     }
 
-    /// The warnings that are due at `now`. Forgets certificates that are not in `all`.
+    /// Returns the warnings that are due at `now`, and forgets certificates that are not in `all`.
     pub fn due(&mut self, all: &[ExpiringCertificate], now: SystemTime) -> Vec<String> {
         self.warned.retain(|certificate, _| all.contains(certificate));
         let mut warnings = Vec::new();
@@ -82,7 +82,7 @@ mod tests {
         SystemTime::UNIX_EPOCH + Duration::from_secs(hours * HOUR)
     }
 
-    /// Valid from hour 100 to hour 1000.
+    /// Returns a certificate that is valid from hour 100 to hour 1000.
     fn certificate(subject: &str) -> ExpiringCertificate {
         ExpiringCertificate {
             role: Role::Enrollment,

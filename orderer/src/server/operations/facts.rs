@@ -104,7 +104,7 @@ impl FactsSource {
         }
     }
 
-    /// Sets the certificates in use, once.
+    /// Sets the certificates in use. Only the first call has an effect.
     pub(super) fn set_own_pairs(&self, own: OwnPairs) {
         let _ = self.own_pairs.set(own);
     }
@@ -261,7 +261,7 @@ fn first_file(folder: &Path) -> io::Result<PathBuf> {
     first.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the folder is empty"))
 }
 
-/// The first certificate of `file`.
+/// Reads the first certificate in `file`.
 fn first_certificate(file: &Path) -> Result<CertificateDer<'static>, TlsError> {
     let chain = files::certificates(file)?;
     chain.into_iter().next().ok_or_else(|| unusable(file))

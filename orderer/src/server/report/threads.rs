@@ -8,11 +8,11 @@ use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Thread {
-    /// The kernel's id.
+    /// The kernel's thread ID.
     pub id: u32,
     /// The thread name, truncated to 15 characters by the kernel.
     pub name: String,
-    /// `R` running, `S` sleeping, `D` waiting for the disk; see `proc(5)`.
+    /// The thread state: `R` for running, `S` for sleeping, or `D` for waiting on disk I/O. See `proc(5)`.
     pub state: char,
     /// CPU time so far, or `None` if the kernel does not track it.
     pub cpu_time: Option<Duration>,

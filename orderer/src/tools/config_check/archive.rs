@@ -17,7 +17,7 @@ use crate::server::archive::{self, Bucket};
 
 const KEY: &str = "FileLedger.Archive";
 
-/// `data` is the folder of the ledgers.
+/// Checks the archive at `location`. `data` is the folder that holds the ledgers.
 pub(super) fn findings(location: &ArchiveLocation, data: &Path, environment: &Environment) -> Vec<Finding> {
     let opened = match archive::open(location, environment) {
         Ok(opened) => opened,

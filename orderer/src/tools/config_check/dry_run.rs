@@ -118,7 +118,7 @@ fn identity(config: &Config) -> Vec<Finding> {
     findings
 }
 
-/// Times one signature of the HSM, in a session that is open already.
+/// Measures the time for one HSM signature in an already open session.
 fn signature(identity: &SigningIdentity, label: &str) -> Finding {
     let started_at = Instant::now();
     match identity.try_sign(b"how long does it take?") {
@@ -147,7 +147,7 @@ fn calls(config: &Config) -> Finding {
     }
 }
 
-/// A listener of the node.
+/// One of the node's listeners.
 pub(in crate::tools) struct Listener<'a> {
     pub name: &'static str,
     pub listen: &'a Listen,

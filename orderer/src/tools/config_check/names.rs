@@ -1,4 +1,5 @@
-//! Warns of server certificates without names, which clients refuse: they ignore the common name.
+//! Warns about server certificates without subject alternative names. Clients ignore the common name and reject such
+//! certificates.
 
 use std::path::Path;
 
@@ -30,7 +31,7 @@ pub(super) fn certificates_without_names(config: &Config) -> Vec<Finding> {
         .collect()
 }
 
-/// False for an unreadable file, which is reported elsewhere.
+/// Returns false for an unreadable file, which is reported elsewhere.
 fn is_nameless(file: &Path) -> bool {
     let chain = certificates(file).unwrap_or_default();
     chain.first().is_some_and(|leaf| hosts(leaf).is_empty())

@@ -88,7 +88,7 @@ impl Report {
             .iter()
             .map(|setting| (setting.to_string(), setting.origin.describe(file)))
             .collect();
-        // Long values push their origin to the right, without moving the others.
+        // A long value shifts only its own origin column to the right. Other lines stay aligned.
         let width = lines
             .iter()
             .map(|(line, _)| line.len())

@@ -22,7 +22,7 @@ pub(super) fn unusable(key: &str, folder: &Path) -> Option<Finding> {
     (finding.severity == Severity::Problem).then_some(finding)
 }
 
-/// Whether this process can write to the `folder` of `key`, or create it.
+/// Checks whether this process can write to or create `folder`, which is configured by `key`.
 pub(super) fn folder(key: &str, folder: &Path) -> Finding {
     let shown = folder.display();
     let Some(there) = existing(folder) else {
@@ -93,7 +93,7 @@ fn existing(folder: &Path) -> Option<&Path> {
     above.into_iter().find(|one| one.exists())
 }
 
-/// Whether `listen` is an address of this machine with a free port.
+/// Checks whether `listen` is a local address and its port is free.
 pub(in crate::tools) fn address(listener: &str, listen: &Listen) -> Finding {
     let (host, port) = listen.target();
     let at = match (host, port).to_socket_addrs().map(|mut found| found.next()) {

@@ -26,7 +26,7 @@ impl World {
         }
     }
 
-    /// A node with the identity and the TLS files of the vectors, whose folders do not exist yet.
+    /// Creates a node config that uses the test vectors' identity and TLS files. The node's folders do not exist yet.
     fn good(more: &str) -> Self {
         Self::new(&format!("{}{more}", good_settings()))
     }

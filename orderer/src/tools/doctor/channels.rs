@@ -31,7 +31,7 @@ use crate::tls::{TlsError, files};
 
 /// Timeout for each request to the running node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Code of the warning about a key in the files that the node does not use yet.
+/// The warning code for a key that is on disk but not yet in use.
 const NEW_KEY: &str = "new_key";
 
 /// Why a config or a listener of this node is not available.
@@ -137,7 +137,7 @@ fn read_config(file: &Path) -> Result<Bundle, AccessError> {
     Ok(Bundle::from_block(&block)?)
 }
 
-/// The configs of the running node's channels, from its admin listener.
+/// Fetches the running node's channel configs from its admin listener.
 async fn configs_from_node(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<Finding>) {
     let listing = async {
         let admin = admin(config)?;

@@ -20,7 +20,7 @@ struct ListeningProcess {
     name: String,
 }
 
-/// A finding for each listener whose port is taken.
+/// Returns a finding for each listener whose port is in use.
 pub(super) fn findings(config: &Config) -> Vec<Finding> {
     let listeners = all_listeners(config)
         .into_iter()
@@ -90,7 +90,7 @@ fn has_one(id: u32, sockets: &BTreeSet<String>) -> bool {
         .any(|target| target.to_str().is_some_and(|target| sockets.contains(target)))
 }
 
-/// Inodes of the sockets that listen on `port`, in a table of the kernel.
+/// Returns the inodes of the sockets that listen on `port`, parsed from a kernel socket table.
 fn listening(table: &str, port: u16) -> Vec<String> {
     let wanted = format!(":{port:04X}");
     let lines = table

@@ -21,7 +21,7 @@ pub(super) enum BlockError {
     },
 }
 
-/// An [`Inspection`] that keeps blocks back until they are known to be durable.
+/// An [`Inspection`] that withholds blocks until they are known to be durable.
 pub(super) struct DurableReader {
     inspection: Inspection,
     /// Blocks not yet known to be durable. `None` if all blocks are returned immediately.
@@ -70,7 +70,7 @@ impl DurableReader {
         }
     }
 
-    /// The records show that all blocks below this height were durable.
+    /// Returns the height below which the records show all blocks to be durable.
     pub(super) fn vouched(&self) -> Height {
         self.inspection.known_durable()
     }

@@ -32,7 +32,7 @@ Examples:
 
 Exit status: 0 the file was written; 1 invalid command line or I/O error; 2 a block is corrupt.";
 
-/// Mode of the file: blocks are confidential.
+/// Owner-only file mode, because blocks are confidential.
 const FILE_MODE: u32 = 0o600;
 const WRITE_BYTES: usize = 1 << 20;
 

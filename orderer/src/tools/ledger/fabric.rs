@@ -81,7 +81,7 @@ struct Source {
     location: PathBuf,
     channels: Vec<ChannelId>,
     joins: Vec<ChannelId>,
-    /// System channels, of which there is one at most.
+    /// The system channels. There is at most one.
     system: Vec<ChannelId>,
 }
 

@@ -1,4 +1,4 @@
-//! Finds the data folder of a command, and whether a node uses it.
+//! Finds the data folder for a command, and detects whether a node is using it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
@@ -142,7 +142,7 @@ impl Folder {
         })
     }
 
-    /// The folder of a channel's blocks.
+    /// Returns the folder that holds a channel's blocks.
     pub(super) fn chain(&self, channel: &ChannelId) -> Result<Arc<dyn Directory>, Failure> {
         let path = self.location.join(CHAINS).join(channel.as_str());
         RealDisk::existing(&path).map_err(|error| {
@@ -153,7 +153,7 @@ impl Folder {
         })
     }
 
-    /// Channels with a folder of blocks, sorted.
+    /// Returns the sorted names of the channels that have a block folder.
     pub(super) fn channels(&self) -> Result<BTreeSet<ChannelId>, Failure> {
         let names = self.entries(CHAINS)?;
         Ok(names
@@ -188,7 +188,7 @@ pub(super) fn entries(folder: &Path) -> Result<Vec<String>, Failure> {
     Ok(names)
 }
 
-/// A list of names; "no channel" if it is empty.
+/// Formats the channel names as a list, or returns "no channel" if there are none.
 pub(super) fn names(channels: &BTreeSet<ChannelId>) -> String {
     if channels.is_empty() {
         return "no channel".to_owned();

@@ -137,7 +137,7 @@ fn read_genesis(path: &Path) -> Result<SealedBlock, Failure> {
     Ok(block)
 }
 
-/// The blocks of several copies, one after the other.
+/// Reads blocks from several exported copies in sequence.
 struct Copies {
     records: Vec<Records<Box<dyn Read>>>,
     bytes: u64,

@@ -25,7 +25,7 @@ use crate::multichannel::consenters::StoppedLogs;
 use crate::server::{foreign, local_msp};
 use crate::tls::files;
 
-/// Digits of the newest block's hash that distinguish two chains of the same height.
+/// Number of digits of the newest block's hash used to distinguish two chains of the same height.
 const HASH_DIGITS: usize = 16;
 
 /// Arguments of `orderer ledger import` that concern channel members.

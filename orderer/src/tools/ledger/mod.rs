@@ -91,7 +91,7 @@ enum Action {
     AcceptCopy(accept_copy::Arguments),
 }
 
-/// Runs a command of `orderer ledger`.
+/// Runs an `orderer ledger` subcommand.
 pub fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     match &arguments.action {
         Action::Verify(arguments) => verify::run(arguments),
@@ -106,7 +106,7 @@ fn damaged(what: impl Display) -> Failure {
     Failure::new(what).with_status(DAMAGED)
 }
 
-/// A progress bar over this many bytes.
+/// Creates a progress bar with a total of `bytes` bytes.
 fn progress(bytes: u64, what: &str) -> ProgressBar {
     let bar = cli::progress::bar(bytes, BAR);
     bar.set_message(what.to_owned());

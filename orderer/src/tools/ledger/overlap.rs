@@ -1,5 +1,5 @@
-//! Skips blocks that an import has read before. The objects of an archive overlap after its node has fetched or imported the
-//! blocks again, since the new segments end at other blocks.
+//! Skips blocks that an import has already read. Archive objects can overlap after a node has fetched or imported its
+//! blocks again, because the new segments have different boundaries.
 
 use std::collections::VecDeque;
 
@@ -20,7 +20,8 @@ pub(super) struct Overlap {
 }
 
 impl Overlap {
-    /// Whether `block` was read before. Any other block that is out of order is left to the verification of the chain.
+    /// Returns whether `block` has already been read. Other out-of-order blocks are left for chain verification to
+    /// detect.
     ///
     /// # Errors
     /// Returns an error if a different block with the same number was read before.

@@ -1,14 +1,14 @@
 //! Runs order-independent checks on all CPUs, with ordered results and bounded memory.
 //!
-//! While one batch is checked, the next one is read. A batch has up to [`BATCH_BYTES`], or one larger block; two are in
-//! memory at a time.
+//! While one batch is checked, the next one is read. A batch holds up to [`BATCH_BYTES`] of blocks, or a single larger
+//! block. Two batches are in memory at a time.
 
 use std::sync::Mutex;
 use std::sync::PoisonError;
 
 use super::sequence::Job;
 
-/// Bytes of blocks in a batch.
+/// Maximum total size of the blocks in a batch.
 const BATCH_BYTES: usize = 8 << 20;
 /// Maximum blocks per batch, since small blocks also have overhead.
 const BATCH_BLOCKS: usize = 4096;

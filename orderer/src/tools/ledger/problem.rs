@@ -9,8 +9,8 @@ use serde::Serialize;
 /// A problem, with its location and advice.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Problem {
-    /// For scripts: record, missing-blocks, link, content, signatures, config, last-config, channel, raft-metadata, index,
-    /// raft-log, marker, folder.
+    /// The machine-readable kind: `record`, `missing-blocks`, `link`, `content`, `signatures`, `config`, `last-config`,
+    /// `channel`, `raft-metadata`, `index`, `raft-log`, `marker` or `folder`.
     pub(super) kind: &'static str,
     pub(super) channel: Option<String>,
     pub(super) file: Option<PathBuf>,

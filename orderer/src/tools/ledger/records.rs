@@ -10,7 +10,7 @@ use protos::block_file::{self, NUMBER_BYTES_MAX};
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 const READ_BYTES: usize = 1 << 20;
 
-/// The blocks of a copy, in order.
+/// Reads the blocks in an exported copy, in order.
 pub(super) struct Records<R> {
     input: BufReader<R>,
     name: String,

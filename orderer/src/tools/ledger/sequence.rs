@@ -9,7 +9,7 @@ use ledger::RecordLocation;
 use protos::block;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 
-/// A fault of a block.
+/// A fault found in a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fault {
     pub(super) kind: Kind,
@@ -17,7 +17,7 @@ pub(super) struct Fault {
     pub(super) text: String,
 }
 
-/// The kind of a fault.
+/// The kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// The block does not link to the preceding block.
@@ -129,7 +129,7 @@ impl Sequence {
         }
     }
 
-    /// The channel, once block 0 was read.
+    /// Returns the channel ID, once block 0 has been read.
     pub(super) fn channel(&self) -> Option<&ChannelId> {
         self.chain.channel()
     }
@@ -153,7 +153,7 @@ impl Sequence {
         self.configs
     }
 
-    /// First and last of the blocks whose signatures could not be checked.
+    /// Returns the first and last block whose signatures could not be checked.
     pub(super) fn unchecked(&self) -> Option<(BlockNumber, BlockNumber)> {
         self.unchecked
     }
@@ -185,7 +185,7 @@ impl Sequence {
 
     /// Checks that the consenter metadata is consistent with the config and with the previous metadata.
     fn check_consenter(&mut self, number: BlockNumber, taken: &CheckedBlock) -> Vec<Fault> {
-        // Unreadable metadata is reported with the config number in it.
+        // Unreadable metadata is already reported by the check of the last-config number that it contains.
         let metadata = taken.block().map(block::orderer_metadata);
         let metadata = metadata.and_then(Result::ok).flatten().unwrap_or_default();
         let consenter_metadata = ConsenterMetadata(metadata.consenter_metadata);

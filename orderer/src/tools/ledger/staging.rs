@@ -1,4 +1,5 @@
-//! Imports a chain into a data folder: verified as it is read, and written beside the existing channels.
+//! Imports a chain into a data folder. The chain is verified as it is read, and is staged next to the existing
+//! channels.
 
 use std::cell::RefCell;
 

@@ -49,7 +49,7 @@ const NEXT_FOREIGN: &str = "move the file out of the data folder, or import the 
 const NEXT_KEPT: &str = "start the node, which restores a corrupt block from its archive or from other nodes; if that fails, remove \
      the channel from this node and join it again";
 
-/// Prefixes of our files in a channel's folder.
+/// Name prefixes of the files that Ordain creates in a channel's folder.
 const PREFIXES: [&str; 3] = ["blocks-", "kept-", "config."];
 
 /// Arguments of `orderer ledger verify`.
@@ -197,7 +197,7 @@ fn check_channel(
     Ok(report)
 }
 
-/// The check of one channel.
+/// The state for verifying one channel.
 struct Check<'a> {
     channel: &'a ChannelId,
     witnesses: &'a Witnesses,
@@ -207,7 +207,7 @@ struct Check<'a> {
     sequence: Sequence,
     /// The individual blocks retained by pruning that have not been read yet.
     kept: BTreeSet<BlockNumber>,
-    /// Faults in the newest file, until it is known whether those blocks were durable.
+    /// Faults in the newest file, held until it is known whether those blocks were durable.
     in_newest_file: Vec<DamagedPart>,
     /// The first missing block before the end.
     first_missing: Option<BlockNumber>,

@@ -105,7 +105,7 @@ impl Witnesses {
         })
     }
 
-    /// Compares the raft log with a chain without gaps.
+    /// Compares the Raft log against a gap-free chain.
     pub(super) fn check_log(
         &self,
         channel: &ChannelId,

@@ -33,7 +33,7 @@ const REPLIES_MAX: usize = 16;
 /// Maximum number of batches being validated.
 const BATCHES_MAX: usize = 8;
 
-/// One call of a client.
+/// The state of one Broadcast call.
 pub(super) struct Stream {
     pub(super) service: Arc<Broadcast>,
     pub(super) level: Acknowledge,
@@ -64,7 +64,7 @@ enum ReaderOutput {
 enum ResponseItem {
     Enqueued {
         envelopes: Enqueued,
-        /// Memory reserved until the responses are sent. `None` for the only envelope of a stream.
+        /// Memory reserved until the responses are sent. `None` for a single-envelope stream.
         permit: Option<Arc<OwnedSemaphorePermit>>,
     },
     /// The stream ends with this response.

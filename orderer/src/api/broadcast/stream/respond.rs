@@ -1,4 +1,4 @@
-//! The last stage of a stream: a response for each envelope, until one is refused.
+//! The last stage of a stream, which responds to each envelope until one is rejected.
 
 use consensus::{TicketError, Tickets};
 use futures::{FutureExt as _, StreamExt as _};
@@ -136,7 +136,7 @@ async fn acknowledge_committed(
     Ok(None)
 }
 
-/// Counts the envelopes that are answered with SUCCESS.
+/// Counts the envelopes that receive a SUCCESS response.
 struct CountingSink<'a> {
     sink: &'a ReplySink,
     processed: Counter,

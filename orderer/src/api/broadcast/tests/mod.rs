@@ -161,7 +161,7 @@ fn peer() -> Peer {
     }
 }
 
-/// The service with its chain.
+/// A test fixture that holds the service and its chain.
 struct Setting {
     chain: Arc<NotingChain>,
     service: Arc<Broadcast>,
@@ -230,7 +230,7 @@ impl Client {
         call.expect("response headers should arrive before any envelope")
     }
 
-    /// An envelope with this payload.
+    /// Sends an envelope with the given payload.
     fn send(&self, payload: &str) {
         self.requests.as_ref().unwrap().send(framed(payload)).unwrap();
     }
@@ -239,7 +239,7 @@ impl Client {
         self.requests = None;
     }
 
-    /// All responses as (status, info), and the status of the call.
+    /// Returns all responses as `(status, info)` pairs, and the call's gRPC status.
     async fn end(self) -> (Vec<(i32, String)>, Code) {
         let (messages, code) = codec::collect(self.response).await;
         let decode = |message| {
@@ -250,7 +250,7 @@ impl Client {
     }
 }
 
-/// An envelope with this payload, as a message of the stream.
+/// Returns an envelope with the given payload, framed as a gRPC message.
 fn framed(payload: &str) -> Bytes {
     let envelope = protos::wire::common::Envelope {
         payload: Bytes::copy_from_slice(payload.as_bytes()),

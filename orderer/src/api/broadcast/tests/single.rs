@@ -10,7 +10,7 @@ use crate::testing::until;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The client sends these and half-closes.
+/// The client sends `payloads` and half-closes the stream.
 fn all<'a>(payloads: &'a [&'a str]) -> Sent<'a> {
     Sent {
         payloads,
@@ -18,7 +18,7 @@ fn all<'a>(payloads: &'a [&'a str]) -> Sent<'a> {
     }
 }
 
-/// The client may send more.
+/// The client sends `payloads` and leaves the stream open.
 fn first<'a>(payloads: &'a [&'a str]) -> Sent<'a> {
     Sent {
         payloads,

@@ -115,7 +115,7 @@ impl Call {
         self.requests.send(codec::framed(&request)).unwrap();
     }
 
-    /// All blocks, all statuses, and the status of the call.
+    /// Returns all received blocks and statuses, and the call's gRPC status.
     async fn end(self) -> (Vec<Block>, Vec<i32>, Code) {
         drop(self.requests);
         let (messages, code) = codec::collect(self.response).await;

@@ -1,4 +1,4 @@
-//! A node among four members of a migrated channel, of which the first is faulty.
+//! Tests of catch-up from four members of a migrated channel. The first member is faulty.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

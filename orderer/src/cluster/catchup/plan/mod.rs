@@ -1,4 +1,5 @@
-//! Assigns block ranges to sources and backs off from failing sources. Pure: time is an argument.
+//! Assigns block ranges to sources and backs off from failing sources. Performs no I/O; the caller passes in the
+//! current time.
 //!
 //! ```text
 //! height, block, failed, verified, durable ──> Plan ──> poll: Probe, Open, Read, Close, Redial, Verify, Report
@@ -47,19 +48,19 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of received blocks that are not durable: `General.Cluster.ReplicationBufferSize`.
+    /// Size limit in bytes for received blocks that are not yet durable (`General.Cluster.ReplicationBufferSize`).
     pub buffer_bytes: usize,
-    /// Bytes of the largest accepted block.
+    /// Maximum accepted block size in bytes.
     pub block_bytes_max: usize,
     /// How long a source may be silent during a request: `General.Cluster.ReplicationPullTimeout`.
     pub pull_timeout: Duration,
     /// Maximum backoff before an honest source is retried: `General.Cluster.ReplicationRetryTimeout`.
     pub retry_backoff_max: Duration,
-    /// How often other sources are asked for their heights while one is followed.
+    /// Interval at which the other sources' heights are polled while one source is being followed.
     pub compare_interval: Duration,
 }
 
-/// When a plan is done.
+/// The condition under which a plan is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
     Through(BlockNumber),
@@ -83,7 +84,7 @@ pub enum Action {
         first: BlockNumber,
         last: Option<BlockNumber>,
     },
-    /// Read the next block of its stream; report with [`Plan::block`] or [`Plan::failed`].
+    /// Read the next block from the source's stream; report with [`Plan::block`] or [`Plan::failed`].
     Read(SourceId),
     /// Cancel the source's current request.
     Close(SourceId),
@@ -97,7 +98,7 @@ pub enum Action {
     Report(SourceId, Option<SourceError>),
 }
 
-/// A block that waits to be verified.
+/// A block awaiting verification.
 #[derive(Clone, Debug)]
 struct UnverifiedBlock {
     block: SealedBlock,
@@ -110,16 +111,16 @@ pub struct Plan {
     limits: Limits,
     goal: Goal,
     sources: Vec<Source>,
-    /// The lowest block that is not verified.
+    /// The lowest block that has not been verified.
     next: BlockNumber,
-    /// The lowest block that was not received.
+    /// The lowest block that has not been received.
     missing: BlockNumber,
     received: BTreeMap<BlockNumber, UnverifiedBlock>,
     /// The blocks being verified, starting at `next`.
     verifying: Vec<UnverifiedBlock>,
-    /// Bytes of received blocks that are not durable.
+    /// Total size of the received blocks that are not yet durable.
     held_bytes: usize,
-    /// Average size of recent blocks, to estimate the next ones.
+    /// Average size of recent blocks, used to estimate the size of upcoming blocks.
     block_bytes: usize,
     /// Time of the last valid block, initially the plan's start time. `None` before the start.
     progress: Option<Duration>,
@@ -161,12 +162,12 @@ impl Plan {
         Height(self.next.0)
     }
 
-    /// Bytes of received blocks that are not durable.
+    /// Returns the total size of the received blocks that are not yet durable.
     pub fn held_bytes(&self) -> usize {
         self.held_bytes
     }
 
-    /// The fault of each source.
+    /// Returns each source's current error.
     pub fn source_errors(&self) -> impl Iterator<Item = Option<&SourceError>> {
         self.sources.iter().map(Source::last_error)
     }
@@ -279,7 +280,7 @@ impl Plan {
         }
     }
 
-    /// Reports verified blocks of `bytes` bytes as durable.
+    /// Reports that verified blocks totalling `bytes` bytes have become durable.
     pub fn durable(&mut self, bytes: usize) {
         self.held_bytes = self.held_bytes.saturating_sub(bytes);
     }

@@ -7,7 +7,7 @@ use protos::{BlockNumber, Height};
 use super::source::{Fetch, State};
 use super::{Action, Goal, Plan, SourceError, SourceId};
 
-/// Assumed size of a block before the first one was received.
+/// The block size assumed until the first block is received.
 pub(super) const BLOCK_BYTES_GUESS: usize = 64 << 10;
 /// Maximum number of blocks per request.
 const RANGE_BLOCKS_MAX: u64 = 1024;

@@ -20,7 +20,7 @@ const INITIAL_PROBE_DELAY: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SourceId(pub usize);
 
-/// The fault of a source.
+/// An error attributed to a source.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum SourceError {
     #[error("{0}")]

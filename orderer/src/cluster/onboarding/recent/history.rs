@@ -1,4 +1,4 @@
-//! The blocks that lead from block 0 to a later one, fetched from one orderer and verified.
+//! Fetches from one orderer the blocks that lead from block 0 to a later block, and verifies them.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(super) const BYTES_MAX: usize = 1 << 30;
 const LOOKBACK_MAX: u64 = 16;
 
 pub(super) struct History {
-    /// Ascending, from block 0 to the tip.
+    /// The blocks in ascending order, from block 0 to the tip.
     pub(super) blocks: Vec<SealedBlock>,
     /// Blocks that need only one signature: under Raft, all except block 0.
     pub(super) singly_signed: Vec<SealedBlock>,

@@ -1,10 +1,11 @@
-//! Fetches and proves the few blocks with which a ledger can begin at a recent block, its *tip*.
+//! Fetches and verifies the few blocks needed to start a ledger at a recent block, called the *tip*.
 //!
 //! ```text
 //! block 0 ─signs─▶ last block under it ◀─link─ config block ─signs─▶ ... ─signs─▶ tip ◀── proof
 //! ```
 //!
-//! The join block must be one of these config blocks. The cost grows with their number, not with the length of the chain.
+//! The join block must be one of these config blocks. The cost grows with the number of config blocks, not with the
+//! length of the chain.
 //!
 //! | module | holds |
 //! |---|---|

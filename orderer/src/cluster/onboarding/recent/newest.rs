@@ -10,7 +10,7 @@ use crate::cluster::onboarding::error::ProofError;
 
 /// Maximum number of blocks per request.
 const RANGE_BLOCKS_MAX: u64 = 1024;
-/// A range with more bytes is requested again in halves: older blocks may be far larger than newer ones.
+/// A range that exceeds this size is halved and requested again, since older blocks may be far larger than newer ones.
 const RANGE_BYTES_MAX: usize = 2 * HISTORY_BYTES;
 
 pub(super) struct NewestBlocks {

@@ -22,7 +22,7 @@ use crate::cluster::onboarding::error::ProofError;
 pub(super) enum Proof {
     /// An operator supplied the block's hash.
     Trusted,
-    /// A quorum of BFT consenters has signed it.
+    /// A quorum of BFT consenters has signed the block.
     Signatures,
     Majority {
         agreeing: usize,

@@ -3,7 +3,7 @@ use crate::cluster::NEXT;
 use crate::cluster::catchup::testing::{Chain, Fault, TestOrderer, in_time, orderers, puller};
 use crate::testing;
 
-/// 100 blocks, of which 20, 21 and 60 are config blocks. None has consenter metadata.
+/// Builds a chain of 100 blocks, of which 20, 21 and 60 are config blocks. No block has consenter metadata.
 async fn reconfigured(faults: &[Fault]) -> (Arc<Chain>, Vec<TestOrderer>) {
     let (chain, served) = orderers(20, faults).await;
     chain.reconfigure("3s");

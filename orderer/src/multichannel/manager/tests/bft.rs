@@ -11,7 +11,7 @@ use crate::testing::{bft_block, bft_consenter};
 
 const CHANNEL: &str = "bft-four";
 
-/// The channels of the node with this identity.
+/// Opens the manager for a node with the given identity.
 fn node_of(identity: SigningIdentity, fakes: &Fakes, folder: &Path) -> Arc<Manager> {
     let bft = ConsenterType {
         membership: Arc::new(BftValidator),

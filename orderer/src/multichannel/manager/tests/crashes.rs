@@ -37,7 +37,7 @@ impl Folder {
         std::fs::create_dir_all(self.path().join(CHAIN)).unwrap();
     }
 
-    /// The first blocks of the channel, written and synced.
+    /// Writes and syncs the channel's first `count` blocks.
     fn put_blocks(&self, count: u64) {
         let ledgers = LedgerFactory::open(LedgerOptions::at(self.path())).unwrap();
         let mut store = ledgers.open_channel(&name()).unwrap();
@@ -60,7 +60,7 @@ struct State {
     expected: Option<(u64, bool)>,
 }
 
-/// Each step, in order, of a join with the genesis block, followed by those of a join with a later block.
+/// The state after each step of a join, first for a join with the genesis block and then for a join with a later block.
 const JOINS: [State; 10] = [
     State {
         what: "the join file is being written",
@@ -190,7 +190,7 @@ async fn unreadable_join_file_is_ignored_if_blocks_exist() {
 
 type Removal = (&'static str, fn(&Folder));
 
-/// Every step of a removal after its marker, in the order of the steps.
+/// The state after each removal step that follows the marker, in order.
 const REMOVALS: [Removal; 4] = [
     ("the marker exists", |folder| {
         folder.put_join_file(0);

@@ -251,7 +251,7 @@ async fn config_update_gets_own_block_and_applies_afterwards() {
     let update = submit(&manager, batch_size(&manager, 1)).await.unwrap();
     assert_eq!(pending.await, Ok(BlockNumber(1)));
     assert_eq!(update.await, Ok(BlockNumber(2)));
-    // Blocks have one message each from now on, so this one waits for no timer.
+    // From now on each block holds one message, so this message does not wait for the batch timer.
     assert_eq!(order(&manager, "ch", "b").await, Ok(BlockNumber(3)));
 
     let view = Arc::clone(manager.get("ch").unwrap().view().unwrap());

@@ -12,7 +12,7 @@ use crate::cluster::onboarding::FollowerEnd;
 use crate::multichannel::error::RemoveError;
 use crate::multichannel::fakes::{CHANNEL, Fakes, block};
 
-/// A host that every config of the vectors' channel lists, and one that none does.
+/// Two hosts: one is listed in every config of the test vectors' channel, and the other in none.
 pub(super) const MEMBER: &str = "o1.ord.vec.test";
 pub(super) const UNKNOWN_HOST: &str = "nowhere.test";
 

@@ -25,10 +25,10 @@ pub struct Facts {
     pub stage: Stage,
     /// The folders that the node writes to, one per file system.
     pub disks: Vec<Disk>,
-    /// Why intake is refused for lack of space.
+    /// The reason that intake is stopped for lack of disk space, if any.
     pub disk_full_reason: Option<String>,
     pub hsm_fault: Option<configtx::identity::SignError>,
-    /// A file system with less free space causes a warning.
+    /// A file system with less free space than this causes a warning.
     pub free_bytes_min: u64,
     pub certificates: Vec<Certificate>,
     /// Remaining validity at which a certificate causes a warning.
@@ -49,7 +49,7 @@ pub enum Stage {
     Stopping,
 }
 
-/// A file system with data of the node.
+/// A file system that holds some of the node's data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Disk {
     /// The purpose of the folder.
@@ -61,7 +61,7 @@ pub struct Disk {
     pub total_bytes: u64,
 }
 
-/// A certificate of the node.
+/// One of the node's certificates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Certificate {
     /// The setting that configures the certificate.
@@ -81,10 +81,10 @@ pub struct Certificate {
 /// The state of a channel.
 #[derive(Clone, Debug)]
 pub struct ChannelFacts {
-    /// As in the admin API.
+    /// The channel's state as reported by the admin API.
     pub info: ChannelInfo,
     pub health: Health,
-    /// Blocks that others have, or the cluster has agreed on, and this node lacks.
+    /// Number of blocks that this node lacks although other nodes have them or the cluster has agreed on them.
     pub behind: u64,
     /// How long the channel has been behind without receiving a block.
     pub stalled: Duration,
@@ -101,7 +101,7 @@ pub struct ChannelFacts {
 /// The readiness of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Faults of the node as a whole.
+    /// Node-wide faults.
     pub reasons: Vec<Reason>,
     pub disks: Vec<Disk>,
     pub certificates: Vec<Certificate>,
@@ -111,9 +111,9 @@ pub struct Report {
 /// The readiness of a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelReport {
-    /// As in the admin API.
+    /// The channel's state as reported by the admin API.
     pub info: ChannelInfo,
-    /// Missing blocks.
+    /// Number of missing blocks.
     pub behind: u64,
     pub since_block: Duration,
     pub newest_hash: Option<Hash>,
@@ -130,7 +130,7 @@ pub struct Reason {
     pub blocking: bool,
 }
 
-/// Faults. Their names in JSON never change.
+/// Fault codes. Their JSON names are stable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Code {
@@ -138,11 +138,11 @@ pub enum Code {
     Starting,
     /// The node or the channel is stopping.
     Stopping,
-    /// The disk is full: writes wait.
+    /// The disk is full, so writes are blocked.
     DiskFull,
     /// The disk is almost full.
     DiskLow,
-    /// The HSM does not sign: blocks wait.
+    /// The HSM cannot sign, so blocks are delayed.
     HsmFailing,
     CertificateExpired,
     CertificateExpires,
@@ -162,7 +162,7 @@ pub enum Code {
     Onboarding,
     /// Many blocks are missing, or catch-up has stalled.
     Behind,
-    /// A block cannot be read, and is not replaced yet.
+    /// A block cannot be read and has not been replaced yet.
     DamagedBlock,
     /// The channel does not accept this node's MSP id or certificate.
     IdentityRefused,
@@ -172,9 +172,9 @@ pub enum Code {
     NotTakingPart,
     /// There is no leader, though a majority may be up.
     NoLeader,
-    /// Too few members are up for a leader.
+    /// Too few members are up to elect a leader.
     NoQuorum,
-    /// The member does not order for another reason.
+    /// The member is not ordering, for some other reason.
     NotOrdering,
     /// Some members are not responding to the leader.
     MemberMissing,

@@ -22,7 +22,7 @@ fn ids(numbers: &[u64]) -> Vec<ConsenterId> {
     numbers.iter().copied().map(ConsenterId).collect()
 }
 
-/// Returns the facts of a member of a three-node channel.
+/// Returns the facts for one member of a three-node channel.
 pub(in crate::server::operations) fn member(
     leader: Option<u64>,
     active: &[u64],

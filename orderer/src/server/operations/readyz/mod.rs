@@ -19,7 +19,7 @@ use super::version::{COMMIT, VERSION};
 /// How long file systems may take to report their free space.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The state of the node for its operations listener.
+/// The node state that the operations listener reports.
 #[derive(Debug)]
 pub(super) struct NodeProgram {
     pub(super) state: RwLock<NodeState>,

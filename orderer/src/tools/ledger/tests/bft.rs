@@ -1,4 +1,4 @@
-//! Chains whose blocks a quorum of the consenters has signed.
+//! Tests of chains whose blocks are signed by a quorum of consenters.
 
 use super::*;
 use crate::testing::bft_block;
@@ -15,7 +15,7 @@ fn changed(number: usize, change: impl FnOnce(&mut Block)) -> Vec<SealedBlock> {
     sealed.collect()
 }
 
-/// Leaves a block without one of the three signatures that it needs.
+/// Removes one of the three signatures that a block needs.
 fn unsign(block: &mut Block) {
     let slot = metadata_slot(block, 0);
     let mut signed = Metadata::decode(slot.clone()).unwrap();

@@ -29,7 +29,7 @@ use super::{DAMAGED, verify};
 use crate::multichannel::seal;
 use crate::testing;
 
-/// Two or three of the blocks in a file.
+/// A segment size that fits two or three test blocks.
 const SEGMENT_BYTES: u64 = 20_000;
 
 fn channel() -> ChannelId {
@@ -46,7 +46,7 @@ fn chain() -> Vec<SealedBlock> {
         .collect()
 }
 
-/// A data folder in a temporary one.
+/// A data folder inside a temporary folder.
 struct World {
     root: TempDir,
 }
@@ -125,7 +125,7 @@ impl World {
         self.location().join("chains").join(channel().as_str())
     }
 
-    /// The segment files, the newest last.
+    /// Returns the segment files, oldest first.
     fn segments(&self) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.chain_folder()).unwrap();
         let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
@@ -308,7 +308,7 @@ fn forged_blocks_are_reported_by_fault_kind() {
             .push(Bytes::from_static(b"more"));
     }));
     assert_eq!(world.kinds(), [("content", Some(2))]);
-    // The first block of another channel, with the folder's name.
+    // The folder's name differs from the channel named in its first block.
     let world = World::with_blocks(&chain());
     fs::rename(world.chain_folder(), world.location().join("chains/other")).unwrap();
     assert_eq!(world.kinds()[0], ("channel", Some(0)));

@@ -17,9 +17,9 @@ pub(super) enum Behaviour {
     Byzantine(u64),
     /// Never responds to a request.
     Stalls(u64),
-    /// Its stream breaks.
+    /// Breaks the stream.
     Dies(u64),
-    /// Is behind the chain's tip.
+    /// Lags behind the chain's tip.
     Lags(u64),
     /// Overstates its height by this many blocks.
     Boasts(u64),
@@ -59,7 +59,7 @@ pub(super) struct World {
     serial: u64,
 }
 
-/// Blocks of random sizes, linked.
+/// Builds a hash-linked chain of randomly sized blocks.
 pub(super) fn chain(seed: u64, count: usize) -> Vec<SealedBlock> {
     let mut random = seed;
     let mut blocks: Vec<SealedBlock> = Vec::new();
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// Up to six sources, one of them honest.
+    /// Creates a world with up to six sources, at least one of which is honest.
     pub(super) fn random(seed: u64) -> Self {
         let mut random = seed ^ 0x5eed;
         let mut behaviours = vec![Behaviour::Honest];
@@ -141,7 +141,7 @@ impl World {
         next(&mut self.random) % 100 < percent
     }
 
-    /// Blocks that exist at `time`.
+    /// Returns the number of blocks that exist at `time`.
     fn existing(&self, time: Duration) -> u64 {
         let (first, interval) = self.growth;
         let grown = if interval.is_zero() {
@@ -167,7 +167,7 @@ impl World {
             .insert((self.now + delay + jitter, self.serial), (generation, event));
     }
 
-    /// Runs until the goal is reached or the time is over.
+    /// Runs until the goal is reached or `time` has elapsed.
     pub(super) fn run(&mut self, goal: Goal, time: Duration) {
         let height = Height(self.ledger.len() as u64);
         let mut plan = Plan::new(limits(), goal, height, self.behaviours.len());
@@ -341,7 +341,7 @@ impl World {
     }
 }
 
-/// Another block of the same number and size.
+/// Returns a different block with the same number and size.
 fn altered(block: &SealedBlock) -> SealedBlock {
     let mut decoded = block.decode().unwrap();
     decoded.header.as_mut().unwrap().data_hash = Bytes::from_static(&[9; 32]);
