@@ -1,4 +1,4 @@
-//! Generates the messages of `proto/` with a compiler written in Rust: no `protoc` is needed to build.
+//! Generates the message types from `proto/` with a compiler written in Rust, so the build does not need `protoc`.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

@@ -10,8 +10,8 @@
 //! | [`receiver`] | [`Receiver`], [`Ordered`], [`Batches`] |
 //! | [`limits`] | [`BatchLimits`], validated on construction |
 //!
-//! The result of [`Receiver::ordered`] (`docs/spec/behaviour.md` §3). Sizes count payload and signature bytes, and the
-//! first matching row applies:
+//! The table shows the result of [`Receiver::ordered`] (`docs/spec/behaviour.md` §3). Sizes count payload and signature
+//! bytes, and the first matching row applies:
 //!
 //! | The envelope | Without a pending batch | With a pending batch |
 //! |---|---|---|

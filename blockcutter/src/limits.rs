@@ -1,6 +1,6 @@
 //! Limits for cutting batches.
 
-/// Limits of a channel's batches, checked by [`BatchLimits::new`].
+/// Batch limits for a channel, validated by [`BatchLimits::new`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchLimits {
     max_message_count: usize,

@@ -1,7 +1,7 @@
 //! Measures the per-envelope cost of a single-member Raft channel and of a solo channel with the same support. The Raft
 //! log is on disk; blocks are created and hashed, but not stored.
 //!
-//! `cargo bench -p consensus --bench raft`, or `-- 5` for five times as many envelopes.
+//! Run with `cargo bench -p consensus --bench raft`. Append `-- 5` for five times as many envelopes.
 #![expect(clippy::disallowed_methods, reason = "benchmarks must read the clock")]
 
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Measures the per-envelope cost of a solo chain, excluding filters, signatures and disk I/O.
 //!
-//! `cargo bench -p consensus`, or `cargo bench -p consensus -- 5` for five times as many envelopes.
+//! Run with `cargo bench -p consensus`. Append `-- 5` for five times as many envelopes.
 #![expect(clippy::disallowed_methods, reason = "benchmarks must read the clock")]
 
 use std::sync::Arc;

@@ -59,7 +59,7 @@ impl<T: MailboxItem> Backlog<T> {
         self.offers.reverse();
     }
 
-    /// The next submission for the core.
+    /// Returns the next submission to pass to the core.
     pub(crate) fn next(&mut self, stopwatch: &mut Stopwatch) -> Option<(TicketId, T)> {
         let (ticket, submission) = self.take_next()?;
         if let Some(offered) = self.offered_at {

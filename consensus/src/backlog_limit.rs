@@ -1,24 +1,26 @@
-//! Bounds a chain's pending envelopes in time, so that overload causes backpressure instead of a long queue.
+//! Limits a chain's backlog by the time needed to order it, so that overload causes backpressure instead of a long
+//! queue.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A chain may hold as many envelopes as it orders in this time. It must exceed the latency of a distant follower,
-/// which is about two round trips.
+/// A chain may hold as many envelopes as it can order in this time. The value must exceed the latency of a distant
+/// follower, which is about two round trips.
 const BACKLOG_TIME: Duration = Duration::from_secs(1);
 
-/// The progress of a core, in envelopes.
+/// Envelope counts that describe a core's progress.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BacklogState {
     pub(crate) pending: u64,
-    /// The total since startup.
+    /// Total number of envelopes ordered since startup.
     pub(crate) ordered: u64,
-    /// A smaller backlog may be waiting for the batch timer, so it is neither measured nor limited.
+    /// Whether the backlog fills two batches. A smaller backlog may be waiting for the batch timer, so it is neither
+    /// measured nor limited.
     pub(crate) fills_two_batches: bool,
 }
 
-/// Repeatedly measures how long the chain needs for its backlog. A stalled chain keeps its last limit.
+/// Repeatedly measures how long the chain takes to order its backlog. A stalled chain keeps its last limit.
 #[derive(Debug, Default)]
 pub(crate) struct BacklogLimit {
     pending_max: Option<u128>,

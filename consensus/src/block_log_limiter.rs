@@ -10,7 +10,7 @@ pub(crate) struct BlockLogLimiter {
     suppressed: u64,
 }
 
-/// Blocks logged per second.
+/// Maximum number of blocks logged per second.
 const BLOCKS_LOGGED_MAX: u32 = 5;
 
 impl BlockLogLimiter {

@@ -35,7 +35,7 @@ pub trait BlockSource: Send + Sync {
     /// Otherwise behaves like [`catch_up`](Self::catch_up).
     ///
     /// # Errors
-    /// The ledger accepts no more blocks.
+    /// Fails if the ledger no longer accepts blocks.
     fn catch_up_to_newest(
         &self,
         enough: BoxFuture<'static, ()>,
@@ -102,8 +102,8 @@ const PULLED_AT_ONCE_MAX: u64 = 32;
 
 /// Reads a batch of fetched blocks on a blocking thread, starting at `first`. Also returns the next block number.
 ///
-/// Blocks that are pruned and not archived are left out. The cores notice the gap by the next block's number: the newest block
-/// is never pruned.
+/// Blocks that are pruned and not archived are skipped. The cores detect the gap from the number of the next block,
+/// which always exists because the newest block is never pruned.
 pub(crate) fn read_pulled(
     support: Arc<dyn ConsenterSupport>,
     BlockNumber(first): BlockNumber,
@@ -119,7 +119,7 @@ pub(crate) fn read_pulled(
     read.map(|read| read.map_err(|error| BlockReadError::Task(panicked("block reader", error)))?)
 }
 
-/// The source of a channel without other orderers.
+/// A block source for a channel that has no other orderers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoSource;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 
-/// A smaller block is built in less time than it takes to wake another thread.
+/// Blocks up to this size are built inline, because that is faster than waking another thread.
 const INLINE_BYTES_MAX: usize = 32 << 10;
 
 /// A pure computation that a core requests from its driver.

@@ -1,4 +1,4 @@
-//! The chain of a channel, which orders its envelopes.
+//! The `Chain` interface, which orders a channel's envelopes.
 
 use futures::future::BoxFuture;
 use protos::envelope::header_type;
@@ -153,7 +153,7 @@ impl Submission {
 /// How a submission is ordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubmissionKind {
-    /// In a batch with others.
+    /// Ordered in a batch with other envelopes.
     Normal,
     /// A CONFIG envelope created from a config update. Ordered in a block of its own.
     Config,
@@ -186,13 +186,13 @@ pub enum ChainFailure {
     /// The consenter's log could not be written; nothing that depends on it was sent.
     #[error("cannot write to the log: {reason}")]
     Log { reason: String },
-    /// The consenter has violated an invariant: a bug.
+    /// The consenter has violated an invariant, which indicates a bug.
     #[error("consensus invariant violated: {reason}")]
     Broken {
         /// The violated invariant, with the actual values.
         reason: String,
     },
-    /// A task of the chain panicked: a bug.
+    /// One of the chain's tasks panicked, which indicates a bug.
     #[error("{task} task panicked: {message}")]
     Panic { task: &'static str, message: String },
 }
@@ -213,10 +213,10 @@ pub struct ClusterStatus {
     pub id: ConsenterId,
     /// All members, in the order of the current config.
     pub members: Vec<ConsenterId>,
-    /// The number of members that are needed to order.
+    /// The number of members needed to order blocks.
     pub quorum: usize,
     pub term: u64,
-    /// The leader of that term, if known.
+    /// The leader of the current term, if known.
     pub leader: Option<ConsenterId>,
     /// Members that the leader has recently heard from, itself included; empty while unknown.
     pub active: Vec<ConsenterId>,
@@ -257,10 +257,10 @@ impl Phase {
 /// Why a cluster message was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReceiveError {
-    /// The consenter type has no other orderers.
+    /// This consensus type does not communicate with other orderers.
     #[error("a {consenter} chain does not accept cluster messages")]
     NoCluster {
-        /// The type's name.
+        /// Name of the consensus type.
         consenter: &'static str,
     },
     /// The chain has not started or has stopped.

@@ -1,4 +1,4 @@
-//! The event loop and the shutdown of a driver whose channel has other members and a write-ahead log.
+//! Event loop and shutdown logic for drivers whose channel has other members and a write-ahead log.
 
 use std::borrow::Borrow as _;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::wal::{LogError, LogWrite, SharedWal};
 /// Time to send the last messages before connections are closed.
 const LINGER_TIME: Duration = Duration::from_millis(200);
 
-/// The protocol's part of a driver.
+/// The protocol-specific part of a driver.
 pub(crate) trait ClusterDriver {
     type Event: Send + 'static;
     type Item: MailboxItem;
@@ -50,7 +50,7 @@ pub(crate) trait ClusterDriver {
     /// Publishes changed state for the chain.
     fn publish(&mut self);
 
-    /// The write that saves pending envelopes for the next run.
+    /// Returns the log write that saves pending envelopes for the next run.
     fn last_write(&mut self, ended: &Ended) -> Option<LogWrite>;
 
     /// Logs that `count` envelopes are saved, and `when` they will be ordered.

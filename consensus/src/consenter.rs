@@ -1,4 +1,4 @@
-//! The interface of consensus types: creating chains and validating consensus settings in configs.
+//! The interface that consensus types implement to create chains and validate consensus settings in configs.
 
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -12,11 +12,11 @@
 //! |---|---|
 //! | [`chain`] | [`Chain`], [`Submission`], the errors and states a caller sees |
 //! | [`ticket`] | [`Tickets`], [`Ticket`]: the outcome of submissions; [`Completion`], the sending side |
-//! | [`meter`] | measurements of chains, and their queues |
+//! | [`meter`] | chain metrics and queue sizes |
 //! | [`support`] | [`ConsenterSupport`], [`Revalidate`], [`Keys`]: services that the orderer provides to a chain |
 //! | [`transport`], [`block_source`] | the other orderers: messages to and from them, and their blocks |
 //! | `mailbox`, `open_tickets`, `backlog` | the byte-bounded submission queue, and unresolved tickets |
-//! | `backlog_limit` | bounds the pending envelopes in time |
+//! | `backlog_limit` | limits the backlog by the time needed to order it |
 //! | `stopwatch` | latency measurements of a driver |
 //! | `lifecycle` | [`Lifecycle`]: the observable phase of a chain |
 //! | `shell` | the [`Chain`] of solo, Raft and BFT: start, halt and status |

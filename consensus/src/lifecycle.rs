@@ -1,4 +1,4 @@
-//! The lifecycle of a chain, which others can wait on, and the panics of its tasks.
+//! Tracks a chain's lifecycle, which callers can wait on, and handles panics in the chain's tasks.
 
 use tokio::sync::watch;
 use tokio::task::JoinError;
@@ -44,7 +44,7 @@ impl Default for Lifecycle {
 }
 
 impl Lifecycle {
-    /// Phase `NotStarted`.
+    /// Creates a lifecycle in the `NotStarted` phase.
     pub fn new() -> Self {
         Self {
             phase: watch::Sender::new(Phase::NotStarted),
@@ -112,7 +112,7 @@ impl Lifecycle {
     }
 }
 
-/// The failure of a task that ended without a result.
+/// Returns the error to report for a task that ended without a result.
 pub(crate) fn panicked(task: &'static str, error: JoinError) -> ChainFailure {
     let Ok(thrown) = error.try_into_panic() else {
         return panic(task, "cancelled: the runtime is shutting down");
@@ -120,7 +120,7 @@ pub(crate) fn panicked(task: &'static str, error: JoinError) -> ChainFailure {
     panic(task, panic_text(&*thrown))
 }
 
-/// The text of a panic.
+/// Extracts the message from a panic payload.
 pub(crate) fn panic_text(thrown: &(dyn std::any::Any + Send)) -> &str {
     let text = thrown.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| thrown.downcast_ref::<&str>().copied());

@@ -1,4 +1,4 @@
-//! The chain's mailbox: lists of submissions, bounded by their bytes.
+//! The chain's mailbox: a queue of submission lists, bounded by their total size in bytes.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ pub(crate) const MAILBOX_BYTES_MAX: u32 = 1 << 20;
 /// Overhead added to each envelope's size, so that the number of small submissions is also bounded.
 const SUBMISSION_OVERHEAD_BYTES: usize = 256;
 
-/// A submission in the form that a driver needs. The conversion runs in the caller's task, so it scales with the cores.
+/// A submission in the form that a driver needs. The conversion runs in the caller's task, so it scales with the number
+/// of CPU cores.
 pub(crate) trait MailboxItem: From<Submission> + Borrow<Submission> + Send + 'static {}
 
 impl MailboxItem for Submission {}
@@ -42,7 +43,7 @@ pub(crate) struct Mailbox<T> {
     capacity: Arc<Semaphore>,
 }
 
-/// The submissions of one call.
+/// The submissions passed in one call.
 #[derive(Debug)]
 pub(crate) struct Offer<T> {
     pub(crate) submissions: Vec<T>,
@@ -107,7 +108,7 @@ impl<T> MailboxReceiver<T> {
         self.receiver.try_recv().ok()
     }
 
-    /// Releases the space of an offer that is being processed.
+    /// Releases the mailbox capacity held by an offer that is being processed.
     pub(crate) fn release(&self, offer: &Offer<T>) {
         self.capacity.add_permits(offer.charge as usize);
     }

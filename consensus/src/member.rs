@@ -99,7 +99,8 @@ impl Member {
         }
     }
 
-    /// For callers that only need addresses and certificates: ids are positions in the list.
+    /// Converts Raft consenter entries for callers that need only addresses and certificates. Each id is the entry's
+    /// position in the list.
     pub(crate) fn from_raft_entries(consenters: &[etcdraft::Consenter]) -> Vec<Self> {
         let numbered = (1..).map(ConsenterId).zip(consenters);
         numbered
@@ -107,14 +108,14 @@ impl Member {
             .collect()
     }
 
-    /// `host:port`.
+    /// Returns the address as `host:port`.
     pub fn address(&self) -> String {
         host_port(&self.host, self.port.into())
     }
 }
 
-/// Reads the members of channels of one consensus type from configs and blocks. Pure, and also available for types that
-/// this node does not run.
+/// Reads a channel's members from its configs and blocks, for one consensus type. Implementations are pure, and are
+/// available even for types that this node does not run.
 pub trait Membership: Send + Sync {
     /// Returns the members under `config` in order, or `None` if the type has no members and any node that joins orders
     /// the channel. `metadata` is the latest non-empty consenter metadata in the ledger. If it is empty, the initial

@@ -1,7 +1,7 @@
-//! Measurements of chains.
+//! Metrics reported by chains.
 //!
-//! The driver of a chain reports them, once for each block, call or write, never for each envelope. The *state* of a
-//! chain is in [`ChainStatus`](crate::ChainStatus), [`ChainLoad`] and [`BftState`].
+//! A chain's driver reports metrics once per block, call or write, never per envelope. The *state* of a chain is in
+//! [`ChainStatus`](crate::ChainStatus), [`ChainLoad`] and [`BftState`].
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub trait ChainMeter: Send + Sync {
     /// Records a change or loss of leader.
     fn leader_changed(&self) {}
 
-    /// The newest checkpoint of the consenter's log is at this block.
+    /// Records the block number of the newest checkpoint in the consenter's log.
     fn checkpoint(&self, _block: BlockNumber) {}
 
     /// Records the duration of a BFT protocol step.
@@ -39,7 +39,7 @@ pub trait ChainMeter: Send + Sync {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BftStep {
-    /// From passing a proposal to the log until a quorum has committed to it.
+    /// The time from passing a proposal to the log until a quorum has committed to the proposal.
     Decide,
     Write,
     /// Fetching blocks from other members.
@@ -78,7 +78,8 @@ pub struct BftState {
     pub phase: u64,
     /// The view to which this member has committed.
     pub committed_view: u64,
-    /// The view that this member requests; the same view if it has no reason to request a change.
+    /// The view that this member is requesting. Equals `committed_view` if the member has no reason to request a
+    /// change.
     pub asked_view: u64,
     /// Number of requests in the last accepted proposal.
     pub proposed: u64,
@@ -100,7 +101,7 @@ pub struct BftCounts {
     pub overdue: u64,
     /// Requests dropped after the auto-remove timeout.
     pub expired: u64,
-    /// New configs with other members or options.
+    /// Number of config updates that changed the members or options.
     pub reconfigured: u64,
     /// Number of blocks decided with this member's votes. The next two fields count their envelopes and bytes.
     pub blocks: u64,

@@ -123,7 +123,7 @@ impl OpenTickets {
     }
 }
 
-/// Reports the times of durable submissions.
+/// Records the latency of submissions that have become durable.
 fn record_latency(meter: &dyn ChainMeter, since: Instant, count: usize, outcome: &Outcome) {
     if outcome.is_ok() && count > 0 {
         meter.finished(since.elapsed(), count as u64);

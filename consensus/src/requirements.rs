@@ -21,8 +21,8 @@ pub struct Requirements {
     /// Members validate each other's envelopes and configs, so all must reach the same result. Signatures are verified
     /// individually, and intake checks are not repeated for an accepted config update.
     pub verifies_proposals: bool,
-    /// Members recognise resent envelopes by the blocks of a [`HistoryWindow`]. A node never prunes these blocks, and fetches
-    /// them when it joins at a recent block.
+    /// Members detect resubmitted envelopes by checking the blocks in a [`HistoryWindow`]. A node never prunes these
+    /// blocks, and fetches them when it joins at a recent block.
     pub rejects_duplicates: bool,
 }
 
@@ -58,7 +58,7 @@ impl Default for HistoryWindow {
 }
 
 impl HistoryWindow {
-    /// Creates a window of another size.
+    /// Creates a window with a custom size.
     pub fn new(bytes_max: usize) -> Self {
         Self {
             bytes: None,
@@ -75,7 +75,7 @@ impl HistoryWindow {
     }
 }
 
-/// A block's share of [`HISTORY_BYTES`].
+/// Returns the number of bytes that a block counts toward [`HISTORY_BYTES`].
 pub(crate) fn data_bytes(block: &Block) -> usize {
     /// Minimum memory that the history uses per request.
     const BYTES_MIN: usize = 512;

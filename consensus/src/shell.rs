@@ -1,4 +1,5 @@
-//! [`ChainShell`]: the [`Chain`] of solo, Raft and BFT. It owns the mailbox and the lifecycle of a driver task.
+//! [`ChainShell`]: the [`Chain`] implementation shared by solo, Raft and BFT. It owns the mailbox and the lifecycle of
+//! a driver task.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};

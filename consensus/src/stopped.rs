@@ -1,4 +1,4 @@
-//! Consenters' logs of a stopped node, for tools that work on its files.
+//! Access to the consensus logs of a stopped node, for offline tools.
 
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};

@@ -40,7 +40,7 @@ pub trait Keys: Revalidate {
         Some(self.sign(message))
     }
 
-    /// Whether this is a signature of the member's enrolment key, and the member may write blocks
+    /// Returns whether the signature was made with the member's enrolment key and the member may write blocks
     /// (`/Channel/Orderer/Writers`).
     fn verify(&self, signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool;
 }
@@ -155,14 +155,14 @@ pub enum BlockReadError {
     EmptyLedger,
     #[error("block {0} is not in the ledger")]
     Missing(BlockNumber),
-    /// The error of [`ConsenterSupport::block`].
+    /// The error returned by [`ConsenterSupport::block`].
     #[error("{0}")]
     Unreadable(String),
     #[error(transparent)]
     Task(ChainFailure),
 }
 
-/// [`ConsenterSupport::block`] with a typed error.
+/// Calls [`ConsenterSupport::block`] and converts a failure to a typed error.
 pub(crate) fn find_block(
     support: &dyn ConsenterSupport,
     number: BlockNumber,

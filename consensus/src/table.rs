@@ -17,7 +17,7 @@ use crate::solo::{SOLO, SoloConsenter};
 /// The components of a consensus type.
 #[derive(Clone)]
 pub struct ConsenterType {
-    /// Reads the members of its channels.
+    /// Reads the members of channels that use this consensus type.
     pub membership: Arc<dyn Membership>,
     /// Validates the consensus settings in configs.
     pub validator: Arc<dyn MetadataValidator>,
@@ -41,7 +41,7 @@ impl ConsenterType {
 static REGISTERED: Mutex<BTreeMap<&str, ConsenterType>> = Mutex::new(BTreeMap::new());
 
 fn registered() -> MutexGuard<'static, BTreeMap<&'static str, ConsenterType>> {
-    // Each change is a single insertion.
+    // Poisoning can be ignored, because each change is a single insertion.
     REGISTERED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

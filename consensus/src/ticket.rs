@@ -68,8 +68,8 @@ impl Shared {
     }
 }
 
-/// The outcomes of the submissions of one call, in their order. A stream: each item is ready when its submission
-/// is durable or has failed.
+/// A stream of outcomes for the submissions in one call, in submission order. Each item is ready when its submission is
+/// durable or has failed.
 #[derive(Debug)]
 pub struct Tickets {
     shared: Arc<Shared>,

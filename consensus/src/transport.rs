@@ -23,14 +23,14 @@ pub enum ClusterMessage {
     Consensus {
         /// Protocol-specific payload: `raftpb.Message` for etcdraft.
         payload: Bytes,
-        /// `etcdraft.ClusterMetadata` of a leader; mostly empty.
+        /// The leader's `etcdraft.ClusterMetadata`. Usually empty.
         metadata: Bytes,
     },
     /// `orderer.SubmitRequest`: an envelope for the leader.
     Submit {
         /// The envelope, checked by the sender. A config update is the wrapped CONFIG envelope.
         envelope: Envelope,
-        /// The config sequence that it was checked at.
+        /// The config sequence at which the envelope was validated.
         config_seq: ConfigSeq,
         /// The sender's sequence mark; `None` from nodes that do not number envelopes.
         mark: Option<ForwardMark>,
@@ -71,10 +71,10 @@ impl From<VectoredMessage> for ClusterMessage {
 pub struct ForwardMark {
     /// The leader's term.
     pub term: u64,
-    /// The run of the sender's chain.
+    /// Identifies the current run of the sender's chain.
     pub incarnation: u64,
-    /// Consecutive, starting at 1. With an empty envelope, it means that no more envelopes up to this number will be
-    /// sent.
+    /// The sequence number, counting consecutively from 1. If the envelope is empty, no more envelopes up to this
+    /// number will be sent.
     pub number: u64,
     /// The id that the sender believes it has. Older versions omit it.
     pub sender: Option<ConsenterId>,
@@ -149,7 +149,7 @@ pub enum SendError {
     NotConnected(ConsenterId),
 }
 
-/// The transport of a channel without other consenters.
+/// A transport for a channel that has no other consenters.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoopTransport;
 

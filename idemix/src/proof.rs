@@ -12,13 +12,13 @@ use crate::{Error, IssuerKey, Pseudonym};
 /// One byte for each attribute: 1 if it is disclosed.
 const DISCLOSURE: [u8; 4] = [1, 1, 0, 0];
 
-/// The field `s_hidden` of a proof, and the number of its elements.
+/// The field number of `s_hidden` in a proof, and the number of elements in that field.
 const HIDDEN_TAG: u32 = 10;
 const HIDDEN_COUNT: usize = 2;
 
 impl IssuerKey {
-    /// Verifies that the prover has a credential of this issuer for the OU `unit` and `role`. Returns the pseudonym that belongs
-    /// to the credential's secret.
+    /// Verifies that the prover holds a credential from this issuer for the OU `unit` and `role`. Returns the pseudonym
+    /// that belongs to the credential's secret.
     pub fn verify_proof(&self, proof: &[u8], unit: &str, role: u8) -> Result<Pseudonym, Error> {
         let proof = decode_proof(proof)?;
         check_revocation(&proof)?;

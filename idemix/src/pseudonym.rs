@@ -21,7 +21,7 @@ impl Pseudonym {
         wire::g1_from_coordinates(x, y).map(Self)
     }
 
-    /// The canonical `x || y`.
+    /// Returns the canonical encoding, `x || y`.
     pub fn to_bytes(&self) -> Vec<u8> {
         wire::g1_bytes(&self.0)
     }
@@ -47,7 +47,7 @@ impl IssuerKey {
             .check_with_nonce(&signature.nonce, &signature.challenge)
     }
 
-    /// The commitment of a proof that the prover can open `pseudonym`.
+    /// Computes the commitment for a proof that the prover can open `pseudonym`.
     pub(crate) fn opening(
         &self,
         pseudonym: &Pseudonym,

@@ -8,7 +8,7 @@ use crate::Error;
 use crate::curve::{G1, G2, Scalar};
 use crate::wire::{self, is_same_number, number_bytes};
 
-/// Starts the transcript of a credential proof and of a signature.
+/// The label that starts the transcript of both credential proofs and signatures.
 pub(crate) const SIGNATURE_LABEL: &[u8] = b"sign";
 
 /// Marks an uncompressed point of G1.
@@ -63,8 +63,8 @@ pub(crate) fn hash_to_scalar(bytes: &[u8]) -> Scalar {
     wire::scalar(digest::digest(&SHA256, bytes).as_ref())
 }
 
-/// The prover's commitment, recomputed from the responses. The point at infinity is refused: as the result of a sum it has no
-/// defined encoding, and random commitments never reach it.
+/// Returns the prover's commitment, recomputed from the responses. The point at infinity is rejected, because it has no
+/// defined encoding as the result of a sum and never occurs as a random commitment.
 pub(crate) fn commitment<C: SWCurveConfig>(sum: Projective<C>) -> Result<Affine<C>, Error> {
     Some(Affine::from(sum))
         .filter(|point| !point.infinity)

@@ -6,7 +6,7 @@ use prost::Message;
 use crate::Error;
 use crate::curve::{Fq, Fq2, G1, G2, Scalar};
 
-/// Length of a coordinate, and of a reduced scalar.
+/// Length in bytes of a coordinate or a reduced scalar.
 pub(crate) const NUMBER_BYTES: usize = 32;
 
 /// The only revocation algorithm that exists.
@@ -129,16 +129,16 @@ pub(crate) struct Signature {
     pub(crate) nonce: Vec<u8>,
 }
 
-/// A big-endian number of any length, modulo the group order.
+/// Decodes a big-endian number of any length, modulo the group order.
 pub(crate) fn scalar(bytes: &[u8]) -> Scalar {
-    // In steps of 128 bits: the library reduces long input byte by byte, and clients choose the length.
+    // Reduce 128 bits at a time, because the library reduces long input byte by byte and clients control the length.
     let (head, words) = bytes.as_rchunks::<16>();
     let radix = Scalar::from(u128::MAX) + Scalar::ONE;
     let append = |sum: Scalar, word: &[u8; 16]| sum * radix + Scalar::from(u128::from_be_bytes(*word));
     words.iter().fold(Scalar::from_be_bytes_mod_order(head), append)
 }
 
-/// The 32 big-endian bytes of a coordinate or scalar.
+/// Encodes a coordinate or scalar as 32 big-endian bytes.
 pub(crate) fn number_bytes(number: impl PrimeField) -> Vec<u8> {
     number.into_bigint().to_bytes_be()
 }
@@ -181,7 +181,7 @@ pub(crate) fn g2(point: Option<&Point2>) -> Result<G2, Error> {
     })
 }
 
-/// `x || y`, with (0, 1) for the point at infinity.
+/// Encodes a point as `x || y`, using (0, 1) for the point at infinity.
 pub(crate) fn g1_bytes(point: &G1) -> Vec<u8> {
     let coordinates = if point.infinity {
         [Fq::ZERO, Fq::ONE]
@@ -191,7 +191,7 @@ pub(crate) fn g1_bytes(point: &G1) -> Vec<u8> {
     coordinates.map(number_bytes).concat()
 }
 
-/// `x || y`, each with its real part first, and (0, 1) for the point at infinity.
+/// Encodes a point as `x || y` with the real part of each coordinate first, using (0, 1) for the point at infinity.
 pub(crate) fn g2_bytes(point: &G2) -> Vec<u8> {
     let (x, y) = if point.infinity {
         (Fq2::ZERO, Fq2::ONE)

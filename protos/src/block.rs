@@ -1,7 +1,7 @@
 //! Blocks: header bytes and hashes, data hash, metadata slots, and [`SealedBlock`], the form that is stored
 //! and sent.
 //!
-//! Source of every rule here: `docs/spec/rules.md` §1 and §2.
+//! All rules in this module come from `docs/spec/rules.md` §1 and §2.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;

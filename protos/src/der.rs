@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// The content of the next element, which must have this tag.
+    /// Reads the content of the next element, which must have this tag.
     pub fn read(&mut self, tag: u8) -> Option<&'a [u8]> {
         let (found, content, rest) = split(self.rest)?;
         if found != tag {
@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
         Some(content)
     }
 
-    /// The content of the next element when it has this tag; otherwise nothing is consumed.
+    /// Reads the content of the next element if it has this tag. Otherwise consumes nothing.
     pub fn read_optional(&mut self, tag: u8) -> Option<&'a [u8]> {
         if self.rest.first() == Some(&tag) {
             self.read(tag)
@@ -117,12 +117,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A reader over the content of the next element, a SEQUENCE.
+    /// Reads the next element, which must be a SEQUENCE, and returns a reader over its content.
     pub fn sequence(&mut self) -> Option<Reader<'a>> {
         self.read(SEQUENCE).map(Reader::new)
     }
 
-    /// The magnitude of the next element, a non-negative INTEGER in shortest form, without leading zeros.
+    /// Reads the next element, which must be a minimally encoded non-negative INTEGER, and returns its magnitude
+    /// without leading zeros.
     pub fn magnitude(&mut self) -> Option<&'a [u8]> {
         match self.read(INTEGER)? {
             [] => None,

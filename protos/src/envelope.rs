@@ -1,4 +1,4 @@
-//! Envelopes: the canonical block entry, the size that limits count, and the headers inside.
+//! Envelopes: their canonical form as block entries, their size as counted by limits, and their headers.
 //!
 //! Envelopes are parsed field by field rather than with prost, because a block stores an already canonical envelope
 //! exactly as received, including unknown fields (`docs/spec/rules.md` §1, §4).

@@ -10,7 +10,7 @@ pub const NAME_BYTES_MAX: usize = 249;
 
 /// Name of a channel: 1 to 249 bytes, a lower-case letter, then `[a-z0-9.-]` (`docs/spec/rules.md` §5).
 ///
-/// Parsed once, at the edge; cheap to clone.
+/// The name is validated once, when it enters the system. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChannelId(Arc<str>);
 

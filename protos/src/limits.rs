@@ -54,7 +54,8 @@ pub fn fields(message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeEr
     fields_with_maps(message, &[])
 }
 
-/// [`fields`] for a message with map fields. The decoder reads a map entry as length-delimited, whatever its wire type.
+/// Like [`fields`], for a message with map fields. The decoder reads a map entry as length-delimited, regardless of its
+/// wire type.
 pub fn fields_with_maps<'a>(
     mut message: &'a [u8],
     maps: &'static [u32],

@@ -1,4 +1,4 @@
-//! Transcripts of `testdata/`, and properties over random envelopes.
+//! Transcript tests from `testdata/`, and property tests with random envelopes.
 //!
 //! A transcript is a list of steps, separated by blank lines. Each step has a command, `----` and the expected output.
 //! Commands: `limits count=N absolute=N preferred=N`, `ordered NAME bytes=N`, `cut`. The output has one line

@@ -1,4 +1,4 @@
-//! The [`ConsenterSupport`] and the submissions of both benchmarks.
+//! The [`ConsenterSupport`] implementation and the submissions shared by both benchmarks.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -23,13 +23,13 @@ const ENVELOPE_BYTES: usize = 1024;
 pub(crate) const CALL_LEN: usize = 64;
 const BATCH_LEN: u32 = 500;
 
-/// A support that creates blocks and keeps only the last one.
+/// A `ConsenterSupport` stub that creates blocks and keeps only the last one.
 pub(crate) struct Tip {
     channel: ChannelId,
     block: Mutex<Block>,
     /// If false, blocks are empty, so that hashing is not measured.
     has_data: bool,
-    /// Envelopes in all blocks.
+    /// Total number of envelopes in all blocks.
     pub(crate) ordered: AtomicUsize,
 }
 

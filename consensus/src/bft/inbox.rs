@@ -23,7 +23,7 @@ use crate::transport::ClusterMessage;
 const MESSAGES_BYTES_MAX: usize = 32 << 20;
 /// Maximum queued bytes of envelopes per member.
 const ENVELOPES_BYTES_MAX: usize = 8 << 20;
-/// Added to the size of each message.
+/// Overhead in bytes that is added to the size of each queued message.
 const MESSAGE_OVERHEAD_BYTES: usize = 256;
 
 /// The field numbers of `smartbftprotos.Message`. Each message has exactly one of these fields.
@@ -49,7 +49,7 @@ struct PeerQueues {
     is_closed: bool,
 }
 
-/// A message after the work that needs neither the lock nor the driver.
+/// A message that has been preprocessed outside the lock and the driver's task.
 #[derive(Clone)]
 enum Received {
     Consensus(Bytes),

@@ -30,9 +30,9 @@ pub enum VoteHistory {
     Nothing,
 }
 
-/// Whether one of the `newest` blocks has a signature of `own` for which the log has no record. The log engine cannot
-/// distinguish corruption at the end of its files from a crash during a write, and truncates there. A leftover Raft log
-/// has no records at all.
+/// Returns whether any of the `newest` blocks carries a signature by `own` that the log has no record of. The log
+/// engine cannot distinguish corruption at the end of its files from a crash during a write, and truncates the log in
+/// both cases. A leftover Raft log has no records at all.
 pub fn is_truncated(
     log: &LogState,
     own: &Member,
@@ -44,7 +44,7 @@ pub fn is_truncated(
         VoteHistory::OtherType => Vec::new(),
         VoteHistory::Copy | VoteHistory::Nothing => return false,
     };
-    // All of these blocks are in the ledger, so its last sequence is no limit.
+    // All of these blocks are in the ledger, so there is no need to limit the reach to the ledger's last sequence.
     let reach = LogReach::from_records(&records, u64::MAX);
     let mut blocks = newest.iter().rev();
     blocks.any(|block| reach.is_missing_vote_for(block, own, &verify))
@@ -167,7 +167,7 @@ impl StoppedLog for StoppedBft {
         Ok(next)
     }
 
-    /// The engine accepts a copy for all channels of the node.
+    /// The log engine accepts a copied log for all of the node's channels at once.
     fn accept_copy(&self) -> Result<Vec<ChannelId>, RepairError> {
         match &*self.0 {
             Some(Ok(log)) => log.accept_copy().map_err(RepairError::Log),

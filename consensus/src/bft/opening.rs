@@ -1,8 +1,8 @@
 //! Loads the initial state of a chain from the ledger, the current config and the log.
 //!
-//! A member must never contradict its votes. If its log is missing, truncated, a copy, or predates the channel's
-//! removal from the node, the member stays silent until the others have decided every position at which it may have
-//! voted (`docs/spec/bft.md` §3.11). It remains a member.
+//! A member must never contradict its votes. If its log is missing, is truncated, was copied, or predates the channel's
+//! removal from the node, the member does not vote until the others have decided every position at which it may have
+//! voted (`docs/spec/bft.md` §3.11). The node remains a member in the meantime.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -90,8 +90,8 @@ pub(super) fn open(
     initial_state(support, load, mark, seed)
 }
 
-/// Derives the initial state from the ledger and from the log that `load` returns. Calls `mark` with the write that marks
-/// the log as incomplete, if the ledger proves that.
+/// Derives the initial state from the ledger and from the log that `load` returns. If the ledger proves that the log is
+/// incomplete, calls `mark` with a write that records this.
 pub fn initial_state(
     support: &(impl StoredChannel + ?Sized),
     load: impl FnOnce() -> Result<LogState, LogError>,
@@ -153,8 +153,8 @@ fn new_log(found: &LogState, kept: &VoteHistory, id: ConsenterId) -> Option<LogW
     })
 }
 
-/// Adds `new_log` to the first write that has records. A silent member writes no records, and must remain silent after a
-/// restart.
+/// Adds `new_log` to the first write that has records. A non-voting member writes no records, and must remain
+/// non-voting after a restart.
 pub fn claim_log(new_log: &mut Option<LogWrite>, write: &mut LogWrite) {
     if let Some(new_log) = new_log.take_if(|_| !write.entries.is_empty()) {
         write.resets |= new_log.resets;
@@ -209,7 +209,7 @@ fn newest_blocks(support: &(impl StoredChannel + ?Sized)) -> Vec<Block> {
     blocks
 }
 
-/// Returns the accepted envelopes of the previous run that are not yet in a block. Other members may have ordered some
+/// Returns the envelopes accepted in the previous run that are not yet in a block. Other members may have ordered some
 /// of them in the meantime, so all of them are dropped if a block cannot be searched.
 fn waiting(support: &(impl StoredChannel + ?Sized), left: SavedEnvelopes) -> Vec<Request> {
     let mut waiting = BTreeMap::new();

@@ -9,13 +9,13 @@ use protos::{BlockNumber, ConfigSeq, ConsenterId};
 
 use crate::member::Member;
 
-/// Members and options under one config.
+/// The members and options defined by one config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BftConfig {
     pub sequence: ConfigSeq,
     /// The newest config block.
     pub last_config: BlockNumber,
-    /// Sorted by id, with their identities.
+    /// The members and their identities, sorted by id.
     pub members: Vec<Member>,
     /// `None` if this node is not a member.
     pub own_id: Option<ConsenterId>,

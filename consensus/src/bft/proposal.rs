@@ -49,7 +49,8 @@ pub struct ExpectedBlock {
 }
 
 impl ExpectedBlock {
-    /// The block that follows if `proposal` is decided for this block, in the same view and without a config change.
+    /// Returns the expected values for the following block, assuming that `proposal` is decided for this block and that
+    /// the view and config stay the same.
     pub(super) fn successor(mut self, proposal: &Proposal) -> Self {
         self.number = self.number.next();
         self.previous_hash = Sha256::digest(&proposal.header);
@@ -62,7 +63,7 @@ impl ExpectedBlock {
 /// The hashes that identify a proposal and its requests. They are computed outside the core.
 #[derive(Clone, Debug)]
 pub struct ProposalSummary {
-    /// In entry order.
+    /// The request ids, in entry order.
     pub requests: Vec<RequestId>,
     pub(super) digest: String,
 }
@@ -80,7 +81,7 @@ pub struct CheckedProposal {
     /// The request id of each entry, in entry order.
     pub requests: Vec<RequestId>,
     pub entries: Vec<Bytes>,
-    /// Whether its only entry is a config envelope.
+    /// Whether the proposal's only entry is a config envelope.
     pub is_config: bool,
 }
 
@@ -117,14 +118,14 @@ pub enum BadProposal {
     BlockMetadata,
     #[error("cannot decode the identity of request {index}")]
     Request {
-        /// Zero-based.
+        /// Zero-based index of the entry.
         index: usize,
     },
     #[error("proposal contains duplicate request {request}")]
     Twice { request: RequestInfo },
     #[error("config request {index} is not the only request in the block")]
     ConfigAmongOthers {
-        /// Zero-based.
+        /// Zero-based index of the entry.
         index: usize,
     },
     #[error("proposal has {found} requests, which exceeds the limit of {max}")]
@@ -355,7 +356,7 @@ fn is_signed_by_single_orderers(slot: &Metadata) -> bool {
 struct Parts {
     header: BlockHeader,
     data: BlockData,
-    /// Without signatures.
+    /// The block metadata, without signatures.
     metadata: BlockMetadata,
 }
 
@@ -375,7 +376,7 @@ impl Parts {
     }
 }
 
-/// Serialized `BlockData` and `BlockMetadata`.
+/// Splits a payload into its serialized `BlockData` and `BlockMetadata`.
 fn split_payload(payload: &Bytes) -> Result<(Bytes, Bytes), BadProposal> {
     let split = || {
         let mut whole = Reader::new(payload);
@@ -438,7 +439,7 @@ fn unsigned_slots(last_config: BlockNumber, view_metadata: &Bytes) -> BlockMetad
     BlockMetadata { metadata }
 }
 
-/// A metadata slot without signatures.
+/// Encodes a metadata slot without signatures.
 fn encode_slot(value: Bytes) -> Bytes {
     let slot = Metadata {
         value,

@@ -35,7 +35,7 @@ impl LogReach {
         }
     }
 
-    /// Computes the reach of a stored log. `last` is the sequence of the ledger's last block.
+    /// Determines which signatures a stored log accounts for. `last` is the sequence of the ledger's last block.
     pub(super) fn from_records(records: &[Record], last: u64) -> Self {
         let mut reach = Self::default();
         for record in records {
@@ -72,8 +72,8 @@ impl LogReach {
         }
     }
 
-    /// Whether `block` has a valid signature of `own` that the log cannot account for. An attacker can add an invalid
-    /// signature to a copy of a block, so `verify` must check it.
+    /// Returns whether `block` carries a valid signature by `own` that the log cannot account for. An attacker can add
+    /// an invalid signature to a copy of a block, so `verify` must check the signature.
     pub(super) fn is_missing_vote_for(
         &self,
         block: &Block,
@@ -106,7 +106,8 @@ impl LogReach {
         })
     }
 
-    /// Whether the log accounts for a signature for the sequence after `decided`. `all` are the signatures of its block.
+    /// Returns whether the log accounts for a signature for the sequence after `decided`. `all` contains every
+    /// signature on that block.
     fn covers_next(&self, signature: &Signature, proposed_in: u64, all: &[MetadataSignature]) -> bool {
         let view = signed_view(signature).unwrap_or(proposed_in);
         // A member that finishes a proposal in a later view signs it again, and keeps only that Commit. Version 0.1.0 could do so

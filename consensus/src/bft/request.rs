@@ -39,7 +39,7 @@ pub struct RequestInfo(pub Bytes);
 pub struct Request {
     pub id: RequestId,
     pub submission: Submission,
-    /// The config has changed since its signature was verified.
+    /// The config has changed since the envelope's signature was verified.
     pub is_renewed: bool,
 }
 
@@ -62,7 +62,7 @@ impl CreatorCache {
             if self.0.len() == CACHED_CREATORS_MAX {
                 self.0.clear();
             }
-            // A copy, since a slice would keep its whole block in memory.
+            // Copy the creator, because a slice would keep the whole block in memory.
             self.0.insert(creator.to_vec(), hash);
         }
         hash
@@ -109,7 +109,7 @@ impl Identity {
     }
 
     fn id(&self, creators: &mut CreatorCache) -> RequestId {
-        // The first byte separates the domains of nonces and updates.
+        // The first byte provides domain separation between nonces and config updates.
         let (creator, kind, content) = match self {
             Self::Normal { creator, nonce } => (creator, [0], nonce),
             Self::Config { creator, update } => (creator, [1], update),
@@ -165,8 +165,8 @@ impl RequestId {
         Some(Identity::from_opened(request)?.id(creators))
     }
 
-    /// Returns the id of an envelope as submitted by a client. A config update gets the id of the config request that
-    /// it becomes.
+    /// Returns the id of an envelope as submitted by a client. A config update has the same id as the config request
+    /// created from it.
     pub(super) fn from_submitted(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
         let opened = Opened::open(entry.clone()).ok()?;
         if opened.channel_header.r#type == HeaderType::ConfigUpdate as i32 {

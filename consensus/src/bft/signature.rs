@@ -191,7 +191,7 @@ pub(super) fn from_stored(
 /// The data that a block signature covers: `Signature.msg`.
 struct SignedMessage {
     identifier_header: Bytes,
-    /// DER-encoded.
+    /// The DER-encoded block header.
     block_header: Bytes,
     orderer_metadata: Bytes,
 }

@@ -15,7 +15,7 @@ use crate::consenter::Members;
 use crate::member::{Member, MemberIdentity};
 use crate::support::{Keys, Revalidate, RevalidateError};
 
-/// Keys of the member with this id. A signature is the id and the message.
+/// Fake keys for the member with this id. A signature consists of the id and the message.
 pub(super) struct TestKeys(pub(super) u64);
 
 impl Keys for TestKeys {
@@ -74,7 +74,7 @@ impl Revalidate for FailingHsm {
     }
 }
 
-/// A channel's first config, with these members.
+/// Returns an initial channel config with the given members.
 pub(super) fn config(ids: impl IntoIterator<Item = u64>) -> BftConfig {
     let member = |id: u64| Member {
         id: ConsenterId(id),
@@ -195,7 +195,7 @@ pub(super) fn decide(last: &Decision, request: &'static str, signers: &[u64]) ->
     Decision { proposal, signatures }
 }
 
-/// The block signature of the member with this id.
+/// Signs the proposal's block as member `id`.
 pub(super) fn sign(proposal: &Proposal, id: u64) -> Signature {
     sign_block(proposal, ConsenterId(id), [7; 24], &TestKeys(id)).unwrap()
 }

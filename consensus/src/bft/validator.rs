@@ -1,4 +1,4 @@
-//! `BftValidator`: the consenter's part of a BFT channel's config (`docs/spec/rules.md` §8.4, §8.5).
+//! `BftValidator`: validates the consensus settings in a BFT channel's config (`docs/spec/rules.md` §8.4, §8.5).
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ pub enum BftMetadataError {
     /// A node cannot start with consenter id 0.
     #[error("consenter {address} has id 0, but ids must start at 1")]
     NoId {
-        /// `host:port`.
+        /// The consenter's address as `host:port`.
         address: String,
     },
     /// Fabric does not accept Ed25519 consenters.
@@ -40,7 +40,7 @@ pub enum BftMetadataError {
          certificate whose key and CA are P-256 (create one with ordain crypto --key p256)"
     )]
     Ed25519 {
-        /// `host:port`.
+        /// The consenter's address as `host:port`.
         address: String,
     },
     /// The block validation policy does not require exactly a quorum of the consenters.
@@ -69,7 +69,7 @@ impl MetadataValidator for BftValidator {
             return Ok(());
         }
         match bft::effective_options(&new.metadata, &change.new.orderer().batch_size) {
-            // Rotation is rejected last, below, as in Fabric.
+            // As in Fabric, leader rotation is rejected only after the other checks below.
             Ok(_) | Err(BftOptionsError::Rotation) => {}
             Err(error) => return Err(BftMetadataError::Options(error).into()),
         }

@@ -24,7 +24,7 @@ use crate::wal::SharedWal;
 /// Timing from the channel's config and the node's settings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timing {
-    /// Length of a tick.
+    /// The tick interval.
     pub(super) tick: Duration,
     /// Whether the node's settings override the channel's config.
     pub(super) is_overridden: bool,

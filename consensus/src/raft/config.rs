@@ -23,7 +23,7 @@ const ELECTION_TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365);
 #[derive(Clone, Debug)]
 pub struct RaftNode {
     pub wal: SharedWal,
-    /// Overrides the tick interval of all channels; none in production.
+    /// Overrides the tick interval of all channels. `None` in production.
     pub tick_override: Option<Duration>,
     /// Time without a leader after which a member checks whether it was removed.
     pub eviction_suspicion: Duration,
@@ -102,7 +102,7 @@ impl Consenter for RaftConsenter {
     }
 }
 
-/// Seed for election timeouts, and id of a chain's run.
+/// Returns a random number, used to seed election timeouts and to identify a run of a chain.
 fn random() -> u64 {
     RandomState::new().build_hasher().finish()
 }

@@ -1,4 +1,4 @@
-//! The chain's inbox: messages of other consenters, bounded by bytes for each kind.
+//! The chain's inbox for messages from other consenters. Each kind of message has its own size limit in bytes.
 //!
 //! Small urgent messages (heartbeats, votes, responses) are never queued behind entries, and entries are never queued
 //! behind envelopes. Each kind stays in order, because raft treats out-of-order entries as lost. Senders retransmit
@@ -22,7 +22,7 @@ const ENTRIES_BYTES_MAX: usize = 32 << 20;
 const SUBMITTED_BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes of queued unmarked envelopes, across all senders.
 const UNMARKED_BYTES_MAX: usize = 8 << 20;
-/// Added to the size of each message.
+/// Overhead in bytes that is added to the size of each queued message.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
 
 /// Maximum entry bytes and envelope count per read.

@@ -106,7 +106,7 @@ fn without_log(end: &LedgerEnd<'_>) -> LogCheck {
     ))
 }
 
-/// The write that replaces a log by one that starts after `tip`.
+/// Returns the write that replaces a log with a new log that starts after `tip`.
 pub(super) fn new_log(id: ConsenterId, tip: &Tip) -> LogWrite {
     let metadata = &tip.metadata;
     let index = metadata.raft_index.saturating_add(GAP);

@@ -74,7 +74,7 @@ fn consenters(config: &Bundle) -> Result<Vec<Consenter>, StateError> {
     Ok(RaftMetadata::read(metadata, Severity::Commit)?.consenters)
 }
 
-/// Metadata of the newest block that has any, for a config with this many consenters.
+/// Returns the most recent block metadata, for a config with the given number of consenters.
 pub(super) fn block_metadata(
     metadata: &ConsenterMetadata,
     consenters: usize,

@@ -9,10 +9,10 @@ use protos::ConsenterId;
 use protos::address::host_port;
 use protos::wire::etcdraft::Consenter;
 
-/// A config update may change one member.
+/// A membership change. A config update may change at most one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// The same members; addresses may differ.
+    /// The members are unchanged, although their addresses may differ.
     None,
     /// A member was added.
     Add {
@@ -145,7 +145,7 @@ impl MemberChange {
     }
 }
 
-/// Name of a consenter in messages.
+/// Returns the address that identifies a consenter in error messages.
 pub(super) fn address(consenter: &Consenter) -> String {
     host_port(&consenter.host, consenter.port)
 }

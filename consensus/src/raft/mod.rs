@@ -11,7 +11,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`core`] | one member as a pure function from events to actions |
-//! | `node`, `wire` | wrapper of raft-rs; conversion and checks of its messages |
+//! | `node`, `wire` | wrapper around raft-rs; conversion and validation of its messages |
 //! | [`config`] | [`RaftConsenter`] and its settings |
 //! | [`ledger_only`] | creates a log for existing blocks, and checks whether a log fits them |
 //! | `channel_state`, [`responses`] | read access to ledger and config; events from the results of queries |

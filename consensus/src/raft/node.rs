@@ -6,9 +6,10 @@
 //!        persisted(number) ──┘ <─────────────────────┘
 //! ```
 //!
-//! raft-rs panics if its rules are violated. So entries are in the window before `advance_append_async`; readies are
-//! reported persisted in order; `applied` only moves over entries of a ready; and this member does not campaign while
-//! entries are not persisted or a snapshot is not applied (`may_campaign`). [`wire`](super::wire) checks messages.
+//! raft-rs panics if its preconditions are violated, so this wrapper maintains the following rules. Entries are in the
+//! window before `advance_append_async` is called. Each `Ready` is reported as persisted in order. `applied` advances
+//! only over entries from a `Ready`. This member does not campaign while it has unpersisted entries or an unapplied
+//! snapshot (`may_campaign`). [`wire`](super::wire) validates messages.
 
 use bytes::Bytes;
 use protos::ConsenterId;
@@ -29,7 +30,7 @@ const COMMITTED_BYTES_MAX: u64 = 16 << 20;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
     pub(super) id: ConsenterId,
-    /// Seed of the randomized election timeouts.
+    /// Seed for the randomized election timeouts.
     pub(super) seed: u64,
     pub(super) election_ticks: usize,
     pub(super) heartbeat_ticks: usize,
@@ -51,25 +52,25 @@ pub(super) enum TickResult {
 pub(super) struct Ready {
     /// The number to pass to [`Node::persisted`].
     pub(super) number: u64,
-    /// Replace existing entries from the first index on.
+    /// Entries to append. They replace any existing entries from their first index onward.
     pub(super) entries: Vec<LogEntry>,
-    /// Set if it has changed.
+    /// The new hard state, if it has changed.
     pub(super) hard_state: Option<HardState>,
     /// Set if messages depend on this write, because it changes more than the commit index.
     pub(super) must_sync: bool,
-    /// Replaces the log.
+    /// A snapshot that replaces the log.
     pub(super) snapshot: Option<Checkpoint>,
-    /// May be sent immediately.
+    /// Messages that may be sent immediately.
     pub(super) messages: Vec<Outgoing>,
-    /// May be sent once this and all earlier writes are durable.
+    /// Messages that may be sent once this write and all earlier writes are durable.
     pub(super) persisted_messages: Vec<Outgoing>,
-    /// Committed, and durable in this member's log.
+    /// Entries that are committed, and durable in this member's log.
     pub(super) committed: Vec<LogEntry>,
 }
 
 pub(super) struct Node {
     raw: RawNode<Window>,
-    /// In ascending order.
+    /// The voters, in ascending order.
     voters: Vec<ConsenterId>,
     /// A voter that was dropped although the log still lists it.
     pub(super) missing: Option<ConsenterId>,
@@ -92,7 +93,7 @@ impl Node {
     /// Starts from `window`, whose state is durable or about to be, with entries up to `applied` applied.
     ///
     /// # Errors
-    /// The settings are invalid.
+    /// Returns an error if the settings are invalid.
     pub(super) fn new(settings: &Settings, window: Window, applied: u64) -> Result<Self, raft::Error> {
         let config = Config {
             id: settings.id.0,
@@ -143,7 +144,7 @@ impl Node {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// False during a pre-vote.
+    /// Returns whether this member is a candidate. Returns false during a pre-vote.
     pub(super) fn is_candidate(&self) -> bool {
         self.raw.raft.state == StateRole::Candidate
     }
@@ -161,7 +162,7 @@ impl Node {
         self.raw.raft.raft_log.persisted
     }
 
-    /// Whether the last durable entry is of the current term.
+    /// Returns whether the last durable entry belongs to the current term.
     pub(super) fn has_entry_of_current_term(&self) -> bool {
         let last = self.window().position(self.persisted_index());
         last.is_some_and(|last| last.term == self.term())
@@ -179,7 +180,7 @@ impl Node {
         self.raw.mut_store()
     }
 
-    /// In ascending order.
+    /// Returns the voters in ascending order.
     pub(super) fn voters(&self) -> &[ConsenterId] {
         &self.voters
     }
@@ -314,12 +315,12 @@ impl Node {
         self.raw.report_unreachable(id.0);
     }
 
-    /// All writes up to this ready are durable. Call in order.
+    /// Reports that all writes up to this `Ready` are durable. Must be called in order.
     pub(super) fn persisted(&mut self, number: u64) {
         self.raw.on_persist_ready(number);
     }
 
-    /// Reports applied entries, which must be from a persisted ready.
+    /// Reports applied entries, which must come from a persisted `Ready`.
     pub(super) fn applied_to(&mut self, index: u64) {
         if index > self.raw.raft.raft_log.applied {
             self.raw.advance_apply_to(index);

@@ -242,7 +242,7 @@ fn number(id: Option<ConsenterId>) -> u64 {
     id.map_or(0, |id| id.0)
 }
 
-/// `[1 2 3]`
+/// Formats ids as `[1 2 3]`.
 fn list(ids: &[ConsenterId]) -> String {
     let ids: Vec<_> = ids.iter().map(|id| id.0.to_string()).collect();
     format!("[{}]", ids.join(" "))

@@ -172,7 +172,8 @@ pub fn origin(support: &(impl ChannelState + ?Sized)) -> Result<Origin, StateErr
 /// Records that a follower will advance the ledger beyond the log. A member whose certificate was rotated returns under
 /// the same id once the node has the new certificate.
 ///
-/// That record hides a log that is already behind the ledger, so the log is first compared with the `newest` block.
+/// That record would mask a log that is already behind the ledger, so the log is first compared with the `newest`
+/// block.
 pub fn note_pulls(channel: &ChannelId, newest: Option<&Block>, log: &dyn Wal) -> Result<(), LogError> {
     let state = log.load(channel)?;
     let loss = newest.and_then(|newest| loss_before_following(&state, newest));

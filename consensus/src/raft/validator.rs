@@ -31,7 +31,7 @@ pub enum RaftMetadataError {
     /// An update leads to invalid metadata.
     #[error("invalid new config metadata: {0}")]
     New(Box<Self>),
-    /// Invalid certificate of a consenter.
+    /// A consenter has an invalid certificate.
     #[error(
         "consenter {consenter} has invalid certificate: verifying tls {side} cert{}: {}{source}",
         numbered(serial.as_deref()),
@@ -54,7 +54,7 @@ pub enum RaftMetadataError {
         /// `host:port` of the second consenter.
         second: String,
     },
-    /// Refused change of members.
+    /// The membership change is not allowed.
     #[error(transparent)]
     Membership(#[from] MembershipError),
     /// In a migration to BFT, every orderer organisation must have endpoints.
@@ -78,7 +78,7 @@ impl MetadataValidator for RaftValidator {
         match new.kind.as_str() {
             ETCDRAFT => Ok(validate(change)?),
             BFT if !new.metadata.is_empty() => Ok(check_endpoints(change.new)?),
-            // The next type is checked later, with the maintenance steps.
+            // The new consensus type is validated later, as part of the maintenance checks.
             _ => Ok(()),
         }
     }
@@ -148,7 +148,7 @@ fn check_certificates(
     Ok(())
 }
 
-/// Name of the certificate as tools expect it (`docs/spec/dropin.md` §3).
+/// Formats the certificate's name as tools expect it (`docs/spec/dropin.md` §3).
 fn numbered(serial: Option<&str>) -> String {
     serial.map_or(String::new(), |serial| format!(" with serial number {serial}"))
 }

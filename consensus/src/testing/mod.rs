@@ -15,7 +15,7 @@ use crate::chain::{Submission, SubmissionKind};
 
 pub(crate) mod chains;
 
-/// A file of the vectors with ECDSA keys.
+/// Reads a file from the ECDSA test vectors.
 pub(crate) fn vector(path: &str) -> Bytes {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/vectors/ecdsa");
     let path = std::path::Path::new(root).join(path);
@@ -31,7 +31,7 @@ pub(crate) fn envelope(name: &str, bytes: usize) -> Envelope {
     Envelope::from_received(wire.encode_to_vec().into()).unwrap()
 }
 
-/// The name a block entry carries.
+/// Returns the name stored in a block entry.
 pub(crate) fn name(entry: &Bytes) -> String {
     let wire = common::Envelope::decode(entry.clone()).unwrap();
     String::from_utf8(wire.signature.to_vec()).unwrap()

@@ -61,7 +61,7 @@ pub struct SharedWal {
 }
 
 impl SharedWal {
-    /// Starts the writer thread. `log` is an [`EngineLog`], or a [`BrokenLog`] if that cannot be opened.
+    /// Starts the writer thread. `log` is an [`EngineLog`], or a [`BrokenLog`] if the log cannot be opened.
     pub fn new(log: Arc<dyn Wal>) -> Self {
         Self {
             writer: LogWriter::start(Arc::clone(&log)),
@@ -95,7 +95,7 @@ pub enum LogError {
     DiskFull { path: PathBuf, source: Cause },
     #[error("{}: in use by another process", path.display())]
     InUse { path: PathBuf },
-    /// A retry cannot succeed.
+    /// The log is corrupt, so a retry cannot succeed.
     #[error("{}: {source}", path.display())]
     Corrupt { path: PathBuf, source: Cause },
     #[error("{}: {source}", path.display())]
@@ -104,7 +104,7 @@ pub enum LogError {
     WriterStopped,
 }
 
-/// Shared, since one failure is reported to many chains.
+/// The underlying error. It is shared because one failure is reported to many chains.
 pub type Cause = Arc<dyn Error + Send + Sync>;
 
 impl LogError {

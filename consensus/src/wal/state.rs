@@ -97,8 +97,9 @@ pub struct Identity {
     pub id: ConsenterId,
     /// Why the node must no longer vote under this id.
     pub lost: Option<String>,
-    /// The entry that the log must contain before the member votes or campaigns: the leader's commit index when this node
-    /// started without a log. 0: no bound; `u64::MAX`: no leader has reported it yet.
+    /// The entry that the log must contain before the member votes or campaigns. This is the leader's commit index at
+    /// the time this node started without a log. 0 means that there is no such requirement, and `u64::MAX` means that
+    /// no leader has reported the index yet.
     pub votes_from: u64,
     /// Blocks up to this raft index may be in the ledger and not in the log, since they were pulled from other
     /// orderers; `u64::MAX` while they are being pulled.
@@ -111,10 +112,10 @@ const COPIED: &str = "the raft log is a copy, and may lack votes and blocks of t
 const UNPROVEN: &str = "the raft log is missing, which would show whether these blocks are the newest;";
 
 impl Identity {
-    /// Placeholder after the logs of all channels were lost. No member has this id.
+    /// Placeholder id used after the logs of all channels were lost. No member has this id.
     pub const UNKNOWN_ID: ConsenterId = ConsenterId(0);
 
-    /// A member with a complete log.
+    /// Creates the identity for a member with a complete log.
     pub fn new(id: ConsenterId) -> Self {
         Self {
             id,
@@ -148,7 +149,7 @@ impl Identity {
         }
     }
 
-    /// Marks the log as a copy, which may lack votes and entries. None if it is already marked as lost.
+    /// Marks the log as a copy, which may lack votes and entries. Returns `None` if the log is already marked as lost.
     pub fn copied(mut self) -> Option<Self> {
         let reason = format!(
             "{COPIED} remove this node from the consenters and add it again; if all members were moved or restored, \
@@ -163,12 +164,13 @@ impl Identity {
         lost.is_some_and(|reason| [COPIED, UNPROVEN].iter().any(|begin| reason.starts_with(begin)))
     }
 
-    /// Clears the mark after an operator has confirmed that nothing is missing. None if the log is not marked as a copy.
+    /// Clears the mark after an operator has confirmed that nothing is missing. Returns `None` if the log is not marked
+    /// as a copy.
     pub fn accepted(self) -> Option<Self> {
         self.is_copied().then_some(Self { lost: None, ..self })
     }
 
-    /// Records that blocks will be pulled without the log. None if that is already recorded.
+    /// Records that blocks will be pulled without going through the log. Returns `None` if that is already recorded.
     pub fn followed(mut self) -> Option<Self> {
         let before = std::mem::replace(&mut self.pulled, u64::MAX);
         (before != u64::MAX).then_some(self)
@@ -208,21 +210,21 @@ pub struct RetiredLogOrigin {
     pub members: Bytes,
 }
 
-/// Accepted envelopes that were in no block at a graceful shutdown. Their clients may have received SUCCESS, so the next run
-/// resumes them (ADR 023).
+/// Accepted envelopes that were not yet in a block at a graceful shutdown. Their clients may have received SUCCESS, so
+/// the next run resumes ordering them (ADR 023).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavedEnvelopes {
     /// The last term in which the run forwarded envelopes.
     pub term: u64,
     /// Distinguishes this run from others in that term.
     pub incarnation: u64,
-    /// Forwarding numbers assigned in that term.
+    /// How many forwarding numbers were assigned in `term`.
     pub numbers: u64,
     /// Number of leading `envelopes` that were forwarded to the leader of that term.
     pub forwarded: u64,
     /// The last block that was searched for the envelopes.
     pub seen: BlockNumber,
-    /// In order of arrival.
+    /// The saved envelopes, in order of arrival.
     pub envelopes: Vec<SavedEnvelope>,
 }
 
@@ -236,12 +238,12 @@ impl SavedEnvelopes {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedEnvelope {
-    /// In its last validated form.
+    /// The envelope, in its most recently validated form.
     pub envelope: Envelope,
     pub kind: SubmissionKind,
-    /// The config sequence of that check.
+    /// The config sequence at which the envelope was last validated.
     pub config_seq: ConfigSeq,
-    /// The forwarding number in that term, if the envelope may need to be retransmitted.
+    /// The envelope's forwarding number in the saved term, if the envelope may need to be retransmitted.
     pub number: Option<u64>,
     /// The newest block at the time the envelope was first forwarded to a leader, or `None` if the envelope was never
     /// forwarded.
@@ -251,11 +253,11 @@ pub struct SavedEnvelope {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EnvelopeState {
-    /// In none of the searched blocks.
+    /// The envelope is not in any of the searched blocks.
     Pending,
-    /// In a block. Saved only for its number.
+    /// The envelope is in a block, and is saved only to preserve its forwarding number.
     Ordered,
-    /// Abandoned. Saved only for its number.
+    /// The envelope was abandoned, and is saved only to preserve its forwarding number.
     GivenUp,
 }
 
@@ -295,7 +297,7 @@ pub struct LogEntry {
     /// The Raft term or the BFT view.
     pub term: u64,
     pub kind: EntryKind,
-    /// Raft: a block, a `raftpb.ConfChange`, or empty. BFT: a record.
+    /// For Raft, a block, a `raftpb.ConfChange`, or no data. For BFT, a record.
     pub data: Bytes,
 }
 
@@ -303,7 +305,7 @@ pub struct LogEntry {
 pub enum EntryKind {
     /// Opaque to the log, except that [`retire`](super::retire) looks for blocks.
     Normal,
-    /// `raftpb.ConfChange`, V1, `AddNode` or `RemoveNode`.
+    /// A V1 `raftpb.ConfChange` of type `AddNode` or `RemoveNode`.
     ConfChange,
 }
 
@@ -315,7 +317,7 @@ pub(crate) enum VoterChange {
 }
 
 impl VoterChange {
-    /// None for other kinds of change.
+    /// Decodes the addition or removal of a voter. Returns `None` for other kinds of change.
     pub(crate) fn decode(data: &Bytes) -> Option<Self> {
         let change = raftpb::ConfChange::decode(data.clone()).ok()?;
         let id = ConsenterId(change.node_id);
@@ -356,7 +358,7 @@ pub struct LogWrite {
     pub retires: Option<Box<RetiredLogOrigin>>,
     /// Marks the channel as rejoined on this node; its log is resumed.
     pub returns: bool,
-    /// Overwrite the entries at their indexes, and truncate all later ones.
+    /// Entries to write. They overwrite the entries at the same indexes, and all later entries are truncated.
     pub entries: Vec<LogEntry>,
     /// Entries below this index may be deleted. Never above the checkpoint's index + 1.
     pub compact_below: Option<u64>,

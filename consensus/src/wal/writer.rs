@@ -18,7 +18,7 @@ use crate::wal::{LogError, LogWrite, Wal};
 const GATHERED_BYTES_MAX: usize = 16 << 20;
 /// Maximum writes per sync.
 const GATHERED_MAX: usize = 4096;
-/// Added to the size of each write and entry.
+/// Overhead in bytes that is added to the size of each write and entry.
 const WRITE_OVERHEAD_BYTES: usize = 128;
 /// Retry interval on a full disk.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
@@ -109,7 +109,7 @@ impl ChannelLog {
 
     /// Waits for the next change.
     pub(crate) async fn progress(&mut self) -> Progress {
-        // This fails only if the sender is dropped, and `self` owns one.
+        // This fails only if all senders are dropped, and `self` owns a sender.
         let _ = self.seen.changed().await;
         self.seen.borrow_and_update().clone()
     }

@@ -1,8 +1,9 @@
 //! The proposal that a member has accepted, its lock, and its own votes (`docs/spec/bft.md` §3.5, §3.8, §8).
 //!
-//! A member that has signed a proposal reports it as prepared in every view change, because the proposal may be decided. Two
-//! members that are locked on different proposals block the view change. Their locks are from different views, and f+1 members
-//! of any quorum have voted for the newer one. They repeat these votes between views, which releases the older lock.
+//! A member that has signed a proposal reports it as prepared in every view change, because the proposal may have been
+//! decided. Two members that are locked on different proposals block the view change. Their locks are from different
+//! views, and f+1 members of any quorum have voted for the newer proposal. These members resend their votes during the
+//! view change, which releases the older lock.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +24,8 @@ pub(super) struct AcceptedProposal {
     /// Empty unless the proposal was validated in this run.
     pub(super) requests: Vec<RequestId>,
     pub(super) digest: String,
-    /// The view that this member votes in: the proposal's view, or a later one that finishes it. Prepares carry it.
+    /// The view in which this member votes: the proposal's own view, or a later view that finishes the proposal.
+    /// Prepare messages carry this view.
     pub(super) for_view: u64,
     /// Set once a quorum has prepared the proposal, in `for_view` or earlier.
     pub(super) lock: Option<Lock>,
@@ -113,7 +115,7 @@ impl AcceptedProposal {
         !matches!(self.phase, Phase::LoggingProposal(_))
     }
 
-    /// The position that Prepares carry.
+    /// Returns the position used in Prepare messages.
     pub(super) fn voted_at(&self) -> Position {
         Position::new(self.for_view, self.at.sequence)
     }
@@ -136,7 +138,7 @@ impl AcceptedProposal {
         }
     }
 
-    /// The Commit that counts in `for_view`.
+    /// Returns the Commit that is valid for `for_view`, if any.
     pub(super) fn commit(&self) -> Option<&Commit> {
         let lock = self.lock.as_ref().filter(|lock| lock.view == self.for_view);
         lock.map(|lock| &lock.commit)

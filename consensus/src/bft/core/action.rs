@@ -35,7 +35,7 @@ pub enum Action {
     },
     /// Replace the list of peers. This is a member's first action, and is repeated whenever the peers change.
     SetPeers(Vec<Peer>),
-    /// Run the job, and report its event. One at a time.
+    /// Run the job and report the event that it returns. Only one job runs at a time.
     Build(ProposalJob),
     /// Validate a proposal with [`proposal::check`](crate::bft::proposal::check), then its entries, and report
     /// [`Event::Validated`](super::Event::Validated). At most two validations are in flight.
@@ -44,9 +44,9 @@ pub enum Action {
         proposal: Proposal,
         expected: ExpectedBlock,
     },
-    /// Append this decided block; report [`Event::Written`](super::Event::Written),
+    /// Append this decided block, then report [`Event::Written`](super::Event::Written),
     /// [`Event::ConfigApplied`](super::Event::ConfigApplied), [`Event::TypeChanged`](super::Event::TypeChanged) or
-    /// [`Event::WriteFailed`](super::Event::WriteFailed). One at a time.
+    /// [`Event::WriteFailed`](super::Event::WriteFailed). Only one block write is in flight at a time.
     WriteBlock {
         /// Consecutive block number.
         number: BlockNumber,
@@ -65,7 +65,7 @@ pub enum Action {
     /// active timer.
     ArmBatchTimer { token: TimerToken, after: Duration },
     Resolve {
-        /// In ascending order.
+        /// The affected tickets, in ascending order.
         tickets: Vec<TicketId>,
         outcome: Outcome,
     },
@@ -149,14 +149,15 @@ pub enum Notice {
     /// Requests that are not valid under the new config were dropped.
     Dropped {
         count: usize,
-        /// The error of the first dropped request.
+        /// The validation error for the first dropped request.
         reason: String,
     },
     /// Accepted requests were not ordered in time and are no longer retried.
     GivenUp { count: usize, reason: String },
-    /// Pending requests of the previous run are being ordered.
+    /// Requests left pending by the previous run are being ordered.
     Restored { waiting: usize },
-    /// This member may have forgotten votes, and votes again once the others have decided sequence `until`, or in a later view.
+    /// This member may have lost the record of its votes. It resumes voting once the other members have decided
+    /// sequence `until` or started a later view.
     Silent { until: u64 },
     /// This member has resumed voting.
     VotesAgain,

@@ -40,7 +40,7 @@ impl BftCore {
             .committed_from(state.sequence().saturating_add(1));
         self.forwarder
             .set_lagging(members_ahead > self.members.config().faulty_max());
-        // A silent member sees no proposals, and a stopping member has no time to wait for them.
+        // A non-voting member sees no proposals, and a member that is shutting down has no time to wait for them.
         if state.is_silent || self.shutdown.has_deadline() {
             self.forwarder.release_all();
         }

@@ -16,7 +16,7 @@ use crate::bft::request::{Request, RequestId};
 use crate::builds::BuildJob;
 use crate::ticket::TimerToken;
 
-/// Builds the proposal of a batch.
+/// A job that builds a proposal from a batch of requests.
 #[derive(Debug, PartialEq)]
 pub struct ProposalJob {
     expected: ExpectedBlock,

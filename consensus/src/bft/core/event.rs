@@ -1,4 +1,4 @@
-//! Input of the core: events, and its initial state.
+//! Inputs to the core: events and the initial state.
 
 use std::time::Duration;
 
@@ -19,11 +19,11 @@ use crate::ticket::{TicketId, TimerToken};
 pub enum Event {
     /// One [`TICK`](super::TICK) has passed.
     Tick,
-    /// The timer of [`Action::ArmBatchTimer`](super::Action::ArmBatchTimer) expired.
+    /// The timer started by [`Action::ArmBatchTimer`](super::Action::ArmBatchTimer) has expired.
     BatchTimerFired { token: TimerToken },
     /// A request from a client of this node. Only allowed while `BftCore::accepts` returns true.
     Submitted {
-        /// Strictly increasing, from 1.
+        /// Ticket ids start at 1 and are strictly increasing.
         ticket: TicketId,
         request: Request,
     },
@@ -31,7 +31,7 @@ pub enum Event {
     Forwarded { from: ConsenterId, request: Request },
     /// A serialized `smartbftprotos.Message` from another member. Only the sender has been authenticated.
     Received { from: ConsenterId, payload: Bytes },
-    /// The writes of all [`Action::Persist`](super::Action::Persist) up to `number` are durable.
+    /// All [`Action::Persist`](super::Action::Persist) writes up to `number` are durable.
     Persisted { number: u64 },
     /// The result of [`Action::Build`](super::Action::Build).
     Built(Box<Draft>),
@@ -40,9 +40,10 @@ pub enum Event {
         token: u64,
         result: Result<ProposalSummary, String>,
     },
-    /// The block of [`Action::WriteBlock`](super::Action::WriteBlock) is durable.
+    /// The block passed to [`Action::WriteBlock`](super::Action::WriteBlock) is durable.
     Written { number: BlockNumber },
-    /// The config block of [`Action::WriteBlock`](super::Action::WriteBlock) is durable, and its config is active.
+    /// The config block passed to [`Action::WriteBlock`](super::Action::WriteBlock) is durable, and its config is
+    /// active.
     ConfigApplied { number: BlockNumber, config: BftConfig },
     /// A config block that changes the consensus type is durable. The core stops.
     TypeChanged { number: BlockNumber, kind: String },
@@ -70,7 +71,7 @@ pub struct Tip {
     pub number: BlockNumber,
     /// Hash of the block header.
     pub hash: Hash,
-    /// Rebuilt from the block.
+    /// The decision, reconstructed from the block.
     pub decision: Decision,
 }
 
@@ -83,17 +84,19 @@ pub struct Start {
     pub records: Vec<Record>,
     /// Index of the next log entry.
     pub next_record: u64,
-    /// The log is missing, a copy, or from an earlier membership in the channel, so this member may have cast votes
-    /// that it has no record of. It sends no votes until the other members have decided the next sequence or view.
+    /// The log is missing, was copied, or dates from an earlier membership in the channel, so this member may have cast
+    /// votes that it has no record of. The member sends no votes until the other members have decided the next sequence
+    /// or view.
     pub may_have_forgotten: bool,
     /// The most recent blocks, oldest first, up to a total of `history_bytes`. Their requests are not ordered again.
     pub newest_blocks: Vec<Block>,
-    /// All members must use one value. Nodes use [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES).
+    /// Size of the duplicate window in bytes. All members must use the same value; nodes use
+    /// [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES).
     pub history_bytes: usize,
     /// Requests that were accepted in the previous run and are not yet in a block.
     pub waiting: Vec<Request>,
     /// Time limit for a graceful shutdown.
     pub halt_time: Duration,
-    /// Seed of the nonces in block signatures. Random for each core.
+    /// Seed for the nonces in block signatures, chosen at random for each core.
     pub seed: u64,
 }

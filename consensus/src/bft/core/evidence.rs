@@ -77,7 +77,7 @@ pub enum ViewDataVerdict {
 #[derive(Clone, Debug, PartialEq)]
 pub enum NewViewVerdict {
     Refused(EvidenceError),
-    /// A member has decided more than the next block: fetch blocks.
+    /// Another member is more than one block ahead, so this node must fetch blocks.
     Sync,
     /// The message contains this node's next block with a quorum of valid signatures. Deliver the block, then verify
     /// the whole message again.
@@ -105,7 +105,7 @@ pub fn validate_view_data(
     verdict.unwrap_or_else(ViewDataVerdict::Refused)
 }
 
-/// The message must be from the leader of `next_view`. `own` is the last decision of this node.
+/// Verifies a `NewView`, which must come from the leader of `next_view`. `own` is this node's last decision.
 pub fn validate_new_view(
     message: &NewView,
     next_view: u64,

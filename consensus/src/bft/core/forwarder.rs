@@ -21,18 +21,20 @@ use crate::bft::options::BftConfig;
 use crate::bft::request::{Request, RequestId};
 use crate::transport::{ClusterMessage, MessageKind};
 
-/// Longer than a request waits in the backlog of an overloaded leader. Capped at a quarter of the complain timeout.
+/// Maximum time for which a request is held back. This is longer than a request waits in an overloaded leader's
+/// backlog, and is capped at a quarter of the complain timeout.
 const HOLD_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Forwarder {
     /// Requests to forward as soon as there is a leader.
     unsent: Vec<RequestId>,
-    /// Requests that the leader may have received from their clients, with their tick of arrival. Oldest first.
+    /// Requests that the leader may have received directly from clients, each with the tick at which it arrived. Oldest
+    /// first.
     held: VecDeque<(RequestId, u64)>,
     probe: Option<RequestId>,
-    /// The other members have decided later blocks, which probably contain the held requests. The leader may have
-    /// forgotten them and would order them again, so they wait for the forward timeout.
+    /// The other members have decided later blocks, which probably contain the held requests. The leader may no longer
+    /// remember those requests and would order them again, so they are held until the forward timeout.
     is_lagging: bool,
     has_overdue: bool,
 }

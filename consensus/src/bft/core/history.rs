@@ -18,7 +18,7 @@ use crate::requirements::data_bytes;
 /// Bounds the memory for requests outside the window to about 25 MB.
 const RECENT_REQUESTS_MAX: usize = 100_000;
 
-/// The requests of one block.
+/// The requests contained in one block.
 #[derive(Clone, Debug)]
 pub(super) struct BlockRequests {
     pub(super) number: BlockNumber,

@@ -5,7 +5,7 @@ use protos::wire::smartbftprotos::{Proposal, ViewData};
 
 use crate::bft::proposal::{digest, view_metadata};
 
-/// The proposal, if any, that may have been decided without the members that start a view.
+/// The proposal, if any, that may have been decided without the knowledge of the members starting a view.
 #[derive(Clone, Debug, PartialEq)]
 pub enum InFlight {
     Nothing,

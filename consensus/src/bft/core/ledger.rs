@@ -53,7 +53,7 @@ impl Ledger {
         self.writing.is_some()
     }
 
-    /// The requests of the block that is being written.
+    /// Returns the requests in the block that is being written.
     pub(super) fn writing_requests(&self) -> &[RequestId] {
         self.writing.as_ref().map_or(&[], |(_, requests)| &requests.ids)
     }

@@ -78,7 +78,7 @@ impl Limits {
         Ok(content)
     }
 
-    /// Whether view data with these signatures of its last decision stays within the limits.
+    /// Returns whether view data stays within the limits if its last decision carries these signatures.
     pub(super) fn admits_signatures(&self, signatures: &[Signature]) -> bool {
         let bytes: usize = signatures.iter().map(Signature::encoded_len).sum();
         signatures.len() <= self.members + FIELDS_MAX / 2

@@ -24,9 +24,9 @@ pub(super) struct Log {
     reach: LogReach,
     /// The highest decided sequence that the log showed at startup.
     decided_at_start: u64,
-    /// The write that initializes an empty log.
+    /// Number of the write that initializes an empty log.
     first_write: u64,
-    /// The write which records that the running view was left.
+    /// Number of the write that records leaving the running view.
     view_change_write: u64,
 }
 
@@ -147,7 +147,7 @@ impl Log {
         }
     }
 
-    /// Replaces the log of a member that is between views.
+    /// Replaces the contents of the log during a view change.
     pub(super) fn rewrite(
         &mut self,
         state: Snapshot,

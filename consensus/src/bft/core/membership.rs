@@ -28,7 +28,7 @@ pub(super) struct Membership {
 struct Activity {
     last_seen_at: Option<u64>,
     refused_at: Option<u64>,
-    /// Tick and position of recent assists.
+    /// The tick and position of each recent assist (a retransmission of votes to this member).
     assists: BTreeSet<(u64, Position)>,
 }
 

@@ -10,8 +10,8 @@
 //! CatchUp ──> Pulled, CaughtUp: blocks and views of the others
 //! ```
 //!
-//! Each field of [`BftCore`] is a part with private state in its own module. A part can modify another part only through a
-//! `&mut` parameter. `BftCore` coordinates the parts in four files:
+//! Each field of [`BftCore`] is a component with private state in its own module. A component can modify another
+//! component only through a `&mut` parameter. `BftCore` coordinates the components in four files:
 //!
 //! | module | coordinates |
 //! |---|---|
@@ -355,7 +355,7 @@ impl BftCore {
         }
     }
 
-    /// A block of a later view proves that the view has started.
+    /// A block from a later view proves that the view has started.
     fn enter_tip_view(&mut self, ctx: &mut Step<'_>) {
         let view = self.ledger.last().view_id;
         if view > self.views.running() && view >= self.views.current() {
@@ -364,8 +364,8 @@ impl BftCore {
         }
     }
 
-    /// Stops voting if a block proves that the log lacks votes, for example after a join with a new disk. Restarts the
-    /// non-voting period if the block proves that the goal of that period is too low.
+    /// Stops voting if a block proves that votes are missing from the log, for example after a join with a new disk.
+    /// Restarts the non-voting period if the block proves that the period would end too early.
     fn detect_lost_votes(&mut self, block: &Block, ctx: &mut Step<'_>) {
         let silence = self.silence.as_ref();
         let reach = silence.map_or(Some(self.log.reach()), Silence::reach);

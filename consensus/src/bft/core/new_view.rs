@@ -37,7 +37,7 @@ pub(super) struct NewViewExchange {
     has_built_new_view: bool,
     /// The number of entries from other members at the last time that the in-flight rule gave no result.
     undecided_with: Option<usize>,
-    /// The leader has waited one resend interval for view data that decides the in-flight rule.
+    /// The leader has waited one resend interval for more view data that would make the in-flight rule conclusive.
     has_waited: bool,
     /// Members that have reported an invalid proposal as prepared. Their view data is ignored for this view.
     discredited: BTreeSet<ConsenterId>,
@@ -138,7 +138,8 @@ impl NewViewExchange {
         if config.leader(view) != state.own {
             return Ok(None);
         }
-        // The sender has missed the `NewView`. The response is large, so it is limited to the rate of a correct member.
+        // The sender has missed the `NewView`. The response is large, so it is sent no more often than a correct member
+        // would ask for it.
         let is_due = |at: &u64| ctx.now >= at + ticks(config.resend_interval);
         if let Some(message) = &self.announced
             && view == state.current
@@ -282,7 +283,7 @@ impl NewViewExchange {
         }
     }
 
-    /// Consumes the `NewView` that starts a view. Its leader keeps it for retransmission.
+    /// Consumes the `NewView` that starts a view. The view's leader keeps the message for retransmission.
     pub(super) fn consume(&mut self, leader: ConsenterId, own: ConsenterId) {
         let received = self.new_views.remove(&leader);
         if leader == own {
@@ -322,7 +323,7 @@ pub(super) fn own_view_data(state: Snapshot, config: &BftConfig, ledger: &Ledger
     }
 }
 
-/// Whether `view` is the current view and has not started here, or is the one after it.
+/// Returns whether `view` is either the next view, or the current view and not yet started on this member.
 fn is_awaited(state: Snapshot, view: u64) -> bool {
     view == state.current.saturating_add(1) || view == state.current && !state.is_in_view()
 }

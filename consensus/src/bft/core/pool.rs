@@ -21,7 +21,7 @@ use crate::wal::LogWrite;
 pub(super) struct Pool {
     queue: RequestQueue,
     history: RequestHistory,
-    /// Requests of the previous run. They are admitted after a sync, once `restore_write` is durable.
+    /// Requests saved by the previous run. They are admitted after a sync, once `restore_write` is durable.
     restored: Vec<Request>,
     /// The log write that clears the saved requests, so that none is restored twice.
     restore_write: u64,
@@ -75,12 +75,13 @@ impl Pool {
         self.queue.contains(id) || self.history.contains(id)
     }
 
-    /// A client may resubmit a request that has left the duplicate window. Its second forward must then be accepted.
+    /// A client may resubmit a request that has left the duplicate window. The request must then be accepted when it is
+    /// forwarded again.
     pub(super) fn tick(&mut self, config: &BftConfig) {
         self.history.tick(ticks(config.forward_timeout));
     }
 
-    /// Adds a request of this node's client. Returns whether it is pending now.
+    /// Adds a request from a local client. Returns whether the request is now pending.
     pub(super) fn submit(
         &mut self,
         ticket: TicketId,
@@ -105,7 +106,8 @@ impl Pool {
         false
     }
 
-    /// Adds a forwarded request, and returns whether it did. A follower keeps it too, because it may be the next leader.
+    /// Adds a forwarded request and returns whether it was added. Followers also keep forwarded requests, because any
+    /// of them may become the next leader.
     pub(super) fn add_forwarded(
         &mut self,
         from: ConsenterId,
@@ -153,7 +155,7 @@ impl Pool {
         self.history.add(block);
     }
 
-    /// A fetched block may also contain requests of the previous run.
+    /// A fetched block may also contain requests saved by the previous run.
     pub(super) fn remove_fetched(&mut self, block: BlockRequests, ctx: &mut Step<'_>) {
         self.restored.retain(|request| !block.ids.contains(&request.id));
         self.remove_ordered(block, ctx);
@@ -230,7 +232,7 @@ impl Pool {
         self.history.add(block);
     }
 
-    /// Takes over the saved requests of the previous run.
+    /// Restores the requests saved by the previous run.
     pub(super) fn restore(&mut self, requests: Vec<Request>, log: &mut Log, ctx: &mut Step<'_>) {
         self.restored = requests;
         if !self.restored.is_empty() {

@@ -140,7 +140,7 @@ impl RequestQueue {
         self.next += 1;
     }
 
-    /// Modifies a request, if it is pending, and updates the shares.
+    /// Modifies a pending request and updates the per-member pool usage. Does nothing if the request is not pending.
     fn update(&mut self, id: &RequestId, change: impl FnOnce(&mut Pending)) {
         if let Some(pending) = self.by_id.get(id).and_then(|at| self.pending.get_mut(at)) {
             self.shares.entry(pending.origin).or_default().subtract(pending);
@@ -155,7 +155,7 @@ impl RequestQueue {
         self.update(id, |pending| pending.tickets.push(ticket));
     }
 
-    /// Moves a forwarded request to this member's share.
+    /// Charges a forwarded request to this member's quota instead of the sender's.
     pub(super) fn adopt(&mut self, id: &RequestId, own: ConsenterId) {
         self.update(id, |pending| pending.origin = own);
     }

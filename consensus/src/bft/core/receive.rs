@@ -34,7 +34,8 @@ impl BftCore {
 
     fn dispatch(&mut self, from: ConsenterId, content: Content, ctx: &mut Step<'_>) {
         let (state, config) = (self.snapshot(), self.members.config());
-        // The leader's vote or proposal serves as a heartbeat. In a later view, it suggests that the running view has ended.
+        // A vote or proposal from the leader serves as a heartbeat. If it is for a later view, the running view has
+        // probably ended.
         match active_view(&content).filter(|_| from == state.leader) {
             Some(view) if view == state.running => self.monitor.note_leader_alive(ctx.now),
             Some(view) if view > state.current => self.sync.request_states(&self.members, ctx),

@@ -25,8 +25,8 @@ use crate::bft::records::Record;
 use crate::bft::signature::{check_block_signature, sign_block, signed_view};
 use crate::support::Keys;
 
-/// Delay of the Commit for a proposal that a new view finishes: Fabric's members accept it only after they have verified the
-/// `NewView`. Capped at a quarter of the view-change timeout.
+/// Ticks to wait before sending the Commit for a proposal that a new view finishes. Fabric members accept the Commit
+/// only after they have verified the `NewView`. Capped at a quarter of the view-change timeout.
 const FINISH_DELAY_TICKS: u64 = 8;
 
 #[derive(Clone, Debug)]
@@ -84,7 +84,8 @@ impl Round {
         self.votes.prune_views(view);
     }
 
-    /// Drops a proposal of an earlier view. `view` has started without it, so it was not decided and never will be.
+    /// Drops a proposal from an earlier view. `view` has started without the proposal, so the proposal was not decided
+    /// and never will be.
     pub(super) fn abandon_before(&mut self, view: u64) {
         self.accepted.take_if(|accepted| accepted.at.view < view);
     }
@@ -128,8 +129,8 @@ impl Round {
         vote.seq > state.decided && self.votes.add_commit(from, vote, for_view)
     }
 
-    /// Records that a member has prepared the proposal with `digest` at `at` or, without a digest, has started that view.
-    /// Returns whether this releases the lock.
+    /// Records that a member has prepared the proposal with `digest` at position `at`. If there is no digest, records
+    /// that the member has started that view. Returns whether this releases the lock.
     ///
     /// A correct member takes either step only if no other proposal was decided in an earlier view, so f+1 dissenters
     /// release the lock. The release is not logged, so after a restart the lock remains until the dissenters have
@@ -167,8 +168,8 @@ impl Round {
         self.accepted = Some(accepted);
     }
 
-    /// Accepts an in-flight proposal for the current view. The `NewView` proves that no other proposal was decided in an earlier
-    /// view, so a lock on another one ends here.
+    /// Accepts an in-flight proposal for the current view. The `NewView` proves that no other proposal was decided in
+    /// an earlier view, so any lock on a different proposal is released.
     pub(super) fn finish(&mut self, state: Snapshot, proposal: Proposal, log: &mut Log, ctx: &mut Step<'_>) {
         let at = Position::new(view_metadata(&proposal).view_id, state.sequence());
         let mut accepted = AcceptedProposal::new(at, state.current, proposal);
@@ -268,7 +269,8 @@ impl Round {
         true
     }
 
-    /// The decision, once this member has sent its Commit and has a quorum of signatures. Its own signature is the last.
+    /// Returns the decision once this member has sent its Commit and has a quorum of signatures. The member's own
+    /// signature comes last.
     pub(super) fn decision(
         &mut self,
         config: &BftConfig,
@@ -310,7 +312,7 @@ impl Round {
         }
     }
 
-    /// Retransmits this round's messages to members that have not responded. Returns whether that was due.
+    /// Retransmits this round's messages to members that have not responded. Returns whether a retransmission was due.
     pub(super) fn resend(&mut self, state: Snapshot, members: &Membership, ctx: &mut Step<'_>) -> bool {
         let is_finishing = self.is_finishing(state);
         let Some(accepted) = &mut self.accepted else {
@@ -342,7 +344,7 @@ impl Round {
         true
     }
 
-    /// Between views, repeats the Prepares that may release another member's lock.
+    /// During a view change, resends the Prepares that may release another member's lock.
     pub(super) fn repeat_prepares(&self, state: Snapshot, members: &Membership, ctx: &mut Step<'_>) {
         let Some(accepted) = self.accepted().filter(|_| !state.is_in_view()) else {
             return;

@@ -49,7 +49,7 @@ impl Shutdown {
         self.deadline.is_some()
     }
 
-    /// The only member of a channel has no deadline, because no other member could order its requests.
+    /// A single-member channel has no shutdown deadline, because no other member could order the pending requests.
     pub(super) fn begin(&mut self, members: usize, now: u64) {
         if members > 1 {
             self.deadline = Some(now + ticks(self.timeout));
@@ -66,8 +66,8 @@ impl Shutdown {
         }
     }
 
-    /// Advances the shutdown of an idle member. Returns true if it must request the next view: a leader hands over, so that
-    /// the others need not wait for the heartbeat timeout.
+    /// Advances the shutdown of an idle member. Returns true if the member must request the next view. A leader hands
+    /// over in this way so that the others need not wait for the heartbeat timeout.
     pub(super) fn advance(&mut self, state: Snapshot, ctx: &mut Step<'_>) -> bool {
         match self.state {
             RunState::Draining if state.leads() && !state.is_silent && self.has_deadline() => {

@@ -1,5 +1,5 @@
-//! The non-voting state of a member that may have forgotten votes because its log is missing, truncated, a copy, or
-//! from an earlier membership.
+//! The non-voting state of a member that may have lost the record of its votes because its log is missing, truncated,
+//! copied, or from an earlier membership.
 //!
 //! The member sends no Prepare, Commit or view data until the others have decided the sequence that they first
 //! reported, or have started a later view. Its earlier votes are then obsolete (`docs/spec/bft.md` §3.11). View data
@@ -32,7 +32,8 @@ pub(super) struct Silence {
 struct Goal {
     /// The highest position at which this member may have voted.
     position: Position,
-    /// The highest view that any member had entered or requested. This member may have voted in it before the others entered it.
+    /// The highest view that any member had entered or requested. This member may have voted in that view before the
+    /// others entered it.
     starting_view: u64,
     /// Tick at which the goal was set.
     since: u64,
@@ -132,7 +133,8 @@ impl Silence {
         // until the sequence is decided.
         let reported = self.states.values().map(|state| state.view);
         goal.starting_view = reported.fold(goal.starting_view, u64::max);
-        // States do not show a view change in progress, but its requests are repeated within this interval.
+        // State responses do not reveal a view change in progress, but view-change requests are resent within this
+        // interval.
         if ctx.now <= goal.since + ticks(members.config().resend_interval) {
             let requests = views.recent_requests(members.config(), ctx.now);
             let requested = requests.max().unwrap_or(0);
@@ -149,8 +151,8 @@ impl Goal {
     fn is_passed(&self, state: Snapshot) -> bool {
         let is_decided = state.sequence() > self.position.sequence && state.running >= self.position.view;
         let is_later_view = state.running > self.position.view.max(self.starting_view);
-        // As the leader, the member may have proposed more than the others have seen. This includes a later view: a
-        // silent member starts none, so it may have started that view before the loss.
+        // If this member is the leader, it may have proposed more than the others have seen. This also applies to a
+        // later view: a non-voting member never starts a view, so it may have started that view before losing its log.
         state.is_in_view() && !state.is_leader() && (is_decided || is_later_view)
     }
 }

@@ -74,7 +74,7 @@ impl BftCore {
         }
     }
 
-    /// Explains why this member cannot vote, or why the channel does not order.
+    /// Explains why this member cannot vote, or why the channel is not ordering blocks.
     fn diagnose(&self, active: usize) -> Option<String> {
         let (state, config) = (self.snapshot(), self.members.config());
         let (all, quorum) = (config.members.len(), config.quorum());

@@ -15,7 +15,7 @@ use crate::support::Keys;
 use crate::ticket::{Outcome, TicketId};
 use crate::transport::{ClusterMessage, MessageKind};
 
-/// The state that most parts read but do not own. Valid until the view, the last block or the config changes.
+/// State that most components read but do not own. Valid until the view, the last block or the config changes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Snapshot {
     pub(super) own: ConsenterId,
@@ -31,8 +31,8 @@ pub(super) struct Snapshot {
     pub(super) leader: ConsenterId,
     /// This member may have forgotten votes, so it must not vote.
     pub(super) is_silent: bool,
-    /// The ledger has lost blocks that the log refers to. The log no longer has the votes for them, so this member neither
-    /// votes nor reports its state until it has fetched them.
+    /// The ledger has lost blocks that the log refers to. The log no longer has the votes for those blocks, so this
+    /// member neither votes nor reports its state until it has fetched the blocks.
     pub(super) is_missing_blocks: bool,
 }
 

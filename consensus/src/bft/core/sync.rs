@@ -17,7 +17,7 @@ use crate::bft::options::BftConfig;
 
 /// Minimum ticks between two state requests.
 const STATE_REQUEST_TICKS: u64 = 4;
-/// Minimum ticks for which a state response counts.
+/// Minimum number of ticks for which a state response remains valid.
 const RESPONSE_TICKS: u64 = 12;
 /// Ticks between two syncs. The backoff doubles with each sync that finds no block.
 const BACKOFF_MIN: u64 = 2;
@@ -28,13 +28,13 @@ pub(super) struct Synchronizer {
     is_scheduled: bool,
     is_fetching: bool,
     is_cancelled: bool,
-    /// The first and the last block of the running fetch.
+    /// The first and last blocks received by the current fetch.
     fetched: Option<(BlockNumber, BlockNumber)>,
     finished: u64,
     not_before: u64,
     backoff: u64,
     requested_at: Option<u64>,
-    /// The last response of each member, and its tick.
+    /// The last response from each member, with the tick at which it arrived.
     states: BTreeMap<ConsenterId, (Position, u64)>,
 }
 

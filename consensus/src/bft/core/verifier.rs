@@ -11,7 +11,7 @@ const RUNNING_MAX: usize = 2;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Verifier {
-    /// The proposal of the newest validation, unless that validation was cancelled or has finished.
+    /// The proposal passed to the most recent validation, unless that validation was cancelled or has finished.
     pending: Option<Proposal>,
     token: u64,
     running: usize,

@@ -36,7 +36,7 @@ pub(super) struct ViewChanger {
     waiting_since: Option<u64>,
     failures: u64,
     sent_at: u64,
-    /// The highest view that each member has requested, and when it last did.
+    /// The highest view that each member has requested, and the tick of its latest request.
     requests: BTreeMap<ConsenterId, (u64, u64)>,
     /// The position of the leader's last invalid proposal.
     bad_proposal: Option<Position>,
@@ -44,7 +44,7 @@ pub(super) struct ViewChanger {
     resigned_at: Option<u64>,
 }
 
-/// Causes for a complaint that other parts detect.
+/// Reasons to complain about the leader, as detected by other components.
 #[derive(Clone, Copy)]
 pub(super) struct Complaints {
     pub(super) is_leader_timed_out: bool,
@@ -70,7 +70,7 @@ impl ViewChanger {
         self.current
     }
 
-    /// The view that this member requests, or else the current one.
+    /// Returns the view that this member is requesting, or the current view if there is no request.
     pub(super) fn requested(&self) -> u64 {
         if self.is_requesting {
             self.next()
@@ -120,7 +120,7 @@ impl ViewChanger {
             .filter(|view| *view > self.current)
     }
 
-    /// Requests the next view while there is a cause, and withdraws the request otherwise.
+    /// Requests the next view while there is a reason to replace the leader, and withdraws the request otherwise.
     pub(super) fn review_leader(
         &mut self,
         state: Snapshot,
@@ -205,7 +205,7 @@ impl ViewChanger {
         true
     }
 
-    /// Returns whether the request is a resignation of the running view's leader.
+    /// Returns whether the request means that the leader of the running view is resigning.
     pub(super) fn receive_request(
         &mut self,
         state: Snapshot,
@@ -214,7 +214,7 @@ impl ViewChanger {
         ctx: &mut Step<'_>,
     ) -> bool {
         let (highest, at) = self.requests.get(&from).copied().unwrap_or_default();
-        // One response per tick, or two members would respond to each other endlessly.
+        // Respond at most once per tick; otherwise two members would respond to each other endlessly.
         if view < highest || (view, ctx.now) == (highest, at) {
             return false;
         }
@@ -247,7 +247,7 @@ impl ViewChanger {
         Some(has_requested)
     }
 
-    /// Makes the earlier view of a new block the running one.
+    /// Resets the running view to the earlier view recorded in a new block.
     ///
     /// The previous running view was started for the sequence of the new block. That view does not carry over to the
     /// next sequence, because the block may change the members, and the new members may decide the next sequence in the

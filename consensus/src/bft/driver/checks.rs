@@ -23,7 +23,7 @@ const FORWARDED_MAX: usize = 256;
 pub(super) enum CheckError {
     #[error(transparent)]
     Proposal(#[from] BadProposal),
-    /// The error of [`ConsenterSupport::check_entries`].
+    /// The error returned by [`ConsenterSupport::check_entries`].
     #[error("{0}")]
     Entry(String),
     #[error(transparent)]
@@ -35,7 +35,7 @@ pub(super) enum CheckError {
 pub(super) struct Checks {
     support: Arc<dyn ConsenterSupport>,
     proposals: FuturesUnordered<BoxFuture<'static, Event>>,
-    /// In arrival order.
+    /// Pending validations of forwarded envelopes, in arrival order.
     forwarded: FuturesOrdered<BoxFuture<'static, Result<Event, CheckError>>>,
 }
 
@@ -108,7 +108,7 @@ async fn validate(
         entries.await.map_err(CheckError::Entry)?;
         Ok::<_, CheckError>(checked.requests)
     };
-    // The digest is awaited even for an invalid proposal, so that the limit on running validations covers it.
+    // Await the digest even for an invalid proposal, so that hashing counts toward the limit on running validations.
     let (requests, digest) = (requests.await, digest.await?);
     Ok(ProposalSummary {
         requests: requests?,

@@ -59,7 +59,7 @@ pub(super) struct Driver {
     core: BftCore,
     notices: Notices,
     shared: Arc<SharedState<BftProtocol>>,
-    /// The request of each unresolved ticket.
+    /// Maps each unresolved ticket to its request.
     requests: BTreeMap<TicketId, RequestId>,
     /// Written together with the first record.
     new_log: Option<LogWrite>,

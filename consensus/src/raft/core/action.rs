@@ -40,24 +40,24 @@ pub enum Action {
         to: ConsenterId,
         message: ClusterMessage,
     },
-    /// Run the job, and report its event.
+    /// Run the job and report the event that it returns.
     Build(BlockJob),
-    /// Replace the list of peers. The first action of a member, and repeated after changes.
+    /// Replace the list of peers. This is a member's first action, and is repeated whenever the peers change.
     SetPeers(Vec<Peer>),
     /// Write this committed block; report [`Event::Written`](super::Event::Written) or
     /// [`Event::WriteFailed`](super::Event::WriteFailed).
     WriteBlock {
         number: BlockNumber,
-        /// Without metadata.
+        /// The block, without metadata.
         block: Block,
-        /// `etcdraft.BlockMetadata`.
+        /// The serialized `etcdraft.BlockMetadata`.
         metadata: ConsenterMetadata,
     },
     /// Write this committed config block; report [`Event::ConfigApplied`](super::Event::ConfigApplied) or
     /// [`Event::WriteFailed`](super::Event::WriteFailed). No other block write is requested until then.
     WriteConfigBlock {
         number: BlockNumber,
-        /// Without metadata.
+        /// The block, without metadata.
         block: Block,
         /// `etcdraft.BlockMetadata` that reflects the new config.
         metadata: ConsenterMetadata,
@@ -105,7 +105,7 @@ pub enum Action {
     },
     DisarmBatchTimer,
     Resolve {
-        /// Sorted.
+        /// The affected tickets, in ascending order.
         tickets: Vec<TicketId>,
         outcome: Outcome,
     },
@@ -113,7 +113,7 @@ pub enum Action {
     Notice(Notice),
     /// A block could not be written. The chain has failed.
     Errored(WriteError),
-    /// An invariant is violated: a bug. The chain has failed.
+    /// An invariant was violated, which indicates a bug. The chain has failed.
     Broken {
         reason: String,
     },
@@ -145,7 +145,7 @@ pub enum Notice {
     VoteRefused(ConsenterId),
     /// `N stepped down to follower since quorum is not active`.
     QuorumLost,
-    /// `No leader is present, cluster size is N`: for one or two members.
+    /// `No leader is present, cluster size is N`: logged for clusters of one or two members.
     NoLeader {
         members: usize,
     },
@@ -182,7 +182,7 @@ pub enum Notice {
     MembersChanged {
         voters: Vec<ConsenterId>,
     },
-    /// Pending envelopes of the previous run are being ordered.
+    /// Envelopes left pending by the previous run are being ordered.
     Restored {
         waiting: usize,
     },
@@ -191,21 +191,22 @@ pub enum Notice {
         /// Time without a leader.
         leaderless: Duration,
     },
-    /// `Detected our own eviction from the channel in block [N]`: the newest config of the others does not list this node.
+    /// `Detected our own eviction from the channel in block [N]`: the other orderers' newest config does not list this
+    /// node.
     Evicted {
-        /// The block of that config.
+        /// Number of the config block.
         number: BlockNumber,
     },
     /// `Pulled all blocks up to eviction block.`
     PulledToEviction,
-    /// The newest config of the others still lists this node.
+    /// The other orderers' newest config still lists this node.
     StillMember {
-        /// The block of that config.
+        /// Number of the config block.
         number: BlockNumber,
     },
-    /// The newest config block of the others cannot be read.
+    /// The other orderers' newest config block cannot be read.
     UnusableConfig {
-        /// The block of that config.
+        /// Number of the config block.
         number: BlockNumber,
         reason: String,
     },

@@ -15,19 +15,19 @@ use crate::raft::wire::Outgoing;
 /// Ticks for which the leader's list must be stable before it is sent.
 const STABLE_TICKS: u32 = 4;
 
-/// The list, as sent by a leader and as received by a follower.
+/// The list of active members, as sent by a leader or received by a follower.
 #[derive(Debug, Default)]
 pub(super) struct ActiveList {
-    /// Leader: the current list, and the number of ticks since it changed.
+    /// On the leader: the current list, and the number of ticks since it changed.
     now: Vec<ConsenterId>,
     stable: u32,
-    /// Leader: the list that was sent last, and when.
+    /// On the leader: the most recently sent list, and when it was sent.
     sent: Vec<ConsenterId>,
     sent_at: u64,
     /// Serialized `etcdraft.ClusterMetadata`, and the members that have received it.
     metadata: Bytes,
     sent_to: Vec<ConsenterId>,
-    /// Follower: the received list, and whether the next one is logged even if it is the same.
+    /// On a follower: the received list, and whether to log the next list even if it is unchanged.
     received: Vec<ConsenterId>,
     repeats_notice: bool,
 }
@@ -85,7 +85,8 @@ impl ActiveList {
         true
     }
 
-    /// `ClusterMetadata` for a message. New members get it with each message until their first response.
+    /// Returns the `ClusterMetadata` to attach to a message. New members receive it with every message until they first
+    /// respond.
     pub(super) fn metadata_for(
         &mut self,
         view: View<'_>,

@@ -13,7 +13,7 @@ use super::apply::Link;
 use crate::builds::BuildJob;
 use crate::chain::SubmissionKind;
 
-/// Builds the block of a batch.
+/// A job that builds a block from a batch.
 #[derive(Debug, PartialEq)]
 pub struct BlockJob {
     term: u64,
@@ -88,7 +88,7 @@ impl BlockQueue {
         self.batches.push_back((Stage::Cut(batch), kind));
     }
 
-    /// Returns the job for the oldest batch, once.
+    /// Returns the build job for the oldest batch, unless the job has already been returned.
     pub(super) fn next_job(&mut self) -> Option<BlockJob> {
         let (stage, _) = self.batches.front_mut()?;
         let Stage::Cut(batch) = stage else {
@@ -103,7 +103,7 @@ impl BlockQueue {
         })
     }
 
-    /// Ignores a block of an earlier term.
+    /// Stores a built block. Blocks from an earlier term are ignored.
     pub(super) fn finish_job(&mut self, block: BuiltBlock) {
         if let Some((stage, _)) = self.batches.front_mut().filter(|_| block.term == self.term) {
             self.link = block.link;

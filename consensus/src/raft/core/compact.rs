@@ -6,9 +6,10 @@ use crate::raft::node::Node;
 use crate::raft::node::window::Window;
 use crate::wal::{Checkpoint, LogWrite, MembersAt};
 
-/// Used if the config has no interval.
+/// The checkpoint interval in bytes, used if the config does not set one.
 const INTERVAL_DEFAULT: usize = 16 << 20;
-/// Bounds memory: the log since the last checkpoint is held in memory.
+/// Maximum checkpoint interval in bytes. This bounds memory use, because the log since the last checkpoint is held in
+/// memory.
 const INTERVAL_MAX: usize = 64 << 20;
 /// Maximum size and minimum number of entries retained before a checkpoint, so that slightly slow followers need no
 /// snapshot. Fabric's orderer writes a block without consenter metadata if a snapshot is only one block ahead of it.
@@ -68,8 +69,8 @@ impl Checkpoints {
     }
 }
 
-/// Drops entries that a checkpoint at `index` covers from memory, except the newest. Returns the first index that
-/// the log must keep.
+/// Evicts the entries covered by a checkpoint at `index` from memory, keeping only the most recent ones. Returns the
+/// first index that the log must keep.
 fn compact(window: &mut Window, index: u64) -> u64 {
     let ahead: usize = (index + 1..=window.last())
         .map(|index| window.bytes_at(index))

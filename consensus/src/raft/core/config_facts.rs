@@ -21,7 +21,7 @@ const CONSENSUS_TYPE: &str = "ConsensusType";
 pub(super) struct ConfigFacts {
     /// Whether the new config's consensus type is etcdraft.
     pub(super) is_raft: bool,
-    /// Whether its update writes the value `ConsensusType`.
+    /// Whether the config update writes the `ConsensusType` value.
     pub(super) writes_consensus_type: bool,
     /// The consenters of the new config, or `None` if its metadata is invalid.
     pub(super) consenters: Option<Vec<Consenter>>,

@@ -1,4 +1,4 @@
-//! Inputs and outputs that `RaftCore` passes to its parts.
+//! Inputs and outputs that `RaftCore` passes to its components.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::ticket::{Outcome, TicketError, TicketId};
 pub(super) struct Clock {
     /// Ticks since the start.
     pub(super) now: u64,
-    /// Length of a tick.
+    /// The tick interval.
     pub(super) tick: Duration,
     /// Election timeout, in ticks.
     pub(super) election: u64,
@@ -40,7 +40,7 @@ impl Clock {
     }
 }
 
-/// Validation rules and resulting actions of one step.
+/// The validation rules for one step, and the actions that the step produces.
 pub(super) struct StepContext<'a> {
     /// `None` during startup, when there are no envelopes to check.
     pub(super) rules: Option<&'a dyn Revalidate>,
@@ -75,7 +75,7 @@ impl StepContext<'_> {
     }
 }
 
-/// Read-only access to the state that most parts depend on.
+/// Read-only access to the state that most components depend on.
 #[derive(Clone, Copy)]
 pub(super) struct View<'a> {
     pub(super) clock: &'a Clock,

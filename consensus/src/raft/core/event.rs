@@ -1,4 +1,4 @@
-//! Input of the core: events, and its initial state.
+//! Inputs to the core: events and the initial state.
 
 use std::time::Duration;
 
@@ -23,13 +23,13 @@ pub enum Event {
     Tick,
     /// An envelope submitted on this node. Allowed only while `RaftCore::accepts` returns true.
     Submitted {
-        /// Strictly increasing, from 1.
+        /// Ticket ids start at 1 and are strictly increasing.
         ticket: TicketId,
         submission: Submission,
     },
     /// A message from another consenter. Only the sender has been verified.
     Received {
-        /// Identified by its TLS certificate.
+        /// The sender, identified by its TLS certificate.
         from: ConsenterId,
         message: ClusterMessage,
     },
@@ -43,7 +43,7 @@ pub enum Event {
     /// Forwarded envelopes that were not sent, because there is no stream or its queue is full.
     Unsent {
         to: ConsenterId,
-        /// Sorted.
+        /// The envelopes' sequence numbers, in ascending order.
         numbers: Vec<u64>,
     },
     /// Messages to a peer were dropped or its stream broke.
@@ -52,9 +52,9 @@ pub enum Event {
     TransferLeadership,
     /// The result of [`Action::Build`](super::Action::Build).
     Built(BuiltBlock),
-    /// The timer of [`Action::ArmBatchTimer`](super::Action::ArmBatchTimer) expired.
+    /// The timer started by [`Action::ArmBatchTimer`](super::Action::ArmBatchTimer) has expired.
     BatchTimerFired { token: TimerToken },
-    /// The writes of all [`Action::Persist`](super::Action::Persist) up to `number` are durable.
+    /// All [`Action::Persist`](super::Action::Persist) writes up to `number` are durable.
     Persisted { number: u64 },
     /// A block of normal envelopes is durable. Reported in order, once per block.
     Written {
@@ -92,14 +92,14 @@ pub enum Event {
     /// Another orderer has block 1: a result of [`Action::CheckIfNew`](super::Action::CheckIfNew) or
     /// [`Action::CheckIfRemoved`](super::Action::CheckIfRemoved).
     ChannelHasBlocks {
-        /// Whether it equals block 1 of this node's former ledger.
+        /// Whether that block equals block 1 of this node's former ledger.
         is_known: bool,
     },
     /// Result of [`Action::FetchNewestConfig`](super::Action::FetchNewestConfig).
     NewestConfig {
         number: BlockNumber,
-        /// Whether this node's certificate is among its consenters; an error if the config cannot be read. True for
-        /// another consensus type.
+        /// Whether this node's certificate is among the config's consenters, or an error if the config cannot be read.
+        /// Always true if the config has a different consensus type.
         lists_this_node: Result<bool, StateError>,
     },
     /// Result of [`Action::FetchCandidateHeight`](super::Action::FetchCandidateHeight).
@@ -108,7 +108,7 @@ pub enum Event {
         height: Height,
         last_config: LastConfig,
     },
-    /// A block could not be written, or the channel has forked. The last event of a core.
+    /// A block could not be written, or the channel has forked. No further events follow.
     WriteFailed(WriteError),
     /// Start of a graceful shutdown. Envelopes accepted earlier may still be submitted.
     Halt,
@@ -137,7 +137,7 @@ pub struct LastConfig {
 pub struct ActiveConfig {
     pub sequence: ConfigSeq,
     pub batch: BatchConfig,
-    /// In configured order.
+    /// The consenters, in config order.
     pub consenters: Vec<Consenter>,
     /// Whether this node's certificate is among the consenters.
     pub lists_this_node: bool,
@@ -151,8 +151,8 @@ pub struct Tip {
     pub number: BlockNumber,
     /// Hash of the block's header.
     pub hash: Hash,
-    /// From the newest block that has consenter metadata: consenter ids, next id, raft index. Genesis block: ids 1..n,
-    /// n + 1, 0.
+    /// The consenter ids, next id and Raft index from the newest block that has consenter metadata. For a genesis
+    /// block, the ids are 1 to n, the next id is n + 1, and the index is 0.
     pub metadata: BlockMetadata,
     /// The block as stored in a log entry, without metadata. Used for checkpoints.
     pub entry: Bytes,
@@ -179,15 +179,15 @@ pub struct Start {
     /// The channel name determines the first leader.
     pub channel: ChannelId,
     pub id: ConsenterId,
-    /// Length of a tick on this node.
+    /// The tick interval on this node.
     pub tick: Duration,
     /// Time without a leader after which this member checks whether it was removed.
     pub eviction_suspicion: Duration,
     /// Time limit for a graceful shutdown.
     pub halt_time: Duration,
-    /// Seed of the randomized election timeouts.
+    /// Seed for the randomized election timeouts.
     pub seed: u64,
-    /// Unique for each core of this node.
+    /// A value that is unique to each core created on this node.
     pub incarnation: u64,
     pub tip: Tip,
     pub config: ActiveConfig,

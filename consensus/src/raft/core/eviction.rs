@@ -107,7 +107,7 @@ impl Eviction {
     }
 
     /// Handles the newest config block from other orderers, unless a leader has been found. Returns whether to fetch
-    /// the blocks up to it.
+    /// the blocks up to that config block.
     pub(super) fn compare_with_newest_config(
         &mut self,
         view: View<'_>,

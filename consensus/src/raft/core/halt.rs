@@ -15,7 +15,7 @@ use super::context::View;
 pub(super) struct HaltProgress {
     /// Time limit in ticks, if there are other members.
     ticks_max: u64,
-    /// Tick of the deadline.
+    /// The tick at which the deadline expires.
     until: Option<u64>,
     /// Leadership was transferred after everything was ordered.
     has_transferred: bool,

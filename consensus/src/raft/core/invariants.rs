@@ -44,7 +44,7 @@ pub(super) enum Violation {
 }
 
 impl Invariants {
-    /// Compares with the last check.
+    /// Checks the invariants against the state observed at the last check.
     pub(super) fn check(&mut self, now: ObservedState) -> Result<(), Violation> {
         let (before, state) = (self.hard_state, now.hard_state);
         let term = state.term;

@@ -67,7 +67,7 @@ struct LeaderState {
     proposed: VecDeque<u64>,
     /// Index of the config block or membership change that is not applied yet.
     change_at: Option<u64>,
-    /// The last number accepted from each run of each sender.
+    /// The last sequence number accepted, per sender and run.
     last_accepted: BTreeMap<(ConsenterId, u64), u64>,
     timer: Option<TimerToken>,
     /// The batch timer expired, and the batch is not proposed yet.
@@ -93,7 +93,7 @@ impl LeaderState {
         }
     }
 
-    /// The number of batches that are cut and not committed.
+    /// Returns the number of batches that have been cut but not yet committed.
     fn in_flight(&self) -> usize {
         self.blocks.len() + self.proposed.len()
     }
@@ -106,8 +106,8 @@ impl LeaderState {
         }
     }
 
-    /// Accepts each number once, in order. An empty envelope skips all numbers up to and including its own. A sender
-    /// with an outdated id was removed and re-added; it retransmits after catching up.
+    /// Accepts each sequence number once, in order. An empty envelope skips all numbers up to and including its own. A
+    /// sender with an outdated id was removed and re-added; it retransmits after catching up.
     fn accept_mark(&mut self, from: ConsenterId, mark: ForwardMark, is_empty: bool) -> bool {
         let key = (from, mark.incarnation);
         let runs = self.last_accepted.range((from, 0)..=(from, u64::MAX)).count();
@@ -168,7 +168,7 @@ impl Leadership {
         }
     }
 
-    /// Returns true once in a term, when the leader has applied its first entry and may start to propose.
+    /// Returns true once per term, when the leader has applied its first entry and may start proposing.
     pub(super) fn become_ready(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> bool {
         let is_due = |leading: &&mut LeaderState| {
             !leading.is_ready && view.apply.term() == leading.term && !view.apply.is_held()
@@ -184,14 +184,14 @@ impl Leadership {
         true
     }
 
-    /// Queues an envelope of this node.
+    /// Queues a local envelope.
     pub(super) fn queue(&mut self, queued: QueuedEnvelope) {
         if let Some(leading) = &mut self.leading {
             leading.queue.push_back(queued);
         }
     }
 
-    /// Queues a numbered envelope of another member, unless it is a duplicate or out of order.
+    /// Queues a numbered envelope from another member, unless it is a duplicate or out of order.
     pub(super) fn forwarded(
         &mut self,
         view: View<'_>,
@@ -414,7 +414,8 @@ impl Proposer<'_> {
             return;
         };
         let Some(index) = self.node.propose(block) else {
-            // The batch is lost, so no block may link to it. Its owners forward it to the next leader.
+            // The batch is lost, so no later block may link to its block. The nodes that own its envelopes forward them
+            // to the next leader.
             return self.node.step_down();
         };
         leading.proposed.push_back(index);

@@ -199,7 +199,7 @@ impl RaftCore {
         self.persist(write, ctx);
     }
 
-    /// Fetches the blocks up to the newest config. An evicted member without a log needs no record.
+    /// Fetches the blocks up to the newest config. An evicted member without a log does not need to record the fetch.
     pub(super) fn pull_to_config(&mut self, through: BlockNumber, ctx: &mut StepContext<'_>) {
         if !self.eviction.is_evicted() {
             return self.fetch_blocks_through(through, ctx);
@@ -221,7 +221,7 @@ impl RaftCore {
         has_forwarded.then(|| BlockNumber(self.apply.seen().0 + 1))
     }
 
-    /// Searches a fetched block for envelopes of this node.
+    /// Searches a fetched block for this node's envelopes.
     pub(super) fn match_pulled(&mut self, block: &Block, ctx: &mut StepContext<'_>) {
         let number = BlockNumber(block.header.as_ref().map_or(0, |header| header.number));
         self.forwarding

@@ -18,11 +18,11 @@ use crate::raft::error::StateError;
 use crate::raft::membership::MemberChange;
 use crate::wal::VoterChange;
 
-/// Consenters of a config, with their metadata in blocks.
+/// The consenters in a config, and the metadata that blocks record about them.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Membership {
     consenters: Vec<Consenter>,
-    /// In the same order.
+    /// The consenter ids, in the same order as the consenters.
     ids: Vec<ConsenterId>,
     next_id: u64,
     /// Raft index recorded in the newest block.
@@ -44,14 +44,14 @@ impl Membership {
         })
     }
 
-    /// Metadata of a block of normal envelopes from the entry at `index`.
+    /// Returns the metadata for the normal block in the log entry at `index`.
     pub(super) fn block_metadata(&mut self, index: u64) -> ConsenterMetadata {
         self.raft_index = index;
         self.metadata()
     }
 
-    /// The members after a config block from the entry at `index`. A block that writes `ConsensusType` carries the
-    /// raft index of the block before it (`docs/spec/wire.md` §8).
+    /// Returns the membership after the config block in the log entry at `index`. A block that writes `ConsensusType`
+    /// carries the Raft index of the preceding block (`docs/spec/wire.md` §8).
     pub(super) fn after_config(&self, facts: Option<&ConfigFacts>, index: u64) -> Self {
         let mut after = self.clone();
         if !facts.is_some_and(|facts| facts.writes_consensus_type) {
@@ -150,7 +150,7 @@ impl Membership {
         )
     }
 
-    /// The next single change from `voters` to these members.
+    /// Returns the next single change needed to make `voters` match these members.
     pub(super) fn next_change(&self, voters: &[ConsenterId]) -> Option<VoterChange> {
         let new = self.ids.iter().find(|id| !voters.contains(id));
         let gone = voters.iter().find(|id| !self.ids.contains(id));

@@ -8,10 +8,10 @@
 //! Written ──> Resolve, checkpoint      ConfigApplied ──> members, limits, checks again
 //! ```
 //!
-//! Each part owns its state in private fields. It reads shared state through a `View`, and any other part that it
-//! modifies is a `&mut` parameter.
+//! Each component owns its state in private fields. It reads shared state through a `View`, and receives any other
+//! component that it modifies as a `&mut` parameter.
 //!
-//! | part | state |
+//! | component | state |
 //! |---|---|
 //! | `pending` | envelopes of this node until they are seen in a block |
 //! | `forwarding` | envelopes forwarded to the leader; saved at shutdown |
@@ -24,9 +24,9 @@
 //! | `halt`, `eviction` | deadlines of a graceful shutdown, and of a removed member |
 //! | `invariants` | runtime checks of raft's safety rules |
 //!
-//! `RaftCore` coordinates the parts. This file turns [`event`]s into [`action`]s. The other coordinating modules are
-//! `open` (startup), `io` (messages and log writes), `ledger` (blocks and configs), `shutdown` and `status` (read-only
-//! queries).
+//! `RaftCore` coordinates the components. This file turns [`event`]s into [`action`]s. The other coordinating modules
+//! are `open` (startup), `io` (messages and log writes), `ledger` (blocks and configs), `shutdown` and `status`
+//! (read-only queries).
 
 use protos::ChannelId;
 
@@ -118,7 +118,7 @@ pub struct RaftCore {
 }
 
 impl RaftCore {
-    /// Handles an event and appends the resulting actions. `rules` are those of the current config.
+    /// Handles an event and appends the resulting actions. `rules` must reflect the current config.
     pub fn step(&mut self, event: Event, rules: &dyn Revalidate, actions: &mut Vec<Action>) {
         let ctx = &mut StepContext {
             rules: Some(rules),
@@ -226,12 +226,12 @@ impl RaftCore {
             // the notice that requests are accepted.
             self.leadership.follow_role(view!(self), ctx);
             self.track_leader(ctx);
-            // Invalid envelopes are dropped before forwarding, and the leader's queue is filled before it cuts.
+            // Invalid envelopes are dropped before forwarding, and the leader's queue is filled before batches are cut.
             self.pending.recheck(view!(self), ctx);
             self.forwarding
                 .forward_to_leader(view!(self), &mut self.pending, &mut self.leadership, ctx);
             self.lead(ctx);
-            // The messages sent below carry the seen members, so these are written first.
+            // The messages sent below carry the list of seen members, so the list is persisted first.
             self.persist_seen_members(ctx);
             if !self.node.has_ready() {
                 // Nothing is in flight, so a pending shutdown can complete.
@@ -242,7 +242,8 @@ impl RaftCore {
             if !self.state.is_active() {
                 break; // nothing that depends on the invalid state may be sent
             }
-            // Last, so that one write covers all steps above. Newly committed entries are applied in the next round.
+            // This runs last, so that one write covers all steps above. Newly committed entries are applied in the next
+            // round.
             self.process_ready(ctx);
         }
         self.report_loss(ctx);
@@ -340,7 +341,7 @@ impl RaftCore {
         }
     }
 
-    /// Updates the transport if the list has changed.
+    /// Updates the transport if the list of peers has changed.
     fn set_peers(&mut self, ctx: &mut StepContext<'_>) {
         if let Some(peers) = self
             .tracker

@@ -1,4 +1,4 @@
-//! Startup of a core: with the log of a new channel, the log on disk, or none.
+//! Starts a core with a new channel's initial log, with the log on disk, or without a log.
 //!
 //! | log on disk | behaviour |
 //! |---|---|
@@ -141,7 +141,7 @@ pub(super) fn empty(settings: &Settings, state: HardState) -> Result<Node, OpenE
 }
 
 impl RaftCore {
-    /// Creates a core from log and ledger, with its first actions.
+    /// Creates a core from the log and the ledger, and returns it with its first actions.
     pub fn open(start: Start) -> Result<(Self, Vec<Action>), OpenError> {
         let settings = settings(&start);
         let initial = begin(&start, &settings)?;
@@ -300,7 +300,7 @@ impl RaftCore {
         self.log.keep();
         let identity = start.log.identity.clone();
         let Some(identity) = identity.filter(|identity| identity.id == self.node.id()) else {
-            // After the blocks are fetched, this node has the id of the log.
+            // Once the blocks are fetched, this node's id will match the id in the log.
             return self.leave(ctx);
         };
         self.voting
@@ -347,7 +347,7 @@ impl RaftCore {
         self.set_peers(ctx);
     }
 
-    /// Restores the envelopes of the previous run.
+    /// Restores the envelopes saved by the previous run.
     fn restore_saved(&mut self, left: SavedEnvelopes, ctx: &mut StepContext<'_>) {
         let waiting = left.waiting();
         if waiting == 0 {
@@ -406,7 +406,8 @@ fn added(id: ConsenterId, index: u64) -> LogEntry {
     }
 }
 
-/// Index of the first leader among `count` members: the varint in the hash of the channel name, from byte 24.
+/// Returns the index of the first leader among `count` members. The index is derived from the varint that starts at
+/// byte 24 of the channel name's hash.
 pub(super) fn first_leader(channel: &str, count: u64) -> u64 {
     let hash = data_hash([channel.as_bytes()]);
     let mut value = 0u64;

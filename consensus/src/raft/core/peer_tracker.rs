@@ -114,7 +114,7 @@ impl PeerTracker {
         ctx.notice(Notice::QuorumLost);
     }
 
-    /// Members active within an election timeout, this one first.
+    /// Returns the members that were active within the last election timeout, starting with this member.
     pub(super) fn recently_active(&self, view: View<'_>) -> Vec<ConsenterId> {
         let since = view.clock.now.saturating_sub(view.clock.election);
         let others = self.ids();
@@ -128,7 +128,7 @@ impl PeerTracker {
         view.members.ids().iter().filter(|id| active.contains(id)).count()
     }
 
-    /// The best successor: recently active, and a member of the new config too.
+    /// Returns the best successor: a recently active member that is also in the new config.
     pub(super) fn successor(&self, view: View<'_>) -> Option<ConsenterId> {
         let own = view.node.id();
         let active = self.recently_active(view);

@@ -37,7 +37,8 @@ pub(super) struct PendingEnvelope {
     pub(super) config_seq: ConfigSeq,
     /// Tick of arrival. None for restored envelopes until there is a leader.
     pub(super) since: Option<u64>,
-    /// The newest block when it was first passed to a leader. Only later blocks can contain it.
+    /// The newest block at the time the envelope was first passed to a leader. Only later blocks can contain the
+    /// envelope.
     pub(super) forwarded_at: Option<BlockNumber>,
     key: EnvelopeKey,
 }
@@ -114,7 +115,7 @@ impl PendingQueue {
         slots.filter_map(|(position, slot)| Some((position, slot.as_ref()?)))
     }
 
-    /// Adds an envelope of an earlier run, which was searched for in blocks up to `forwarded_at`.
+    /// Adds an envelope from an earlier run. Blocks up to `forwarded_at` have already been searched for it.
     pub(super) fn add_left(
         &mut self,
         checked: (Envelope, SubmissionKind, ConfigSeq),

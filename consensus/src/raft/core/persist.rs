@@ -48,18 +48,18 @@ impl LogWrites {
         self.held.clear();
     }
 
-    /// Continues the log on disk with this state.
+    /// Resumes the log on disk with this hard state.
     pub(super) fn resume(&mut self, hard_state: HardState) {
         self.hard_state = hard_state;
         self.held.clear();
     }
 
-    /// The writes through `number` are durable.
+    /// Records that all writes up to and including `number` are durable.
     pub(super) fn note_durable(&mut self, number: u64) {
         self.durable = self.durable.max(number);
     }
 
-    /// True once the write of this number is durable.
+    /// Returns true once write `number` is durable.
     pub(super) fn is_durable(&self, number: u64) -> bool {
         self.durable >= number
     }
@@ -69,7 +69,8 @@ impl LogWrites {
         self.durable >= self.synced_by
     }
 
-    /// Numbers a write and adds the newest hard state. The first write also replaces the log of a former id.
+    /// Assigns a number to a write and adds the newest hard state. The first write also replaces any log left by a
+    /// former id.
     pub(super) fn issue(
         &mut self,
         mut write: LogWrite,
@@ -119,7 +120,7 @@ impl LogWrites {
         self.held.push_back((self.synced_by, held));
     }
 
-    /// The next messages whose write is durable.
+    /// Returns the next held messages whose log write has become durable.
     pub(super) fn release(&mut self) -> Option<HeldMessages> {
         let released = self.held.pop_front_if(|(until, _)| *until <= self.durable);
         released.map(|(_, held)| held)

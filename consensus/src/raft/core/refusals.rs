@@ -37,7 +37,7 @@ impl Refusals {
         self.since_last_tick <= NOTICES_MAX
     }
 
-    /// Whether a warning is due: at most one in `interval` ticks.
+    /// Returns whether a warning is due. At most one warning is logged every `interval` ticks.
     fn take_warning(&mut self, now: u64, interval: u64) -> bool {
         let is_due = self.warned_at.is_none_or(|at| now - at >= interval);
         if is_due {

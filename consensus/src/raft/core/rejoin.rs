@@ -9,7 +9,7 @@
 //! | created another chain from the same genesis block | drops the log, keeps term and vote, and starts as a new member |
 //! | do not all respond | waits, since either choice could be wrong |
 //!
-//! The member sends no messages until the case is determined (ADR 019).
+//! The member sends no messages until it knows which case applies (ADR 019).
 
 use crate::wal::HardState;
 
@@ -18,7 +18,7 @@ use crate::wal::HardState;
 pub(super) enum LogMatch {
     SameChain,
     OtherChain,
-    /// They have the same genesis block, and the ledger has no other block.
+    /// The log and the ledger have the same genesis block, and the ledger has no other block.
     Unknown,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn match_log(start: &super::Start) -> LogMatch {
     }
 }
 
-/// Term and vote, if they belong to this id and a channel with this genesis block.
+/// Returns the stored term and vote if they belong to this id and to a channel with this genesis block.
 pub(super) fn kept_hard_state(start: &super::Start) -> HardState {
     let (log, origin) = (&start.log, start.origin.as_ref());
     let is_own = log.identity.as_ref().is_some_and(|own| own.id == start.id);

@@ -1,4 +1,4 @@
-//! Continues the log on disk: determines applied entries, and detects lost ones.
+//! Resumes from the log on disk: determines which entries were applied, and detects lost entries.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -80,8 +80,8 @@ pub(super) fn resume(
     Ok(initial)
 }
 
-/// Returns a snapshot to fetch the blocks up to `newest` (the block at `applied`) if the ledger lacks any because it
-/// was removed or truncated.
+/// Returns a snapshot that triggers a fetch up to `newest` (the block at `applied`) if blocks are missing because the
+/// ledger was removed or truncated.
 fn missing_blocks(
     newest: Option<Bytes>,
     applied: LogPosition,
@@ -101,7 +101,8 @@ fn missing_blocks(
     })
 }
 
-/// The last entry at which the voters are known. It counts as applied; later blocks that the ledger has are skipped.
+/// Returns the last entry at which the voters are known. That entry counts as applied, and later blocks that are
+/// already in the ledger are skipped.
 fn applied(log: &LogState) -> (u64, &[ConsenterId]) {
     match &log.checkpoint {
         Some(checkpoint) if checkpoint.index >= log.members.index => (checkpoint.index, &checkpoint.voters),
@@ -187,7 +188,7 @@ pub(in crate::raft) fn find_loss(log: &LogState, identity: &Identity, tip: &Tip)
     missing_part(log, identity, tip, (base, last, applied(log).0), &entries).map(|loss| with_remedy(&loss))
 }
 
-/// The text that is stored with a lost log, and shown to operators.
+/// Builds the message that is stored with a lost log and shown to operators.
 pub(super) fn with_remedy(cause: &dyn std::error::Error) -> String {
     format!("{cause}: remove this node from the consenters and add it again")
 }

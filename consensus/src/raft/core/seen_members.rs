@@ -51,7 +51,7 @@ impl SeenMembers {
         }
     }
 
-    /// States that the list is complete from `id` on.
+    /// Marks the list as complete for `id` and all higher ids.
     pub(super) fn set_known_from(&mut self, id: u64) {
         if id < self.participants.known_from {
             self.participants.known_from = id;
@@ -70,7 +70,7 @@ impl SeenMembers {
         }
     }
 
-    /// The record to write with a hard state of this term, if it has changed.
+    /// Returns the record to write alongside a hard state for this term, if the record has changed.
     pub(super) fn write(&mut self, term: u64) -> Option<Participants> {
         if std::mem::replace(&mut self.is_written, true) && self.participants.term == term {
             return None;
@@ -79,7 +79,7 @@ impl SeenMembers {
         Some(self.participants.clone())
     }
 
-    /// The message that `own` sends, which includes itself.
+    /// Builds the list that member `own` sends to its peers. The list includes `own`.
     pub(super) fn to_message(&self, own: ConsenterId) -> etcdraft::TakenPart {
         let others = self.participants.ids.iter().filter(|id| **id != own);
         etcdraft::TakenPart {

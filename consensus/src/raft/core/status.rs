@@ -9,7 +9,8 @@ use crate::chain::ClusterStatus;
 use crate::consenter::Members;
 use crate::meter::ChainLoad;
 
-/// Maximum bytes of pending envelopes, but at least two batches. Sized for high-latency links.
+/// Maximum total size of pending envelopes in bytes. At least two batches are always allowed. Sized for high-latency
+/// links.
 const PENDING_BYTES_MAX: usize = 16 << 20;
 /// The limit for a single member, which waits only for its own disk: one batch is being filled, one synced and one
 /// queued. More would only add latency.
@@ -139,7 +140,7 @@ impl RaftCore {
         Intake::Paused
     }
 
-    /// Why envelopes of this node would not be ordered although there is a leader.
+    /// Explains why this node's envelopes would not be ordered even though there is a leader.
     fn outsider_reason(&self) -> Option<&'static str> {
         if !self.members.ids().contains(&self.node.id()) {
             return Some("this node is no longer a consenter of the channel");
@@ -149,7 +150,7 @@ impl RaftCore {
         (!has_log).then_some("this member has no log yet")
     }
 
-    /// Why this member cannot vote, or the channel is not ordering.
+    /// Explains why this member cannot vote, or why the channel is not ordering blocks.
     fn problem(&self) -> Option<String> {
         if let RunState::RecordingLoss { reason, .. } = &self.state {
             return Some(reason.clone());

@@ -123,7 +123,8 @@ impl Driver {
         self.is_refused = leader.is_some_and(|leader| self.io.transport.is_refused_by(leader));
     }
 
-    /// Unmarked envelopes join this node's backlog. Without the same limit, they would starve its clients.
+    /// Unmarked envelopes join this node's backlog. They are subject to the same limit, because they would otherwise
+    /// starve local clients.
     fn accepts_unmarked(&self) -> bool {
         self.core.has_capacity() && self.io.backlog_limit.admits(self.backlog())
     }
@@ -193,7 +194,7 @@ impl Driver {
         self.execute_actions();
     }
 
-    /// Pending work, without the mailbox.
+    /// Returns the pending work, excluding the mailbox.
     fn load(&self) -> ChainLoad {
         let height = self.io.support.height();
         let pulled = self

@@ -27,7 +27,7 @@ pub(super) enum QueryResult {
     CaughtUp(Result<(), WriteError>),
     /// Some of the fetched blocks, and the number of the next one.
     Pulled(Result<(Vec<Block>, BlockNumber), BlockReadError>),
-    /// The newest config block of other orderers, if one responded.
+    /// The newest config block reported by other orderers, if any responded.
     NewestConfig(Option<Block>),
     /// The height of a candidate, if it responded.
     CandidateHeight(Candidate, Option<Height>),
@@ -136,7 +136,7 @@ impl PeerQueries {
         self.fork.get_or_insert_with(find);
     }
 
-    /// The next result. Pending while no query is running.
+    /// Waits for the next result. Remains pending while no query is running.
     pub(super) async fn next_result(&mut self) -> QueryResult {
         tokio::select! {
             response = poll_query(&mut self.channel) => response,

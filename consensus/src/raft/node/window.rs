@@ -23,7 +23,7 @@ use crate::wal::{Checkpoint, EntryKind, HardState, LogEntry};
 pub(in crate::raft) struct LogPosition {
     pub(in crate::raft) index: u64,
     pub(in crate::raft) term: u64,
-    /// Number of the newest block at or before it.
+    /// Number of the newest block at or before the entry.
     pub(in crate::raft) number: u64,
 }
 
@@ -86,7 +86,7 @@ impl Window {
         self.base.index + self.slots.len() as u64
     }
 
-    /// Bytes of the entries' data.
+    /// Returns the total size of the entries' data in bytes.
     pub(in crate::raft) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -109,7 +109,7 @@ impl Window {
         self.slot(index).map(|slot| &slot.entry.data)
     }
 
-    /// Bytes of the data of the entry at `index`.
+    /// Returns the size in bytes of the data in the entry at `index`.
     pub(in crate::raft) fn bytes_at(&self, index: u64) -> usize {
         self.slot(index).map_or(0, |slot| slot.entry.data.len())
     }
@@ -170,7 +170,7 @@ impl Window {
         }
     }
 
-    /// Sets the content of snapshots: the last applied entry and the newest block at it.
+    /// Sets the content of snapshots: the last applied entry, and the newest block as of that entry.
     pub(in crate::raft) fn set_applied(&mut self, index: u64, term: u64, block: &Bytes) {
         self.applied.index = index;
         self.applied.term = term;
@@ -183,7 +183,7 @@ impl Window {
     }
 }
 
-/// Number of a serialized block, without decoding its data.
+/// Reads the block number from a serialized block without decoding its data.
 pub(in crate::raft) fn block_number(data: &Bytes) -> Option<u64> {
     const HEADER_FIELD: u8 = 0x0a;
     if data.is_empty() {

@@ -28,10 +28,10 @@ use crate::testing::name;
 use crate::transport::{ClusterMessage, MessageKind, Peer, SendError, Transport};
 use crate::wal::SharedWal;
 
-/// An election timeout must outlast a sync of a busy disk.
+/// The election timeout must be longer than a sync on a busy disk.
 pub(super) const TICK: Duration = Duration::from_millis(80);
 const ELECTION_TICKS: u32 = 10;
-/// Envelopes in a block.
+/// Number of envelopes per block.
 pub(super) const BATCH_LEN: u32 = 10;
 
 /// All orderers of one channel.
@@ -122,7 +122,7 @@ impl World {
         self.start_by(&self.consenter(id), id);
     }
 
-    /// Starts another chain of the same process.
+    /// Starts another chain in the same process.
     pub(super) fn start_by(&self, consenter: &RaftConsenter, id: u64) {
         let chain = self.open(consenter, id).unwrap();
         self.net

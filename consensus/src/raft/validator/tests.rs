@@ -17,7 +17,7 @@ fn raft_three() -> Bundle {
     Bundle::from_block(&Block::decode(vector("blocks/raft-three.block")).unwrap()).unwrap()
 }
 
-/// The config after `change` to its consensus type.
+/// Returns the config produced by applying `change` to the consensus type.
 fn with_type(bundle: &Bundle, change: impl FnOnce(&mut ConsensusType)) -> Bundle {
     let mut config = bundle.config().clone();
     let root = config.channel_group.as_mut().unwrap();

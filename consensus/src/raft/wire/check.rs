@@ -1,4 +1,4 @@
-//! Checks of incoming messages, before they reach raft-rs.
+//! Validates incoming messages before they reach raft-rs.
 
 use bytes::Bytes;
 use prost::Message as _;

@@ -5,12 +5,12 @@ use prost::Message as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, encode_key, encode_varint, skip_field};
 use protos::wire::raftpb;
 
-/// Field of `raftpb.Message`.
+/// Field number of the entries in `raftpb.Message`.
 const ENTRIES: u32 = 7;
 /// The last field of `raftpb.Entry`.
 const DATA: u32 = 4;
 
-/// The concatenated buffers equal prost's encoding.
+/// Encodes a message as a list of buffers whose concatenation equals prost's encoding.
 pub(super) fn encode(mut message: raftpb::Message) -> Vec<Bytes> {
     let entries = std::mem::take(&mut message.entries);
     let mut rest = Bytes::from(message.encode_to_vec());

@@ -38,7 +38,7 @@ pub const BLOCKS_CUT_MAX: usize = BLOCKS_IN_FLIGHT_MAX + 1;
 
 #[derive(Debug)]
 pub enum Event {
-    /// The next submission. Only while [`SoloCore::accepts`].
+    /// The next submission. Allowed only while [`SoloCore::accepts`] returns true.
     Submitted {
         /// Strictly increasing, starting at 1 or higher.
         ticket: TicketId,

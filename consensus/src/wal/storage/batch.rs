@@ -20,12 +20,12 @@ pub(super) struct Channel {
 }
 
 impl Channel {
-    /// Group of its entries and records.
+    /// Returns the engine group that stores the channel's entries and records.
     pub(super) fn log(self) -> u64 {
         2 * self.number
     }
 
-    /// Group of its checkpoint.
+    /// Returns the engine group that stores the channel's checkpoint.
     pub(super) fn checkpoint(self) -> u64 {
         2 * self.number + 1
     }
@@ -112,7 +112,7 @@ impl<'a> Batch<'a> {
         self.records(found, write)
     }
 
-    /// The channel's state including earlier writes of this batch; a new channel gets its number.
+    /// Returns the channel's state, including earlier writes in this batch. Assigns a number if the channel is new.
     fn channel(&mut self, channel: &ChannelId) -> Result<Channel, BatchError> {
         let found = self.changes.channels.get(channel);
         if let Some(found) = found.or_else(|| self.known.get(channel)) {
@@ -184,7 +184,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The batch that removes a channel.
+/// Builds the batch that removes a channel.
 pub(super) fn removal(id: &ChannelId, channel: Channel) -> Result<LogBatch, raft_engine::Error> {
     let mut batch = LogBatch::default();
     // A deleted record may reappear when the engine compacts its files; an overwritten one does not.

@@ -19,7 +19,7 @@ enum EnginePanic {
     Other(String),
 }
 
-/// Calls the engine. It panics if a sync fails, and must not be used afterwards.
+/// Calls the engine and catches panics. The engine panics if a sync fails, and must not be used afterwards.
 pub(super) fn guarded<T>(
     folder: &Path,
     call: impl FnOnce() -> raft_engine::Result<T>,

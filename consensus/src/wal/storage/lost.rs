@@ -19,7 +19,7 @@ use crate::wal::{Identity, LogError, LogState, LogWrite, Wal as _};
 
 /// Suffix for a directory whose files cannot be opened, followed by a number.
 const UNREADABLE: &str = ".unreadable-";
-/// Maximum number of such directories. At this limit, an operator must check the disk.
+/// Maximum number of unreadable directories to keep. At this limit, an operator must check the disk.
 const KEPT_MAX: u32 = 100;
 
 impl EngineLog {
@@ -88,7 +88,8 @@ fn kept_name(folder: &Path, number: u32) -> PathBuf {
     PathBuf::from(format!("{}{UNREADABLE}{number}", folder.display()))
 }
 
-/// Lists the channels with a directory next to the engine's. Every log that was ever loaded has one.
+/// Lists the channels that have a directory next to the engine's directory. Every log that was ever loaded has such a
+/// directory.
 fn channels_with_log(wal_dir: &Path) -> io::Result<Vec<ChannelId>> {
     let mut channels = Vec::new();
     for entry in fs::read_dir(wal_dir)? {

@@ -167,8 +167,8 @@ fn name_new(
 }
 
 impl EngineLog {
-    /// Compares the log's marker with those in `markers`. If it differs or is missing, the folder is a copy, which is
-    /// recorded for each channel before any other write.
+    /// Compares the log's marker with those in `markers`. If the marker differs or is missing, the directory is a copy,
+    /// and this is recorded for each channel before any other write.
     pub(super) fn recognise(&self, markers: &Path) -> Result<(), LogError> {
         let named = read_named(&self.engine, &self.folder)?;
         let is_original = named.map_or(Ok(true), |marker| marker.is_in(markers));

@@ -14,8 +14,8 @@
 //! | `marker` | whether the folder is the original or a copy |
 //! | `rewrite` | recovery after a failed sync |
 //! | `read` | reads and validates the engine's contents |
-//! | `records` | the small records as bytes |
-//! | `snap_dir` | the files of the checkpoints |
+//! | `records` | binary encoding of the small records |
+//! | `snap_dir` | checkpoint files |
 //!
 //! # In the engine
 //! The engine stores *groups*, each with a sequence of entries and named records. Group 1 is the channel table: record
@@ -77,14 +77,14 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(10);
 const RENEWAL_INTERVALS: u64 = 6;
 const RECOVERY_THREADS: usize = 2;
 
-/// The group of the table of channels.
+/// The engine group that stores the channel table.
 const TABLE: u64 = 1;
 const NEXT: &[u8] = b"next";
 const CHANNEL: &[u8] = b"channel/";
 const BOUNDS: &[u8] = b"bounds";
 /// Name of the record that holds the index of the latest checkpoint, or 0 if there is no valid checkpoint.
 const CHECKPOINT: &[u8] = b"checkpoint";
-/// The only entry in the group of a checkpoint.
+/// Index of the only entry in a checkpoint group.
 const CHECKPOINT_INDEX: u64 = 1;
 
 /// Free space required, in addition to the batch size, before retrying on a full disk.
@@ -101,7 +101,7 @@ impl MessageExt for Format {
     }
 }
 
-/// [`Wal`] on a raft-engine.
+/// A [`Wal`] implementation backed by raft-engine.
 pub struct EngineLog {
     engine: Arc<Engine>,
     folder: PathBuf,

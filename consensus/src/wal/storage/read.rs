@@ -47,7 +47,7 @@ fn corrupt(folder: &Path, error: impl std::error::Error + Send + Sync + 'static)
     LogError::Corrupt { path, source }
 }
 
-/// Reads the table of channels, and the bounds of each.
+/// Reads the channel table and each channel's entry bounds.
 pub(super) fn read_table(engine: &Engine, folder: &Path) -> Result<State, LogError> {
     let invalid = |name: &str, error| corrupt(folder, ReadError::record(name, error));
     let next = match engine.get(TABLE, NEXT) {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// The engine writes only to the newest file of each kind, and has synced the others.
 const KINDS: [&str; 2] = ["raftlog", "rewrite"];
 
-/// Rewrites the files whose data may be in the page cache only. Fails while the disk does not accept them.
+/// Rewrites the files whose data may exist only in the page cache. Fails while the disk is rejecting writes.
 pub(super) fn newest_files(folder: &Path) -> io::Result<()> {
     for kind in KINDS {
         if let Some(file) = newest(folder, kind)? {

@@ -18,7 +18,7 @@ use crate::wal::Checkpoint;
 const FILES_KEPT: usize = 4;
 const SUFFIX: &str = ".snap";
 
-/// The folder of all channels.
+/// The snapshot directory shared by all channels.
 #[derive(Debug)]
 pub(super) struct SnapDir {
     root: PathBuf,

@@ -285,7 +285,7 @@ fn second_open_reports_directory_in_use() {
     assert!(!error.is_disk_full());
 }
 
-/// Cuts the newest file as a crash in the middle of a write would have left it.
+/// Truncates the newest file to simulate a crash in the middle of a write.
 fn tear(world: &mut World, keep: u64) {
     let path = world.files().pop().unwrap();
     world.log = None;

@@ -91,7 +91,8 @@ impl World<Bft> {
         self.step(run, event)
     }
 
-    /// Records that a block has become durable on a member, which must check it for its own lost signatures.
+    /// Records that a block has become durable on a member. The member must check the block for signatures that it made
+    /// before losing data.
     pub(super) fn note_stored(&mut self, node: usize, number: BlockNumber) {
         let view = self
             .member_of(node)

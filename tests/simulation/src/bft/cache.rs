@@ -30,8 +30,8 @@ pub(super) struct Cache {
     verifier: BatchVerifier,
 }
 
-/// Results by their arguments. The small part of the arguments is an index, and the large part is only compared, which is
-/// faster than hashing it.
+/// Cached results, keyed by the function's arguments. The small argument is the map key. The large argument is only
+/// compared, which is faster than hashing it.
 struct Memo<Small, Large, T>(Mutex<BTreeMap<Small, Vec<(Large, T)>>>);
 
 impl<Small, Large, T> Default for Memo<Small, Large, T> {

@@ -1,4 +1,4 @@
-//! A node's validation against its current config, and its signatures.
+//! A node's signing, and its validation against the current config.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

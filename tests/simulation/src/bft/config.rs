@@ -30,10 +30,10 @@ pub(super) struct Rules {
     pub(super) sequence: ConfigSeq,
     /// The number of the config block.
     pub(super) number: BlockNumber,
-    /// Empty under Raft.
+    /// The BFT members. Empty while the channel uses Raft.
     pub(super) members: Vec<MemberEntry>,
     pub(super) processor: processor::Rules,
-    /// `None` under Raft.
+    /// The core's config. `None` while the channel uses Raft.
     core: Option<BftConfig>,
 }
 
@@ -74,7 +74,7 @@ impl Rules {
         self.processor.bundle()
     }
 
-    /// Returns the config as an observer sees it, without an own id.
+    /// Returns the config from an observer's point of view, with `own_id` unset.
     pub(super) fn core(&self) -> &BftConfig {
         self.core.as_ref().expect("a BFT config")
     }

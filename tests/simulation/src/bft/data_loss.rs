@@ -1,4 +1,5 @@
-//! Data loss: the faults, the limit of f faulty members, and the checks of a member's silence (`docs/spec/bft.md` §3.11).
+//! Data loss: fault injection, the limit of f faulty members, and checks on a member's non-voting period
+//! (`docs/spec/bft.md` §3.11).
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ pub(super) enum Wipe {
     Log,
     /// Log and ledger are erased, and the node joins again with the first BFT config block.
     All,
-    /// Log and ledger are replaced by a backup. An attempt on a node without a backup backs up all members.
+    /// The log and ledger are restored from a backup. If the node has no backup yet, all members are backed up instead.
     RestoreDisk,
 }
 
@@ -31,24 +32,25 @@ pub(super) enum Wipe {
 pub(super) struct Loss {
     /// The highest view in which the member had voted.
     voted_view: Option<u64>,
-    /// The lowest height of the member and of all correct nodes.
+    /// The lowest ledger height among the member and all correct nodes.
     lowest_height: Height,
     phase: Phase,
     known_views: KnownViews,
 }
 
-/// The views that honest members have announced to a member during its current silence.
+/// The views that honest members have announced to a member during its current non-voting period.
 #[derive(Default)]
 struct KnownViews {
-    /// The view in the first state of each node.
+    /// The view in each node's first state response.
     reported: BTreeMap<usize, u64>,
     requested: u64,
-    /// Later requests do not count. This is one resend interval after the member has set its target.
+    /// The time after which view-change requests no longer count: one resend interval after the member has set its
+    /// target.
     deadline: Option<Micros>,
 }
 
 impl KnownViews {
-    /// Whether the member has received states, and `view` is above all that it knows of.
+    /// Returns whether the member has received state responses and `view` is higher than every view that it knows of.
     fn is_new(&self, view: u64) -> bool {
         let reported = self.reported.values().max();
         reported.is_some_and(|reported| view > self.requested.max(*reported))
@@ -59,7 +61,8 @@ impl KnownViews {
 enum Phase {
     Undetected,
     Silent,
-    /// The silence ended when the chain had this height. Until the new log is durable, a restart begins another silence.
+    /// The non-voting period ended when the chain had this height. Until the new log is durable, a restart begins
+    /// another such period.
     Resumed {
         height: Height,
         is_durable: bool,
@@ -80,14 +83,14 @@ impl World<Bft> {
         self.nodes[node].is_byzantine || self.nodes[node].state.loss.is_some()
     }
 
-    /// Whether at most f of `members` are faulty, if `node` also loses data.
+    /// Returns whether at most f of `members` would be faulty if `node` also lost data.
     pub(super) fn tolerates(&self, members: &[MemberEntry], node: Option<usize>) -> bool {
         let nodes = members.iter().map(|member| member.key.node);
         let faulty = nodes.filter(|other| self.is_faulty(*other) || Some(*other) == node);
         faulty.count() <= faulty_max(members.len())
     }
 
-    /// Destroys data of an honest member, unless a config would then have more than f faulty members.
+    /// Destroys some of an honest member's data, unless a config would then have more than f faulty members.
     pub(super) fn lose_data(&mut self, node: usize) -> SimResult {
         let wipe = self.rng.try_pick(&self.protocol.options.wipes);
         let (Some(wipe), Some(_)) = (wipe, self.member_of(node)) else {
@@ -166,7 +169,8 @@ impl World<Bft> {
         Ok(())
     }
 
-    /// Follows a member's silence by its log writes, which may survive a crash before the member reports anything.
+    /// Tracks a member's non-voting period through its log writes, which may survive a crash that occurs before the
+    /// member reports anything.
     pub(super) fn check_log_write(&mut self, node: usize, write: &LogWrite) -> SimResult {
         if write.identity.as_ref().is_some_and(|own| own.lost.is_some()) {
             return self.begin_silence(node);
@@ -185,7 +189,7 @@ impl World<Bft> {
         Ok(())
     }
 
-    /// Records the states and view change requests that a silent member receives.
+    /// Records the state responses and view-change requests that a non-voting member receives.
     pub(super) fn note_received(&mut self, node: usize, sender: usize, payload: &Bytes) {
         let (is_faulty, is_honest) = (self.is_faulty(sender), !self.nodes[sender].is_byzantine);
         let loss = self.nodes[node].state.loss.as_mut();
@@ -210,7 +214,7 @@ impl World<Bft> {
         }
     }
 
-    /// Records that a silent member has set or raised its target.
+    /// Records that a non-voting member has set or raised its target.
     pub(super) fn note_target(&mut self, run: Run) {
         let interval = self.state(run).rules().core().resend_interval;
         let ticks = u64::try_from(interval.as_millis() / TICK.as_millis()).expect("a short interval");
@@ -222,7 +226,7 @@ impl World<Bft> {
         }
     }
 
-    /// A correct member never becomes silent. Planted bugs must be caught by their other effects.
+    /// A correct member never enters a non-voting period. Planted bugs must be caught by their other effects.
     fn begin_silence(&mut self, node: usize) -> SimResult {
         if !self.is_faulty(node) && self.bug.is_none() {
             return Err(format!("silence: node {node} stops voting, but has lost no data"));
@@ -233,9 +237,9 @@ impl World<Bft> {
         Ok(())
     }
 
-    /// A silent member may resume voting only in a later view, or after a block that a correct node did not have at the time
-    /// of the loss. The member counts towards f, so f+1 of its q-1 states are from correct members. It cannot know that
-    /// it has voted in a view that no state or request announces.
+    /// A non-voting member may resume voting only in a later view, or after a block that a correct node did not have at
+    /// the time of the loss. The member counts towards f, so f+1 of the q-1 state responses that it receives are from
+    /// correct members. The member cannot know that it has voted in a view that no state response or request announces.
     fn end_silence(&mut self, node: usize) -> SimResult {
         let view = self
             .member_of(node)

@@ -13,7 +13,7 @@ pub enum BftFault {
     Prune,
     /// For a while, the network drops random message types on random links.
     Filter,
-    /// The seed's minority is cut off, often for many timeouts.
+    /// The minority chosen for this seed is cut off, often for many timeout periods.
     CutOffMinority,
 }
 
@@ -45,7 +45,8 @@ pub(super) struct Filter {
     until: Micros,
 }
 
-/// Nodes that can reach only each other. Unlike the kernel's partitions, this one has chosen nodes and a chosen duration.
+/// A group of nodes that can reach only each other. Unlike in the kernel's partitions, the nodes and the duration are
+/// chosen explicitly.
 #[derive(Debug, Default)]
 pub(super) struct CutOff {
     nodes: Vec<usize>,
@@ -85,7 +86,8 @@ impl World<Bft> {
             && filter.types.matches(payload)
     }
 
-    /// Does nothing while nodes are cut off, so the intervals of this fault become short reconnections.
+    /// Cuts off the minority. Does nothing if it is already cut off, so the intervals between these faults become brief
+    /// reconnections.
     pub(super) fn cut_off_minority(&mut self) {
         if self.now >= self.protocol.cut_off.until {
             let duration = self.rng.millis(2_000, 30_000);

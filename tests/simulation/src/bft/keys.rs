@@ -53,7 +53,7 @@ impl Key {
     }
 }
 
-/// Copies a certificate of the test vectors with another public key, and signs it again.
+/// Copies a certificate from the test vectors, replaces its public key, and re-signs it.
 fn issue(ca: &Signer, seed: u8) -> (Signer, Bytes) {
     let signer = Signer::from_ed25519_seed(&[seed; 32]);
     let template = Material::get().nodes[0].certificate();

@@ -5,14 +5,14 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `options`, `config`, `checks` | the parameters that a seed draws; the channel config; validation and signatures |
+//! | `options`, `config`, `checks` | parameters drawn from the seed; the channel config; validation and signatures |
 //! | `keys`, `cache` | enrolment keys; memoised production functions |
 //! | `migration` | the blocks and logs that Raft leaves behind |
 //! | `node`, `lifecycle` | a node's state; starting, joining and leaving |
 //! | `driver`, `blocks` | executing the core's actions; writing and fetching blocks |
 //! | `adversary` | the behaviour of Byzantine members |
 //! | `faults`, `operator` | pruning, long partitions and message filters; config updates |
-//! | `data_loss` | lost logs and disks, and the silence that follows |
+//! | `data_loss` | lost logs and disks, and the non-voting period that follows |
 //! | `quorum`, `clients` | the members that are healed first; SDK clients |
 //! | `invariants` | feeds the checks in [`crate::invariants::bft`] |
 //! | `format` | trace lines |
@@ -75,10 +75,10 @@ pub struct Bft {
     initial_ledger: Ledger,
     /// All BFT configs that any node has written, oldest first.
     configs: Vec<Arc<Rules>>,
-    /// The members of the first config and of all requested updates.
+    /// The member lists from the first config and from all requested updates.
     memberships: Vec<Vec<MemberEntry>>,
     filter: Filter,
-    /// The members that [`BftFault::CutOffMinority`] hits.
+    /// The members affected by [`BftFault::CutOffMinority`].
     minority: Vec<usize>,
     cut_off: CutOff,
     /// The only node that prunes blocks.

@@ -32,7 +32,8 @@ pub struct NodeState {
     pub(super) backup: Option<(SimDisk, Ledger)>,
     /// The generation of the newest key that was issued to the node.
     pub(super) key_generation: usize,
-    /// The generation of the key that the node had when it last lost data. It cannot use configs that list an earlier key.
+    /// The generation of the key that the node had when it last lost data. The node cannot use configs that list an
+    /// earlier key.
     pub(super) oldest_key: usize,
     /// Set while the node counts as faulty because it has lost data.
     pub(super) loss: Option<Loss>,
@@ -41,7 +42,7 @@ pub struct NodeState {
 }
 
 impl NodeState {
-    /// Returns the entry of `node` in a config, if the node has its key.
+    /// Returns the config entry for `node`, if the node holds the key that the entry lists.
     pub(super) fn own_entry(&self, node: usize, rules: &Rules) -> Option<MemberEntry> {
         rules
             .entry_of(node)

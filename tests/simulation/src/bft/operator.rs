@@ -56,7 +56,7 @@ impl World<Bft> {
                 members.insert(index, MemberEntry { id, key });
             }
         }
-        // Seeds with data loss need room for it in every config.
+        // In seeds with data loss, every config must be able to tolerate a member that loses data.
         let loses_data = !self.protocol.options.wipes.is_empty();
         let reserved = self.count_byzantine(&members) + usize::from(loses_data);
         if members.len() < 4 || reserved > faulty_max(members.len()) || !self.tolerates(&members, None) {

@@ -1,4 +1,5 @@
-//! The parameters that a seed draws. Changing the order of the draws changes the meaning of every seed.
+//! Simulation parameters drawn at random from the seed. Changing the order of the draws changes the meaning of every
+//! seed.
 
 use configtx::bft::faulty_max;
 use consensus::requirements::HISTORY_BYTES;
@@ -11,7 +12,7 @@ use crate::kernel::{Fault, LinkQuality, Micros, Options, Rng};
 
 #[derive(Debug)]
 pub(super) struct BftOptions {
-    /// The number of Byzantine members. The rest of f is available for members that have lost data.
+    /// The number of Byzantine members. The rest of the fault budget f is available for members that have lost data.
     pub(super) byzantine: usize,
     /// Whether the faults stay the same for many timeouts: the adversary keeps one plan, and one minority is cut off most of
     /// the time. Faults that keep changing cancel each other's effects.
@@ -27,7 +28,7 @@ pub(super) struct BftOptions {
     pub(super) flood: bool,
     /// Rate of fetches that reach no source.
     pub(super) fetch_failures: u64,
-    /// Rate of fetched blocks after which the member crashes.
+    /// Rate at which a member crashes after fetching a block.
     pub(super) crash_in_fetch: u64,
     /// Whether the channel has migrated from Raft.
     pub(super) is_migrated: bool,
@@ -37,7 +38,8 @@ pub(super) struct BftOptions {
 
 pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
     let is_steady = rng.chance(200);
-    // Calm seeds lose data and have few other faults. Most other faults cause a view change, which ends a recovery early.
+    // "Calm" seeds inject data loss but few other faults, because most other faults cause a view change, which ends a
+    // recovery early.
     let is_fault_free = !is_steady && rng.chance(150);
     let members = draw_members(rng, is_steady, is_fault_free);
     let tolerated = faulty_max(members);
@@ -132,7 +134,8 @@ fn draw_wipes(rng: &mut Rng) -> Vec<Wipe> {
     }
 }
 
-/// Returns limits under which a batch is full by size before it is full by count. BFT allows no limit below 10,240 bytes.
+/// Returns limits under which a batch reaches its size limit before its count limit. BFT allows no size limit below
+/// 10,240 bytes.
 fn draw_small_batch(rng: &mut Rng) -> BatchSize {
     BatchSize {
         max_message_count: 20,
@@ -190,7 +193,7 @@ pub(super) fn draw_settings(rng: &mut Rng) -> Settings {
     Settings {
         batch: BatchSize {
             max_message_count: rng.between_u32(1, 12),
-            // A config block of ten members must fit.
+            // A config block that lists ten members must fit.
             absolute_max_bytes: rng.between_u32(120_000, 200_000),
             preferred_max_bytes: 10_000,
         },

@@ -4,8 +4,8 @@ use super::Bft;
 use crate::kernel::{SimResult, World};
 
 impl World<Bft> {
-    /// Returns random correct members that complete a quorum of every config that the healthy nodes still have to pass.
-    /// A member that has lost data counts as faulty until it has recovered.
+    /// Returns randomly chosen correct members that complete a quorum in every config that the healthy nodes have yet
+    /// to move past. A member that has lost data counts as faulty until it has recovered.
     pub(super) fn missing_quorum(&mut self) -> SimResult<Vec<usize>> {
         let mut healthy = self.quorum.clone();
         for rules in self.protocol.configs.clone().iter().rev() {

@@ -257,8 +257,8 @@ impl Acknowledged {
         Ok(())
     }
 
-    /// Each promise of a run needs its own entry in the chain. Promises of different nodes may share an entry, because
-    /// an envelope does not identify the node.
+    /// Each submission acknowledged by a run needs its own entry in the chain. Submissions on different nodes may share
+    /// an entry, because an envelope does not identify the node.
     fn check_promises(
         &self,
         occurrences: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>,
@@ -323,7 +323,8 @@ impl Acknowledged {
     }
 }
 
-/// Returns the identity of an entry: the entry itself or, for a config, its update, because a leader may rewrap it.
+/// Returns the bytes that identify an entry. A normal entry identifies itself. A config is identified by its update,
+/// because a leader may rewrap the update.
 pub fn identity(entry: &Bytes) -> Bytes {
     let is_config = protos::envelope::header_type(entry) == Some(HeaderType::Config as i32);
     let update = is_config.then(|| {

@@ -31,7 +31,7 @@ struct Disk {
     /// The blocks that the disk held before it was wiped. Acknowledgements of these blocks may still be counted.
     wiped_blocks: Vec<(BlockNumber, Hash)>,
     wiped_height: Height,
-    /// Height of the blocks that the node has ever committed. A wipe does not reset it.
+    /// The greatest height that the node has ever committed. A wipe does not reset this value.
     committed: Height,
 }
 

@@ -70,7 +70,8 @@ impl Votes {
             return Ok(is_vote);
         };
         let kind = message.r#type();
-        // The voter's own config may be arbitrarily old, so the candidate's config must be even too.
+        // The voter's own config may be arbitrarily old, so the candidate's config must also have an even number of
+        // members.
         let electorate = candidate.and_then(|candidate| self.electorates.get(&(candidate, message.term)));
         let is_odd = members % 2 == 1 || electorate.is_some_and(|members| members % 2 == 1);
         let binds = match loss {

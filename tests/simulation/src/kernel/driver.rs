@@ -11,7 +11,7 @@ use super::network::Delivery;
 use super::{Input, Micros, Protocol, Run, SimResult, World};
 use crate::Bug;
 
-/// Per mille.
+/// Rate of slow block builds, per mille.
 const SLOW_BUILDS: u64 = 20;
 
 impl<P: Protocol> World<P> {
@@ -73,7 +73,8 @@ impl<P: Protocol> World<P> {
         Ok(())
     }
 
-    /// Runs a job of the core. Some jobs are slow enough for elections and timeouts to overtake them.
+    /// Runs a job requested by the core. Some jobs are slow enough that elections and timeouts occur before they
+    /// finish.
     pub fn build(&mut self, run: Run, job: impl BuildJob<Event = P::Event>) {
         let is_slow = self.in_fault_phase && self.rng.chance(SLOW_BUILDS);
         let delay = if is_slow {

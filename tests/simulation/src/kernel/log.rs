@@ -125,7 +125,7 @@ impl SimLog {
         log.sync()
     }
 
-    /// Truncates the log before entry `index`. A block of the ledger refers to that entry, so the node must detect the
+    /// Truncates the log before entry `index`. A block in the ledger refers to that entry, so the node must detect the
     /// loss. Returns false, and changes nothing, if no such position exists under the current id.
     pub fn truncate_before(root: &Arc<dyn Directory>, index: u64) -> io::Result<bool> {
         let file = root.folder(FOLDER)?.open(LOG)?;

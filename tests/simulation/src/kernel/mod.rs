@@ -12,7 +12,7 @@
 //! | `runner` | the phases of one seed: faults, a healthy quorum, healing, final checks |
 //! | `quorum` | liveness while only a quorum is healthy |
 //! | `world`, `node` | the cluster's state and the event loop |
-//! | `rng`, `clock`, `options` | random numbers, simulated time, the parameters that a seed draws |
+//! | `rng`, `clock`, `options` | random numbers, simulated time, parameters drawn from the seed |
 //! | `driver` | steps a core, writes its log, and sends its messages |
 //! | `network`, `log`, `atomic_file` | links and disks |
 //! | `faults`, `triggers`, `workload` | faults at random times and after protocol events; the clients |

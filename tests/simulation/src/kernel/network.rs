@@ -7,7 +7,7 @@ use consensus::MessageKind;
 
 use super::{Micros, Rng};
 
-/// The number of the partition that no timer ends.
+/// The number that identifies the permanent partition, which is never healed by a timer.
 const PERMANENT: u64 = 0;
 
 #[derive(Debug)]
@@ -201,7 +201,7 @@ impl Network {
         is_intact(one, other) && is_intact(other, one)
     }
 
-    /// Cuts the intact links that `cuts` selects. Returns the new partition and these links.
+    /// Cuts the intact links that `cuts` selects. Returns the new partition and the links that were cut.
     pub(super) fn cut(&mut self, mut cuts: impl FnMut(usize, usize) -> bool) -> (u64, Vec<(usize, usize)>) {
         self.partitions += 1;
         let partition = self.partitions;

@@ -1,4 +1,4 @@
-//! A simulated node, in three layers by lifetime: machine, process and channel member.
+//! A simulated node. Its state has three layers with different lifetimes: machine, process and channel member.
 
 use consensus::Peer;
 use consensus::ticket::TimerToken;
@@ -55,7 +55,7 @@ impl<P: Protocol> Node<P> {
     }
 }
 
-/// The memory of a process.
+/// The in-memory state of a process.
 pub struct Process<P: Protocol> {
     pub run: Run,
     pub(super) last_ticket: u64,

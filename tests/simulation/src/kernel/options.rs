@@ -1,11 +1,12 @@
-//! The parameters that a seed draws for every protocol.
+//! Simulation parameters that are common to all protocols, drawn at random from the seed.
 
 use super::{Fault, LinkQuality, Micros};
 
-/// Each seed omits some kinds of faults, so that the others reach their extremes. Rates are per mille unless noted.
+/// Each seed disables some kinds of faults, so that the remaining kinds can produce extreme cases. Rates are per mille
+/// unless noted.
 #[derive(Debug)]
 pub struct Options<F> {
-    /// Consenters in the genesis block.
+    /// Number of consenters in the genesis block.
     pub members: usize,
     /// Length of the fault phase.
     pub fault_duration: Micros,
@@ -26,7 +27,7 @@ pub struct Options<F> {
     /// Mean interval between bursts of envelopes.
     pub burst_interval: Micros,
     pub burst_max: u64,
-    /// Rate of bursts that go to all nodes, if the protocol's clients do that.
+    /// Rate at which bursts are sent to all nodes, if the protocol's clients submit to all nodes.
     pub broadcasts: Option<u64>,
     /// Rate of submissions that repeat an earlier envelope.
     pub repeats: u64,

@@ -66,7 +66,7 @@ pub trait Protocol: Sized + 'static {
 
     /// Validates a client's envelope. Returns the sequence of the config that admits it.
     fn admit(process: &Self::Process, envelope: &Bytes) -> Option<ConfigSeq>;
-    /// Returns the event that submits an envelope, or `None` if the core accepts none now.
+    /// Returns the event that submits an envelope, or `None` if the core is not accepting submissions.
     fn submit(core: &Self::Core, ticket: TicketId, submission: Submission) -> SimResult<Option<Self::Event>>;
     /// Runs when an honest node has accepted a submission, before its core processes it.
     fn on_accepted(_world: &mut World<Self>, _run: Run, _ticket: TicketId, _envelope: Bytes) -> SimResult {
@@ -98,7 +98,7 @@ pub trait Protocol: Sized + 'static {
     }
     /// Returns the reason why the running nodes have not converged yet.
     fn unsettled(world: &World<Self>) -> Option<String>;
-    /// Performs an operator's repairs while the cluster does not settle.
+    /// Simulates an operator's repairs while the cluster has not settled.
     fn repair(_world: &mut World<Self>) -> SimResult {
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::Bug;
 use crate::invariants::acknowledged::Counts;
 use crate::invariants::{Violation, chain};
 
-/// How often a healed cluster is checked for having settled.
+/// Interval between checks of whether a healed cluster has settled.
 const PROBE_INTERVAL: Micros = Micros::millis(250);
 const PROBES_PER_REPAIR: u64 = 12;
 

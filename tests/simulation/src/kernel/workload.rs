@@ -62,7 +62,7 @@ impl<P: Protocol> World<P> {
         (0..P::NODES).try_for_each(|node| self.submit_envelope(node, index).map(drop))
     }
 
-    /// Submits an envelope of the [`Material`] through a node's front end. Returns whether it was accepted.
+    /// Submits an envelope from the [`Material`] through a node's front end. Returns whether it was accepted.
     pub fn submit_envelope(&mut self, node: usize, index: usize) -> SimResult<bool> {
         self.submit_bytes(node, &Material::get().envelopes[index])
     }

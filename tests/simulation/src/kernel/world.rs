@@ -21,7 +21,7 @@ pub struct Invariants {
 pub struct World<P: Protocol> {
     pub options: Options<P::Fault>,
     pub triggers: Triggers<P::Fault>,
-    /// The partition of the latest [`Fault::Isolate`](super::Fault::Isolate).
+    /// The partition created by the latest [`Fault::Isolate`](super::Fault::Isolate).
     pub(super) isolation: Option<u64>,
     pub bug: Option<Bug>,
     pub rng: Rng,
@@ -175,7 +175,7 @@ impl<P: Protocol> World<P> {
             .filter(|process| process.run == run)
     }
 
-    /// Returns the protocol's state of a run that is known to be alive.
+    /// Returns the protocol-specific state for a run that is known to be alive.
     pub fn state(&mut self, run: Run) -> &mut P::Process {
         &mut self.process(run).expect("a running process").state
     }

@@ -22,8 +22,8 @@ const EXPIRY_TICKS: u64 = 60_000 / TICK_MILLIS;
 pub(super) type Membership = Vec<(usize, ConsenterId)>;
 
 impl World<Raft> {
-    /// The channel halts if a majority of the logs is lost. The other members must therefore be a majority of complete
-    /// members under each active config, and after each requested change that may still be ordered.
+    /// The channel halts if a majority of the logs is lost. The other members with complete logs and ledgers must
+    /// therefore form a majority under each active config, and after each requested change that may still be ordered.
     pub(super) fn may_lose_log(&self, node: usize) -> bool {
         let memberships = self.active_memberships();
         let has_majority = |members: &Membership, listed: &[usize]| {
@@ -55,8 +55,8 @@ impl World<Raft> {
             && pending.all(|request| has_majority(newest, &request.change.apply(listed(newest))))
     }
 
-    /// For the same reason, an operator changes the members only if a majority of the new set has not lost data. A new
-    /// member counts if it makes the number of members even.
+    /// To keep the channel from halting, an operator changes the members only if a majority of the new set has not lost
+    /// data. A new member counts if it makes the number of members even.
     pub(super) fn may_request(&self, change: Change, members: &[usize]) -> bool {
         let after = change.apply(members.to_vec());
         let is_intact = |node: &&usize| members.contains(node) && !self.nodes[**node].state.has_lost_log;
@@ -147,7 +147,8 @@ impl World<Raft> {
         }
     }
 
-    /// Such a majority has every entry that was committed under `config`, so it must write the blocks without a source.
+    /// A majority of voting members has every entry that was committed under `config`, so it must be able to write the
+    /// blocks without fetching them.
     fn has_voting_majority(&self, config: BlockNumber, nodes: &[usize]) -> bool {
         let block = self.invariants.no_fork.get(config);
         let members = block
@@ -158,7 +159,8 @@ impl World<Raft> {
         voters.len() > members.len() / 2
     }
 
-    /// An operator intervenes only if a later config exists and no orderer that the node knows, reachable or not, has it.
+    /// An operator intervenes only if a later config exists and none of the orderers known to the node (reachable or
+    /// not) has that config.
     pub(super) fn needs_newest_config_block(&self, node: usize) -> bool {
         let own = self.config_of(node);
         let has_next_config = |source: usize| self.config_of(source) > own;

@@ -19,11 +19,12 @@ use crate::kernel::{Material, Micros, Run, SimResult, World, violation};
 
 pub(super) const PULL_INTERVAL: Micros = Micros::millis(120);
 const BLOCKS_PER_PULL: u64 = 12;
-/// A node that is far behind pulls this fraction of its lag instead. A fixed rate would be slower than ordering.
+/// A node that is far behind pulls its lag divided by this value in each round. A fixed rate would be slower than
+/// ordering.
 const LAG_DIVISOR: u64 = 8;
 
-/// The blocks that have passed verification, by the hash of their predecessor, each as it was served. Several nodes pull
-/// the same copy of a block, and the verdict depends only on the copy and the preceding chain.
+/// Verified blocks exactly as they were served, keyed by the hash of their predecessor. Several nodes pull the same
+/// copy of a block, and the verdict depends only on the copy and the preceding chain.
 pub(super) type VerifiedBlocks = BTreeMap<Hash, Vec<(Bytes, VerifiedBlock)>>;
 
 impl World<Raft> {

@@ -20,7 +20,7 @@ use super::Raft;
 use crate::Bug;
 use crate::kernel::{Material, Rng, Run, SimResult, World, violation};
 
-/// The window of a stream. It exceeds the number of submissions in a seed.
+/// Maximum number of in-flight submissions per stream. This exceeds the number of submissions in a seed.
 const IN_FLIGHT_MAX: usize = 1 << 16;
 
 pub(super) struct Clients {

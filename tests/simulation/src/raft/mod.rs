@@ -6,7 +6,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `options`, [`config`] | the parameters that a seed draws; the channel config |
+//! | `options`, [`config`] | parameters drawn from the seed; the channel config |
 //! | `node`, `wal`, `lifecycle` | a node's state and log; starting, joining and leaving |
 //! | `driver`, `block_writer`, `transport` | executing the core's actions |
 //! | `queries`, `catch_up`, `sources` | requests between nodes outside Raft, and the nodes that receive them |

@@ -45,7 +45,8 @@ pub struct NodeState {
     pub(super) former_height: Height,
     /// The node has removed the channel at least once.
     pub(super) has_removed_channel: bool,
-    /// The config block that the node has joined with. Until its ledger has that block, a follower uses its sources.
+    /// The config block that the node joined with. A follower uses the sources listed in that block until the block is
+    /// in its ledger.
     pub(super) join_block: BlockNumber,
     /// The durable term and list of participants.
     pub(super) term: u64,

@@ -23,7 +23,7 @@ const REQUEST_INTERVAL: Micros = Micros::millis(1_200);
 
 /// A config update that was submitted to a node.
 pub(super) struct Request {
-    /// The consenters that the update was computed from. It stays valid until they change.
+    /// The consenters that the update was computed from. The update stays valid until the consenters change.
     pub(super) base: Vec<Consenter>,
     pub(super) change: Change,
     time: Micros,
@@ -172,7 +172,7 @@ impl World<Raft> {
             .map_or(Ok(()), |through| self.request(change, through))
     }
 
-    /// Computes an update of the newest config and submits it to the node `through`.
+    /// Computes an update to the newest config and submits it to the node `through`.
     fn request(&mut self, change: Change, through: usize) -> SimResult {
         let accepts = |member: &Member<Raft>| member.core.accepts() && member.core.intake() == Intake::Open;
         if !self.member_of(through).is_some_and(accepts) {

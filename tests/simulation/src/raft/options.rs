@@ -1,4 +1,5 @@
-//! The parameters that a seed draws. Changing the order of the draws changes the meaning of every seed.
+//! Simulation parameters drawn at random from the seed. Changing the order of the draws changes the meaning of every
+//! seed.
 
 use std::time::Duration;
 
@@ -29,9 +30,9 @@ pub(super) struct RaftOptions {
     pub(super) channel: ChannelOptions,
     /// Mean interval between multi-step operations.
     pub(super) operations: Option<Micros>,
-    /// Starts that run the previous release, per mille.
+    /// Rate at which a starting node runs the previous release, per mille.
     pub(super) previous_release: u64,
-    /// Pulled blocks that are forged or withheld, per mille.
+    /// Rate at which pulled blocks are forged or withheld, per mille.
     pub(super) bad_sources: u64,
     /// Envelopes and Raft messages reach the size limits.
     pub(super) has_tight_limits: bool,
@@ -169,7 +170,8 @@ impl ChannelOptions {
         }
     }
 
-    /// Lowers the size limit of envelopes in some seeds. In half of these, blocks and batches of entries may be as large.
+    /// Lowers the envelope size limit in some seeds. In half of those seeds, blocks and batches of entries may also
+    /// reach that limit.
     fn maybe_tighten(&mut self, rng: &mut Rng) -> bool {
         if !rng.chance(200) {
             return false;

@@ -19,7 +19,7 @@ pub(super) const QUERY_LATENCY: Micros = Micros::millis(5);
 const RETRY_INTERVAL: Micros = Micros::millis(400);
 
 impl World<Raft> {
-    /// Starts to find out whether the channel exists on other nodes.
+    /// Starts a query to determine whether the channel exists on other nodes.
     pub(super) fn query_channel(&mut self, run: Run, first: Option<Hash>, former: &Bytes) {
         let Some(query) = ChannelQuery::new(self.state(run), first, former) else {
             return self.schedule_for(run, Micros(0), |world, run| world.step(run, Event::ChannelIsNew));

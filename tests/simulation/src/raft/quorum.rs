@@ -8,8 +8,8 @@ use crate::kernel::{SimResult, World};
 use protos::ConsenterId;
 
 impl World<Raft> {
-    /// Returns the nodes that the healthy quorum lacks: a majority of each active config or, once it has those, a node
-    /// that a [stranded](Self::stranded) node depends on.
+    /// Returns the nodes to add to the healthy quorum: first those needed for a majority of each active config, and
+    /// after that a node that a [stranded](Self::stranded) node depends on.
     pub(super) fn missing_quorum_nodes(&mut self) -> SimResult<Vec<usize>> {
         let mut quorum = self.quorum.clone();
         for members in self.active_memberships() {
@@ -57,7 +57,8 @@ impl World<Raft> {
         self.rng.try_pick(&outside)
     }
 
-    /// A rejoin must not leave a majority of the founders without blocks, so an empty founder has to catch up first.
+    /// A rejoin must not leave a majority of the genesis consenters without blocks, so a genesis consenter that has no
+    /// blocks must catch up first.
     fn founder_that_prevents_rejoin(&self, stranded: &[usize]) -> Option<usize> {
         let must_wait = |node: &usize| self.needs_newest_config_block(*node) && !self.may_lose_blocks(*node);
         let is_empty = |node: &usize| self.nodes[*node].state.synced <= Height(1);
@@ -66,8 +67,8 @@ impl World<Raft> {
             .filter(|_| stranded.iter().any(must_wait))
     }
 
-    /// Adds random voters that have all their blocks. If they are no majority, adds other voters and members that are known to
-    /// be new, then members that have not lost their log, and then any members.
+    /// Adds random voters that have all their blocks. If they do not form a majority, adds other voters and members
+    /// that are known to be new, then members that have not lost their log, and finally any members.
     fn add_majority(&mut self, members: &Membership, quorum: &mut Vec<usize>) {
         let complete = self.complete_members(members);
         let may_vote = |&(node, id): &(usize, ConsenterId)| {

@@ -1,4 +1,4 @@
-//! The nodes that a node asks for blocks, and the operator's remedy if they lack its next config.
+//! The nodes from which a node fetches blocks, and the operator's remedy when none of them has the node's next config.
 
 use protos::block::last_config;
 use protos::{BlockNumber, Height};
@@ -7,7 +7,8 @@ use super::Raft;
 use crate::kernel::{SimResult, World};
 
 impl World<Raft> {
-    /// Returns the config that lists the node's sources: its own or, for a follower, its join block until it has that block.
+    /// Returns the config that lists the node's block sources. This is the node's current config, except that a
+    /// follower uses its join block until that block is in its ledger.
     pub(super) fn source_config(&self, node: usize) -> BlockNumber {
         match self.member_of(node) {
             Some(_) => self.config_of(node),
@@ -23,8 +24,8 @@ impl World<Raft> {
         sources
     }
 
-    /// The operator joins a stranded node again with the newest config block. The node with the fewest blocks goes first,
-    /// because it may be the missing source of the others.
+    /// The operator rejoins a stranded node with the newest config block. The node with the fewest blocks goes first,
+    /// because it may be the source that the other nodes are missing.
     pub(super) fn rejoin_stranded_node(&mut self, nodes: &[usize]) -> SimResult {
         let stranded = self.stranded(nodes).into_iter();
         let node = stranded

@@ -16,14 +16,14 @@ use crate::bft::signature::{read_view_data, sign_view_data, signed_view};
 use crate::bft::testing::TestKeys;
 
 const CHAOS_TICKS: u64 = 40 * SECOND;
-/// Enough for every member to lead twice, with the longest view-change timeout.
+/// Long enough for every member to become leader twice, even with the longest view-change timeout.
 const RECOVERY_TICKS: u64 = 120 * SECOND;
 
 /// The network faults of one phase.
 #[derive(Clone, Copy, Debug, Default)]
 struct Faults {
     seed: u64,
-    /// If set, only this member receives Prepares, so that it locks alone.
+    /// If set, only this member receives Prepares, so that no other member becomes locked.
     favourite: Option<u64>,
     /// A bitmask of the members that are partitioned from all traffic except view-change requests.
     hidden: u64,
@@ -203,7 +203,7 @@ impl Run {
         }
     }
 
-    /// Proposals, new views, votes and states that are tailored to one member.
+    /// Sends proposals, new views, votes and states that are tailored to one member.
     fn mislead(&mut self, to: u64) {
         let faults = FAULTS.get();
         if faults.hides(to) {
@@ -243,7 +243,7 @@ impl Run {
         Content::PrePrepare(pre_prepare(&self.invented_proposal(to, view)))
     }
 
-    /// A random quorum of real and fabricated view data.
+    /// Builds a `NewView` from a random quorum of real and fabricated view data.
     fn new_view(&mut self, to: u64) -> Content {
         let view = self.world.core(to).views.current();
         let mut entries = self.view_data.get(&view).cloned().unwrap_or_default();
@@ -281,8 +281,8 @@ impl Run {
         sign_view_data(&data, ConsenterId(from), &TestKeys(from)).unwrap()
     }
 
-    /// One of three proposals for the next sequence of member `like`. The third is invalid because it contains a
-    /// duplicate request.
+    /// Returns one of three proposals for the next sequence of member `like`. The third is invalid because it contains
+    /// a duplicate request.
     fn invented_proposal(&mut self, like: u64, view: u64) -> Proposal {
         let names: &[&str] = [&["a"][..], &["b"], &["c", "c"]][self.index(3)];
         let requests = names.iter().copied().map(request).collect();

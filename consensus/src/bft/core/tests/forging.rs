@@ -63,7 +63,7 @@ pub(super) fn commit(proposal: &Proposal, signer: u64, for_view: u64) -> Commit 
     }
 }
 
-/// View data of `signer`, with the last decision of member `like`.
+/// Builds view data signed by `signer` that contains the last decision of member `like`.
 pub(super) fn view_data(
     world: &World,
     signer: u64,
@@ -87,7 +87,7 @@ pub(super) fn accepted(proposal: &Proposal, for_view: u64) -> Record {
     }
 }
 
-/// Returns the log records of member `id` that is locked on `proposal` in `view`.
+/// Returns the log records that member `id` would have when locked on `proposal` in `view`.
 pub(super) fn locked(proposal: &Proposal, id: u64, view: u64) -> Vec<Record> {
     vec![
         accepted(proposal, view),

@@ -1,4 +1,4 @@
-//! When a follower forwards requests (`docs/spec/bft.md` §3.2).
+//! Tests of the conditions under which a follower forwards requests (`docs/spec/bft.md` §3.2).
 
 use super::world::*;
 use crate::bft::core::pool::Pool;

@@ -9,7 +9,7 @@ fn first_proposal(world: &World, view: u64, names: &[&'static str]) -> Proposal 
     proposal(world, 1, view, names.iter().copied().map(request).collect())
 }
 
-/// Members 1 to 3 wait for `view`, without any proposal.
+/// Returns a cluster in which members 1 to 3 are waiting for `view` and have no proposal.
 fn waiting_for(view: u64) -> World {
     let mut world = World::running(1..=4);
     world.crash(4);
@@ -72,7 +72,7 @@ fn started_view_releases_an_older_lock_after_restarts() {
     let [old, new] = ["old", "new"].map(|name| first_proposal(&world, 0, &[name]));
     restart_with(&mut world, 1, locked(&old, 1, 0), 7);
     restart_with(&mut world, 2, locked(&new, 2, 3), 7);
-    // Member 3 prepared the new proposal too, but started view 5 after that and so forgot it.
+    // Member 3 also prepared the new proposal, but discarded it when view 5 started.
     let started = world.core(3).log.new_view_record(world.core(3).snapshot(), 5);
     restart_with(&mut world, 3, vec![started], 7);
     // Member 3 leaves a view, which rewrites its log, before any other member learns of view 5.
@@ -182,8 +182,8 @@ fn commit_without_prepare_counts_when_finishing() {
 
 #[test]
 fn stalled_0_1_0_channel_recovers_after_upgrade() {
-    // Logs of version 0.1.0 after a partition and a crash: one member is locked, and the others have started view 1
-    // without the proposal.
+    // These are logs as version 0.1.0 leaves them after a partition and a crash: one member is locked, and the others
+    // have started view 1 without the proposal.
     let mut world = waiting_for(11);
     let proposal = first_proposal(&world, 0, &["a"]);
     let records = locked(&proposal, 1, 0);

@@ -164,7 +164,7 @@ fn silent_leader_does_not_propose_again_after_delayed_new_view() {
     let is_new_view = |content: &&Content| matches!(content, Content::NewView(_));
     let new_view = world.node(2).sent.iter().find(is_new_view).unwrap().clone();
 
-    // The leader of view 1 loses its log, and nothing tells it that this view is starting.
+    // The leader of view 1 loses its log and receives no indication that view 1 is starting.
     world.crash(2);
     let node = world.node(2);
     node.log = crate::wal::LogState::default();
@@ -289,7 +289,7 @@ fn proposal_for_4(world: &World, name: &'static str) -> Content {
     Content::PrePrepare(pre_prepare(&build(&expected, vec![entry])))
 }
 
-/// Member 4 loses its log, and all blocks from `height` on.
+/// Deletes member 4's log and all of its blocks from `height` onward.
 fn lose_disk_of_4(world: &mut World, height: usize, is_noticed: bool) {
     world.crash(4);
     let node = world.node(4);

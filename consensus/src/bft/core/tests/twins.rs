@@ -16,9 +16,9 @@ use super::world::*;
 use crate::bft::signature::signed_view;
 use crate::transport::ClusterMessage;
 
-/// Enough for a view change that waits for more view data and then finishes a proposal.
+/// Long enough for a view change that waits for more view data and then finishes a proposal.
 const ROUND_TICKS: u64 = 4;
-/// Enough for each of ten members to lead, with the longest view-change timeout.
+/// Long enough for each of ten members to become leader, even with the longest view-change timeout.
 const RECOVERY_TICKS: u64 = 120 * SECOND;
 
 static REQUESTS: LazyLock<Vec<Request>> =
@@ -282,7 +282,8 @@ impl Random {
     }
 }
 
-/// All rounds for four members: each leader, each split into one or two partitions, and each loss.
+/// Returns all possible rounds for four members: every combination of leader, split into one or two partitions, and
+/// message loss.
 ///
 /// The first round is view 0. The caller varies the twin instead of that view's leader.
 fn all_rounds(cluster: &Cluster) -> Vec<Scenario> {

@@ -477,7 +477,6 @@ impl Node {
             .collect()
     }
 
-    /// The height of the node's ledger.
     pub(super) fn height(&self) -> usize {
         self.blocks.len()
     }

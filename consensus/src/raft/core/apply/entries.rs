@@ -1,4 +1,4 @@
-//! Checks committed blocks against the ledger, and requests their writes.
+//! Checks committed blocks against the ledger, and asks the driver to write them.
 
 use bytes::Bytes;
 use prost::Message as _;

@@ -51,7 +51,7 @@ impl ApplyItem {
     }
 }
 
-/// Number and hash of a block, to which the next one links.
+/// A block's number and hash, which the next block links to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Link {
     pub(super) number: BlockNumber,
@@ -74,7 +74,7 @@ pub(super) struct ApplyState {
     queue_bytes: usize,
     open: VecDeque<OpenWrite>,
     open_bytes: usize,
-    /// Members after the config block that is being written.
+    /// The membership that will apply once the pending config block is written.
     awaited: Option<Membership>,
     pub(super) catch_up: CatchUp,
     /// A block available from other orderers, to be fetched once no write is in flight.
@@ -144,7 +144,7 @@ impl ApplyState {
         self.tip
     }
 
-    /// Bytes committed and not durable in the ledger.
+    /// Returns the number of bytes that are committed but not yet durable in the ledger.
     pub(super) fn backlog(&self) -> usize {
         self.queue_bytes + self.open_bytes
     }

@@ -99,7 +99,7 @@ impl ForwardQueue {
         self.seen -= usize::from(popped.is_seen);
     }
 
-    /// The message that forwards an envelope.
+    /// Builds the message that forwards an envelope to the leader.
     fn submit(&self, own: ConsenterId, leader: ConsenterId, sent: &ForwardedEnvelope) -> Action {
         let mark = ForwardMark {
             term: self.term,
@@ -166,7 +166,7 @@ impl ForwardQueue {
         }
     }
 
-    /// Called each tick: whether to retransmit. The interval doubles up to `most` ticks.
+    /// Called on each tick. Returns whether a retransmission is due. The interval doubles up to `most` ticks.
     fn is_resend_due(&mut self, most: u64) -> bool {
         self.waited += 1;
         let is_resend_due = self.waited >= self.resend_ticks;
@@ -180,7 +180,7 @@ impl ForwardQueue {
         self.incarnation
     }
 
-    /// Forwards nothing until the log write of this number is durable.
+    /// Suspends forwarding until log write `number` is durable.
     pub(super) fn hold_until(&mut self, number: u64) {
         self.removal_write = Some(number);
     }

@@ -140,7 +140,7 @@ fn never_submitted(submission: Submission) -> SavedEnvelope {
     }
 }
 
-/// Keeps the number of a resolved envelope, so that there is no gap.
+/// Returns a placeholder that preserves a resolved envelope's number, so that the numbering has no gap.
 fn resolved_envelope(sent: &ForwardedEnvelope) -> SavedEnvelope {
     SavedEnvelope {
         envelope: sent.envelope.clone(),

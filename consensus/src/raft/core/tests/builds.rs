@@ -1,8 +1,8 @@
-//! Events that overtake the build of a block.
+//! Tests of events that arrive while a block is being built.
 
 use super::*;
 
-/// Returns a cluster whose leader is building the block of envelope "a", and that leader.
+/// Returns a cluster and its leader, which is building the block for envelope "a".
 fn building() -> (World, u64) {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();

@@ -74,7 +74,7 @@ impl World {
         self.nodes[&id].outcomes.get(&ticket).cloned()
     }
 
-    /// Names of the envelopes in a ledger, block by block; config blocks as `config`.
+    /// Returns the envelope names in each block of a ledger. Config blocks appear as `config`.
     pub(super) fn names(&self, id: u64) -> Vec<Vec<String>> {
         let blocks = self.nodes[&id].ledger.iter().skip(1);
         let names = blocks.map(|(block, _)| {

@@ -1,4 +1,4 @@
-//! A channel removed from one node or from all, and joined again with the same genesis block.
+//! Tests in which a channel is removed from one or all nodes and then rejoined with the same genesis block.
 
 use super::*;
 

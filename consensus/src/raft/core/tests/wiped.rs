@@ -3,13 +3,13 @@
 use super::*;
 use crate::raft::core::seen_members::SeenMembers;
 
-/// Resets node `id` to the genesis block of the members in `genesis`.
+/// Resets node `id` to a genesis block that lists the members in `genesis`.
 fn wipe(world: &mut World, id: u64, genesis: &[u64]) {
     world.crash(id);
     world.join(id, genesis);
 }
 
-/// Adds member `id` to the cluster of all lower ids, and starts it.
+/// Adds member `id` to a cluster that consists of all lower ids, and starts the member.
 fn grow(world: &mut World, id: u64) {
     let leader = world.elect();
     let members: Vec<_> = (1..=id).collect();
@@ -231,7 +231,7 @@ fn earlier_removal_does_not_block_election_after_addition() {
     world.elect();
 }
 
-/// The candidate has the config block of four members, but still counts votes among three.
+/// The candidate has the config block that lists four members, but still counts votes among three.
 #[test]
 fn wiped_member_refuses_candidate_with_unapplied_member_change() {
     let mut world = World::running(&[1, 2, 3]);

@@ -27,7 +27,7 @@ use crate::wal::RetiredLogOrigin;
 use crate::wal::retire;
 pub(super) use crate::wal::{LogState, Participants};
 
-/// Ticks of an election timeout.
+/// The election timeout, in ticks.
 pub(super) const ELECTION: u64 = 10;
 /// Leaderless time after which a member checks whether it was removed.
 const SUSPICION: Duration = Duration::from_mins(10);
@@ -52,7 +52,7 @@ pub(super) struct TestNode {
     pub(super) is_ledger_slow: bool,
     pub(super) catch_up: Option<BlockNumber>,
     pub(super) new_channel_query: bool,
-    /// Pending query whether the channel with this block 1 still exists.
+    /// A pending check of whether the channel whose block 1 has this hash still exists.
     pub(super) removal_query: Option<Hash>,
     /// Whether a query for the newest config is pending.
     pub(super) config_query: bool,

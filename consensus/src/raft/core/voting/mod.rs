@@ -17,11 +17,12 @@ mod candidates;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum VotingStatus {
     Voter,
-    /// No log and no blocks: checks whether the channel is new everywhere.
+    /// The member has no log and no blocks, and is checking whether the channel is new on all nodes.
     CheckingIfNew,
-    /// The log is from before the channel was removed from this node: checks whether the others still have the channel.
+    /// The log predates the channel's removal from this node. The member is checking whether the others still have the
+    /// channel.
     CheckingIfRemoved,
-    /// No log, although the channel has blocks, and no message from a leader yet.
+    /// The member has no log although the channel has blocks, and it has not yet heard from a leader.
     WithoutLog,
     /// There is a leader, whose commit index is not known yet.
     CommitUnknown,
@@ -56,7 +57,7 @@ pub(super) struct VotingState {
     identity: Identity,
     /// Initial state to continue with if the channel still exists.
     rejoin: Option<Box<Start>>,
-    /// Campaigns until there is a leader.
+    /// If set, this member campaigns until there is a leader.
     is_first_leader: bool,
     /// The last candidate that was refused a vote because this member may have voted already.
     refused_vote: Option<ConsenterId>,
@@ -126,7 +127,7 @@ impl VotingState {
         self.is_first_leader = is_first_leader;
     }
 
-    /// Ends the check whether a removed channel still exists. The member has no log until it calls `resume`.
+    /// Finishes checking whether a removed channel still exists. The member has no log until it calls `resume`.
     pub(super) fn take_rejoin(&mut self) -> Option<Box<Start>> {
         self.rejoin
             .take()
@@ -209,7 +210,8 @@ impl VotingState {
     }
 
     /// A member that may have forgotten a vote does not vote, unless it is known to be new or the number of members is
-    /// even (`candidates`). It never votes for a log that ends before the newest block of its own ledger.
+    /// even (see `candidates`). It never votes for a candidate whose log ends before the newest block in this member's
+    /// ledger.
     pub(super) fn may_vote(
         &mut self,
         view: View<'_>,

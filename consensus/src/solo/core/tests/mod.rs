@@ -24,7 +24,7 @@ use crate::testing::{config, envelope, name, normal};
 
 mod properties;
 
-/// Rules of one config sequence.
+/// Validation rules for one config sequence.
 struct Rules(ConfigSeq);
 
 impl Rules {

@@ -5,7 +5,7 @@ use super::super::{FILE_SIZE, FOLDER, PURGE_THRESHOLD};
 use super::*;
 use crate::wal::{HardState, Wal as _};
 
-/// The folder of a node, with a raft log in it.
+/// A node's directory, containing a Raft log.
 struct World {
     root: TempDir,
 }

@@ -48,7 +48,7 @@ impl<'a> Reader<'a> {
         Ok(*head)
     }
 
-    /// The next bytes, as a slice of `record`, from which this reader was created.
+    /// Returns the next `len` bytes as a slice of `record`, which must be the buffer that this reader was created from.
     pub(super) fn slice(&mut self, record: &Bytes, len: u64) -> Result<Bytes, InvalidRecord> {
         let len = usize::try_from(len).map_err(|_| self.error())?;
         let (head, rest) = self.rest.split_at_checked(len).ok_or_else(|| self.error())?;
@@ -56,7 +56,7 @@ impl<'a> Reader<'a> {
         Ok(record.slice_ref(head))
     }
 
-    /// The numbers up to the end of the record.
+    /// Reads numbers until the end of the record.
     pub(super) fn numbers(&mut self) -> Result<Vec<u64>, InvalidRecord> {
         let (numbers, rest) = self.rest.as_chunks();
         if !rest.is_empty() {

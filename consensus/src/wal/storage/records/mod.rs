@@ -1,13 +1,13 @@
 //! Binary encoding of a channel's small records and its checkpoint. Simulated nodes use the same encoding.
 //!
-//! Each begins with the version byte 1; integers are little-endian, of fixed width.
+//! Each record begins with the version byte 1. Integers are fixed-width and little-endian.
 //!
 //! | record | after the version |
 //! |---|---|
 //! | number of a channel | `u64` |
 //! | marker | number, inode number, times of creation and of the last change in nanoseconds: `u64` each |
 //! | bounds | first `u64`, next `u64` |
-//! | identity | id, votes from, pulled: `u64` each; then the byte 0, or 1 and the reason of the loss as UTF-8 |
+//! | identity | id, votes from, pulled: `u64` each; then the byte 0, or 1 and the reason for the loss as UTF-8 |
 //! | hard state | term, vote, commit: `u64` each |
 //! | members | index `u64`, then each id `u64` |
 //! | retired | hash of the genesis block, 32 bytes; the byte 0, or 1 and the hash of block 1; metadata to the end. Empty if not retired |
@@ -336,7 +336,7 @@ pub fn checkpoint_bytes(checkpoint: &Checkpoint) -> Bytes {
     bytes.into()
 }
 
-/// Reads [`checkpoint_bytes`].
+/// Decodes the output of [`checkpoint_bytes`].
 pub fn read_checkpoint(bytes: &Bytes) -> Result<Checkpoint, InvalidRecord> {
     let mut reader = Reader::new(bytes)?;
     let (index, term) = (reader.number()?, reader.number()?);

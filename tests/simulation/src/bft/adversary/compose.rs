@@ -53,7 +53,7 @@ const MOVES: [Move; 8] = [
 pub(super) struct Plan {
     moves: Vec<Move>,
     audience: Vec<usize>,
-    /// Rate of numbers that are replaced by `boundary`.
+    /// Rate at which numbers are replaced with values from `boundary`.
     boundaries: u64,
     boundary: u64,
     /// Rate at which the plan is replaced.
@@ -329,7 +329,7 @@ impl World<Bft> {
         NewView { signed_view_data }
     }
 
-    /// Signs view data with a recent decision and with any proposal in flight.
+    /// Signs view data that contains a recent decision and an arbitrary in-flight proposal.
     fn own_view_data(&mut self, signer: MemberEntry, target: &Target) -> Option<SignedViewData> {
         let age = 1 + self.rng.pick(&[0, 0, 0, 1, 1, 1, 2]);
         let last = self

@@ -14,7 +14,7 @@ use crate::bft::Bft;
 use crate::invariants::bft::bounded;
 use crate::kernel::{SimResult, World};
 
-/// Messages before each of the two measurements.
+/// Number of messages sent before each of the two measurements.
 const MESSAGES: usize = 1_500;
 
 impl World<Bft> {

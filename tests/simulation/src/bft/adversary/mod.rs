@@ -170,7 +170,7 @@ impl Adversary {
         &self.strategies[node]
     }
 
-    /// Records a message of an honest member.
+    /// Records a message sent by an honest member.
     pub(super) fn observe(&mut self, content: &Content) {
         match content.clone() {
             Content::ViewData(signed) => remember(&mut self.view_data, signed),
@@ -239,7 +239,7 @@ fn remember<T>(history: &mut VecDeque<T>, item: T) {
 }
 
 impl World<Bft> {
-    /// Sends the adversary's replacement for a message of a Byzantine node's core.
+    /// Sends the adversary's replacement for a message produced by a Byzantine node's core.
     pub(super) fn send_tampered(
         &mut self,
         node: usize,
@@ -310,7 +310,8 @@ impl World<Bft> {
         }
     }
 
-    /// Delivers a message even if the sender is down or its link is broken. Faults are not obliged to hinder the adversary.
+    /// Delivers a message even if the sender is down or its link is broken, because the protocol must not rely on
+    /// faults to hinder the adversary.
     fn deliver_payload(&mut self, from: usize, to: usize, payload: Bytes) {
         let (delay, metadata) = (self.rng.millis(1, 20), Bytes::new());
         self.schedule_on(to, delay, move |world| match world.run_of(to) {

@@ -14,7 +14,7 @@ use crate::bft::config::envelope;
 const NAME: &str = "other";
 const HEIGHT: u64 = 64;
 
-/// Returns the decided proposal of a sequence, or the last one.
+/// Returns the decided proposal for `sequence`, or the last decided proposal if there is none.
 pub(super) fn proposal(sequence: u64) -> Proposal {
     static CHAIN: std::sync::OnceLock<Vec<Proposal>> = std::sync::OnceLock::new();
     let chain = CHAIN.get_or_init(|| std::iter::successors(genesis(), next).collect());

@@ -7,7 +7,7 @@ use std::fmt::{self, Debug, Write};
 
 use crate::invariants::Violation;
 
-/// Percentage of the further messages that may be retained, because bounds are reached gradually.
+/// Percentage of the second batch of messages that may be retained, because buffers reach their limits gradually.
 const KEPT_PERCENT: usize = 10;
 
 /// Estimates the size of a core by the length of its debug output.

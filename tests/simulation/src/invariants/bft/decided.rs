@@ -1,5 +1,5 @@
-//! Once a quorum can sign a block in one view, no honest member starts a later view without it or votes for another block
-//! there, and no node writes another block.
+//! Once a quorum can sign a block in one view, no honest member starts a later view without that block or votes for a
+//! different block in a later view, and no node writes a different block.
 //!
 //! Byzantine members sign anything, so such a block can be proved even if no honest node has written it yet. Source:
 //! `docs/spec/bft.md` §8 no. 4 and 5.
@@ -19,7 +19,7 @@ pub struct Decided {
     blocks: BTreeMap<u64, SignedBlock>,
 }
 
-/// The subject of a Commit.
+/// The block that a Commit signs.
 #[derive(Clone, Debug)]
 pub struct SignedBlock {
     pub number: BlockNumber,
@@ -42,7 +42,7 @@ impl Decided {
         }
     }
 
-    /// Checks a vote of an honest member.
+    /// Checks a vote cast by an honest member.
     pub fn voted(&self, node: usize, view: u64, sequence: u64, digest: &str) -> Result<(), Violation> {
         match self.blocks.get(&sequence) {
             Some(block) if block.view < view && block.digest != digest => Err(format!(

@@ -1,5 +1,5 @@
-//! A member votes for one proposal per view and sequence, even across crashes, and never in a view that it has left. A member
-//! that can know that it has lost votes sends none until its silence ends.
+//! A member votes for one proposal per view and sequence, even across crashes, and never in a view that it has left. A
+//! member that is able to detect that it has lost votes does not vote until its non-voting period ends.
 //!
 //! When members finish a proposal in a new view, their Commits carry the proposal's original view but count as votes in
 //! the new view, as their nonces indicate. Source: `docs/spec/bft.md` §3.5, §3.8, §3.11.
@@ -26,7 +26,7 @@ pub struct OneVote(BTreeMap<usize, Voter>);
 struct Voter {
     /// The votes that the member must not contradict.
     binding: Votes,
-    /// The votes from before a data loss. They are binding again after the member's silence.
+    /// The votes cast before a data loss. They become binding again when the member's non-voting period ends.
     forgotten: Votes,
     /// The lowest view that the member may still vote in.
     left: u64,
@@ -34,7 +34,8 @@ struct Voter {
     is_log_lost: bool,
     /// The member has seen a forgotten signature in this run.
     has_seen_signature: bool,
-    /// The digest and the view of the newest Commit in the log since the loss, if it finishes a proposal of an earlier view.
+    /// The digest and view of the newest Commit logged since the loss, if that Commit finishes a proposal from an
+    /// earlier view.
     logged: Option<(String, u64)>,
     /// The last sequence that the log shows as decided.
     decided: u64,
@@ -52,7 +53,7 @@ struct Votes {
     digests: BTreeMap<(Kind, u64, u64), String>,
     /// The digest and the view of each block signature.
     signatures: BTreeMap<Bytes, (String, u64)>,
-    /// For each loss: the member's value of `left` at that time, and the last sequence that this applies to.
+    /// For each loss, the member's value of `left` at that time and the last sequence to which that value applies.
     left_before_loss: Vec<(u64, u64)>,
 }
 
@@ -91,8 +92,9 @@ impl OneVote {
     /// Records that `node` lost its log when its last decision was at most `decided`. Unless the loss `is_evident` from the
     /// log, the node cannot distinguish it from a first join until it has [stored](Self::stored) an earlier signature.
     ///
-    /// The node cannot know which views it had left, and may resume voting in the view of the others. It must not do so while
-    /// its earlier view data can count, which is until the others are more than one decision ahead of that view data.
+    /// The node cannot know which views it had left, and may resume voting in the other members' view. It must not do
+    /// so while its earlier view data can still be counted, that is, until the others are more than one decision ahead
+    /// of that view data.
     pub fn lost_log(&mut self, node: usize, decided: u64, is_evident: bool) {
         let before = std::mem::take(self.voter(node));
         let mut forgotten = before.forgotten;
@@ -157,7 +159,7 @@ impl OneVote {
         }
     }
 
-    /// Records the sequence in a state response to a silent member.
+    /// Records the sequence in a state response sent to a non-voting member.
     pub fn received_state(&mut self, node: usize, sequence: u64, is_sender_faulty: bool) {
         let voter = self.voter(node);
         if is_sender_faulty {
@@ -174,8 +176,9 @@ impl OneVote {
         (voter.lowest_state, voter.has_faulty_state) = (None, false);
     }
 
-    /// Records the end of a silence, which makes the earlier votes binding again. A response from another faulty member can
-    /// lower the target to the state of the slowest correct member; the votes above that target then remain forgotten.
+    /// Records the end of a non-voting period, which makes the earlier votes binding again. A response from another
+    /// faulty member can lower the target to the state of the slowest correct member; the votes above that target then
+    /// remain forgotten.
     pub fn resumed(&mut self, node: usize) {
         let voter = self.voter(node);
         let mut earlier = std::mem::take(&mut voter.forgotten);
@@ -246,7 +249,7 @@ fn view_of(identifier_header: &[u8]) -> Option<u64> {
     signed_view(&IdentifierHeader::decode(identifier_header).ok()?.nonce)
 }
 
-/// The view that a Commit was made for.
+/// Returns the view for which a Commit was created.
 pub fn counts_in(commit: &Commit) -> u64 {
     let made_for = || {
         let signed = &commit.signature.as_ref()?.msg;
@@ -338,7 +341,7 @@ mod tests {
         }
     }
 
-    /// A block with one signature, which names no view.
+    /// Builds a block with one signature that does not encode a view.
     fn block(sequence: u64, signature: Bytes) -> Block {
         let signed = OrdererBlockMetadata {
             consenter_metadata: after(sequence).encode_to_vec().into(),
@@ -356,7 +359,7 @@ mod tests {
         block
     }
 
-    /// A wiped member that has left view 0 before its first decision, and has restarted.
+    /// Returns a checker with a wiped member that left view 0 before its first decision and has since restarted.
     fn restarted_in_view_1() -> OneVote {
         let mut votes = OneVote::default();
         votes.sent(0, &commit()).unwrap();

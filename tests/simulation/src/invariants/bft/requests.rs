@@ -16,7 +16,7 @@ use crate::kernel::Run;
 pub struct Requests(BTreeMap<Run, BTreeMap<RequestId, BlockNumber>>);
 
 impl Requests {
-    /// Records a new block of a run.
+    /// Records a new block written by a run.
     pub fn written(
         &mut self,
         run: Run,

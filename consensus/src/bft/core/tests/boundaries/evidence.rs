@@ -1,4 +1,4 @@
-//! The checks of view data and the in-flight rule (`docs/spec/bft.md` §3.8).
+//! Tests of view data verification and the in-flight rule (`docs/spec/bft.md` §3.8).
 
 use protos::wire::smartbftprotos::NewView;
 

@@ -1,5 +1,5 @@
-//! Tests of single parts of the core. They pin the thresholds and boundaries that a whole cluster hides, because
-//! retransmissions and timeouts repair many mistakes.
+//! Tests of individual core components. They pin thresholds and boundary conditions that cluster tests miss, because
+//! retransmissions and timeouts mask many bugs.
 
 mod evidence;
 mod new_view;

@@ -29,7 +29,7 @@ fn verify(exchange: &mut NewViewExchange, view: u64) -> Vec<u64> {
     std::iter::from_fn(next).take(5).map(|(from, _)| from.0).collect()
 }
 
-/// The leader of view 1, with the verified view data of these members.
+/// Sets up the leader of view 1 with verified view data from the given members.
 fn leader(reports: &[(u64, Option<&'static str>)]) -> NewViewExchange {
     let mut exchange = NewViewExchange::default();
     for (from, prepared) in reports {

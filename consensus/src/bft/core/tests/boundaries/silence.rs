@@ -1,4 +1,4 @@
-//! The procedure of a member that may have forgotten votes (`docs/spec/bft.md` §3.11).
+//! Tests of how a member recovers when it may have lost the record of its votes (`docs/spec/bft.md` §3.11).
 
 use protos::BlockNumber;
 
@@ -29,7 +29,7 @@ impl SilentMember {
         }
     }
 
-    /// A member whose target is sequence 5 in `view`.
+    /// Creates a member whose target is sequence 5 in `view`.
     fn with_target(view: u64) -> Self {
         let mut member = Self::new(4);
         member.receive(1, view, 4);
@@ -147,7 +147,7 @@ fn late_first_state_raises_the_target() {
 
 #[test]
 fn voting_resumes_after_target_sequence_or_in_later_view() {
-    // The target view, then the running view, the current view and the last decided sequence.
+    // Each case lists the target view, the running view, the current view and the last decided sequence.
     let cases = [
         (2, (2, 2, 4), false),
         (2, (2, 2, 5), true),

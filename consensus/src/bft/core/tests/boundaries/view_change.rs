@@ -136,7 +136,7 @@ fn request_is_resent_at_each_interval_while_waiting() {
 
 #[test]
 fn timeout_grows_to_four_times_its_initial_length() {
-    // A member that restarts between views waits from tick 0.
+    // A member that restarts during a view change starts its timeout at tick 0.
     let (mut views, members) = (ViewChanger::new(0, 1), members(4));
     let is_due = |now: &u64| step(*now, |ctx| views.check_timeout(&members, ctx)).result;
     let expiries: Vec<_> = (0..=14 * TIMEOUT).filter(is_due).collect();

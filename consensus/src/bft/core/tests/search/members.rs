@@ -58,7 +58,7 @@ impl Summary {
 pub(super) struct Local {
     pub(super) replica: Replica,
     pub(super) transitions: Vec<Transition>,
-    /// Grows with the member's progress. It affects only the order of the search.
+    /// Increases as the member makes progress. The rank affects only the search order.
     pub(super) rank: u64,
     summary: Summary,
     /// The messages that have been tried in this state, or `None` if it is unexplored.
@@ -74,7 +74,7 @@ pub(super) struct Members {
     pub(super) locals: Vec<Local>,
     /// The number of input sequences that the core has run.
     pub(super) runs: usize,
-    /// The key has the member, its state, and its state after a restart.
+    /// Keyed by the member, its state, and its state after a restart.
     index: HashMap<(u64, Summary, Summary), usize>,
 }
 

@@ -1,4 +1,4 @@
-//! The messages of the search: those that honest members send, and those that the Byzantine member signs or assembles.
+//! Messages used in the search: those that honest members send, and those that the Byzantine member signs or assembles.
 
 use bytes::Bytes;
 use foldhash::HashMap;
@@ -132,7 +132,7 @@ pub(super) struct Catalog {
     proposals: Vec<(Name, Proposal, String)>,
     /// Messages that can be delivered in every state.
     pub(super) constant: Vec<Message>,
-    /// All other messages, by bit.
+    /// All other messages, indexed by bit position.
     messages: Vec<Message>,
     conflicts: Vec<Set>,
     known: HashMap<Message, (Set, Bytes)>,
@@ -322,7 +322,8 @@ impl Catalog {
         self.config.leader(view).0 == self.byzantine
     }
 
-    /// Combines a new Commit with the Byzantine member's own and with each other Commit for the proposal, from any view.
+    /// Combines a new Commit with the Byzantine member's Commit and with every other Commit for the proposal, from any
+    /// view.
     fn add_proof_rules(&mut self, new: Message, view: u64, name: Name) {
         let proposal = self.proposals.iter().find(|one| one.0 == name).unwrap().1.clone();
         let mut partners = self.messages.clone();
@@ -429,7 +430,7 @@ impl Catalog {
         network.with(*assembled.or_insert_with(|| apply(&self.rules, evidence)))
     }
 
-    /// Returns a message of `new` and a message of `network` that violate safety together.
+    /// Returns a message from `new` and a message from `network` that together violate safety.
     pub(super) fn conflict(&self, network: Set, new: Set) -> Option<[Message; 2]> {
         new.bits().find_map(|bit| {
             let other = network.without(network.without(self.conflicts[bit])).first()?;

@@ -20,7 +20,8 @@
 //! - Messages that complete a threshold are delivered in one transition, and buffers are cleared after it. A message that is
 //!   only buffered can be delivered later instead. This assumes that the core counts messages only in the combinations that
 //!   `members::combines` lists, so bugs in the buffers are not found.
-//! - A member that has left a view forgets whether it sent its Commit there. It would only repeat a message in the network.
+//! - A member that has left a view forgets whether it sent its Commit in that view. Resending the Commit would only
+//!   duplicate a message that is already in the network.
 //! - Messages with the same [`Fact`] are merged, and only decisions that the core accepts are sent. The core acts on a `NewView`
 //!   only through its verdict. A member that has already decided may distinguish more cases, which are left out.
 
