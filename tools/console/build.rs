@@ -32,7 +32,7 @@ fn descriptors(root: &Path) -> Result<Vec<u8>, Box<dyn Error>> {
     Ok(descriptors.encode_to_vec())
 }
 
-/// Rust source for a table of all files below `root`, by relative path.
+/// Generates Rust source for a table of all files under `root`, keyed by relative path.
 fn file_table(root: &Path) -> Result<String, Box<dyn Error>> {
     println!("cargo::rerun-if-changed={}", root.display());
     let mut files = Vec::new();

@@ -1,4 +1,4 @@
-//! The flags that all three binaries share, and the parsing of a command line.
+//! Command-line parsing, and the flags that all three binaries share.
 //!
 //! | flag | meaning |
 //! |---|---|
@@ -25,7 +25,8 @@ const SYNONYMS: [(&str, &[&str]); 4] = [
     ("timeout", &["wait-max", "patience"]),
 ];
 
-/// The command tree of `P`, with `--json` on every command. A command may declare its own `json` to describe its output.
+/// Returns the command tree of `P`, with `--json` on every command. A command may declare its own `json` to describe
+/// its output.
 pub fn command<P: CommandFactory>() -> Command {
     let json = Arg::new(JSON)
         .long(JSON)
@@ -69,7 +70,7 @@ fn mentions_json(arguments: &[OsString]) -> bool {
     flags.any(|flag| flag == "--json")
 }
 
-/// The first paragraph of a `clap` error is its cause, and the others are advice.
+/// Converts a `clap` error into a failure. The first paragraph is the cause, and the remaining paragraphs are advice.
 fn usage_failure(error: &clap::Error) -> Failure {
     let text = error.to_string();
     let (cause, advice) = text.split_once("\n\n").unwrap_or((&text, "see --help"));

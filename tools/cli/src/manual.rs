@@ -16,7 +16,7 @@ const REPLACEMENTS: [(&str, &str); 2] = [
     ("\n.SH EXTRA\n", "\n.SH NOTES\n"),
 ];
 
-/// The completion script of `program` for `shell`.
+/// Returns the completion script of `program` for `shell`.
 pub fn completions(mut program: Command, shell: Shell) -> String {
     let name = program.get_name().to_owned();
     let mut script = Vec::new();

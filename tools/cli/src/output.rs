@@ -51,7 +51,7 @@ pub fn line(text: impl Display) -> Result<(), Failure> {
     bytes(format!("{text}\n").as_bytes())
 }
 
-/// Prints `text` as it is.
+/// Prints `text` unchanged.
 pub fn text(text: impl Display) -> Result<(), Failure> {
     bytes(text.to_string().as_bytes())
 }
@@ -66,7 +66,7 @@ pub fn table<const N: usize>(heading: [&str; N], rows: &[[String; N]]) -> Result
     text(table::plain(heading, rows))
 }
 
-/// Writes `content` as it is.
+/// Writes `content` unchanged.
 pub fn bytes(content: &[u8]) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(content).and_then(|()| stdout.flush());

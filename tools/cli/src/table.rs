@@ -1,4 +1,4 @@
-//! Tables: columns as wide as their widest cell, colours on a terminal.
+//! Table formatting. Each column is as wide as its widest cell, and colours are used on a terminal.
 
 use std::io::{self, IsTerminal as _};
 
@@ -11,9 +11,9 @@ pub enum Color {
     Faint,
     /// Indicates success.
     Green,
-    /// A warning.
+    /// Indicates a warning.
     Yellow,
-    /// A problem.
+    /// Indicates a problem.
     Red,
 }
 

@@ -23,7 +23,7 @@ use crate::verify::{ChainVerifier, VerifyError};
 /// A new copy is readable only by its owner, because the channel's policies decide who may read blocks.
 const FILE_MODE: u32 = 0o600;
 const READ_BYTES: usize = 256 << 10;
-/// Longest record in bytes.
+/// Maximum size of a record in bytes.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 /// Maximum amount of data that a run can leave unsynced. A larger torn tail indicates corruption, not an incomplete
 /// write.
@@ -35,7 +35,7 @@ pub enum CopyError {
     /// An I/O error occurred.
     #[error("cannot use {}: {source}", path.display())]
     Disk {
-        /// The copy.
+        /// Path of the copy.
         path: PathBuf,
         /// The underlying I/O error.
         source: io::Error,
@@ -43,13 +43,13 @@ pub enum CopyError {
     /// Another process is updating the copy.
     #[error("{} is being written by another process", path.display())]
     InUse {
-        /// The copy.
+        /// Path of the copy.
         path: PathBuf,
     },
     /// The file is corrupt, or is not a copy.
     #[error("{} is not a backup file, or is corrupt at byte {offset}: {what}", path.display())]
     Broken {
-        /// The copy.
+        /// Path of the copy.
         path: PathBuf,
         /// Offset of the record.
         offset: u64,
@@ -59,14 +59,14 @@ pub enum CopyError {
     /// The newest block fails verification.
     #[error("cannot verify the newest block in {}: {source}", path.display())]
     Newest {
-        /// The copy.
+        /// Path of the copy.
         path: PathBuf,
         /// The verification error.
         source: VerifyError,
     },
 }
 
-/// An open copy.
+/// An open backup file of a channel's blocks.
 #[derive(Debug)]
 pub struct BlockCopy {
     path: PathBuf,
@@ -145,7 +145,7 @@ impl BlockCopy {
         self.newest.as_ref()
     }
 
-    /// Header hash of a block in the copy.
+    /// Returns the header hash of a block in the copy.
     pub fn hash_of(&mut self, number: BlockNumber) -> Result<Option<Hash>, CopyError> {
         let head = self.read_heads(Some(number))?;
         let ready = self.file.seek(SeekFrom::Start(self.end));
@@ -319,7 +319,7 @@ impl BlockCopy {
         Ok(true)
     }
 
-    /// The block of a complete record.
+    /// Reads the block stored in a complete record.
     fn block(&self, head: &Head) -> Result<SealedBlock, CopyError> {
         use std::os::unix::fs::FileExt as _;
         let mut bytes = vec![0; usize::try_from(head.len).unwrap_or_default()];
@@ -442,7 +442,7 @@ mod tests {
     }
 
     impl World {
-        /// A copy of the first blocks.
+        /// Creates a copy that contains the first blocks of a chain.
         fn with_blocks(blocks: &[SealedBlock]) -> Self {
             let world = Self {
                 folder: tempfile::tempdir().unwrap(),

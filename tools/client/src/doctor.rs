@@ -11,22 +11,22 @@ pub use crate::diagnostics::{Severity, dial};
 pub struct Finding {
     /// Severity of the finding.
     pub severity: Severity,
-    /// The node, channel, file or setting.
+    /// The node, channel, file or setting that the finding concerns.
     pub place: String,
     /// Description of the finding.
     pub what: String,
-    /// Advice.
+    /// The suggested next step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
 impl Finding {
-    /// A successful check.
+    /// Creates a finding for a successful check.
     pub fn ok(location: impl Into<String>, what: impl Into<String>) -> Self {
         diagnostics::Finding::ok(location, what).into()
     }
 
-    /// A warning with advice.
+    /// Creates a warning with advice.
     pub fn warning(location: impl Into<String>, what: impl Into<String>, next: impl Into<String>) -> Self {
         Self {
             severity: Severity::Warning,
@@ -35,7 +35,7 @@ impl Finding {
         }
     }
 
-    /// A problem with advice.
+    /// Creates a problem with advice.
     pub fn problem(location: impl Into<String>, what: impl Into<String>, next: impl Into<String>) -> Self {
         Self {
             severity: Severity::Problem,
@@ -69,7 +69,7 @@ fn without_codes(findings: Vec<diagnostics::Finding>) -> Vec<Finding> {
 /// All findings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Diagnosis {
-    /// In the order of the checks.
+    /// The findings, in the order in which the checks ran.
     pub findings: Vec<Finding>,
 }
 
@@ -81,7 +81,7 @@ impl Diagnosis {
             .all(|finding| finding.severity == Severity::Ok)
     }
 
-    /// The findings with advice, problems first, and a summary.
+    /// Formats the findings and their advice, with problems first and a summary at the end.
     pub fn text(&self) -> String {
         self.painted(|_, word| word.to_owned())
     }
@@ -140,17 +140,17 @@ pub mod nodes {
     use crate::operations::Reason;
     use crate::status::{ChannelStatus, ClusterStatus};
 
-    /// All findings about the nodes.
+    /// Returns all findings about the nodes.
     pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
         without_codes(nodes::findings(status))
     }
 
-    /// Findings about clocks and versions.
+    /// Returns the findings about clocks and versions.
     pub fn differences(status: &ClusterStatus) -> Vec<Finding> {
         without_codes(nodes::differences(status))
     }
 
-    /// The problems of a channel on a node.
+    /// Returns the problems that a channel has on one node.
     pub fn of_channel(location: &str, channel: &ChannelStatus) -> Vec<Finding> {
         without_codes(nodes::of_channel(location, channel))
     }
@@ -166,7 +166,7 @@ pub mod policies {
     use crate::diagnostics::policies;
     pub use crate::diagnostics::policies::absolute_bytes_min;
 
-    /// Findings about the policies and the size limit of `config`.
+    /// Returns the findings about the policies and the size limit of `config`.
     pub fn findings(config: &configtx::Bundle) -> Vec<super::Finding> {
         super::without_codes(policies::findings(config))
     }

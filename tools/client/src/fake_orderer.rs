@@ -13,12 +13,12 @@ use crate::crypto::{self, KeyType, OrgKind, OrgSpec};
 use crate::envelope::EnvelopeSigner;
 use crate::msp_folder;
 
-/// A user who signs for the channel `test`.
+/// Returns a signer for the channel `test`.
 pub(crate) fn signer() -> EnvelopeSigner {
     signer_for(CHANNEL, KeyType::Ed25519)
 }
 
-/// A user who signs for `channel` with a key of type `key`.
+/// Returns a signer for `channel` with a key of type `key`.
 pub(crate) fn signer_for(channel: &str, key: KeyType) -> EnvelopeSigner {
     let folder = tempfile::tempdir().unwrap();
     let org = OrgSpec::new(OrgKind::Peer, "org1.test", key).with_users(1);
@@ -28,7 +28,7 @@ pub(crate) fn signer_for(channel: &str, key: KeyType) -> EnvelopeSigner {
     EnvelopeSigner::new(Arc::new(identity), ChannelId::parse(channel).unwrap())
 }
 
-/// The address of a fake orderer, without TLS.
+/// Returns a target that connects to a fake orderer without TLS.
 pub(crate) fn target(address: SocketAddr) -> Target {
     Target {
         address: address.to_string().parse().unwrap(),

@@ -1,4 +1,5 @@
-//! The client's side of a channel: sending, following, verifying; identities, genesis blocks, configs.
+//! Client library for sending envelopes, following and verifying blocks, and creating identities, genesis blocks and
+//! configs.
 //!
 //! ```text
 //! crypto ──> genesis ──> participation::join          a channel is created
@@ -39,7 +40,7 @@
 //! This crate contains neither server code nor the command line, which is the package `ordain`. Messages are sent and
 //! passed on as unmodified bytes.
 
-// A module with parts is NAME/mod.rs.
+// A module that has submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 #![warn(missing_docs)]
 

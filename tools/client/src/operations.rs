@@ -12,7 +12,7 @@ use crate::connection::Address;
 use crate::participation::{AdminError, ChannelInfo, answer, http, refused};
 use crate::tls::ClientTls;
 
-/// A healthy node responds much faster.
+/// Request timeout. A healthy node responds much faster.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A node's response to `/readyz`. Fabric's orderers lack this endpoint.
@@ -24,7 +24,7 @@ pub struct Readiness {
     pub time: String,
     /// The node's version.
     pub version: String,
-    /// Problems of the whole node.
+    /// Problems that affect the whole node.
     #[serde(default)]
     pub reasons: Vec<Reason>,
     /// File systems that the node writes to.
@@ -46,7 +46,7 @@ pub struct ChannelReadiness {
     /// Number of blocks that the node knows to be missing.
     #[serde(default)]
     pub behind: u64,
-    /// Problems of the channel.
+    /// Problems that affect the channel.
     #[serde(default)]
     pub reasons: Vec<Reason>,
     /// Channel information, as in the admin API.
@@ -68,7 +68,7 @@ impl ChannelReadiness {
     }
 }
 
-/// A problem.
+/// A problem reported by a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason {
     /// Machine-readable code, such as `no_leader`.
@@ -115,7 +115,7 @@ pub struct Version {
     /// The orderer's version.
     #[serde(rename = "Version", default)]
     pub version: String,
-    /// The commit it was built from.
+    /// The commit that the orderer was built from.
     #[serde(rename = "CommitSHA", default)]
     pub commit: String,
 }
@@ -123,7 +123,7 @@ pub struct Version {
 /// An orderer's response to `/healthz`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
-    /// `OK`, or another text.
+    /// The health status, which is `OK` for a healthy node.
     pub status: String,
     /// The node's clock, in RFC 3339.
     #[serde(default)]
@@ -167,17 +167,17 @@ impl OperationsClient {
         self.get("/readyz?verbose").await
     }
 
-    /// The node's version.
+    /// Returns the node's version.
     pub async fn version(&self) -> Result<Version, AdminError> {
         self.get("/version").await
     }
 
-    /// The node's health and clock.
+    /// Returns the node's health and clock.
     pub async fn health(&self) -> Result<Health, AdminError> {
         self.get("/healthz").await
     }
 
-    /// The logging spec, such as `info:orderer.consensus=debug`.
+    /// Returns the logging spec, such as `info:orderer.consensus=debug`.
     pub async fn log_spec(&self) -> Result<String, AdminError> {
         let LogSpec { spec } = self.get("/logspec").await?;
         Ok(spec)

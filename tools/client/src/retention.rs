@@ -12,7 +12,7 @@ use crate::connection::Address;
 use crate::participation::{AdminError, ChannelInfo, answer, http, refused};
 use crate::tls::ClientTls;
 
-/// A node may wait for its archive for some minutes.
+/// Request timeout. A node may have to wait several minutes for its archive.
 const TIMEOUT: Duration = Duration::from_mins(15);
 
 /// Parses the age of blocks, as in `FileLedger.Retain`: a whole number and one of the units `d`, `h` and `s`. There is no unit `m`,
@@ -45,7 +45,7 @@ pub struct Retention {
     pub archived_from: Option<u64>,
     /// Number of the last archived block, plus one.
     pub archived_height: Option<u64>,
-    /// Pruned blocks that are missing or unreadable in its archive.
+    /// Pruned blocks that are missing or unreadable in the node's archive.
     #[serde(default)]
     pub missing: Vec<BlockRange>,
     /// Describes the member that prevents further pruning.

@@ -22,7 +22,7 @@ use client::yaml::{BYTES_MAX, DEPTH_MAX, YamlError, YamlFault};
 use protos::wire::common::HeaderType;
 use protos::{ChannelId, SealedBlock};
 
-/// Sending, following and verifying, as an application did it.
+/// Sends, follows and verifies in the same way as existing applications.
 async fn session(path: &Path, genesis: &SealedBlock) -> Result<u64, Box<dyn std::error::Error>> {
     let file = ConnectionFile::read(path)?;
     let targets: Vec<Target> = file.targets()?;
@@ -43,7 +43,7 @@ async fn session(path: &Path, genesis: &SealedBlock) -> Result<u64, Box<dyn std:
     Ok(acknowledged)
 }
 
-/// One envelope on a stream that stays open.
+/// Sends one envelope on a stream that stays open.
 async fn stream(connection: &Connection, envelope: Bytes) -> Result<Option<u64>, BroadcastError> {
     let (sender, mut responses): (BroadcastSender, BroadcastAnswers) =
         broadcast::open(connection, BroadcastOptions::default());

@@ -33,13 +33,13 @@ pub(crate) struct App {
     pub(crate) rate: Mutex<Rate>,
     /// `None` until a node has responded.
     pub(crate) index: RwLock<Option<Arc<TransactionIndex>>>,
-    /// Cache by block number, most recently used last.
+    /// Configs cached by block number, with the most recently used last.
     configs: Mutex<VecDeque<(u64, Arc<Bundle>)>>,
     /// Cached findings about the config.
     pub(crate) findings: tokio::sync::Mutex<Option<Findings>>,
 }
 
-/// A config, with the number of its block.
+/// A config and its block number.
 pub(crate) type ConfigAt = (u64, Arc<Bundle>);
 
 impl App {
@@ -69,7 +69,7 @@ impl App {
         Ok(live)
     }
 
-    /// The active config after `block`.
+    /// Returns the active config after `block`.
     pub(crate) async fn config_after(&self, sealed: &SealedBlock) -> Result<ConfigAt, Refusal> {
         let decoded = sealed.decode().map_err(Refusal::unreadable)?;
         // A genesis block need not reference itself as the last config.

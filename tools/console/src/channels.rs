@@ -20,9 +20,9 @@ use crate::live;
 use crate::refusal::Refusal;
 use crate::source::Source;
 
-/// Open channels besides the default. Each has its own block cache and two streams.
+/// Maximum number of open channels besides the default. Each has its own block cache and two streams.
 const OTHERS_MAX: usize = 4;
-/// Timeout for a node's list of channels.
+/// Timeout for listing a node's channels.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A channel, and the task that follows it.
@@ -30,12 +30,12 @@ type OpenChannel = (Arc<App>, AbortOnDropHandle<()>);
 
 #[derive(Debug)]
 pub(crate) struct Channels {
-    /// The channel of the connection file.
+    /// The channel specified in the connection file.
     pub(crate) default: Arc<App>,
     /// The folder for indexes.
     pub(crate) cache: PathBuf,
     connection: ConnectionFile,
-    /// Most recently used last. Dropping the handle stops following the channel.
+    /// The other open channels, with the most recently used last. Dropping a handle stops following that channel.
     others: Mutex<VecDeque<OpenChannel>>,
 }
 
@@ -67,7 +67,7 @@ impl Channels {
         }
         let app = Arc::new(self.open(&channel).await?);
         let mut others = self.others.lock();
-        // A concurrent request may have opened it in the meantime.
+        // A concurrent request may have opened the channel in the meantime.
         if let Some(app) = touch(&mut others, &channel) {
             return Ok(app);
         }
@@ -102,7 +102,7 @@ impl Channels {
         Ok(App::new(source, nodes.clone(), orderer_tls.clone()))
     }
 
-    /// The open channels, and those that the nodes list on their operations or admin listeners.
+    /// Returns the open channels, and those that the nodes list on their operations or admin listeners.
     pub(crate) async fn list(&self) -> ChannelList {
         let listing = self
             .default

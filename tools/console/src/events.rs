@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::app::App;
 use crate::live::{IndexProgress, LiveState};
 
-/// Shortest interval between events. Changes within it are merged.
+/// Minimum interval between events. Changes within one interval are merged.
 const EVENT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Sends the newest block and the progress of the index whenever they change, and `reset` when the chain was replaced.
@@ -46,7 +46,7 @@ struct EventCursor {
 }
 
 impl EventCursor {
-    /// Waits for a change. Returns none when the channel is closed.
+    /// Waits for a change. Returns `None` when the channel is closed.
     async fn next(&mut self) -> Option<Vec<Event>> {
         loop {
             if self.has_started {

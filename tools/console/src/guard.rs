@@ -51,7 +51,7 @@ impl Guard {
         Sha256::digest(token)[..] == self.token
     }
 
-    /// Exchanges the token of the link for a cookie that is valid below `path`.
+    /// Exchanges the link's token for a cookie that is scoped to `path`.
     pub(crate) fn cookie_for(&self, token: &str, path: &str) -> Result<String, Refusal> {
         if !self.knows(token) {
             let error = "this link is no longer valid";
@@ -125,7 +125,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// The host without its port; an IPv6 address keeps its brackets.
+/// Returns the host without its port; an IPv6 address keeps its brackets.
 fn name_of(authority: &str) -> &str {
     match authority.rsplit_once(':') {
         Some((name, port)) if !port.ends_with(']') => name,

@@ -1,4 +1,4 @@
-//! A web console for the channels of Ordain or Fabric, and its JSON API.
+//! A web console and JSON API for Ordain and Fabric channels.
 //!
 //! ```text
 //! browser ──> guard ──> routes ──> view ──> Source ──Deliver──> orderers or peers
@@ -63,18 +63,18 @@ use source::Source;
 const CONNECTIONS_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Options of a console.
+/// Console options.
 #[derive(Debug)]
 pub struct Options {
     /// Channel, identity, and the nodes that blocks are read from.
     pub connection: ConnectionFile,
-    /// Service of these nodes: orderers or peers.
+    /// Whether to use the orderer or the peer Deliver service on these nodes.
     pub service: DeliverService,
     /// The known operations and admin listeners of the orderers.
     pub nodes: Vec<NodeAccess>,
     /// TLS settings for inspecting the consenters' certificates.
     pub orderer_tls: Option<ClientTls>,
-    /// Address of the page.
+    /// The address on which to serve the console.
     pub listen: Listen,
     /// TLS settings, required unless the listen address is a loopback address.
     pub tls: Option<ServerTls>,
@@ -170,7 +170,7 @@ impl Console {
         &self.link
     }
 
-    /// The address of the page.
+    /// Returns the address on which the console is served.
     pub fn address(&self) -> SocketAddr {
         self.incoming.local_addr()
     }

@@ -22,23 +22,23 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Time after which a node that does not order the channel is replaced by another one.
 const STALE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time window of the envelope rate.
+/// Time window over which the envelope rate is measured.
 const RATE_TIME: Duration = Duration::from_mins(1);
 /// Maximum number of blocks tracked in the time window.
 const RATE_BLOCKS_MAX: usize = 10_000;
 
-/// State that the page follows.
+/// Live state that is streamed to the page.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LiveState {
     pub(crate) newest: Option<Arc<BlockLine>>,
-    /// 0 until a node has responded.
+    /// The channel height, or 0 until a node has responded.
     pub(crate) height: u64,
     /// Whether no node is currently ordering the channel.
     pub(crate) is_stale: bool,
-    /// Error of the source while there are no blocks.
+    /// The block source's error, while no blocks are available.
     pub(crate) error: Option<String>,
     pub(crate) index: IndexProgress,
-    /// How often the chain was replaced since the start.
+    /// Number of times that the chain has been replaced since startup.
     pub(crate) resets: u64,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct IndexProgress {
     pub(crate) problem: Option<String>,
 }
 
-/// Envelopes in the blocks of the last minute.
+/// Counts the envelopes in the blocks received during the last minute.
 #[derive(Debug)]
 pub(crate) struct Rate {
     since: Instant,

@@ -4,11 +4,11 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 
-/// Path below `web/dist`, and content.
+/// Each embedded file's path relative to `web/dist`, and its content.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 const START: &str = "index.html";
 
-/// The file at this path. All views share one file, since the page does its own routing.
+/// Serves the file at this path. All views share one file, since the page does its own routing.
 pub(crate) fn file(uri: &Uri, request: &HeaderMap) -> Response {
     let path = uri.path().trim_start_matches('/');
     let find = |wanted: &str| FILES.iter().find(|(path, _)| *path == wanted);

@@ -1,4 +1,4 @@
-//! The API and the page. No route changes a channel or a node.
+//! HTTP routes for the API and the page. No route changes a channel or a node.
 
 use std::sync::Arc;
 

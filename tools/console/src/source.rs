@@ -38,7 +38,7 @@ pub(crate) struct Source {
     pub(crate) msp_id: String,
     cache: Mutex<BlockCache>,
     fetches: Semaphore,
-    /// Verifies blocks of BFT channels. None for peers.
+    /// Verifies blocks on BFT channels. `None` when reading from peers.
     client: Mutex<Option<Client>>,
     file: ConnectionFile,
 }
@@ -249,7 +249,7 @@ fn verifying_client(file: &ConnectionFile, service: DeliverService) -> Option<Cl
     client.filter(|_| service == DeliverService::Orderer)
 }
 
-/// Consecutive blocks from any node.
+/// Reads consecutive blocks from any node.
 pub(crate) struct BlockRange<'a> {
     source: &'a Source,
     last: u64,
@@ -271,7 +271,7 @@ impl BlockRange<'_> {
     }
 }
 
-/// Blocks, the most recently used last.
+/// A block cache, ordered from least to most recently used.
 #[derive(Debug, Default)]
 struct BlockCache {
     blocks: VecDeque<SealedBlock>,

@@ -70,7 +70,7 @@ pub(crate) fn signer() -> EnvelopeSigner {
         .unwrap()
 }
 
-/// A genesis block without a config, and then one block for each list of payloads.
+/// Builds a chain that has a genesis block without a config, followed by one block for each list of payloads.
 fn chain(blocks: &[&[&[u8]]]) -> Vec<SealedBlock> {
     let signer = signer();
     let mut chain = vec![SealedBlock::seal(&protos::block::next(BlockNumber(0), &[0; 32], vec![])).unwrap()];

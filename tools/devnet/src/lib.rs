@@ -17,7 +17,7 @@
 //! | [`program`], [`shell`] | locations and command lines of the other binaries |
 //! | [`quickstart`] | `orderer quickstart` |
 //!
-//! A process started here never outlives this one, and every wait has a timeout.
+//! Child processes never outlive this process, and every wait has a timeout.
 
 pub mod arguments;
 pub mod log;

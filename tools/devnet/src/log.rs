@@ -1,10 +1,10 @@
-//! A log file of a node, to which each run appends.
+//! A node's log file. Each run appends to it.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
-/// Only this much of the file's end is searched for the last lines.
+/// Number of bytes at the end of the file that are searched for the last lines.
 const END_BYTES_MAX: u64 = 16 << 10;
 
 /// The log of one run.
@@ -30,12 +30,12 @@ impl Log {
         &self.file
     }
 
-    /// Everything that this run has logged.
+    /// Returns the everything that this run has logged.
     pub fn text(&self) -> String {
         self.text_from(self.begin)
     }
 
-    /// The last lines of this run, at most `count`. The first may be incomplete.
+    /// Returns at most the last `count` lines logged by this run. The first line may be incomplete.
     pub fn last_lines(&self, count: usize) -> Vec<String> {
         let length = fs::metadata(&self.file).map_or(0, |metadata| metadata.len());
         let text = self.text_from(self.begin.max(length.saturating_sub(END_BYTES_MAX)));
@@ -69,7 +69,7 @@ impl Log {
     }
 }
 
-/// Searches a growing log for a text, reading each part once.
+/// Searches a growing log for a string, reading each part once.
 #[derive(Debug)]
 pub struct LogWatcher {
     log: Log,

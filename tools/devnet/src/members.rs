@@ -1,4 +1,4 @@
-//! A channel of several members on this machine, with the files that each member's programs need.
+//! Creates a local channel with several members, and the files that each member's applications need.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -16,9 +16,9 @@ use crate::ports::{self, Ports};
 
 /// The organisation that runs the node.
 const ORDERERS: &str = "orderers";
-/// Host name of the members' programs in their certificates.
+/// The host name in the certificates issued to the members' applications.
 const HOST: &str = "agent";
-/// Batch timeout: short, for demos.
+/// The batch timeout, kept short for demos.
 const BATCH_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The files of one member.
@@ -30,17 +30,18 @@ pub struct MemberFiles {
     pub folder: PathBuf,
     /// Connection file.
     pub connection: PathBuf,
-    /// MSP folder of its administrator.
+    /// MSP folder of the member's administrator.
     pub admin_msp: PathBuf,
     /// TLS certificate and key.
     pub tls: [PathBuf; 2],
-    /// CA certificate of `tls`.
+    /// Certificate of the CA that issued `tls`.
     pub ca: PathBuf,
-    /// A free address for its agent.
+    /// An unused address for the member's agent.
     pub listen: SocketAddr,
 }
 
-/// Creates a channel in `folder` with an organisation for each member and a single node, whose files are there too.
+/// Creates a channel in `folder` with one organisation per member and a single node. The node's files are also stored
+/// in `folder`.
 pub fn make(folder: &Path, channel: &ChannelId, members: &[&str]) -> Result<Vec<MemberFiles>, NetworkError> {
     make_with_nodes(folder, channel, members, 1)
 }

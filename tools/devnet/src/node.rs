@@ -21,7 +21,7 @@ pub const LOG_FILE: &str = "orderer.log";
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(13);
 /// Long enough to recover a large data directory after a crash.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
-/// Log lines shown with an error.
+/// Number of log lines shown with an error.
 const LOG_TAIL_LINES: usize = 12;
 
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +45,7 @@ pub enum NodeError {
 }
 
 impl NodeError {
-    /// The end of the node's log, unless it never started.
+    /// Returns the end of the node's log, or `None` if the node never started.
     pub fn log(&self) -> Option<&LogTail> {
         match self {
             Self::Start { .. } => None,
@@ -168,7 +168,7 @@ impl Node {
         })
     }
 
-    /// Sends SIGKILL, as for a crash.
+    /// Sends SIGKILL to simulate a crash.
     pub fn kill(self) {
         drop(self.process);
     }

@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 /// The port range, which is below the ephemeral ports. Otherwise an outgoing connection could occupy the port of a
 /// stopped node and prevent the node from restarting.
 const RANGE: RangeInclusive<u16> = 18_000..=30_000;
-/// Attempts to find a free port.
+/// Maximum number of attempts to find a free port.
 const TRIES_MAX: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ports {
-    /// For clients and the other orderers.
+    /// The port for clients and other orderers.
     pub general: u16,
     pub admin: u16,
     pub operations: u16,
@@ -45,7 +45,7 @@ impl Ports {
     }
 }
 
-/// A free port of 127.0.0.1 that this process has not returned before.
+/// Finds a free port on 127.0.0.1 that this process has not returned before.
 ///
 /// Another process may bind the port first, in which case the node fails to start and reports the conflict.
 pub fn free() -> io::Result<u16> {
@@ -72,7 +72,7 @@ pub fn is_free(port: u16) -> bool {
     }
 }
 
-/// The address of a port, for clients.
+/// Returns the address at which clients reach `port`.
 pub fn address(port: u16) -> String {
     format!("{}:{port}", Ipv4Addr::LOCALHOST)
 }

@@ -1,4 +1,4 @@
-//! Child processes that never outlive this one.
+//! Child processes that never outlive their parent.
 
 use std::fs::File;
 use std::io;
@@ -39,7 +39,7 @@ pub fn node_command(program: &Path, folder: &Path) -> Command {
     command
 }
 
-/// A child process, running or not. Dropping it kills it.
+/// A child process, which may have exited. Dropping this value kills the process.
 #[derive(Debug)]
 pub struct Process {
     /// Polled with `try_wait` only: `wait` would close the child's standard input.
@@ -57,7 +57,7 @@ impl Process {
         })
     }
 
-    /// Process id. After the exit the system may reuse it.
+    /// Returns the process id. The system may reuse the id after the process exits.
     pub fn id(&self) -> u32 {
         self.child.lock().id()
     }
@@ -144,7 +144,7 @@ mod tests {
         let process = shell(&folder, "echo it serves >&2; read line; echo it ends >&2; exit 3");
         assert!(process.wait_for("it serves", LONG));
         assert!(!process.wait_for("it ends", Duration::from_millis(20)));
-        // Closes its standard input.
+        // Close the child's standard input.
         drop(process.child.lock().stdin.take());
         assert!(process.wait_for("it ends", LONG));
         assert!(!process.wait_for("it never says", LONG));

@@ -14,7 +14,7 @@ fn sibling(name: &str) -> Option<PathBuf> {
     path.is_file().then_some(path)
 }
 
-/// A shell command that runs the program `name` from the current folder.
+/// Returns a shell command that runs the program `name` from the current folder.
 pub fn command(name: &str) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     if is_run_by_cargo(&here) {

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-/// Settings of a node. All listeners use the same certificate, and its organisation's clients administer it.
+/// A node's settings. All listeners use the same certificate, and clients from the node's organisation administer the
+/// node.
 #[derive(Clone, Debug)]
 pub struct NodeSettings {
     /// YAML comment at the top; may be empty.
@@ -34,7 +35,7 @@ pub struct NodeIdentity {
     pub tls: PathBuf,
 }
 
-/// The YAML text.
+/// Formats the settings as YAML.
 impl fmt::Display for NodeSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
@@ -93,7 +94,7 @@ FileLedger:
 }
 
 impl NodeSettings {
-    /// The separate listener for other orderers.
+    /// Returns the settings for the separate listener that other orderers use.
     fn cluster(&self) -> String {
         let Some(port) = self.cluster_port else {
             return String::new();

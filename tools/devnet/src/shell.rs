@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// A path as one word of a POSIX shell.
+/// Quotes a path as a single POSIX shell word.
 pub fn word(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = |c: char| c.is_alphanumeric() || "._-/+:@%".contains(c);

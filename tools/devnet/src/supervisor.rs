@@ -122,7 +122,7 @@ impl Supervisor {
         })
     }
 
-    /// None for a node that is not running.
+    /// Returns each node's process id, or `None` for a node that is not running.
     pub fn process_ids(&self) -> impl Iterator<Item = Option<u32>> {
         let running = self.nodes.iter().map(SupervisedNode::running);
         running.map(|node| node.and_then(Node::process_id))
@@ -200,7 +200,7 @@ impl Supervisor {
         }
     }
 
-    /// Whether a majority of the nodes runs or will be restarted.
+    /// Whether a majority of the nodes are running or will be restarted.
     fn can_order(&self) -> bool {
         let down = self.nodes.iter().filter(|node| matches!(node.state, State::Down));
         down.count() * 2 < self.nodes.len()
@@ -280,7 +280,7 @@ impl SupervisedNode {
             Ok(RestartedNode { process_id, ready }) => {
                 let name = self.name.clone();
                 tokio::spawn(async move {
-                    // `run` detects an exit before the node is ready.
+                    // If the node exits before it is ready, `run` detects the exit.
                     if ready.await.is_ok() {
                         let name = &name;
                         observer(Event::Recovered { name, process_id });
@@ -299,7 +299,7 @@ impl SupervisedNode {
     }
 }
 
-/// The number of consecutive failed starts after another run.
+/// Returns the number of consecutive failed starts after another run.
 fn failed_starts(before: u32, run: Duration) -> u32 {
     if run < RUN_MIN { before + 1 } else { 0 }
 }

@@ -32,7 +32,7 @@ pub(super) async fn resolve(
     Ok(None)
 }
 
-/// The general address and the admin listener of each node in `file` that has one.
+/// Returns the general address and the admin listener for each node in `file` that has an admin listener.
 pub(super) async fn listeners(file: &ConnectionFile) -> Result<Vec<(String, AdminClient)>, Failure> {
     let file = ConnectionFile {
         admin_tls: resolve(file, None).await?,

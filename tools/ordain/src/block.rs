@@ -10,7 +10,7 @@ use super::connect::{ConnectionArgs, connect_to_read};
 use super::files::{self, Output};
 use super::{Failure, decode};
 
-/// The node may have to read the block from its archive.
+/// Timeout for fetching a block. The node may have to read the block from its archive.
 const FETCH_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Show a block as JSON, reading it from a file or fetching it from the channel by number.

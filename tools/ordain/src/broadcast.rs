@@ -38,7 +38,7 @@ use super::output;
   ordain broadcast -c connection.json --acknowledge committed report.pdf
   seq 1000 | ordain broadcast -c connection.json --in-flight 100")]
 pub(super) struct Args {
-    /// Files to submit, each as one envelope; without files, the lines of standard input.
+    /// Files to submit, each as one envelope. If no files are specified, each line of standard input is submitted.
     files: Vec<PathBuf>,
     /// Send the files unchanged; they must be signed, serialized envelopes.
     #[arg(long, requires = "files")]
@@ -52,7 +52,8 @@ pub(super) struct Args {
     /// How long to wait for the next outstanding response, such as 10s [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
-    /// Print a JSON object for each acknowledged envelope: index (from 0) and `tx_id`, or file with --raw.
+    /// Print a JSON object for each acknowledged envelope, with its zero-based index and its `tx_id` (or its file, with
+    /// --raw).
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -76,10 +77,10 @@ impl From<AcknowledgeArg> for Acknowledge {
     }
 }
 
-/// Printed for an acknowledged envelope.
+/// The output line for an acknowledged envelope.
 #[derive(Debug, Serialize)]
 struct AckLine {
-    /// Counted from 0.
+    /// Zero-based index of the envelope.
     index: u64,
     #[serde(flatten)]
     name: EnvelopeName,
@@ -210,7 +211,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Never returns if the stream has ended: the receiver reports why.
+    /// Submits an envelope. If the stream has ended, this never returns and the receiver reports the cause.
     async fn submit(&self, name: EnvelopeName, envelope: Bytes) {
         self.pending.lock().push_back((name, Instant::now()));
         if self.stream.send(envelope).await.is_err() {

@@ -1,4 +1,4 @@
-//! Verifies the consenters of a config update. Every command that writes or submits one calls this.
+//! Verifies the consenters in a config update. Every command that writes or submits an update uses this module.
 
 use std::time::SystemTime;
 
@@ -56,7 +56,7 @@ pub(crate) async fn check_against_nodes(
     Ok(())
 }
 
-/// The nodes of the connection file and the consenters of both configs that can be reached.
+/// Returns the reachable nodes among those in the connection file and the consenters in both configs.
 pub(crate) async fn survey(
     file: &ConnectionFile,
     current: &Bundle,
@@ -76,8 +76,8 @@ pub(crate) async fn survey(
     Ok(nodes)
 }
 
-/// The keys of the connection file's nodes. Config commands do not require access to admin listeners, so unusable settings for
-/// them count as no response.
+/// Queries the nodes in the connection file for their keys. Config commands do not require access to admin listeners,
+/// so a listener with unusable settings is treated as unresponsive.
 pub(crate) async fn query_admin_listeners(file: &ConnectionFile) -> RunningNodes {
     let file = ConnectionFile {
         admin_tls: admin_tls::resolve(file, None).await.unwrap_or_default(),

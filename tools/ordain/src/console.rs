@@ -14,7 +14,7 @@ use super::connect::ReadArgs;
 use super::nodes::Nodes;
 use super::{Failure, admin_tls, output};
 
-/// Requests are few, and one of them may read a large block.
+/// Number of worker threads. There are few requests, but one of them may read a large block.
 const THREADS: usize = 2;
 /// Timeout for probing whether the admin listeners use TLS, which the connection file may not specify.
 const ADMIN_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -117,7 +117,7 @@ impl Args {
     }
 }
 
-/// The operations and admin listeners that the connection file names.
+/// Returns the operations and admin listeners that the connection file names.
 async fn listeners(connection: &ConnectionFile) -> Result<Nodes, Failure> {
     let admin_tls = timeout(ADMIN_PROBE_TIMEOUT, admin_tls::resolve(connection, None)).await;
     Nodes::from_file(&ConnectionFile {

@@ -132,7 +132,7 @@ fn check_solo(config: &Bundle, nodes: &[&NodeAccess]) -> Option<Finding> {
     })
 }
 
-/// The nodes of each channel, those with the most blocks first.
+/// Groups the nodes by channel, sorted by descending height.
 fn by_channel<'a>(access: &'a [NodeAccess], status: &ClusterStatus) -> BTreeMap<String, Vec<&'a NodeAccess>> {
     let mut found: BTreeMap<String, Vec<(u64, &NodeAccess)>> = BTreeMap::new();
     for (node, access) in status.nodes.iter().zip(access) {

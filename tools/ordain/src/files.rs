@@ -14,7 +14,7 @@ use super::{Failure, output};
 /// New files are private, because a message may contain a private key.
 const NEW_FILE_MODE: u32 = 0o600;
 
-/// Larger than the JSON of a large block. Also bounds an endless stream.
+/// Maximum input size. It is enough for a large block in JSON, and also bounds an endless stream.
 const INPUT_BYTES_MAX: u64 = 256 << 20;
 
 const STDOUT: &str = "/dev/stdout";
@@ -45,7 +45,7 @@ impl Input {
 }
 
 impl Output {
-    /// This file, or standard output.
+    /// Creates an output that writes to the given file, or to standard output if there is none.
     pub(super) fn to(output: Option<PathBuf>) -> Self {
         Self { output }
     }
@@ -57,7 +57,8 @@ impl Output {
         }
     }
 
-    /// With `--json`, prints the name of the file, or else the content as base64.
+    /// Writes binary content. With `--json`, prints the file name or, if there is no output file, the content as
+    /// base64.
     pub(super) fn write_binary(&self, content: &[u8]) -> Result<(), Failure> {
         match &self.output {
             None if output::is_json() => output::json(&json!({"base64": STANDARD.encode(content)})),
@@ -85,7 +86,7 @@ fn read_limited(input: impl io::Read) -> io::Result<Vec<u8>> {
     Ok(content)
 }
 
-/// The text of a file, without the byte-order mark that some editors add.
+/// Returns the text of a file, without the byte-order mark that some editors add.
 pub(super) fn text(content: &[u8]) -> Result<&str, Failure> {
     let text = std::str::from_utf8(content)
         .map_err(|error| Failure::new(format!("not valid UTF-8: {error}")).hint("save the file as UTF-8"))?;

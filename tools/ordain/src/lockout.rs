@@ -8,7 +8,8 @@ use crate::{Failure, output};
 
 const ADMINS: &str = "Admins";
 
-/// Refuses capabilities that lock out the signers. A changed `Admins` policy is only a warning, since it may be a handover.
+/// Rejects capability changes that lock out the signers. A changed `Admins` policy causes only a warning, since it may
+/// be an intentional handover.
 pub(crate) fn check(current: &Bundle, new: &Bundle, update: &UpdateEnvelope) -> Result<(), Failure> {
     if update.locks_out_signers(current, new) {
         return Err(Failure::new(

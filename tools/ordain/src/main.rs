@@ -4,7 +4,7 @@
 //! problems; 130 interrupted by Ctrl-C. Results go to stdout, everything else to stderr. Progress and colours are shown
 //! only on a terminal; `NO_COLOR` disables colours.
 
-// A module with parts is NAME/mod.rs.
+// A module that has submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 mod admin_tls;

@@ -1,4 +1,4 @@
-//! Waits until the nodes of a channel run with its current consenters.
+//! Waits until a channel's nodes have applied the current consenter set.
 
 use std::time::Duration;
 
@@ -17,15 +17,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A node that does not respond within this time counts as stopped.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The state in which a change of the consenters is complete.
+/// The target state that marks a consenter change as complete.
 struct Goal {
     /// Number of the block with the new config.
     block: u64,
     consenters: usize,
 }
 
-/// Waits until the consenters that `update` adds or removes take effect on the nodes of `file`. The update is ordered already,
-/// so a timeout is only a warning.
+/// Waits until the consenter changes in `update` take effect on the nodes listed in `file`. The update is already
+/// committed, so a timeout causes only a warning.
 pub(crate) async fn wait_for_change(
     file: &ConnectionFile,
     (current, update): (&Bundle, &UpdateEnvelope),
@@ -62,7 +62,7 @@ pub(crate) async fn wait_for_change(
     }
 }
 
-/// Waits until all `nodes` of a new channel order it. The channel has `consenters` members.
+/// Waits until all `nodes` have started ordering a new channel that has `consenters` members.
 pub(crate) async fn wait_for_start(
     channel: &ChannelId,
     nodes: &[AdminClient],
@@ -74,7 +74,7 @@ pub(crate) async fn wait_for_start(
         .await
 }
 
-/// The admin listeners of those consenters at `addresses` that have the channel.
+/// Returns the admin listeners of the consenters at `addresses` that have joined the channel.
 async fn responding(
     listed: &[(String, AdminClient)],
     addresses: &[String],

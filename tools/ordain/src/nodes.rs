@@ -41,12 +41,12 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    /// The listeners that a connection file names.
+    /// Returns the listeners that a connection file names.
     pub(super) fn from_file(file: &ConnectionFile) -> Result<Self, Failure> {
         from_file(file, TlsArgs::default())
     }
 
-    /// The status of all nodes, and of the connection file's channel.
+    /// Returns the status of all nodes, and of the connection file's channel.
     pub(super) async fn status(&self) -> ClusterStatus {
         let mut status = cluster_status(&self.access).await;
         if let Some(file) = &self.file {
@@ -68,7 +68,7 @@ impl Nodes {
 }
 
 impl NodesArgs {
-    /// The flags that name the connection file, with a leading space.
+    /// Returns the flags that name the connection file, with a leading space.
     pub(super) fn file_options(&self) -> String {
         let path = self.connection.as_ref();
         path.map_or_else(String::new, |path| format!(" -c {}", path.display()))

@@ -1,4 +1,4 @@
-//! Blocks as text or JSON.
+//! Formats blocks as text or JSON.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +10,7 @@ use protos::wire::msp::SerializedIdentity;
 use protos::{SealedBlock, block};
 use serde::Serialize;
 
-/// Characters of an envelope's data shown in a table.
+/// Number of characters of envelope data shown in a table.
 const PREVIEW_CHARS: usize = 60;
 
 #[derive(Debug, Serialize)]
@@ -21,7 +21,7 @@ pub(super) struct BlockView {
     data_hash: String,
     bytes: usize,
     config: bool,
-    /// Link, data hash and signatures were verified. False also with `--no-verify`.
+    /// Whether the hash link, data hash and signatures were verified. Always false with `--no-verify`.
     verified: bool,
     entries: Vec<EnvelopeView>,
 }
@@ -38,7 +38,7 @@ struct EnvelopeView {
     time: Option<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     msp_id: String,
-    /// Base64.
+    /// The envelope's data in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<String>,
     #[serde(skip)]
@@ -62,7 +62,7 @@ impl BlockView {
         }
     }
 
-    /// A line for the block, and one for each envelope.
+    /// Formats one line for the block and one line for each envelope.
     pub(super) fn table(&self) -> String {
         let lines = self.entries.iter().map(EnvelopeView::line);
         [self.head()]
@@ -72,7 +72,7 @@ impl BlockView {
             .join("\n")
     }
 
-    /// The line for the block.
+    /// Formats the block's summary line.
     pub(super) fn head(&self) -> String {
         let count = self.entries.len();
         let what = match (self.config, count) {

@@ -8,7 +8,7 @@ use client::envelope::EnvelopeSigner;
 use client::msp_folder;
 use protos::ChannelId;
 
-/// A user of `Org1MSP` on the channel `test`.
+/// Returns a signer for an `Org1MSP` user on the channel `test`.
 pub(crate) fn signer() -> EnvelopeSigner {
     let folder = tempfile::tempdir().unwrap();
     let org = OrgSpec::new(OrgKind::Peer, "org1.test", KeyType::Ed25519).with_users(1);

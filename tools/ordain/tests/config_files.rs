@@ -1,4 +1,5 @@
-//! `ordain config` on files alone: compute, show, sign, explain. Nothing here needs a node.
+//! Tests the `ordain config` operations that need only files and no node: computing, showing, signing and explaining
+//! updates.
 
 mod program;
 
@@ -11,7 +12,7 @@ use serde_json::Value;
 const ORDERER_ADMIN: &str = "OrdererMSP=crypto/ordererOrganizations/example.com/users/Admin@example.com/msp";
 const ORG1_ADMIN: &str = "Org1MSP=crypto/peerOrganizations/org1.test/users/Admin@org1.test/msp";
 
-/// Identities, and two genesis blocks that differ in the size of a batch.
+/// Creates the identities, and two genesis blocks that differ in the size of a batch.
 fn two_configs() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let orgs = "--orderer-org OrdererMSP:example.com --org Org1MSP:org1.test --org Org2MSP:org2.test";

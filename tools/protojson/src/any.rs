@@ -78,7 +78,7 @@ pub(super) fn read(
     Ok(message)
 }
 
-/// The type at the end of a type URL.
+/// Returns the type at the end of a type URL.
 fn kind(url: &str) -> Result<MessageDescriptor, JsonError> {
     match url.rsplit('/').next().unwrap_or_default() {
         schema::TIMESTAMP => schema::built_in(schema::TIMESTAMP),

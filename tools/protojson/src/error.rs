@@ -146,7 +146,7 @@ pub enum Reason {
     /// A principal has an unknown classification.
     #[error("unsupported principal classification {0}")]
     PrincipalClass(String),
-    /// A read-write set of an unknown model.
+    /// A read-write set has an unknown data model.
     #[error("data model {0} is not known")]
     DataModel(i32),
     /// A config value is unknown in its group.

@@ -23,7 +23,7 @@ pub(super) enum View {
     Group(GroupKind),
     /// A config value, with its message type if its name is known in its group.
     Value(Option<&'static str>),
-    /// The changes of one namespace, in a read-write set of this data model.
+    /// The changes to one namespace, in a read-write set that uses this data model.
     Namespace(i32),
 }
 

@@ -219,7 +219,7 @@ fn null_is_refused(field: &FieldDescriptor, field_view: FieldView) -> bool {
     }
 }
 
-/// The member of the same oneof that is set already.
+/// Returns the field in the same oneof that is already set, if any.
 fn other_of_oneof(message: &DynamicMessage, field: &FieldDescriptor) -> Option<String> {
     let oneof = field.containing_oneof()?;
     let set = oneof.fields().find(|other| message.has_field(other))?;

@@ -1,4 +1,4 @@
-//! The messages that have a JSON form, by name.
+//! Looks up the message types that have a JSON form by name.
 
 use std::sync::LazyLock;
 
@@ -26,7 +26,7 @@ pub(super) const ANY: &str = "google.protobuf.Any";
 pub(super) const EMPTY: &str = "google.protobuf.Empty";
 pub(super) const TIMESTAMP: &str = "google.protobuf.Timestamp";
 
-/// Every message of the crate `protos`, and the common ones of protobuf.
+/// Descriptors for every message in the `protos` crate and for the well-known protobuf types.
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let mut pool = DescriptorPool::global();
     if let Err(error) = pool.decode_file_descriptor_set(DESCRIPTORS) {
@@ -36,7 +36,7 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     pool
 });
 
-/// The message type of this full name.
+/// Returns the message type with this full name.
 pub(super) fn find(name: &str) -> Result<MessageDescriptor, JsonError> {
     let found = POOL.get_message_by_name(name).filter(has_json_form);
     found.ok_or_else(|| {
@@ -57,7 +57,7 @@ pub(super) fn built_in(name: &str) -> Result<MessageDescriptor, JsonError> {
         })
 }
 
-/// Full names of all messages that have a JSON form, in order.
+/// Returns the full names of all messages that have a JSON form, in order.
 pub fn type_names() -> Vec<String> {
     let known = POOL.all_messages().filter(has_json_form);
     let mut names: Vec<_> = known.map(|message| message.full_name().to_owned()).collect();

@@ -16,7 +16,7 @@ use super::limits::{VALUES_EXPECTED, VALUES_MAX};
 pub(super) enum Json {
     Null,
     Bool(bool),
-    /// As written.
+    /// A number, exactly as written in the input.
     Number(String),
     Text(String),
     List(Vec<Json>),
@@ -64,7 +64,7 @@ pub(super) fn parse(text: &str) -> Result<Json, JsonError> {
 
 struct Reader<'a> {
     text: &'a str,
-    /// Always at the start of a character.
+    /// The current offset, which is always on a character boundary.
     at: usize,
     values: usize,
 }
@@ -245,7 +245,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Length of the JSON number that `text` starts with.
+/// Returns the length of the JSON number that `text` starts with.
 pub(super) fn number_length(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     let digits_from = |start: usize| {

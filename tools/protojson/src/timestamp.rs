@@ -1,4 +1,4 @@
-//! Times in RFC 3339, for the years 1 to 9999 (`docs/spec/tools.md` §3.2, §3.3).
+//! Parses and formats RFC 3339 timestamps for the years 1 to 9999 (`docs/spec/tools.md` §3.2, §3.3).
 
 /// Seconds and nanoseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -60,7 +60,7 @@ fn encode_entry(field: &FieldDescriptor, key: &MapKey, value: &Value) -> Result<
     Ok(out)
 }
 
-/// One value with its field number.
+/// Writes one value with its field number.
 fn write_one(out: &mut Vec<u8>, number: u32, kind: &Kind, value: &Value) -> Result<(), Reason> {
     match value {
         Value::String(text) => write_bytes(out, number, text.as_bytes()),
@@ -74,7 +74,7 @@ fn write_one(out: &mut Vec<u8>, number: u32, kind: &Kind, value: &Value) -> Resu
     Ok(())
 }
 
-/// A number without its field number.
+/// Writes a numeric value without its field number.
 fn write_bare(out: &mut Vec<u8>, kind: &Kind, value: &Value) -> Result<(), Reason> {
     let varint = match (kind, value) {
         (Kind::Bool, Value::Bool(value)) => u64::from(*value),

@@ -1,4 +1,4 @@
-//! The client of a channel.
+//! The high-level channel client.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -154,7 +154,7 @@ impl Client {
         }
     }
 
-    /// The orderers of the connection file.
+    /// Returns the orderers listed in the connection file.
     pub fn orderers(&self) -> Vec<Orderer> {
         Orderer::all(&self.channel)
     }
@@ -166,7 +166,7 @@ impl Client {
         self.submissions.change_orderer();
     }
 
-    /// Signs with the identity of the connection file.
+    /// Returns the signer for the connection file's identity.
     pub fn signer(&self) -> &EnvelopeSigner {
         &self.channel.signer
     }

@@ -6,7 +6,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// A temporary file beside its target. It is deleted if it is dropped without a [`commit`](Self::commit).
+/// A temporary file next to its target. The file is deleted if this value is dropped without a
+/// [`commit`](Self::commit).
 #[derive(Debug)]
 pub struct AtomicFile {
     file: File,

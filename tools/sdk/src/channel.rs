@@ -23,15 +23,15 @@ use crate::{Backoff, Error, Options};
 /// Delays after rounds in which all orderers failed.
 const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
-/// Addresses, identity and options of a channel.
+/// The addresses, identity and options used to access a channel.
 #[derive(Debug)]
 pub(crate) struct Channel {
-    /// The orderers, in the order of the connection file. Never empty.
+    /// The orderers, in the order in which the connection file lists them. Never empty.
     pub(crate) targets: Vec<Target>,
     /// The same orderers, for broadcast streams to all of them.
     pub(crate) group: BroadcastGroup,
     pub(crate) signer: EnvelopeSigner,
-    /// Genesis block of the connection file.
+    /// The genesis block specified in the connection file.
     pub(crate) genesis: Option<SealedBlock>,
     pub(crate) options: Options,
     pub(crate) learned: ChannelCache,
@@ -39,7 +39,7 @@ pub(crate) struct Channel {
     pub(crate) acknowledged: watch::Sender<()>,
     /// The orderer that most recently succeeded.
     pub(crate) preferred: AtomicUsize,
-    /// The last error of an orderer.
+    /// The most recent error from any orderer.
     pub(crate) last_error: Mutex<String>,
 }
 
@@ -55,7 +55,7 @@ pub(crate) enum NodeError {
     /// The orderer rejected the request permanently.
     #[error("{} {reason}", status_name(*status))]
     Refused { status: i32, reason: String },
-    /// The orderer delivers blocks of another chain.
+    /// The orderer delivered blocks from a different chain.
     #[error("{0}")]
     Untrusted(String),
 }
@@ -120,7 +120,7 @@ impl Channel {
         Ok(connected.map_err(|_| late())??)
     }
 
-    /// The last error of an orderer.
+    /// Returns the most recent error from any orderer.
     pub(crate) fn last_error(&self) -> String {
         self.last_error
             .lock()
@@ -193,7 +193,7 @@ pub(crate) struct Rotation {
     /// Whether an orderer in this round responded but is not ordering the channel.
     has_idle: bool,
     node: usize,
-    /// Failed requests since the last successful one.
+    /// The number of failed requests since the last success.
     failures: usize,
     /// The number of permanent failures in this round.
     refusals: usize,
@@ -233,7 +233,7 @@ impl Rotation {
         (self.node, self.best_effort) = (node, best_effort);
     }
 
-    /// Chooses the next orderer, and waits after each round over all of them.
+    /// Advances to the next orderer, backing off each time all orderers have been tried.
     ///
     /// # Errors
     /// Returns an error if all orderers reject the request, or requests have failed for too long. The failure count is

@@ -41,7 +41,7 @@ use crate::tls::{ClientCertificate, ClientTls, TlsError};
 pub struct ConnectionFile {
     /// Name of the channel.
     pub channel: String,
-    /// File with the genesis block, from which blocks are verified.
+    /// Path of the genesis block, which is the starting point for block verification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub genesis: Option<PathBuf>,
     /// The signing identity.
@@ -62,7 +62,7 @@ pub struct ConnectionFile {
     pub orderers: Vec<OrdererAddresses>,
 }
 
-/// Files of an identity.
+/// The location of an identity's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct IdentityFiles {
@@ -127,13 +127,13 @@ pub enum ConnectionFileError {
     Channel {
         /// The name.
         name: String,
-        /// The reason.
+        /// The cause of the error.
         source: protos::id::ChannelIdError,
     },
     /// No orderer is specified, or no orderer has an admin address.
     #[error("no {0} is specified")]
     NoAddress(&'static str),
-    /// A certificate without its key, or a key without its certificate.
+    /// A certificate was specified without its key, or a key without its certificate.
     #[error("a TLS client certificate and its key must be specified together")]
     HalfPair,
     /// An address is invalid.
@@ -144,7 +144,7 @@ pub enum ConnectionFileError {
     Tls {
         /// The client certificate file if the error concerns that certificate or its key, otherwise the CA file.
         path: PathBuf,
-        /// The reason.
+        /// The cause of the error.
         source: TlsError,
     },
     /// The identity is invalid.

@@ -1,4 +1,4 @@
-//! The position of an application in the chain, in a file that survives a crash.
+//! Stores an application's position in the chain in a crash-safe file.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -18,12 +18,12 @@ pub(crate) struct CursorPosition {
     pub(crate) block: u64,
     /// Hash of that block's header in hex, which identifies the chain.
     pub(crate) hash: String,
-    /// Index of the transaction in its block, from 0.
+    /// Zero-based index of the transaction in its block.
     pub(crate) index: usize,
 }
 
 impl CursorPosition {
-    /// The transaction at `index` of `block`.
+    /// Returns the position of the transaction at `index` in `block`.
     pub(crate) fn new(channel: &ChannelId, block: &SealedBlock, index: usize) -> Self {
         let hash = block.hash().iter().fold(String::new(), |mut hash, byte| {
             let _ = write!(hash, "{byte:02x}"); // writing to a `String` cannot fail
@@ -43,7 +43,7 @@ impl CursorPosition {
     }
 }
 
-/// A file with the last transaction that an application has processed.
+/// A file that records the last transaction that an application has processed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
     path: PathBuf,

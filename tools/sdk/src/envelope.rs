@@ -12,7 +12,7 @@ use protos::{ChannelId, TxId};
 /// Random bytes that make transaction ids unique.
 pub type Nonce = [u8; 24];
 
-/// Signs envelopes of one identity for one channel. Cheap to clone, and usable from many threads.
+/// Signs envelopes for one channel with one identity. Cheap to clone, and usable from many threads.
 ///
 /// If the key is in an unavailable HSM, the `try_` methods return an error, and the other methods block until the HSM
 /// recovers.
@@ -28,12 +28,12 @@ pub struct EnvelopeSigner {
 pub struct SignedEnvelope {
     /// The serialized `common.Envelope`, as it is sent and stored in a block.
     pub bytes: Bytes,
-    /// SHA-256 of nonce and creator, as in the header.
+    /// The transaction id in the header, which is the SHA-256 hash of the nonce and creator.
     pub tx_id: TxId,
 }
 
 impl EnvelopeSigner {
-    /// Signs envelopes of `identity` for `channel`.
+    /// Creates a signer that signs envelopes for `channel` as `identity`.
     pub fn new(identity: Arc<SigningIdentity>, channel: ChannelId) -> Self {
         Self {
             identity,
@@ -49,7 +49,7 @@ impl EnvelopeSigner {
         self
     }
 
-    /// The channel of the envelopes.
+    /// Returns the channel that envelopes are signed for.
     pub fn channel(&self) -> &ChannelId {
         &self.channel
     }
@@ -80,7 +80,7 @@ impl EnvelopeSigner {
         self.sign(HeaderType::EndorserTransaction, data, nonce, SystemTime::now())
     }
 
-    /// Signs `data` as a transaction of one of several applications on the channel. The header contains the
+    /// Signs `data` as a transaction for one of several applications that share the channel. The header contains the
     /// application's name, so that other applications can skip the data.
     #[expect(
         clippy::needless_pass_by_value,

@@ -7,7 +7,7 @@ use protos::TxId;
 
 use crate::connection_file::ConnectionFileError;
 
-/// Errors of [`Client`](crate::Client).
+/// Errors returned by [`Client`](crate::Client).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -18,7 +18,7 @@ pub enum Error {
     /// committed. Safe to retry.
     #[error("no orderer in the connection file is available: {reason}; try again later")]
     Unavailable {
-        /// The last error of an orderer.
+        /// The most recent error from any orderer.
         reason: String,
     },
     /// The orderers rejected the request permanently. The submission was not committed. Fix the cause given in
@@ -37,7 +37,7 @@ pub enum Error {
          resubmitting the same data"
     )]
     Unknown {
-        /// Id of the transaction.
+        /// The transaction id.
         tx_id: TxId,
         /// Why the outcome is unknown.
         reason: String,
@@ -60,7 +60,7 @@ pub enum Error {
     Cursor {
         /// Path of the cursor.
         path: PathBuf,
-        /// The reason.
+        /// The cause of the error.
         reason: String,
     },
 }

@@ -12,7 +12,7 @@ use crate::connection::Target;
 use crate::envelope::EnvelopeSigner;
 use crate::msp_folder;
 
-/// A user who signs for channel `test`.
+/// Returns a signer for the channel `test`.
 pub(crate) fn signer() -> EnvelopeSigner {
     let folder = tempfile::tempdir().unwrap();
     let org = OrgSpec::new(OrgKind::Peer, "org1.test", KeyType::Ed25519).with_users(1);

@@ -1,4 +1,4 @@
-//! The transactions of a channel in order.
+//! Follows a channel's transactions in order.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,8 +29,8 @@ pub enum Start {
 }
 
 impl Start {
-    /// The transaction after the last one that was [saved](Transactions::save_cursor) in this file, or the first one of the
-    /// channel if the file does not exist.
+    /// Starts after the last transaction that was [saved](Transactions::save_cursor) in this file, or at the channel's
+    /// first transaction if the file does not exist.
     pub fn from_cursor(path: impl AsRef<Path>) -> Result<Self, Error> {
         Cursor::read(path.as_ref()).map(Self::Cursor)
     }
@@ -41,17 +41,18 @@ impl Start {
 pub struct Transaction {
     /// The submitted data.
     pub data: Bytes,
-    /// SHA-256 of nonce and creator, as in the [`Receipt`](crate::Receipt) of the submitter.
+    /// The transaction id, which is the SHA-256 hash of the nonce and creator. It matches the id in the submitter's
+    /// [`Receipt`](crate::Receipt).
     pub tx_id: TxId,
     /// MSP id of the submitter's organisation.
     pub msp_id: String,
     /// Number of the block.
     pub block: u64,
-    /// Index in the block, from 0.
+    /// Zero-based index of the transaction in its block.
     pub index: usize,
 }
 
-/// The transactions of a channel in order, each once.
+/// A stream that yields each of a channel's transactions exactly once, in order.
 #[derive(Debug)]
 pub struct Transactions {
     channel: Arc<Channel>,

@@ -42,7 +42,7 @@ pub enum HistoryError {
         /// The number of the trusted block.
         trusted: BlockNumber,
     },
-    /// A block after a gap has the envelopes of another channel.
+    /// A block that follows a gap contains envelopes from another channel.
     #[error("block {number} belongs to another channel")]
     OtherChannel {
         /// The number of the block.
@@ -180,7 +180,7 @@ impl Ancestry {
         self.covers(number) && !self.hashes.contains_key(&number)
     }
 
-    /// Checks that the header of `block` is that of the trusted block, or of a traced ancestor.
+    /// Checks that the header of `block` matches the trusted block or one of its traced ancestors.
     pub fn check(&self, block: &SealedBlock) -> Result<(), HistoryError> {
         if self.hashes.get(&block.number()) == Some(block.hash()) {
             return Ok(());

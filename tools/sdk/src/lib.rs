@@ -36,7 +36,7 @@
 //! | `pkcs11` | with the feature `pkcs11`: keys in an HSM |
 //! | `participation`, `yaml` | with the feature `admin`: the admin API, and a type shared by operator tools |
 //!
-//! Out of scope: the command line, and operator functions (see the `client` crate).
+//! This crate does not include the command line or operator functions. See the `client` crate for operator functions.
 
 // Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]

@@ -26,7 +26,7 @@ pub enum MspFolderError {
     /// There is no certificate authority.
     #[error("{} contains no CA certificate; is {} an MSP folder?", path.display(), path.parent().unwrap_or(path).display())]
     NoAuthority {
-        /// The folder `cacerts`.
+        /// The `cacerts` folder.
         path: PathBuf,
     },
     /// `config.yaml` is invalid.
@@ -41,12 +41,12 @@ pub enum MspFolderError {
         /// The missing file.
         what: &'static str,
     },
-    /// Certificate and key are not a valid identity.
+    /// The certificate and key do not form a valid identity.
     #[error("{}: {source}", path.display())]
     Identity {
         /// The MSP folder.
         path: PathBuf,
-        /// The reason.
+        /// The cause of the error.
         source: SigningIdentityError,
     },
 }
@@ -108,7 +108,7 @@ fn in_token(_: &Path, _: &str, _: Certificate) -> io::Result<SigningIdentity> {
     ))
 }
 
-/// The first certificate in `folder`; other files are ignored.
+/// Reads the first certificate in `folder`, ignoring other files.
 fn first_certificate(folder: &Path) -> Result<String, MspFolderError> {
     for path in files(folder)? {
         let file = fs::read(&path).map_err(|source| MspFolderError::Read { path, source })?;

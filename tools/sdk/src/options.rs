@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Limits of a [`Client`](crate::Client). The defaults match the default orderer settings.
+/// Timeouts and limits for a [`Client`](crate::Client). The defaults match the default orderer settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Timeout for connecting to an orderer.

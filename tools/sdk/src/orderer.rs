@@ -7,7 +7,7 @@ use crate::Error;
 use crate::channel::Channel;
 use crate::connection::{Address, Connection};
 
-/// One orderer of a [`Client`](crate::Client)'s connection file.
+/// An orderer listed in a [`Client`](crate::Client)'s connection file.
 #[derive(Clone, Debug)]
 pub struct Orderer {
     channel: Arc<Channel>,
@@ -16,7 +16,7 @@ pub struct Orderer {
 }
 
 impl Orderer {
-    /// The orderers in the order of the connection file. An address that is listed twice counts once.
+    /// Returns the orderers in the order in which the connection file lists them, skipping duplicate addresses.
     pub(crate) fn all(channel: &Arc<Channel>) -> Vec<Self> {
         let targets = &channel.targets;
         let is_first = |node: &usize| {

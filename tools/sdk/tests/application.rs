@@ -39,7 +39,7 @@ fn client_with(orderers: &[SocketAddr], options: Options) -> Client {
     Client::new(&file(folder.path(), orderers), options).unwrap()
 }
 
-/// The data of all transactions in the chain.
+/// Returns the data of all transactions in the chain.
 async fn ordered(orderer: &FakeOrderer, address: SocketAddr) -> Vec<Bytes> {
     let count: usize = orderer
         .blocks()
@@ -423,7 +423,7 @@ fn signed_chain() -> Vec<SealedBlock> {
         .collect()
 }
 
-/// A client that trusts `genesis`.
+/// Creates a client that trusts `genesis`.
 fn verifying(folder: &TempDir, genesis: &SealedBlock, orderers: &[SocketAddr]) -> Client {
     let path: PathBuf = folder.path().join("genesis.block");
     std::fs::write(&path, genesis.bytes()).unwrap();
@@ -434,7 +434,7 @@ fn verifying(folder: &TempDir, genesis: &SealedBlock, orderers: &[SocketAddr]) -
     Client::new(&file, OPTIONS).unwrap()
 }
 
-/// An orderer of the signed chain's channel that has these blocks.
+/// Starts an orderer that serves these blocks on the signed chain's channel.
 async fn with_blocks(blocks: Vec<SealedBlock>) -> SocketAddr {
     let bundle = configtx::Bundle::from_block(&signed_chain()[0].decode().unwrap()).unwrap();
     let channel = bundle.channel_id().to_string();
@@ -443,7 +443,7 @@ async fn with_blocks(blocks: Vec<SealedBlock>) -> SocketAddr {
         .1
 }
 
-/// The same block without its signatures.
+/// Returns a copy of the block without its signatures.
 fn unsigned(block: &SealedBlock) -> SealedBlock {
     let mut block = block.decode().unwrap();
     block.metadata.as_mut().unwrap().metadata[0] = Bytes::new();

@@ -19,7 +19,7 @@ use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use sdk::{Client, Error, Options};
 use tokio::time::timeout;
 
-/// The channel of the blocks.
+/// The channel that the recorded blocks belong to.
 const CHANNEL: &str = "bft-four";
 /// Short timeouts, because these tests wait for them to expire.
 const OPTIONS: Options = Options {
@@ -45,7 +45,7 @@ fn chain_of(channel: &str) -> Vec<SealedBlock> {
         .collect()
 }
 
-/// The same block with the signatures of two consenters, one fewer than needed.
+/// Returns a copy of the block with only two consenters' signatures, one fewer than required.
 fn with_two_signatures(block: &SealedBlock) -> SealedBlock {
     let mut block = block.decode().unwrap();
     let slot = &mut block.metadata.as_mut().unwrap().metadata[0];
@@ -77,7 +77,7 @@ fn file(folder: &Path, orderers: &[SocketAddr], genesis: Option<&SealedBlock>) -
     }
 }
 
-/// Creates a client of one Byzantine orderer that serves `forged`, and three correct orderers.
+/// Creates a client for a cluster with three correct orderers and one Byzantine orderer that serves `forged`.
 async fn client_with_byzantine_orderer(
     folder: &Path,
     forged: Vec<SealedBlock>,
@@ -181,11 +181,11 @@ async fn data_is_sent_as_endorser_transaction_only_on_bft() {
     );
 }
 
-/// Four orderers without blocks of the channel. Tests make the first one the faulty member.
+/// Four orderers that start without any of the channel's blocks. Tests use the first as the faulty member.
 struct Members {
     orderers: Vec<Arc<FakeOrderer>>,
     addresses: Vec<SocketAddr>,
-    /// The genesis block, of type Raft.
+    /// A chain that contains the Raft genesis block.
     raft: SignedChain,
 }
 
@@ -217,7 +217,7 @@ impl Members {
         }
     }
 
-    /// A client that lists the first `listed` members, and waits long enough for a loaded machine.
+    /// Creates a client that lists the first `listed` members, and waits long enough for a loaded machine.
     fn client(&self, listed: usize, has_genesis: bool, timeout: Duration) -> Client {
         let folder = tempfile::tempdir().unwrap();
         let genesis = has_genesis.then_some(&self.raft.blocks[0]);
@@ -278,7 +278,7 @@ async fn member_that_shows_the_migration_cannot_forge_earlier_blocks() {
     let members = Members::start(&[Faults::default(); 4]).await;
     let real = members.migrated().blocks;
     let forged = members.raft.clone().with_data(3, "forged").migrated().blocks;
-    // With and without BFT blocks after the migration.
+    // Test with and without BFT blocks after the migration.
     for height in [real.len(), forged.len()] {
         members.serve(
             &[&forged[..], &real[forged.len()..height]].concat(),

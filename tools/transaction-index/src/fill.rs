@@ -1,4 +1,4 @@
-//! Reads the blocks of a node into the index.
+//! Reads blocks from a node into the index.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::{BlockSummary, IndexError, IndexedBlock, TransactionIndex};
 use sdk::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
 
-/// Version of the file's format. Files of other versions are left alone.
+/// The file format version. Files with other versions are left unchanged.
 const VERSION: u32 = 1;
 /// Maximum number of transactions and blocks per write.
 const BATCH_MAX: usize = 50_000;
@@ -42,7 +42,7 @@ pub enum FillError {
     Emptied,
 }
 
-/// The folder for indexes: `ordain` in the user's cache.
+/// Returns the default index folder, which is `ordain` in the user's cache directory.
 pub fn default_folder() -> PathBuf {
     let set = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let home = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache"));
@@ -67,7 +67,7 @@ fn file_name(channel: &ChannelId, genesis: Option<&SealedBlock>) -> String {
     format!("{channel}-{genesis}.v{VERSION}.redb")
 }
 
-/// A block without its data.
+/// Fetches a block without its data.
 async fn one(reader: &BlockReader, position: Position) -> Result<SealedBlock, DeliverError> {
     let seek = Seek {
         headers_only: true,
@@ -77,11 +77,11 @@ async fn one(reader: &BlockReader, position: Position) -> Result<SealedBlock, De
     reader.one(seek, BLOCK_TIMEOUT).await
 }
 
-/// The first block that the node has.
+/// Returns the first block that the node has.
 async fn first_block(reader: &BlockReader) -> Result<u64, DeliverError> {
     let (mut missing_below, mut first) = (0, one(reader, Position::Newest).await?.number().0);
     while missing_below < first {
-        // Block 0 first, since most nodes have all blocks.
+        // Try block 0 first, since most nodes have all blocks.
         let middle = if missing_below == 0 {
             0
         } else {
@@ -96,8 +96,8 @@ async fn first_block(reader: &BlockReader) -> Result<u64, DeliverError> {
     Ok(first)
 }
 
-/// Makes the index agree with the node's chain up to its newest block, and returns the node's height. Calls `progress` with the
-/// number of blocks indexed so far and that height.
+/// Synchronises the index with the node's chain up to the newest block, and returns the node's height. Calls `progress`
+/// with the number of blocks indexed so far and that height.
 pub async fn catch_up(
     index: &Arc<TransactionIndex>,
     reader: &BlockReader,
@@ -214,7 +214,7 @@ async fn range(index: &Arc<TransactionIndex>) -> Result<Option<(u64, u64)>, Inde
     blocking(move || index.range()).await
 }
 
-/// Clears the index, and returns the error that reports it.
+/// Clears the index, and returns the error that tells the caller so.
 async fn emptied(index: &Arc<TransactionIndex>) -> FillError {
     let index = Arc::clone(index);
     let cleared = blocking(move || index.clear()).await;

@@ -37,7 +37,7 @@ pub use summary::{BlockSummary, EnvelopeHead};
 
 /// Only the user may read the index: access to blocks is subject to the policies of the channel.
 const FOLDER_MODE: u32 = 0o700;
-/// Page cache of the database.
+/// Size in bytes of the database page cache.
 const CACHE_BYTES: usize = 24 << 20;
 
 /// A prefix of a transaction id or block hash, long enough that a matching id cannot be forged.
@@ -45,7 +45,7 @@ type Id = [u8; 16];
 
 /// Maps an id to a block number and a 1-based envelope index, or 0 for the block itself.
 const LOCATIONS: TableDefinition<'_, &Id, (u64, u32)> = TableDefinition::new("places");
-/// [`BlockSummary`] by number.
+/// Maps each block number to its [`BlockSummary`].
 const BLOCKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("blocks");
 
 /// The index of one channel.
@@ -62,10 +62,10 @@ pub enum IndexError {
     File {
         /// The file or its folder.
         path: PathBuf,
-        /// Error of the database.
+        /// The underlying database error.
         source: Box<redb::Error>,
     },
-    /// The file cannot be read or written, after it was opened.
+    /// Reading or writing failed after the file was opened.
     #[error("transaction index: {0}")]
     Database(Box<redb::Error>),
     /// A block does not link to the one before it in the index.
@@ -101,7 +101,7 @@ from_database_errors!(StorageError, TableError, TransactionError, CommitError);
 pub struct Location {
     /// Number of the block.
     pub block: u64,
-    /// Index of the envelope; none for the block itself.
+    /// Index of the envelope, or `None` for the block itself.
     pub envelope: Option<u32>,
 }
 
@@ -132,12 +132,12 @@ pub struct Filter {
     pub organization: Option<String>,
     /// Type of an envelope, such as `transaction`.
     pub kind: Option<String>,
-    /// A chaincode that is called.
+    /// Name of an invoked chaincode.
     pub chaincode: Option<String>,
 }
 
 impl Filter {
-    /// Matches every block.
+    /// Whether the filter matches every block.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -338,7 +338,7 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Number and hash of the newest block.
+/// Returns the number and hash of the newest block.
 fn newest(blocks: &impl ReadableTable<u64, &'static [u8]>) -> Result<Option<(u64, Vec<u8>)>, IndexError> {
     let newest = blocks.last()?;
     Ok(newest.map(|(number, block)| {

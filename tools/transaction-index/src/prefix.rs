@@ -54,7 +54,7 @@ impl IdPrefix {
         hex::encode(id).starts_with(&self.0)
     }
 
-    /// The index keys that start with these digits.
+    /// Returns the index keys that start with these digits.
     pub(crate) fn keys(&self) -> RangeInclusive<Id> {
         let padded = |padding| {
             let mut digits = self.0.chars().filter_map(|digit| digit.to_digit(16));

@@ -13,7 +13,7 @@ use protos::{SealedBlock, TxId, block};
 
 /// Maximum number of distinct names of one kind per block. Additional names are not searchable.
 const NAMES_MAX: usize = 64;
-/// Limit for names; longer ones are truncated.
+/// Maximum length of a name in characters. Longer names are truncated.
 const NAME_CHARS_MAX: usize = 128;
 
 /// The type of an envelope that cannot be read.
@@ -54,7 +54,7 @@ pub struct BlockSummary {
     /// MSP ids of the senders.
     #[prost(string, repeated, tag = "10")]
     pub organizations: Vec<String>,
-    /// The chaincodes that its transactions call.
+    /// The chaincodes that the block's transactions invoke.
     #[prost(string, repeated, tag = "11")]
     pub chaincodes: Vec<String>,
 }

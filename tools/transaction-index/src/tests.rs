@@ -215,7 +215,7 @@ async fn index_fills_to_newest_block_and_resumes() {
         .unwrap();
     assert_eq!(progress.last(), Some(&50));
     drop(index);
-    // Another process may have it open.
+    // Another process may have the index open.
     let again = open_for(&reader, folder.path()).await.unwrap();
     let other = tokio::time::timeout(Duration::from_secs(10), open_for(&reader, folder.path())).await;
     assert_eq!(other.unwrap().unwrap().range().unwrap(), again.range().unwrap());
@@ -258,7 +258,7 @@ fn prefix_lookup_needs_exactly_one_match_below_the_height() {
     assert_eq!(find("abcd3", 2), Lookup::Missing);
 }
 
-/// A chain of `height` blocks. All such chains have the same genesis block.
+/// Creates a chain of `height` blocks. All such chains have the same genesis block.
 fn chain(data: &'static str, height: u64) -> Vec<SealedBlock> {
     let seal = |number, previous: &[u8; 32], entries| {
         SealedBlock::seal(&protos::block::next(BlockNumber(number), previous, entries)).unwrap()

@@ -38,7 +38,7 @@ fn describe(certificate: &Certificate) -> String {
     format!("{subject}, serial {serial}, expires {expiry}")
 }
 
-/// MSP id and certificate of a `msp.SerializedIdentity`.
+/// Returns the MSP id and certificate of a `msp.SerializedIdentity`.
 pub fn identity(serialized: &[u8]) -> String {
     match SerializedIdentity::decode(serialized) {
         Ok(identity) => format!("{}: {}", plain(&identity.mspid), line(&identity.id_bytes)),
@@ -46,7 +46,7 @@ pub fn identity(serialized: &[u8]) -> String {
     }
 }
 
-/// The day of `time` in UTC, such as `2036-11-18`.
+/// Formats the UTC date of `time`, such as `2036-11-18`.
 pub fn day(time: SystemTime) -> String {
     Timestamp::try_from(time).map_or_else(
         |_| "in the far future".to_owned(),
@@ -54,7 +54,7 @@ pub fn day(time: SystemTime) -> String {
     )
 }
 
-/// Issuer, day and serial numbers of a revocation list (PEM or DER).
+/// Returns the issuer, date and serial numbers of a revocation list (PEM or DER).
 pub fn revocation_list(list: &[u8]) -> String {
     let block = pem::parse(list).ok();
     let der = block.as_ref().map_or(list, pem::Pem::contents);

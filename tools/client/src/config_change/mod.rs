@@ -1,4 +1,4 @@
-//! The changes of a config update in readable form.
+//! Describes the changes in a config update in human-readable form.
 //!
 //! ```text
 //! Config, Config ──> changes() ──> [Change] ──> Tree (Display) | JSON
@@ -40,7 +40,7 @@ pub struct Change {
     pub old_version: Option<u64>,
     /// The new version, or `None` if the element was removed.
     pub new_version: Option<u64>,
-    /// Changed parts of its content.
+    /// The parts of the element's content that changed.
     pub details: Vec<Detail>,
 }
 
@@ -66,7 +66,7 @@ pub enum ChangeKind {
     Changed,
 }
 
-/// The former name.
+/// The former name of `ChangeKind`.
 pub use ChangeKind as What;
 
 impl Change {

@@ -1,4 +1,4 @@
-//! Policies in the syntax that operators write, the reverse of [`configtx::policy_rule`].
+//! Formats policies in the syntax that operators write. This is the inverse of [`configtx::policy_rule`].
 
 use prost::Message as _;
 use protos::wire::common::implicit_meta_policy::Rule;
@@ -14,8 +14,8 @@ use protos::wire::common::{
 use super::certificate;
 use super::facts::{fingerprint, plain};
 
-/// `MAJORITY Admins`, `OR('Org1MSP.admin', 'Org2MSP.admin')`. Principals that this syntax lacks, such as a single
-/// certificate, are described instead.
+/// Formats a policy, for example as `MAJORITY Admins` or `OR('Org1MSP.admin', 'Org2MSP.admin')`. Principals that this
+/// syntax cannot express, such as a single certificate, are described in words.
 pub fn policy(policy: &Policy) -> String {
     let text = match PolicyType::try_from(policy.r#type) {
         Ok(PolicyType::ImplicitMeta) => implicit(policy),
@@ -55,7 +55,7 @@ fn rule(policy: &SignaturePolicy, principals: &[MspPrincipal]) -> Option<String>
     }
 }
 
-/// `'Org1MSP.admin'`, or a description of a principal that the syntax lacks.
+/// Formats a principal, for example as `'Org1MSP.admin'`, or describes it in words if the syntax cannot express it.
 pub fn principal(principal: &MspPrincipal) -> String {
     let content = &principal.principal;
     let text = match Classification::try_from(principal.principal_classification) {

@@ -188,7 +188,7 @@ fn change_of_encoding_alone_is_reported() {
         .values
         .get_mut("BatchTimeout")
         .unwrap();
-    // An unknown field.
+    // Append an unknown field.
     value.value = [&value.value[..], &[0xf8, 0x01, 0x01]].concat().into();
     let text = shown(edited);
     assert!(

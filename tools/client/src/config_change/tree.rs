@@ -1,4 +1,4 @@
-//! Changes as an indented tree.
+//! Displays config changes as an indented tree.
 //!
 //! ```text
 //! /Channel

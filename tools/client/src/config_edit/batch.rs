@@ -1,4 +1,4 @@
-//! Limits and timeout of blocks.
+//! Edits the batch size limits and the batch timeout.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub struct BatchChange {
     pub timeout: Option<Duration>,
 }
 
-/// Changes the limits and the timeout of the channel's blocks.
+/// Changes the channel's batch size limits and batch timeout.
 pub fn set_batch(mut config: Config, change: &BatchChange) -> Result<Config, EditError> {
     let mut orderer = Group::orderer(&mut config)?;
     let size: BatchSize = orderer.value(keys::BATCH_SIZE)?;
@@ -39,7 +39,7 @@ pub fn set_batch(mut config: Config, change: &BatchChange) -> Result<Config, Edi
     Ok(config)
 }
 
-/// A different notation of the same duration is not a change.
+/// Sets the batch timeout, unless the current value is the same duration in a different notation.
 fn set_timeout(orderer: &mut Group<'_>, timeout: Duration) -> Result<(), EditError> {
     if timeout.is_zero() {
         let path = orderer.path_of(keys::BATCH_TIMEOUT);

@@ -1,4 +1,4 @@
-//! Changes to a channel's configuration, each a function from one config to the next.
+//! Edits to a channel's configuration. Each edit is a function that takes a config and returns the new config.
 //!
 //! ```text
 //! Config ──> batch | organisation | msp | consenter | policy | capability ──> Config
@@ -96,13 +96,13 @@ pub enum EditError {
         "cannot remove {path}: it is the last organisation in its group, and an empty group can never be modified"
     )]
     LastOrganisation {
-        /// The organisation.
+        /// Path of the organisation's group.
         path: String,
     },
     /// An organisation with BFT consenters cannot be removed.
     #[error("{path} still has consenters: {}", list(consenters))]
     HasConsenters {
-        /// The organisation.
+        /// Path of the organisation's group.
         path: String,
         /// The `host:port` address of each consenter.
         consenters: Vec<String>,
@@ -110,7 +110,7 @@ pub enum EditError {
     /// The MSP id of an organisation cannot change.
     #[error("{path}: cannot change the MSP id from {is:?} to {given:?}")]
     MspId {
-        /// The value with the MSP.
+        /// Path of the config value that holds the MSP.
         path: String,
         /// The current id.
         is: String,
@@ -120,7 +120,7 @@ pub enum EditError {
     /// The MSP does not use X.509 certificates.
     #[error("{path} has MSP type {kind}; only 0 (X.509) can be changed")]
     MspType {
-        /// The value with the MSP.
+        /// Path of the config value that holds the MSP.
         path: String,
         /// The configured type.
         kind: i32,
@@ -128,7 +128,7 @@ pub enum EditError {
     /// The revocation list cannot be read.
     #[error("{path}: the revocation list is neither PEM (X509 CRL) nor DER")]
     RevocationList {
-        /// The value with the MSP.
+        /// Path of the config value that holds the MSP.
         path: String,
     },
     /// The revocation list was issued by another CA.
@@ -137,7 +137,7 @@ pub enum EditError {
         list(authorities)
     )]
     ForeignRevocationList {
-        /// The value with the MSP.
+        /// Path of the config value that holds the MSP.
         path: String,
         /// Issuer of the revocation list.
         issuer: String,
@@ -147,7 +147,7 @@ pub enum EditError {
     /// Only raft and BFT channels have consenters.
     #[error("{path} is {kind:?}; consenters can be edited on etcdraft and BFT channels only")]
     NotRaft {
-        /// The value with the type.
+        /// Path of the config value that holds the consensus type.
         path: String,
         /// The configured type.
         kind: String,
@@ -155,7 +155,7 @@ pub enum EditError {
     /// Only consenters of BFT channels have an enrolment certificate in the config.
     #[error("{path} is {kind:?}; consenter identities apply only to BFT channels")]
     NotBft {
-        /// The value with the type.
+        /// Path of the config value that holds the consensus type.
         path: String,
         /// The configured type.
         kind: String,
@@ -163,7 +163,7 @@ pub enum EditError {
     /// The enrolment certificate of a BFT consenter is missing or unacceptable.
     #[error("{path}: invalid enrolment certificate for {address}: {reason}")]
     Enrolment {
-        /// The value with the consenters.
+        /// Path of the config value that holds the consenters.
         path: String,
         /// Address of the consenter.
         address: String,
@@ -173,7 +173,7 @@ pub enum EditError {
     /// Only solo channels can be converted to raft.
     #[error("{path} is {kind:?}; only solo channels can be migrated to etcdraft")]
     NotSolo {
-        /// The value with the type.
+        /// Path of the config value that holds the consensus type.
         path: String,
         /// The configured type.
         kind: String,
@@ -181,7 +181,7 @@ pub enum EditError {
     /// No consenter has this address.
     #[error("{path}: {address} is not a consenter; current consenters: {}", list(known))]
     NoConsenter {
-        /// The value with the consenters.
+        /// Path of the config value that holds the consenters.
         path: String,
         /// The requested address.
         address: String,
@@ -191,7 +191,7 @@ pub enum EditError {
     /// A consenter with this address already exists.
     #[error("{path}: {address} is already a consenter")]
     IsConsenter {
-        /// The value with the consenters.
+        /// Path of the config value that holds the consenters.
         path: String,
         /// The address.
         address: String,
@@ -199,15 +199,15 @@ pub enum EditError {
     /// No two consenters may share a TLS certificate.
     #[error("{path}: consenter {address} already has this TLS certificate")]
     CertificateTaken {
-        /// The value with the consenters.
+        /// Path of the config value that holds the consenters.
         path: String,
-        /// Address of the consenter that uses it.
+        /// Address of the consenter that already uses the certificate.
         address: String,
     },
     /// A consenter's TLS certificate is invalid.
     #[error("{path}: invalid TLS certificate for {address}: {source}")]
     Certificate {
-        /// The value with the consenters.
+        /// Path of the config value that holds the consenters.
         path: String,
         /// Address of the consenter.
         address: String,
@@ -217,7 +217,7 @@ pub enum EditError {
     /// The last consenter cannot be removed.
     #[error("{path}: cannot remove the last consenter, {address}")]
     LastConsenter {
-        /// The value with the consenters.
+        /// Path of the config value that holds the consenters.
         path: String,
         /// Address of the consenter.
         address: String,
@@ -225,7 +225,7 @@ pub enum EditError {
     /// An unknown capability: nodes of this version would refuse the config.
     #[error("{path}: unknown capability {name}")]
     Capability {
-        /// The value with the capabilities.
+        /// Path of the config value that holds the capabilities.
         path: String,
         /// The capability.
         name: String,
@@ -233,15 +233,15 @@ pub enum EditError {
     /// An option of the consensus type does not exist, or cannot have this value.
     #[error("{path}: {reason}")]
     Options {
-        /// The value with the options.
+        /// Path of the config value that holds the options.
         path: String,
         /// The violated rule.
         reason: String,
     },
-    /// The batch timeout is not a duration above 0.
+    /// The batch timeout is not a positive duration.
     #[error("{path}: the batch timeout must be greater than 0")]
     Timeout {
-        /// The value with the timeout.
+        /// Path of the config value that holds the timeout.
         path: String,
     },
 }

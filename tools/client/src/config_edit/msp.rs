@@ -68,7 +68,7 @@ pub fn revoke(config: Config, name: &str, list: &Bytes) -> Result<Config, EditEr
     })
 }
 
-/// Issuer of a revocation list.
+/// Returns the issuer of a revocation list.
 fn issuer(list: &[u8]) -> Option<String> {
     let block = pem::parse(list).ok();
     let der = block.as_ref().map_or(list, pem::Pem::contents);
@@ -127,7 +127,7 @@ fn id_of(config: &mut Config, name: &str) -> Result<String, EditError> {
     Err(no_organisation(config, name))
 }
 
-/// MSP id of an organisation's group.
+/// Returns the MSP id of an organisation's group.
 pub(super) fn msp_id(path: &str, org: &ConfigGroup) -> Result<String, EditError> {
     let path = format!("{path}/{}", keys::MSP);
     let Some(value) = org.values.get(keys::MSP) else {

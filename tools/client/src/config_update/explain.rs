@@ -1,4 +1,4 @@
-//! Explains an update's changes, and its present and required signatures.
+//! Explains what an update changes, which signatures it has and which it requires.
 
 use configtx::Bundle;
 use configtx::explain::{Explanation, explain};
@@ -51,7 +51,7 @@ impl UpdateEnvelope {
     }
 }
 
-/// The root group after the update.
+/// Returns the root group after the update.
 fn after(update: &Update, current: &Bundle) -> Result<ConfigGroup, UpdateError> {
     let mut tree = current.tree().clone();
     for change in update.delta(current)? {

@@ -34,7 +34,7 @@ pub enum FetchError {
     LastConfig {
         /// Number of the block.
         number: BlockNumber,
-        /// The error in its metadata.
+        /// The error in the block's metadata.
         source: MetadataError,
     },
     /// The config block has no valid config.

@@ -38,7 +38,7 @@ pub enum WaitError {
         "another config update was ordered first, in block {number}, and this one no longer applies: {reason}"
     )]
     Overtaken {
-        /// Block with the other update.
+        /// Number of the block that contains the other update.
         number: BlockNumber,
         /// The reason that this update no longer applies.
         reason: Box<UpdateError>,

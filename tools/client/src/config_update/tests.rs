@@ -43,7 +43,7 @@ fn orderer_admin() -> SigningIdentity {
     identity("OrdererMSP", "admin-ord")
 }
 
-/// A batch update with all required signatures.
+/// Creates a batch update with all required signatures.
 fn update(change: BatchChange) -> UpdateEnvelope {
     let current = current();
     let edited = set_batch(current.config().clone(), &change).unwrap();
@@ -154,7 +154,7 @@ fn other_envelope_types_are_rejected() {
     UpdateEnvelope::from_bytes(Bytes::from_static(b"junk")).unwrap_err();
 }
 
-/// The config block entry for `update`.
+/// Returns the config block entry for `update`.
 fn ordered(update: Bytes, config: &Config) -> Bytes {
     let content = ConfigEnvelope {
         config: Some(config.clone()),

@@ -1,4 +1,4 @@
-//! Errors of configtx.yaml.
+//! Errors that can occur when reading or using configtx.yaml.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -31,11 +31,11 @@ pub enum ConfigtxError {
     Setting {
         /// The file.
         file: PathBuf,
-        /// Line number, from 1.
+        /// Line number, starting at 1.
         line: usize,
         /// Path of the key, such as `Profiles.Raft.Orderer.BatchTimeout`.
         path: String,
-        /// The environment variable with the value.
+        /// The environment variable that supplied the value, if any.
         variable: Option<String>,
         /// Description of the problem.
         what: String,

@@ -14,7 +14,8 @@ pub enum Source<'a> {
     File(&'a Path),
     /// Search only this folder.
     Folder(&'a Path),
-    /// In the folder named by `FABRIC_CFG_PATH`, if set; then in the working folder; then in `/etc/hyperledger/fabric`.
+    /// Search the folder named by `FABRIC_CFG_PATH` if it is set, then the working folder, then
+    /// `/etc/hyperledger/fabric`.
     Anywhere {
         /// The value of `FABRIC_CFG_PATH`.
         fabric_cfg_path: Option<&'a Path>,
@@ -34,7 +35,8 @@ pub fn find(source: Source<'_>) -> Result<PathBuf, ConfigtxError> {
     let files = folders
         .iter()
         .flat_map(|folder| NAMES.map(|name| folder.join(name)));
-    // A folder also matches, and then fails to read: Docker creates one when a mounted file is missing.
+    // A folder with this name also matches, and causes a read error later. Docker creates such a folder when a mounted
+    // file is missing.
     let mut present = files.filter(|file| file.exists());
     present.next().ok_or_else(|| ConfigtxError::NotFound {
         searched: folders.iter().map(|folder| folder.to_path_buf()).collect(),

@@ -12,9 +12,10 @@
 //! | `sections` | the keys of every section |
 //! | `convert` | sections as types of [`configtx::genesis`], with the files they name |
 //!
-//! The whole file is checked first: an unknown key or a wrong type is an error, whatever profile is requested.
-//! Environment variables override keys that the file has: `CONFIGTX_` and the path of the key in upper case, joined
-//! by `_`. Profiles are copies: overriding a section does not affect profiles that merged it.
+//! The whole file is checked first: an unknown key or a wrong type is an error, regardless of the requested profile.
+//! Environment variables override keys that are present in the file. A variable's name is `CONFIGTX_` followed by the
+//! key's path in upper case, joined by `_`. Profiles are copies, so overriding a section does not affect profiles that
+//! merged it.
 //!
 //! [`crate::yaml`] limits the file's size and nesting with all aliases expanded, so no file can exhaust memory.
 //!
@@ -55,14 +56,14 @@ pub struct ConfigtxFile {
     root: Root,
 }
 
-/// An organisation as in a channel's config.
+/// An organisation as it appears in a channel's config.
 #[derive(Clone, Debug)]
 pub struct DescribedOrganization {
     /// The organisation's config group.
     pub group: ConfigGroup,
     /// Whether this is an orderer organisation or an application organisation.
     pub kind: Organisation,
-    /// Warnings about its files, one line each.
+    /// Warnings about the organisation's files, one line each.
     pub warnings: Vec<String>,
 }
 
@@ -92,7 +93,7 @@ impl ConfigtxFile {
         }
     }
 
-    /// Reads the profile `name` with all files it names.
+    /// Reads the profile `name` and all files that it refers to.
     ///
     /// # Errors
     /// Returns an error if the profile is missing, incomplete or inconsistent, or a referenced file is missing or
@@ -113,8 +114,8 @@ impl ConfigtxFile {
         })
     }
 
-    /// The group of the organisation `name` in the list `Organizations`: an orderer organisation if it has endpoints,
-    /// else an application organisation.
+    /// Returns the config group for the organisation `name` in the `Organizations` list. The organisation is treated as
+    /// an orderer organisation if it has endpoints, and as an application organisation otherwise.
     ///
     /// # Errors
     /// Fails in the same cases as reading a profile. A top-level `Orderer` section must also be complete.

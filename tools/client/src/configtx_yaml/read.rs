@@ -1,4 +1,4 @@
-//! Converts values of the file to Rust types. Each type defines the forms that it accepts.
+//! Converts values in the file to Rust types. Each type defines the forms that it accepts.
 
 use std::collections::BTreeMap;
 
@@ -133,7 +133,7 @@ impl<T: Read> Read for Option<T> {
     }
 }
 
-/// A list of maps counts as one map.
+/// A list of maps is treated as a single map.
 impl<T: Read> Read for Names<T> {
     fn read(setting: &Setting<'_>) -> Result<Self, Fault> {
         if let Some(elements) = setting.elements() {
@@ -228,7 +228,7 @@ fn offered(keys: &[&'static str]) -> Vec<&'static str> {
         .collect()
 }
 
-/// A section of the file: a table of `field: type = "Key"`.
+/// Defines a section of the file from a list of `field: type = "Key"` entries.
 ///
 /// Generates a struct with these fields, a field `at` with the section's position, and its [`Read`] implementation.
 /// Keys match case-insensitively, a missing or null key leaves the type's default, and an unknown key is an error.

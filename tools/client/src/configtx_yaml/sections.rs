@@ -33,7 +33,7 @@ section! {
 }
 
 section! {
-    /// Group `Orderer`.
+    /// The `Orderer` group.
     Orderer {
         /// `solo` (default), `etcdraft` or `BFT`.
         kind: Text = "OrdererType",
@@ -53,7 +53,7 @@ section! {
 }
 
 section! {
-    /// Limits of a block.
+    /// Block size limits.
     BatchSize {
         /// Default: 500.
         max_message_count: u32 = "MaxMessageCount",
@@ -135,14 +135,14 @@ section! {
         collect_timeout: Text = "CollectTimeout",
         sync_on_start: bool = "SyncOnStart",
         speed_up_view_change: bool = "SpeedUpViewChange",
-        /// 0 unspecified, 1 off, 2 on. Names are not accepted.
+        /// 0 means unspecified, 1 means off and 2 means on. Names are not accepted.
         leader_rotation: i32 = "LeaderRotation",
         decisions_per_leader: u64 = "DecisionsPerLeader",
     }
 }
 
 section! {
-    /// Group `Application`.
+    /// The `Application` group.
     Application {
         organizations: Vec<Organization> = "Organizations",
         policies: Names<Policy> = "Policies",

@@ -1,4 +1,4 @@
-//! A value of the file or the environment, with its position.
+//! A value from the file or the environment, with its position.
 
 use super::scalar::Scalar;
 use crate::yaml::{Entry, Node, Value};
@@ -11,9 +11,9 @@ pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 pub(super) struct ValuePosition {
     /// Path of the key, such as `Profiles.Raft.Orderer.BatchTimeout`.
     pub(super) path: String,
-    /// Line number, from 1.
+    /// Line number, starting at 1.
     pub(super) line: usize,
-    /// The environment variable with the value.
+    /// The environment variable that supplied the value, if any.
     pub(super) variable: Option<String>,
 }
 
@@ -32,7 +32,7 @@ impl ValuePosition {
         }
     }
 
-    /// The position of a key below this one, which may be missing.
+    /// Returns the position of a key below this one, which may be missing.
     pub(super) fn key(&self, key: &str) -> Self {
         let dot = if self.path.is_empty() { "" } else { "." };
         Self {
@@ -43,7 +43,7 @@ impl ValuePosition {
 }
 
 impl Fault {
-    /// Puts the subject, such as an organisation, before the message.
+    /// Prefixes the message with its subject, such as an organisation.
     pub(super) fn about(self, what: &str) -> Self {
         Self {
             what: format!("{what}: {}", self.what),
@@ -98,7 +98,7 @@ impl<'a> Setting<'a> {
         }
     }
 
-    /// All keys with their values, including nulls.
+    /// Returns all keys with their values, including nulls.
     pub(super) fn entries(&self) -> Option<Vec<(&'a str, Self)>> {
         match self.given {
             ValueSource::File(Node {

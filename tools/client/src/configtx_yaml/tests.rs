@@ -23,7 +23,7 @@ fn refused(text: &str, set: Set<'_>) -> String {
     }
 }
 
-/// A file whose profile P needs no other files, with the keys `orderer` in its section Orderer.
+/// Returns a file whose profile P needs no other files. The keys in `orderer` are added to its `Orderer` section.
 fn solo(orderer: &str) -> String {
     format!(
         r#"Profiles:

@@ -36,7 +36,7 @@ pub enum UpdateError {
     /// The policy for block signatures does not name the consenters.
     #[error("policy {BLOCK_VALIDATION_PATH} does not match the BFT consenters")]
     BlockValidation,
-    /// An entry does not have the keys of the node at its address.
+    /// An entry's keys do not match those of the node at its address.
     #[error(transparent)]
     Mismatch(Box<Mismatch>),
     /// A running node does not listen at its new address.
@@ -63,10 +63,10 @@ pub struct WrongHost {
     hosts: String,
 }
 
-/// Checks the consenters of `new`, which follows `old`, and returns warnings.
+/// Checks the consenters in an update from `old` to `new`, and returns warnings.
 ///
-/// Stricter than a node's intake: only a revocation may invalidate an unchanged entry. The TLS certificates of unchanged
-/// BFT entries are left to [`RunningNodes::check_update`].
+/// This check is stricter than a node's own validation: only a revocation may invalidate an unchanged entry. The TLS
+/// certificates of unchanged BFT entries are left to [`RunningNodes::check_update`].
 pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<String>, UpdateError> {
     let mut warnings = Vec::new();
     for fault in consenters::check_update(old, new, now)? {

@@ -44,7 +44,7 @@ pub struct RunningNodes(pub(super) Vec<RunningNode>);
 /// A node that could be reached.
 #[derive(Clone, Debug, Default)]
 pub struct RunningNode {
-    /// Never empty.
+    /// The node's addresses. Never empty.
     pub(super) addresses: Vec<String>,
     /// The addresses that were listed together with the node's admin listener, but did not respond when dialled.
     pub(super) unreachable: Vec<String>,
@@ -56,7 +56,7 @@ pub struct RunningNode {
     pub(super) serves_blocks: bool,
 }
 
-/// An entry that does not have the key of the node at its address.
+/// An entry whose key does not match that of the node at its address.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error(
     "the node at {} does not use the keys in its consenter entry: the entry has {}",
@@ -67,7 +67,7 @@ pub struct RunningNode {
 pub struct Mismatch {
     /// The entry.
     pub entry: Consenter,
-    /// Which of its certificates differs.
+    /// Which of the entry's certificates differs.
     pub certificate: &'static str,
     /// Address of another node that has this certificate's key.
     pub owner: Option<String>,
@@ -192,7 +192,7 @@ impl RunningNodes {
         entries.filter_map(|entry| self.mismatch(entry, is_bft)).collect()
     }
 
-    /// Checks the consenters of `new`, which follows `old`, and returns warnings.
+    /// Checks the consenters in an update from `old` to `new`, and returns warnings.
     ///
     /// An existing consenter may get a key that its node does not have yet, since the config can be updated before the
     /// node. The update is rejected if the key belongs to another node, or if the mismatched entries would leave the
@@ -337,7 +337,8 @@ impl RunningNodes {
         nodes.find(|node| node.addresses.iter().any(|own| own == address))
     }
 
-    /// The index of the only node with this key. Members of BFT channels may share a TLS certificate.
+    /// Returns the index of the node with this key if there is exactly one. Members of BFT channels may share a TLS
+    /// certificate.
     fn with_server_key(&self, pem: &[u8]) -> Option<usize> {
         let mut found = (0..self.0.len()).filter(|index| self.0[*index].has_server_key(pem));
         found.next().filter(|_| found.next().is_none())
@@ -391,7 +392,7 @@ async fn read_signer(
     }
 }
 
-/// Waits for the block if the node does not have it yet.
+/// Fetches a block, waiting for it if the node does not have it yet.
 async fn fetch(
     address: &str,
     tls: Option<&ClientTls>,

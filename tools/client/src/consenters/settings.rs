@@ -8,14 +8,14 @@ use protos::wire::orderer::smartbft::Options;
 /// The default limit on messages between members that run Fabric or Ordain 0.1.
 const MESSAGE_BYTES_MAX: u64 = 100 << 20;
 
-/// The next step for [`oversized_new_view`].
+/// The advice that accompanies the [`oversized_new_view`] warning.
 pub const NEW_VIEW_ADVICE: &str = "if the channel has such members, lower AbsoluteMaxBytes (ordain config set-batch \
                                    --absolute-bytes), or raise their General.MaxRecvMsgSize and MaxSendMsgSize";
 
-/// A warning if the largest `NewView` of a BFT channel exceeds the default message limit of older members.
+/// Returns a warning if the largest `NewView` of a BFT channel exceeds the default message limit of older members.
 pub fn oversized_new_view(config: &Bundle) -> Option<String> {
     let bytes = new_view_bytes(config);
-    // Headers and signatures come on top of the blocks.
+    // Headers and signatures add to the size of the blocks.
     (bytes >= MESSAGE_BYTES_MAX).then(|| {
         format!(
             "a view change may require a message of about {} MiB (2 x quorum x AbsoluteMaxBytes), and \
@@ -36,7 +36,7 @@ fn new_view_bytes(config: &Bundle) -> u64 {
     blocks.saturating_mul(orderer.batch_size.absolute_max_bytes.into())
 }
 
-/// Warnings about the settings that an update changes.
+/// Returns warnings about the settings that an update changes.
 pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
     let mut warnings = Vec::new();
     if new_view_bytes(new) > new_view_bytes(old) {

@@ -52,7 +52,7 @@ fn enrolment(node: usize) -> Enrolment {
     }
 }
 
-/// The address of node 1, 2 and so on; the default port for a node that is not a consenter.
+/// Returns the address of `node`, numbered from 1. Uses the default port if the node is not a consenter.
 fn at(config: &Bundle, node: usize) -> Address {
     let listed = entries(config).get(node - 1).map(address);
     let text = listed.unwrap_or_else(|| format!("o{node}.ord.vec.test:7050"));

@@ -225,7 +225,7 @@ impl Authority {
     }
 }
 
-/// The common part of all subjects of an organisation, in cryptogen's order.
+/// Returns the attributes shared by all subjects in an organisation, in cryptogen's order.
 fn base_name(subject: &SubjectSpec) -> Name {
     Name::default()
         .with(Attribute::Country, &[&subject.country])

@@ -1,4 +1,4 @@
-//! X.509 certificates in cryptogen's form: subjects, extensions, validity (`docs/spec/tools.md` §1.3).
+//! Builds X.509 certificates with the same subjects, extensions and validity as cryptogen (`docs/spec/tools.md` §1.3).
 //!
 //! The encoding is implemented here because certificate crates cannot express subjects in which an organisation's unit
 //! and a node's role share one multi-valued part.
@@ -102,13 +102,13 @@ impl Validity {
     }
 }
 
-/// A date in a certificate, not before 1970.
+/// Converts a certificate date to system time. Dates before 1970 are clamped.
 pub(super) fn to_system_time(date: ASN1Time) -> SystemTime {
     let seconds = u64::try_from(date.timestamp()).unwrap_or(0);
     SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)
 }
 
-/// `UTCTime` until 2049, then `GeneralizedTime` (RFC 5280 §4.1.2.5).
+/// Encodes a time as `UTCTime` through 2049, and as `GeneralizedTime` afterwards (RFC 5280 §4.1.2.5).
 fn time(at: SystemTime) -> Result<Vec<u8>, CryptoError> {
     let at = jiff::Timestamp::try_from(at).map_err(|_| CryptoError::Clock)?;
     let generalized = at.strftime("%Y%m%d%H%M%SZ").to_string();
@@ -124,7 +124,7 @@ pub(super) enum Purpose {
     /// Signs other certificates.
     Authority,
     Enrolment,
-    /// For servers and clients. Each name is a DNS name or an IP address.
+    /// Authenticates TLS servers and clients. Each name is a DNS name or an IP address.
     Tls {
         names: Vec<String>,
     },
@@ -167,12 +167,12 @@ impl Purpose {
     }
 }
 
-/// The element with all extensions of a certificate.
+/// Encodes the element that contains all of a certificate's extensions.
 pub(super) fn extensions(all: &[Vec<u8>]) -> Vec<u8> {
     der::element(0xa3, &der::sequence(all))
 }
 
-/// An extension with an id below `2.5.29`.
+/// Encodes an extension whose OID is under `2.5.29`.
 fn extension(last_arc: u32, critical: bool, content: &[u8]) -> Vec<u8> {
     let mut parts = vec![der::oid(&[2, 5, 29, last_arc])];
     if critical {
@@ -200,7 +200,7 @@ fn authority_key_identifier(identifier: &[u8]) -> Vec<u8> {
     extension(35, false, &der::sequence(&[der::element(0x80, identifier)]))
 }
 
-/// DNS names first, then IP addresses.
+/// Encodes the subject alternative names, with DNS names before IP addresses.
 fn alternative_names(names: &[String]) -> Result<Vec<u8>, CryptoError> {
     let (mut dns, mut ips) = (Vec::new(), Vec::new());
     for name in names {
@@ -240,7 +240,7 @@ pub(super) fn issue(
     certify(issuer, &subject, validity)
 }
 
-/// DER elements of a certificate about its subject.
+/// The DER elements that describe a certificate's subject.
 pub(super) struct Subject<'a> {
     pub(super) name: &'a [u8],
     pub(super) public_key_info: &'a [u8],
@@ -248,7 +248,7 @@ pub(super) struct Subject<'a> {
     pub(super) extensions: &'a [u8],
 }
 
-/// Issues a certificate for a subject whose private key may be elsewhere, as PEM.
+/// Issues a PEM certificate. The subject's private key is not required.
 pub(super) fn certify(
     issuer: &Issuer<'_>,
     subject: &Subject<'_>,

@@ -3,7 +3,7 @@
 use protos::der::{BIT_STRING, OBJECT_IDENTIFIER, OCTET_STRING, SEQUENCE, encode};
 pub(super) use protos::der::{encode_text as text, encode_unsigned as unsigned};
 
-/// An element with this content.
+/// Encodes an element with the given tag and content.
 pub(super) fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     encode(tag, &[content])
 }
@@ -18,7 +18,7 @@ pub(super) fn set_of(mut parts: Vec<Vec<u8>>) -> Vec<u8> {
     element(0x31, &parts.concat())
 }
 
-/// An object identifier of at least two arcs.
+/// Encodes an object identifier, which must have at least two arcs.
 pub(super) fn oid(arcs: &[u32]) -> Vec<u8> {
     let mut content = Vec::new();
     if let [first, second, rest @ ..] = arcs {
@@ -43,12 +43,12 @@ fn low_bits(number: u32) -> u8 {
     u8::try_from(number & 0x7f).unwrap_or(0)
 }
 
-/// A bit string of whole bytes.
+/// Encodes a bit string that consists of whole bytes.
 pub(super) fn bit_string(bytes: &[u8]) -> Vec<u8> {
     encode(BIT_STRING, &[&[0], bytes])
 }
 
-/// A bit string of named bits, most significant first; trailing zero bits are not written.
+/// Encodes a named bit list, most significant bit first. Trailing zero bits are omitted.
 pub(super) fn named_bits(bits: u8) -> Vec<u8> {
     let unused = u8::try_from(bits.trailing_zeros().min(7)).unwrap_or(0);
     element(BIT_STRING, &[unused, bits])

@@ -20,7 +20,7 @@ const SHARED: [&str; 5] = [
     "tlsintermediatecerts",
     "config.yaml",
 ];
-/// Loopback names. A node whose certificate lacks them cannot be reached under them from its own machine.
+/// Loopback names. Local clients can reach a node by these names only if its certificate includes them.
 pub const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// The conventions of an existing organisation.
@@ -84,7 +84,7 @@ impl ExistingOrg {
     }
 }
 
-/// The local names that the certificates of all existing nodes have.
+/// Returns the loopback names that appear in every existing node's certificate.
 fn local_names(paths: &OrgPaths) -> Vec<&'static str> {
     let nodes = fs::read_dir(paths.nodes()).into_iter().flatten().flatten();
     let certificates: Vec<_> = nodes

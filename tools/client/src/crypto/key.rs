@@ -54,7 +54,7 @@ impl PrivateKey {
         Ok(Self { pair, pkcs8 })
     }
 
-    /// Reads a key in DER: PKCS#8, or for P-256 also SEC 1. `None` for other content.
+    /// Parses a DER key in PKCS#8 format or, for P-256, SEC 1 format. Returns `None` for any other content.
     pub(super) fn from_der(der: &[u8]) -> Option<Self> {
         if let Ok(pair) = Ed25519KeyPair::from_pkcs8(der) {
             return Some(Self {
@@ -70,7 +70,7 @@ impl PrivateKey {
         })
     }
 
-    /// PKCS#8 with label `PRIVATE KEY`.
+    /// Encodes the key as PKCS#8 PEM with the label `PRIVATE KEY`.
     pub(super) fn pem(&self) -> String {
         super::pem_block("PRIVATE KEY", &self.pkcs8)
     }
@@ -85,7 +85,8 @@ impl PrivateKey {
         Ok(info.as_ref().to_vec())
     }
 
-    /// Subject key identifier: SHA-256 of the public key's bytes (for P-256 the uncompressed point).
+    /// Returns the subject key identifier, which is the SHA-256 hash of the public key (the uncompressed point for
+    /// P-256).
     pub(super) fn identifier(&self) -> [u8; 32] {
         match &self.pair {
             Pair::Ed25519(pair) => Sha256::digest(pair.public_key()),
@@ -94,7 +95,7 @@ impl PrivateKey {
         .into()
     }
 
-    /// DER `AlgorithmIdentifier` of [`sign`](Self::sign).
+    /// Returns the DER `AlgorithmIdentifier` of the algorithm that [`sign`](Self::sign) uses.
     pub(super) fn signature_algorithm(&self) -> Vec<u8> {
         let arcs: &[u32] = match &self.pair {
             Pair::Ed25519(_) => &[1, 3, 101, 112],
@@ -103,7 +104,8 @@ impl PrivateKey {
         der::sequence(&[der::oid(arcs)])
     }
 
-    /// Signs `message`: Ed25519 over the message, ECDSA over its SHA-256 as DER with low S.
+    /// Signs `message`. Ed25519 signs the message itself. ECDSA signs its SHA-256 hash and returns a DER signature with
+    /// a low S.
     pub(super) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, CryptoError> {
         match &self.pair {
             Pair::Ed25519(pair) => Ok(pair.sign(message).as_ref().to_vec()),

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use super::{OrgKind, OrgPaths};
 
-/// File name, in the root folder.
+/// Name of the manifest file in the root folder.
 const FILE: &str = "organisations.json";
 
 /// The organisations in a folder of identities.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Manifest {
-    /// In the order of creation.
+    /// The organisations in creation order.
     pub organisations: Vec<ManifestOrg>,
 }
 
@@ -20,11 +20,11 @@ pub struct Manifest {
 pub struct ManifestOrg {
     /// Whether this is an orderer organisation or a peer organisation.
     pub kind: OrgKind,
-    /// MSP id, and name in a channel's config.
+    /// The MSP id, which is also the organisation's name in a channel's config.
     pub msp_id: String,
     /// The organisation's domain.
     pub domain: String,
-    /// Common names of its nodes.
+    /// Common names of the organisation's nodes.
     pub nodes: Vec<String>,
 }
 

@@ -5,9 +5,8 @@
 //!                             └─────────> tree ──> write                     (files and modes)
 //! ```
 //!
-//! [`make`] creates whole organisations, [`extend`] adds to existing ones, [`renew`] renews certificates; [`config`] reads a
-//! `crypto-config.yaml`.
-//! The content of certificates: `docs/spec/tools.md` §1.
+//! [`make`] creates whole organisations, [`extend`] adds to existing ones, [`renew`] renews certificates, and
+//! [`config`] reads a `crypto-config.yaml`. See `docs/spec/tools.md` §1 for the content of the certificates.
 //!
 //! Deliberate differences from cryptogen: the subject key identifier never depends on a private key, signatures
 //! always have a low S, and existing files are never replaced or deleted.
@@ -75,7 +74,7 @@ pub enum CryptoError {
     NoFile {
         /// Folder of the CA.
         folder: PathBuf,
-        /// The missing file's ending: `_sk` or `.pem`.
+        /// The missing file's suffix: `_sk` or `.pem`.
         ending: String,
     },
     /// An existing CA cannot be used.
@@ -124,9 +123,9 @@ pub enum OrgKind {
 /// Describes an organisation to create.
 #[derive(Clone, Debug)]
 pub struct OrgSpec {
-    /// Determines the folder and the role of its nodes.
+    /// Determines the organisation's folder and the role of its nodes.
     pub kind: OrgKind,
-    /// Its domain: the name of its folder and the suffix of all names.
+    /// The organisation's domain, used as its folder name and as the suffix of all names.
     pub domain: String,
     /// Whether certificates encode roles as organizational units. Otherwise the MSP lists the administrators.
     pub node_ous: bool,
@@ -134,7 +133,7 @@ pub struct OrgSpec {
     pub ca: CaSpec,
     /// The orderers or peers.
     pub nodes: Vec<NodeSpec>,
-    /// Its users, in addition to the administrator.
+    /// The users other than the administrator.
     pub users: Vec<UserSpec>,
     /// Key type of the administrator.
     pub admin_key: KeyType,
@@ -151,7 +150,7 @@ pub struct CaSpec {
     pub key: KeyType,
 }
 
-/// The common part of all subjects of an organisation. Empty attributes are left out.
+/// The attributes shared by all subjects in an organisation. Empty attributes are omitted.
 #[derive(Clone, Debug)]
 pub struct SubjectSpec {
     /// Country (C).
@@ -187,7 +186,7 @@ impl Default for SubjectSpec {
 pub struct NodeSpec {
     /// Common name, usually host name and domain. Also the name of its folder.
     pub common_name: String,
-    /// DNS names and IP addresses for its TLS certificate.
+    /// DNS names and IP addresses for the node's TLS certificate.
     pub alternative_names: Vec<String>,
     /// Key type.
     pub key: KeyType,
@@ -203,7 +202,7 @@ pub struct UserSpec {
 }
 
 impl OrgSpec {
-    /// An organisation with node OUs, default names, and only an administrator.
+    /// Creates an organisation with node OUs, default names, and only an administrator.
     pub fn new(kind: OrgKind, domain: &str, key: KeyType) -> Self {
         Self {
             kind,
@@ -251,7 +250,7 @@ impl OrgSpec {
         format!("Admin@{}", self.domain)
     }
 
-    /// Creates its keys and certificates in memory, with paths relative to the root folder.
+    /// Creates the organisation's keys and certificates in memory, with paths relative to the root folder.
     pub fn files(&self, now: SystemTime) -> Result<FileTree, CryptoError> {
         organisation::make(self, now)
     }
@@ -402,7 +401,7 @@ fn check_distinct(orgs: &[OrgSpec]) -> Result<(), CryptoError> {
     }
 }
 
-/// A PEM block with 64 columns and `\n` line ends.
+/// Encodes a PEM block with 64-character lines and `\n` line endings.
 pub(crate) fn pem_block(label: &str, der: &[u8]) -> String {
     let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
     pem::encode_config(&pem::Pem::new(label, der), config)

@@ -60,7 +60,7 @@ fn tls_name(org: &OrgSpec) -> String {
 
 struct OrgGenerator<'a> {
     org: &'a OrgSpec,
-    /// Relative to the root folder.
+    /// The organisation's paths, relative to the root folder.
     paths: OrgPaths,
     ca: Authority,
     tls_ca: Authority,
@@ -115,7 +115,7 @@ impl<'a> OrgGenerator<'a> {
         Ok(())
     }
 
-    /// Adds the administrator's certificate to existing nodes without one.
+    /// Adds the administrator's certificate to existing nodes that have no administrator certificate.
     fn administrators(&mut self) {
         let (false, Some(root)) = (self.org.node_ous, self.existing) else {
             return;
@@ -229,7 +229,7 @@ impl<'a> OrgGenerator<'a> {
     }
 }
 
-/// The `config.yaml` with the organizational units of the roles.
+/// Returns a `config.yaml` that maps each role to an organizational unit.
 fn node_ous_yaml(ca_file: &str) -> String {
     let unit = |(key, unit): (&str, &str)| {
         format!(

@@ -13,7 +13,7 @@ pub struct OrgPaths {
 }
 
 impl OrgPaths {
-    /// The organisation `domain` below `root`.
+    /// Returns the paths for the organisation `domain` under `root`.
     pub fn below(root: &Path, kind: OrgKind, domain: &str) -> Self {
         let family = match kind {
             OrgKind::Orderer => "ordererOrganizations",
@@ -31,19 +31,19 @@ impl OrgPaths {
         &self.root
     }
 
-    /// The MSP folder for verifying its members, as in a channel's config.
+    /// Returns the MSP folder used to verify the organisation's members, as in a channel's config.
     pub fn msp(&self) -> PathBuf {
         self.root.join("msp")
     }
 
-    /// Certificate of the TLS CA, with its default name.
+    /// Returns the default path of the TLS CA certificate.
     pub fn tls_ca(&self) -> PathBuf {
         self.root
             .join("tlsca")
             .join(format!("tlsca.{}-cert.pem", self.domain))
     }
 
-    /// The folder of all nodes.
+    /// Returns the folder that contains all node folders.
     pub(super) fn nodes(&self) -> PathBuf {
         self.root.join(match self.kind {
             OrgKind::Orderer => "orderers",
@@ -72,7 +72,7 @@ impl OrgPaths {
         self.node_msp(common_name).join("signcerts").join(file)
     }
 
-    /// TLS folder of a node: `ca.crt`, `server.crt`, `server.key`.
+    /// Returns a node's TLS folder, which contains `ca.crt`, `server.crt` and `server.key`.
     pub fn node_tls(&self, common_name: &str) -> PathBuf {
         self.node(common_name).join("tls")
     }
@@ -82,7 +82,7 @@ impl OrgPaths {
         self.user(common_name).join("msp")
     }
 
-    /// TLS folder of a user: `ca.crt`, `client.crt`, `client.key`.
+    /// Returns a user's TLS folder, which contains `ca.crt`, `client.crt` and `client.key`.
     pub fn user_tls(&self, common_name: &str) -> PathBuf {
         self.user(common_name).join("tls")
     }

@@ -1,4 +1,5 @@
-//! Renews certificates: the same names, a later expiry date, and the same key or a new one.
+//! Renews certificates. A renewed certificate has the same names, a later expiry date, and either the same key or a new
+//! one.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -36,7 +37,7 @@ pub enum RenewalError {
     /// The issuer's key is not available.
     #[error("the certificate was not issued by any CA in {}", root.display())]
     NoAuthority {
-        /// The folder with all organisations.
+        /// The folder that contains all organisations.
         root: PathBuf,
     },
     /// A new certificate would not expire later than the old one.

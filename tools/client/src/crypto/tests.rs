@@ -1,4 +1,4 @@
-//! Cases without conformance vectors: time, refusals, and cleaning up after errors.
+//! Tests for cases that have no conformance vectors: time handling, rejected input, and cleanup after errors.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,7 +10,7 @@ fn org(domain: &str) -> OrgSpec {
     OrgSpec::new(OrgKind::Orderer, domain, KeyType::Ed25519).with_node("o", &[])
 }
 
-/// All paths below `root`, with the content of files.
+/// Returns all paths under `root`, along with each file's content.
 fn contents(root: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut found = Vec::new();
     let mut folders = vec![root.to_owned()];
@@ -243,7 +243,7 @@ fn duplicate_domain_is_rejected() {
     assert!(matches!(error, CryptoError::Twice { .. }), "{error}");
 }
 
-/// A certificate below the folder of an organisation.
+/// Reads a certificate from an organisation's folder.
 fn certificate_of(org: &OrgPaths, file: &str) -> configtx::identity::Certificate {
     let pem = std::fs::read(org.root().join(file)).unwrap();
     configtx::identity::Certificate::from_pem(&pem).unwrap()

@@ -55,12 +55,12 @@ impl FileTree {
         self.files.extend(other.files);
     }
 
-    /// All folders, parents first.
+    /// Returns all folders, parents first.
     pub fn folders(&self) -> impl Iterator<Item = &Path> {
         self.folders.iter().map(PathBuf::as_path)
     }
 
-    /// All files with content and permissions, sorted by path.
+    /// Returns all files with content and permissions, sorted by path.
     pub fn files(&self) -> impl Iterator<Item = (&Path, &str, Access)> {
         self.files
             .iter()
@@ -87,7 +87,7 @@ impl FileTree {
         written
     }
 
-    /// Adds each new path to `made`.
+    /// Writes the tree and records each new path in `made`.
     fn write_noting(&self, root: &Path, made: &mut Vec<PathBuf>) -> Result<(), CryptoError> {
         let below = self.folders.iter().map(|folder| root.join(folder));
         for folder in std::iter::once(root.to_owned()).chain(below) {

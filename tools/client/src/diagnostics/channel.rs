@@ -237,7 +237,7 @@ fn is_renewed(consenter: &Consenter, shown: &Shown, now: SystemTime) -> bool {
         && other_key(consenter, shown).is_none()
 }
 
-/// Whether a node has warned of this certificate.
+/// Whether a node has already warned about this certificate.
 fn has_warning(certificate: &Certificate, reported: &[&NodeCertificate]) -> bool {
     let end = Timestamp::try_from(certificate.expires_at()).map(|end| end.to_string());
     let mut reported = reported.iter();
@@ -325,7 +325,7 @@ fn check_certificate(location: &str, shown: &Shown, fault: Option<Code>) -> Vec<
     problems
 }
 
-/// Algorithm and public key, by which orderers identify each other.
+/// Returns a digest of the algorithm and public key, which orderers use to identify each other.
 pub fn key(certificate: &[u8]) -> Option<[u8; 32]> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     Some(Sha256::digest(parsed.public_key().raw).into())

@@ -1,4 +1,4 @@
-//! The stable codes of findings, and the advice for each.
+//! Stable finding codes, and the advice for each.
 
 use serde::Serialize;
 
@@ -17,7 +17,7 @@ macro_rules! codes {
         #[non_exhaustive]
         pub enum Code {
             $($(#[$doc])* $name,)*
-            /// The code of a reason in a node's `/readyz`.
+            /// A reason code reported by a node's `/readyz` endpoint.
             #[serde(untagged)]
             Reported(String),
         }

@@ -84,7 +84,7 @@ fn fault_code(error: &Error) -> Code {
         Error::InvalidCertificate(Fault::NotValidForName | Fault::NotValidForNameContext { .. }) => {
             Code::ServerCertificateWrongHost
         }
-        // `Other` holds the remaining faults of the certificate chain.
+        // `Other` covers the remaining certificate chain errors.
         Error::InvalidCertificate(Fault::UnknownIssuer | Fault::Other(_)) => Code::ServerCertificateUntrusted,
         _ => Code::ServerCertificateInvalid,
     }

@@ -19,7 +19,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    /// `word` in the colour of this severity, for terminals.
+    /// Returns `word` in this severity's terminal colour.
     fn paint(self, word: &str) -> String {
         let color = match self {
             Self::Ok => 32,
@@ -38,18 +38,18 @@ pub struct Finding {
     pub code: Code,
     /// Severity of the finding.
     pub severity: Severity,
-    /// The node, channel, file or setting.
+    /// The node, channel, file or setting that the finding concerns.
     pub place: String,
     /// Description of the finding.
     pub what: String,
-    /// Advice.
+    /// The suggested next step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
 impl Finding {
-    /// A finding with the [advice](Code::advice) for its code. A finding with [`Severity::Ok`] and advice is shown as a
-    /// note.
+    /// Creates a finding with the [advice](Code::advice) for its code. A finding with [`Severity::Ok`] and advice is
+    /// shown as a note.
     pub fn new(severity: Severity, code: Code, location: impl Into<String>, what: impl Into<String>) -> Self {
         Self {
             next: code.advice().map(str::to_owned),
@@ -60,17 +60,17 @@ impl Finding {
         }
     }
 
-    /// A successful check.
+    /// Creates a finding for a successful check.
     pub fn ok(location: impl Into<String>, what: impl Into<String>) -> Self {
         Self::new(Severity::Ok, Code::Ok, location, what)
     }
 
-    /// A warning.
+    /// Creates a warning.
     pub fn warning(code: Code, location: impl Into<String>, what: impl Into<String>) -> Self {
         Self::new(Severity::Warning, code, location, what)
     }
 
-    /// A problem.
+    /// Creates a problem.
     pub fn problem(code: Code, location: impl Into<String>, what: impl Into<String>) -> Self {
         Self::new(Severity::Problem, code, location, what)
     }
@@ -97,7 +97,7 @@ impl Finding {
 /// All findings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Diagnosis {
-    /// In the order of the checks.
+    /// The findings, in the order in which the checks ran.
     pub findings: Vec<Finding>,
 }
 
@@ -126,7 +126,7 @@ impl Diagnosis {
         format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
     }
 
-    /// The findings in check order, without location and advice.
+    /// Formats the findings in check order, without locations or advice.
     pub fn brief(&self) -> String {
         self.findings
             .iter()
@@ -134,7 +134,7 @@ impl Diagnosis {
             .collect()
     }
 
-    /// The findings with advice, problems first, and a summary.
+    /// Formats the findings and their advice, with problems first and a summary at the end.
     pub fn text(&self, colors: bool) -> String {
         self.painted(if colors { Severity::paint } else { plain })
     }

@@ -1,4 +1,4 @@
-//! Finds problems of a cluster, with advice: nodes, clocks, certificates, and consenters that cannot be reached.
+//! Diagnoses problems with a cluster's nodes, clocks, certificates and unreachable consenters, and suggests fixes.
 //!
 //! ```text
 //! status ──> nodes ───────────┐
@@ -16,7 +16,7 @@
 //! | [`policies`] | policies that name unknown organisations, and a size limit that blocks updates |
 //! | [`dial`] | a TLS handshake that reports an invalid certificate instead of failing |
 //!
-//! Nothing is changed.
+//! All checks are read-only.
 
 pub mod channel;
 mod code;

@@ -9,12 +9,12 @@ use crate::status::{ALIVE, ChannelStatus, ClusterStatus, NodeStatus};
 
 /// Separates a node's message from its suggested next step.
 const NEXT: &str = "; next: ";
-/// Larger differences get a warning: they do not affect the cluster, but confuse anyone who compares logs.
+/// Clock skew above this value causes a warning. Such skew does not affect the cluster, but makes logs hard to compare.
 const CLOCK_MS_FEW: i64 = 2_000;
-/// Larger differences make requests fail: the time window of deliver requests is 15 min by default.
+/// Clock skew above this value makes requests fail. The time window for Deliver requests is 15 minutes by default.
 const CLOCK_MS_MANY: i64 = 5 * 60 * 1000;
 
-/// All findings about the nodes.
+/// Returns all findings about the nodes.
 pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let of_nodes = status.nodes.iter().flat_map(check_node);
     of_nodes
@@ -66,7 +66,7 @@ fn check_node(node: &NodeStatus) -> Vec<Finding> {
     findings
 }
 
-/// Returns the problems of a channel on a node.
+/// Returns the problems that a channel has on one node.
 pub fn of_channel(location: &str, channel: &ChannelStatus) -> Vec<Finding> {
     let reasons = channel.said.reasons.iter();
     reasons.map(|reason| of_reason(location, reason)).collect()
@@ -109,7 +109,7 @@ pub fn of_reason(location: &str, reason: &Reason) -> Finding {
     Finding::new(severity, Code::Reported(reason.code.clone()), location, what).with_next(next)
 }
 
-/// Advice for a reason of `/readyz`.
+/// Returns the advice for a `/readyz` reason code.
 fn next_step(code: &str) -> &'static str {
     match code {
         "starting" => "wait until the node has opened its channels; the log shows the progress",

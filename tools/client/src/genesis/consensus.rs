@@ -1,4 +1,4 @@
-//! The consensus type of a new channel, its members, and the options of BFT.
+//! A new channel's consensus type, members and BFT options.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -55,9 +55,9 @@ pub enum ConsensusSpec {
 pub struct ConsenterSpec {
     /// Address at which the other consenters reach this one.
     pub address: Address,
-    /// PEM file of its TLS client certificate.
+    /// Path of the consenter's TLS client certificate in PEM format.
     pub client_tls_certificate: PathBuf,
-    /// PEM file of its TLS server certificate.
+    /// Path of the consenter's TLS server certificate in PEM format.
     pub server_tls_certificate: PathBuf,
 }
 
@@ -66,7 +66,7 @@ pub struct ConsenterSpec {
 pub struct BftConsenterSpec {
     /// Address and TLS certificates.
     pub consenter: ConsenterSpec,
-    /// MSP id of its organisation.
+    /// MSP id of the consenter's organisation.
     pub msp_id: String,
     /// PEM file of the enrolment certificate with which the consenter signs blocks. BFT does not accept Ed25519
     /// certificates.

@@ -1,4 +1,4 @@
-//! Genesis blocks with default policies and capabilities, from MSP folders.
+//! Creates genesis blocks from MSP folders, using default policies and capabilities.
 //!
 //! [`GenesisSpec`] has organisations, consensus and batch limits. For other policies use a
 //! [`configtx::genesis::Profile`], or read one from a [`configtx.yaml`](crate::configtx_yaml). [`review()`] returns
@@ -37,7 +37,7 @@ use crate::connection::Address;
 use crate::crypto::{Manifest, OrgKind};
 use crate::msp_folder::{MspFolder, MspFolderError};
 
-/// A profile with the content of all files it names.
+/// A profile together with the content of all files that it refers to.
 #[derive(Clone, Debug)]
 pub struct ReadProfile {
     /// The profile.
@@ -57,7 +57,7 @@ pub struct GenesisSpec {
     pub application_orgs: Vec<GenesisOrg>,
     /// The consensus type.
     pub consensus: ConsensusSpec,
-    /// Limits of a block.
+    /// Block size limits.
     pub batch: BatchSpec,
 }
 
@@ -70,20 +70,20 @@ pub struct GenesisOrg {
     pub msp_id: String,
     /// The MSP folder used for verification.
     pub msp_folder: PathBuf,
-    /// Addresses of its orderers for clients. Orderer organisations need at least one.
+    /// Client-facing addresses of the organisation's orderers. Orderer organisations need at least one.
     pub endpoints: Vec<Address>,
 }
 
-/// Limits of a block. A block is cut as soon as any limit is reached. A value of 0 selects the default.
+/// Batch limits. A block is cut as soon as any limit is reached. A value of 0 selects the default.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BatchSpec {
-    /// Maximum number of envelopes (500).
+    /// Maximum number of envelopes (default: 500).
     pub max_message_count: u32,
-    /// Maximum size of an envelope (10 MiB).
+    /// Maximum size of an envelope (default: 10 MiB).
     pub absolute_max_bytes: u32,
-    /// Preferred maximum size of a block (2 MiB).
+    /// Preferred maximum size of a block (default: 2 MiB).
     pub preferred_max_bytes: u32,
-    /// Time until an incomplete block is cut (2 s).
+    /// Time until an incomplete block is cut (default: 2 s).
     pub timeout: Duration,
 }
 
@@ -130,8 +130,8 @@ pub enum GenesisSpecError {
 }
 
 impl GenesisSpec {
-    /// A channel for all organisations of the manifest `tree` in the folder `root`. All nodes order it with Raft;
-    /// `address_of` returns the address of a node by its common name.
+    /// Creates a spec for a Raft channel with all organisations in the manifest `tree` in the folder `root`. Every
+    /// orderer node is a consenter. `address_of` maps a node's common name to its address.
     pub fn of_tree<E>(
         channel: ChannelId,
         root: &Path,

@@ -64,7 +64,7 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
     review.warnings
 }
 
-/// The groups that hold organisations, with their paths.
+/// Returns the groups that hold organisations, with their paths.
 fn groups(profile: &Profile) -> Vec<(String, &[Organization])> {
     let orderer = ("/Channel/Orderer".to_owned(), &profile.orderer.organizations[..]);
     let application = profile.application.iter();

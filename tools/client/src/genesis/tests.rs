@@ -124,7 +124,7 @@ fn generated_identities_produce_valid_config() {
     }
 }
 
-/// A BFT channel of four nodes, whose certificate authority has a key of type `ca`.
+/// Describes a four-node BFT channel whose CA has a key of type `ca`.
 fn bft(root: &Path, ca: KeyType, nodes: KeyType) -> GenesisSpec {
     let names = ["o1", "o2", "o3", "o4"];
     let org = OrgSpec::new(OrgKind::Orderer, "ord.test", ca);

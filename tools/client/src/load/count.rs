@@ -1,4 +1,4 @@
-//! Counts the envelopes of a run in a ledger.
+//! Counts how often a run's envelopes appear in a ledger.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use protos::SealedBlock;
 
 use super::tally::Tally;
 
-/// The envelopes of a finished run on one channel, and which of them were acknowledged.
+/// The envelopes that a finished run sent to one channel, and which of them were acknowledged.
 pub struct SentEnvelopes {
     tally: Arc<Tally>,
 }
@@ -16,7 +16,7 @@ impl SentEnvelopes {
         Self { tally }
     }
 
-    /// Starts counting in a ledger.
+    /// Creates a counter that looks for these envelopes in a ledger.
     pub fn count(&self) -> LedgerCounter<'_> {
         LedgerCounter {
             tally: &self.tally,
@@ -31,7 +31,7 @@ pub struct LedgerCounter<'a> {
     times: Vec<u8>,
 }
 
-/// The envelopes of a run in a ledger.
+/// The result of counting a run's envelopes in a ledger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LedgerCount {
     /// Envelopes found exactly once.
@@ -65,7 +65,7 @@ impl LedgerCounter<'_> {
         }
     }
 
-    /// The result for the blocks so far.
+    /// Returns the result for the blocks so far.
     pub fn outcome(&self) -> LedgerCount {
         let mut counted = LedgerCount::default();
         for (index, times) in self.times.iter().enumerate() {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-/// Unit of `/proc/PID/stat`, independent of the kernel's timer frequency.
+/// Clock ticks per second in `/proc/PID/stat`, independent of the kernel's timer frequency.
 const TICKS_PER_SECOND: u64 = 100;
 
 /// Returns the CPU time of all threads of a process, or `None` if it does not exist.

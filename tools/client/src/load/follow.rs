@@ -22,11 +22,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long to wait for the heights of the other orderers after the first response.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Statistics of one chain, or of all.
+/// Statistics for one chain, or for all chains combined.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ChainStats {
     pub(super) blocks: u64,
-    /// Entries of other clients.
+    /// Number of block entries submitted by other clients.
     pub(super) foreign: u64,
     newest: Option<BlockNumber>,
 }
@@ -199,7 +199,7 @@ impl Follower {
         }
     }
 
-    /// Returns the error, if there was one.
+    /// Reads to the end of the channel. Returns the error, if any.
     async fn read_to_end(&mut self, timeout: Duration) -> Option<String> {
         let channel = self.channel;
         let complete = move |tally: &Tally, _: &ChainStats| tally.is_complete(channel);
@@ -257,7 +257,7 @@ fn reached(seen: &ChainStats, tip: BlockNumber) -> bool {
     seen.newest.is_none_or(|newest| newest >= tip)
 }
 
-/// Shared with the follower's task.
+/// State shared with the follower's task.
 struct Notes {
     channel: usize,
     tally: Arc<Tally>,

@@ -38,7 +38,7 @@ impl LegError {
 pub(super) struct Leg<'a> {
     work: &'a Work,
     begin: usize,
-    /// Envelopes per second of the whole run.
+    /// Target rate for the whole run, in envelopes per second.
     rate: Option<u32>,
     timeout: Duration,
     sent: AtomicUsize,
@@ -64,12 +64,12 @@ impl<'a> Leg<'a> {
         self.acknowledged.load(Ordering::Acquire)
     }
 
-    /// The position after the last envelope sent.
+    /// Returns the position after the last envelope sent.
     pub(super) fn end(&self) -> usize {
         self.begin + self.sent.load(Ordering::Acquire)
     }
 
-    /// Envelopes sent and not acknowledged.
+    /// Returns the envelopes that were sent but not acknowledged.
     pub(super) fn unacknowledged(&self) -> Vec<usize> {
         let first = self.begin + self.acknowledged();
         (first..self.end())
@@ -93,7 +93,7 @@ impl<'a> Leg<'a> {
         tokio::join!(self.send(sender), receiving).1
     }
 
-    /// Stops early if the stream or the run ends.
+    /// Sends the envelopes, stopping early if the stream or the run ends.
     async fn send(&self, sender: BroadcastSender) {
         let stopped = self.work.tally.progress().stopped();
         tokio::pin!(stopped);
@@ -159,7 +159,7 @@ pub(super) async fn wait_until(tally: &Tally, nanos: u64) {
     }
 }
 
-/// The time to send an envelope, in nanoseconds since the clock started.
+/// Returns an envelope's scheduled send time, in nanoseconds since the clock started.
 pub(super) fn due(index: usize, rate: u32) -> u64 {
     let nanos = index as u128 * 1_000_000_000 / u128::from(rate.max(1));
     u64::try_from(nanos).unwrap_or(u64::MAX)

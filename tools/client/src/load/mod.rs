@@ -108,8 +108,8 @@ pub async fn run(spec: &LoadSpec, progress: &Arc<Progress>) -> Result<LoadReport
     Ok(load.finish().await.0)
 }
 
-/// A load in steps: [`prepare`](Self::prepare), [`send`](Self::send), optionally [`send_again`](Self::send_again),
-/// [`finish`](Self::finish).
+/// A load run that is driven step by step: [`prepare`](Self::prepare), [`send`](Self::send), optionally
+/// [`send_again`](Self::send_again), and [`finish`](Self::finish).
 pub struct Load {
     spec: LoadSpec,
     tally: Arc<tally::Tally>,
@@ -126,8 +126,8 @@ pub struct Load {
 }
 
 impl Load {
-    /// Connects, signs, and starts to follow the channels. With a `verifier` each block of the first channel is
-    /// verified from `verifier.next()` on, and the report has the first failure.
+    /// Connects, signs the envelopes, and starts following the channels. If a `verifier` is given, the first channel's
+    /// blocks are verified starting at `verifier.next()`, and the report includes the first failure.
     ///
     /// Connects before signing, so that a wrong address or a missing channel is reported immediately.
     pub async fn prepare(
@@ -172,8 +172,9 @@ impl Load {
         self.pass(None, lines).await;
     }
 
-    /// Resends rejected envelopes, and envelopes lost with the orderer at `target`: those in flight when it stopped
-    /// that are in no block up to `tip`. Returns their number.
+    /// Resends rejected envelopes and envelopes that were lost when the orderer at `target` stopped. An envelope counts
+    /// as lost if it was in flight at that time and is not in any block up to `tip`. Returns the number of envelopes
+    /// resent.
     ///
     /// The caller must make sure that nothing sent to that orderer is in flight any more: it was killed, and the
     /// others have ordered blocks since, at least up to `tip`. Otherwise an envelope may be ordered twice. Envelopes

@@ -16,7 +16,7 @@ pub(super) async fn envelopes(
 ) -> Result<(Vec<Bytes>, Duration), JoinError> {
     let started_at = Instant::now();
     let (spec, progress) = (spec.clone(), progress.clone());
-    // Does not block the runtime, which handles signals.
+    // Sign on a blocking thread so that the runtime can still handle signals.
     let signed = tokio::task::spawn_blocking(move || sign(&spec, &progress)).await?;
     Ok((signed, started_at.elapsed()))
 }

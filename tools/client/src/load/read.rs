@@ -14,7 +14,7 @@ use crate::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
 use crate::envelope::EnvelopeSigner;
 use crate::verify::{ChainVerifier, VerifyError};
 
-/// The settings of a measurement.
+/// Settings for a read measurement.
 #[derive(Clone, Debug)]
 pub struct ReadSpec {
     /// The orderer.
@@ -33,7 +33,7 @@ pub enum ReadError {
     /// The node cannot be reached.
     #[error(transparent)]
     Connect(#[from] ConnectError),
-    /// The node does not deliver.
+    /// The node failed to deliver blocks.
     #[error("cannot read channel {channel}: {source}")]
     Deliver {
         /// Name of the channel.
@@ -205,7 +205,7 @@ impl Check {
 }
 
 impl ReadReport {
-    /// Adds a measurement that was made after this one.
+    /// Merges a later measurement into this one.
     #[must_use]
     pub fn and(mut self, other: Self) -> Self {
         self.ok &= other.ok;

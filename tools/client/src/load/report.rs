@@ -1,4 +1,4 @@
-//! The report of a run.
+//! Reports the results of a load run.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::tally::Tally;
 use crate::broadcast::Acknowledge;
 use crate::envelope::EnvelopeSigner;
 
-/// The report of a run. Serialized as one JSON object.
+/// The results of a load run. Serialized as one JSON object.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct LoadReport {
     /// Whether each acknowledged envelope was delivered exactly once, without errors, and the run was not
@@ -31,7 +31,7 @@ pub struct LoadReport {
     pub rate: Option<u32>,
     /// Envelopes to send.
     pub envelopes: usize,
-    /// Data bytes of each envelope.
+    /// Size in bytes of each envelope's data.
     pub payload_bytes: usize,
     /// Number of broadcast streams, or the number of connections if `one_by_one` is set.
     pub streams: usize,
@@ -46,18 +46,18 @@ pub struct LoadReport {
     /// Envelopes sent and never acknowledged, because their orderer was lost or refused them. Each may be in a block,
     /// at most once.
     pub unanswered: u64,
-    /// Envelopes sent again after the first copy was certainly lost.
+    /// Envelopes resent after the first copy was known to be lost.
     pub resent: u64,
     /// Distinct envelopes found in blocks.
     pub delivered: u64,
     /// Acknowledged envelopes that were not found in any block.
     pub missing: u64,
-    /// Whether each chain was read up to the newest block at the time of the last answer. If not, missing envelopes
+    /// Whether each chain was read up to the newest block at the time of the last response. If not, missing envelopes
     /// may be in later blocks.
     pub read_to_tip: bool,
     /// Envelopes found more than once.
     pub duplicated: u64,
-    /// Block entries of other clients.
+    /// Number of block entries submitted by other clients.
     pub foreign: u64,
     /// Blocks seen.
     pub blocks: u64,
@@ -71,8 +71,8 @@ pub struct LoadReport {
     pub node_cpu_seconds: Option<f64>,
     /// CPU time of the node per delivered envelope, in microseconds.
     pub node_cpu_us_each: Option<f64>,
-    /// Time from sending an envelope to its block. If a rate is set, the time is measured from the envelope's scheduled
-    /// send time.
+    /// Time from sending an envelope to receiving its block. If a rate is set, the time is measured from the envelope's
+    /// scheduled send time.
     pub delivery: Latency,
     /// Time from sending an envelope to its acknowledgement, measured from the same starting point as `delivery`.
     pub acknowledgement: Latency,
@@ -95,7 +95,7 @@ pub struct Latency {
     pub max_ms: f64,
 }
 
-/// Significant digits of latencies.
+/// Number of significant digits recorded for latencies.
 const DIGITS: u8 = 3;
 
 impl Latency {

@@ -4,8 +4,8 @@
 //! the send time. With a rate, each envelope has a scheduled time and latency is measured from then, so that it
 //! includes waiting for a stalled node.
 //!
-//! If a stream loses its orderer, it ends, or continues at another one with the envelopes not sent yet. Each [`Leg`]
-//! is the part with one orderer.
+//! If a stream loses its orderer, it either ends or sends its remaining envelopes to another orderer. A [`Leg`] is the
+//! part of a stream that uses one orderer.
 //!
 //! For loads with one stream for each envelope, see [`SingleShotLoad`].
 //!
@@ -31,7 +31,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// A connection, with the index of its target.
 pub(super) type Line = (usize, Connection);
 
-/// One connection for each stream. With several targets, unreachable ones are skipped.
+/// Opens one connection for each stream. If there are several targets, unreachable ones are skipped.
 pub(super) async fn connect(spec: &LoadSpec) -> Result<Vec<Line>, ConnectError> {
     let line = |number: usize| async move {
         let mut at = number % spec.targets.len();
@@ -78,7 +78,7 @@ pub(super) fn open(
     }
 }
 
-/// The envelopes of a pass; `None` for all.
+/// The envelopes to send in a pass, or `None` to send all of them.
 pub(super) type Selection = Option<Arc<[usize]>>;
 
 /// The result of a pass.
@@ -142,7 +142,7 @@ pub(super) async fn all(
     all
 }
 
-/// The envelopes of one stream.
+/// The envelopes assigned to one stream.
 pub(super) struct Work {
     first: usize,
     step: usize,
@@ -166,7 +166,7 @@ struct Stream {
     targets: Arc<[Target]>,
     group: Option<Group>,
     options: BroadcastOptions,
-    /// Envelopes per second of the whole run.
+    /// Target rate for the whole run, in envelopes per second.
     rate: Option<u32>,
     timeout: Duration,
     fail_over: bool,
@@ -185,7 +185,7 @@ impl Stream {
         (failure, losses)
     }
 
-    /// The same envelopes, each on its own stream.
+    /// Converts this into a load that sends each envelope on its own stream.
     fn singles(self) -> SingleShotLoad {
         SingleShotLoad {
             work: self.work,

@@ -18,7 +18,7 @@ pub(super) struct SingleShotLoad {
     pub(super) group: Option<Group>,
     /// Number of concurrent streams, and the acknowledgement level.
     pub(super) options: BroadcastOptions,
-    /// Envelopes per second of the whole run.
+    /// Target rate for the whole run, in envelopes per second.
     pub(super) rate: Option<u32>,
     pub(super) timeout: Duration,
 }

@@ -1,4 +1,4 @@
-//! The settings of a run.
+//! Settings for a load run.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ pub const MEMORY_BYTES_MAX: u64 = 4 << 30;
 /// empty, and the allocator's overhead.
 const BOOKKEEPING_BYTES: u64 = 160;
 
-/// The settings of a run.
+/// Settings for a load run.
 #[derive(Clone, Debug)]
 pub struct LoadSpec {
-    /// Orderers, used by the streams in turn; envelopes for BFT channels go to all of them. Blocks come from the first one,
-    /// or with [`fail_over`](Self::fail_over) from any.
+    /// The orderers, assigned to streams round-robin. Envelopes for BFT channels go to all orderers. Blocks are read
+    /// from the first orderer, or from any orderer if [`fail_over`](Self::fail_over) is set.
     pub targets: Vec<Target>,
-    /// Signers, used by the envelopes in turn. Each names its channel.
+    /// The signers, assigned to envelopes round-robin. Each signer specifies its channel.
     pub signers: Vec<EnvelopeSigner>,
     /// Number of envelopes.
     pub envelopes: usize,
@@ -73,7 +73,7 @@ impl LoadSpec {
         }
     }
 
-    /// Memory for the signed envelopes, to within a few percent.
+    /// Estimates the memory needed for the signed envelopes, to within a few percent.
     pub fn memory_bytes(&self) -> u64 {
         let sample = vec![0; self.payload_bytes];
         let signed = |signer: &EnvelopeSigner| signer.transaction(sample.clone().into()).bytes.len() as u64;
@@ -83,7 +83,7 @@ impl LoadSpec {
             .saturating_mul(self.envelopes as u64)
     }
 
-    /// The first signer for each channel, in order.
+    /// Returns the first signer for each channel, in order.
     pub(super) fn channels(&self) -> Vec<&EnvelopeSigner> {
         let mut channels: Vec<&EnvelopeSigner> = Vec::new();
         for signer in &self.signers {
@@ -94,7 +94,7 @@ impl LoadSpec {
         channels
     }
 
-    /// The index in [`channels`](Self::channels) for each signer.
+    /// Returns the index in [`channels`](Self::channels) for each signer.
     pub(super) fn signer_channels(&self) -> Vec<usize> {
         let channels = self.channels();
         let position = |signer: &EnvelopeSigner| {

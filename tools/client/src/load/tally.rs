@@ -1,4 +1,4 @@
-//! The times of each envelope.
+//! Records when each envelope was sent, acknowledged and delivered.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 
 use super::Progress;
 
-/// All envelopes of a run. Times are nanoseconds since the clock started; 0 means not yet.
+/// Tracks all envelopes in a run. Times are nanoseconds since the clock started; 0 means that the event has not
+/// happened yet.
 pub(super) struct Tally {
     envelopes: Vec<Bytes>,
     /// The channel of each signer. Envelopes use the signers in turn.
@@ -88,12 +89,12 @@ impl Tally {
         self.envelopes.len()
     }
 
-    /// Records that an envelope is sent. Its latencies count from `from`.
+    /// Records that an envelope was sent. Its latencies are measured starting at `from`.
     pub(super) fn sent(&self, index: usize, from: u64) {
         self.marks[index].sent.store(from.max(1), Ordering::Release);
     }
 
-    /// Time since an envelope was sent or due; none if it was not sent.
+    /// Returns the time since an envelope was sent or due, or `None` if it was not sent.
     pub(super) fn age(&self, index: usize) -> Option<Duration> {
         match self.marks.get(index)?.sent.load(Ordering::Acquire) {
             0 => None,
@@ -114,7 +115,7 @@ impl Tally {
         (self.channel_of(index) == channel && self.envelopes[index] == *entry).then_some(index)
     }
 
-    /// Records a block entry of `channel`. False if it is not an envelope of this run.
+    /// Records a block entry delivered on `channel`. Returns false if this run did not send the entry.
     pub(super) fn delivered(&self, channel: usize, entry: &Bytes, now: u64) -> bool {
         let Some(index) = self.find(channel, entry) else {
             return false;
@@ -144,7 +145,7 @@ impl Tally {
         })
     }
 
-    /// All sent envelopes with their latencies.
+    /// Returns all sent envelopes with their latencies.
     pub(super) fn outcomes(&self) -> impl Iterator<Item = EnvelopeOutcome> {
         let sent = |mark: &&Mark| mark.sent.load(Ordering::Acquire) > 0;
         self.marks.iter().filter(sent).map(|mark| {
@@ -176,7 +177,7 @@ impl Tally {
 mod tests {
     use super::*;
 
-    /// Three envelopes for two channels: 0, 1, 0.
+    /// Creates a tally with three envelopes, for channels 0, 1 and 0.
     fn tally() -> Tally {
         let envelopes = (0..3_u8).map(|i| Bytes::from(vec![i; 40])).collect();
         Tally::new(envelopes, vec![0, 1], Arc::default())

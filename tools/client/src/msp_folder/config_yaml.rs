@@ -1,4 +1,4 @@
-//! `config.yaml` of an MSP folder: the organizational units of roles.
+//! Reads an MSP folder's `config.yaml`, which maps roles to organizational units.
 //!
 //! Keys are case-sensitive, and unknown ones are ignored. Paths are relative to the folder.
 
@@ -58,7 +58,7 @@ fn text(entry: &Cursor<'_>, key: &str) -> Result<String, YamlError> {
     text.transpose().map(Option::unwrap_or_default)
 }
 
-/// An entry whose certificate is required.
+/// Reads an organizational unit entry, which must specify a certificate.
 fn unit(folder: &Path, entry: &Cursor<'_>) -> Result<FabricOuIdentifier, MspFolderError> {
     Ok(FabricOuIdentifier {
         certificate: read(&folder.join(text(entry, "Certificate")?))?,

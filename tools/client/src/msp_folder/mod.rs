@@ -81,7 +81,7 @@ pub(crate) fn read_idemix(folder: &Path, msp_id: &str) -> Result<MspConfig, MspF
     })
 }
 
-/// The content of each file with a PEM block.
+/// Returns the content of each file that contains a PEM block.
 fn pem_files(folder: &Path, warnings: &mut Vec<String>) -> Result<Vec<Bytes>, MspFolderError> {
     let mut found = Vec::new();
     for path in files(folder)? {

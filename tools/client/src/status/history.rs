@@ -23,7 +23,7 @@ const COMPARE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum number of concurrent comparisons.
 const CONCURRENT_MAX: usize = 16;
 
-/// A channel on a node.
+/// One node's copy of a channel.
 #[derive(Clone, Copy)]
 struct Holder<'a> {
     node: usize,
@@ -32,7 +32,7 @@ struct Holder<'a> {
     newest_hash: Option<Hash>,
 }
 
-/// A channel on the node with the greatest height, and on another node.
+/// A channel, the node on which it has the greatest height, and another node to compare with.
 type Pair<'a> = (ChannelId, Holder<'a>, Holder<'a>);
 
 /// Two nodes with different blocks.

@@ -18,11 +18,11 @@ pub use query::missing_members;
 /// A node with its listeners.
 #[derive(Clone, Debug)]
 pub struct NodeAccess {
-    /// Name for display.
+    /// The node's display name.
     pub name: String,
-    /// Client for its operations listener.
+    /// Client for the node's operations listener.
     pub operations: Option<OperationsClient>,
-    /// Client for its admin listener, used if the operations listener is missing or lacks information.
+    /// Client for the node's admin listener, used if the operations listener is missing or lacks information.
     pub admin: Option<AdminClient>,
 }
 
@@ -53,11 +53,11 @@ pub enum Verdict {
 /// The status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct NodeStatus {
-    /// Name for display.
+    /// The node's display name.
     pub node: String,
     /// `ready`, `not_ready`, `starting`, `stopping` or `unreachable`; `alive` if its channels are unknown.
     pub state: String,
-    /// The error of a failed request.
+    /// The error message, if a request failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The reason that information is missing although no request failed.
@@ -69,9 +69,9 @@ pub struct NodeStatus {
     /// Offset of the node's clock from this machine's, in milliseconds, accurate to the duration of the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_ms: Option<i64>,
-    /// Problems of the whole node.
+    /// Problems that affect the whole node.
     pub reasons: Vec<Reason>,
-    /// The file systems that it writes to.
+    /// The file systems that the node writes to.
     pub disks: Vec<Disk>,
     /// The node's own certificates.
     pub certificates: Vec<Certificate>,
@@ -84,7 +84,7 @@ pub struct NodeStatus {
 pub struct ChannelStatus {
     /// Number of blocks that this node lacks, according to its own report or another node's height.
     pub lag: u64,
-    /// The node's own information.
+    /// The channel status as reported by the node.
     #[serde(flatten)]
     pub said: ChannelReadiness,
 }
@@ -191,7 +191,7 @@ pub async fn look(nodes: &[NodeAccess]) -> ClusterStatus {
     cluster_status(nodes).await
 }
 
-/// Adds the differences between heights.
+/// Builds the cluster status, including the height differences between nodes.
 fn compare(mut nodes: Vec<NodeStatus>) -> ClusterStatus {
     let mut heights: BTreeMap<String, u64> = BTreeMap::new();
     for channel in nodes.iter().flat_map(|node| &node.channels) {

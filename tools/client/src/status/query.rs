@@ -40,7 +40,7 @@ async fn query(node: &NodeAccess) -> NodeStatus {
     }
 }
 
-/// The status from the admin listener. `operations_error` explains why the operations listener was not used.
+/// Returns the status from the admin listener. `operations_error` explains why the operations listener was not used.
 async fn query_admin(node: &NodeAccess, operations_error: Option<String>) -> NodeStatus {
     let Some(admin) = &node.admin else {
         let error = operations_error.unwrap_or_else(|| NO_LISTENER.to_owned());
@@ -76,7 +76,7 @@ async fn query_without_readyz(node: &NodeAccess, operations: &OperationsClient) 
         None => NodeStatus::new(&node.name, ALIVE),
     };
     if !status.answered() {
-        // Only the admin listener is unresponsive, which the error reports.
+        // Only the admin listener is unresponsive, and the error already says so.
         ALIVE.clone_into(&mut status.state);
     }
     if status.version.is_none() {
@@ -151,7 +151,7 @@ async fn channels(admin: &AdminClient) -> Result<Vec<ChannelStatus>, AdminError>
     Ok(channels)
 }
 
-/// Readiness derived from the admin API, for nodes without `/readyz`.
+/// Derives readiness from the admin API, for nodes without `/readyz`.
 pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
     let problem = info
         .consensus
@@ -180,8 +180,8 @@ pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
     }
 }
 
-/// Classifies the fault that an active consenter reports. With a corrupt block it still serves the other blocks; with a
-/// rejected identity it is unusable.
+/// Classifies the fault that an active consenter reports. A consenter with a corrupt block still serves the other
+/// blocks, but a consenter whose identity is rejected is unusable.
 fn consenter_fault(message: String) -> Reason {
     let blocking = message.starts_with(IDENTITY_REFUSED);
     let code = if blocking {

@@ -98,7 +98,7 @@ fn rejected_node_identity_makes_channel_not_ready() {
     );
 }
 
-/// A working channel with one unresponsive member.
+/// Creates a working channel with one unresponsive member.
 fn without_a_member() -> ChannelStatus {
     let mut info = channel("x", 7, "active").said.info;
     info.consensus = Some(Consensus {
@@ -230,7 +230,7 @@ async fn serve_bytes(routes: Vec<(String, Vec<u8>)>) -> SocketAddr {
     address
 }
 
-/// An admin listener with these blocks of channel `ch`.
+/// Starts an admin listener that serves these blocks for the channel `ch`.
 async fn serve_chain(chain: &[SealedBlock]) -> SocketAddr {
     let info = format!(
         r#"{{"name":"ch","url":"/u","consensusRelation":"consenter","status":"active","height":{}}}"#,

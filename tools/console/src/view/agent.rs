@@ -1,4 +1,4 @@
-//! Transactions of `ordain-agent`, decoded with the agent's own `.proto` files (`docs/spec/services.md` §1.1).
+//! Decodes `ordain-agent` transactions using the agent's own `.proto` files (`docs/spec/services.md` §1.1).
 //!
 //! A message is only a request; its outcome is recorded in the agents' state. Account signatures are not verified here.
 
@@ -21,7 +21,8 @@ static SCHEMA: LazyLock<DescriptorPool> = LazyLock::new(|| {
 
 /// The field that holds the message in an envelope that names its channel.
 const WRAPPER_FIELD: u32 = 1000;
-/// Agents reject larger messages, and decoding multiplies the size in memory.
+/// Maximum size of a message to decode. Agents reject larger messages, and a decoded message takes several times as
+/// much memory.
 const DECODED_BYTES_MAX: usize = 96 << 10;
 const VALUE_CHARS_MAX: usize = 4096;
 
@@ -51,7 +52,7 @@ const EMBEDDED: &[(&str, &str)] = &[
     ("swap_channel.Register.state", "swap_channel.State"),
 ];
 
-/// The body of a vote by its `type`. Bodies of other types stay in hex.
+/// Maps a vote's `type` to the message type of its body. Bodies of other types are shown in hex.
 const RESOLUTIONS: &[(&str, &str)] = &[
     ("credit_account", "resolution.CreditAccount"),
     ("kv_set", "resolution.KvSet"),
@@ -60,7 +61,7 @@ const RESOLUTIONS: &[(&str, &str)] = &[
     ("validator_remove", "resolution.ValidatorRemove"),
 ];
 
-/// The fields of a one-line summary, most important first.
+/// The fields to include in a one-line summary, most important first.
 const SUMMARIZED: [&str; 13] = [
     "type",
     "service",
@@ -94,12 +95,12 @@ pub(crate) struct AgentMessage {
 struct AgentField {
     /// Path of the field, such as `params.assets[0]`.
     name: String,
-    /// Always text, since JavaScript rounds large numbers.
+    /// The value, always as a string because JavaScript rounds large numbers.
     value: String,
 }
 
 impl AgentMessage {
-    /// None unless the envelope is a well-formed message for a built-in module.
+    /// Returns `None` unless the envelope is a well-formed message for a built-in module.
     pub(crate) fn read(opened: &Opened) -> Option<Self> {
         let header = &opened.channel_header;
         if header.r#type != HeaderType::EndorserTransaction as i32 || opened.data.len() > DECODED_BYTES_MAX {
@@ -126,7 +127,7 @@ impl AgentMessage {
         })
     }
 
-    /// The main fields in a line, such as `amount 250, asset eur`.
+    /// Formats the main fields on one line, such as `amount 250, asset eur`.
     pub(crate) fn summary(&self) -> String {
         let parts = SUMMARIZED.iter().filter_map(|wanted| {
             let mut fields = self.fields.iter().filter(|field| !field.value.is_empty());
@@ -140,7 +141,7 @@ impl AgentMessage {
         parts.collect::<Vec<_>>().join(", ")
     }
 
-    /// All fields as text, for searching.
+    /// Formats all fields as text for searching.
     pub(crate) fn text(&self) -> String {
         let fields = self
             .fields
@@ -155,7 +156,7 @@ impl AgentMessage {
     }
 }
 
-/// The message type of a module: `ordain.swap_channel.SwapChannelMessage` for `swap_channel`.
+/// Returns a module's message type, such as `ordain.swap_channel.SwapChannelMessage` for `swap_channel`.
 fn module_message(module: &str) -> Option<MessageDescriptor> {
     SCHEMA.all_messages().find(|message| {
         message.package_name().strip_prefix("ordain.") == Some(module)
@@ -175,7 +176,7 @@ fn embedded(field: &FieldDescriptor) -> Option<MessageDescriptor> {
     lookup(EMBEDDED, field.full_name().strip_prefix("ordain.")?)
 }
 
-/// Flattens a message into its fields. No message of the schema is recursive.
+/// Flattens a message into its fields. The schema has no recursive messages.
 #[derive(Default)]
 struct Walk {
     fields: Vec<AgentField>,

@@ -1,4 +1,4 @@
-//! A block, with the checks of its link, data and signatures.
+//! The block view, including the results of verifying the block's hash link, data and signatures.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +63,7 @@ pub(crate) struct BlockView {
     pub(crate) data: Check,
     signatures: Vec<BlockSignature>,
     pub(crate) signed: Check,
-    /// The changes of a config block.
+    /// The changes made by this block, if it is a config block.
     config_change: Option<ConfigChange>,
     /// First page of envelopes.
     pub(crate) items: Vec<EnvelopeLine>,
@@ -156,7 +156,7 @@ async fn check_signatures(app: &App, sealed: &SealedBlock, block: &Block, (at, c
     }
 }
 
-/// An error as a sentence.
+/// Formats an error as a sentence.
 pub(crate) fn sentence(error: impl std::fmt::Display) -> String {
     let text = error.to_string();
     let mut chars = text.chars();
@@ -191,7 +191,7 @@ fn signer(signature: &MetadataSignature, config: Option<&Bundle>) -> BlockSignat
     }
 }
 
-/// The envelopes from index `from` on.
+/// Returns a page of envelopes starting at index `from`.
 pub(crate) fn page(app: &App, block: &Block, from: usize) -> EnvelopePage {
     let entries = block.data.as_ref().map_or(&[][..], |data| &data.data[..]);
     let verdicts = Verdicts::from_block(block, app.source.service);

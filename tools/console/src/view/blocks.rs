@@ -1,4 +1,4 @@
-//! Pages of blocks, and finding one by its number, its hash, or the id of a transaction in it.
+//! Lists blocks page by page, and looks up a block by number, hash or transaction id.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ const SEARCHED_MAX: u64 = 20_000;
 const FETCHED_BYTES_MAX: u64 = 32 << 20;
 /// Maximum number of blocks fetched concurrently.
 const CONCURRENT_MAX: usize = 3;
-/// Blocks in the charts.
+/// Number of blocks shown in the charts.
 const ACTIVITY_BLOCKS: usize = 500;
 
 #[derive(Debug, Serialize)]
@@ -38,7 +38,7 @@ pub(crate) struct SearchHit {
     pub(crate) envelope: Option<u32>,
 }
 
-/// The newest blocks before `before`.
+/// Returns the newest blocks before `before`.
 pub(crate) async fn blocks(
     app: &App,
     before: Option<u64>,

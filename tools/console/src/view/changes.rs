@@ -1,4 +1,4 @@
-//! The changes of each config block, newest first.
+//! Lists the changes made by each config block, newest first.
 
 use client::config_change::{Change, ChangeKind, Detail, changes};
 use configtx::Bundle;
@@ -98,7 +98,7 @@ pub(super) fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: Optio
     }
 }
 
-/// Signers of a config update; unreadable ones are left out.
+/// Returns the signers of a config update, omitting any that cannot be parsed.
 fn signers(update: &Envelope) -> Vec<String> {
     let opened = Opened::open(update.encode_to_vec().into());
     let update = opened

@@ -42,7 +42,7 @@ pub(crate) struct NodeView {
     pub(crate) role: Option<String>,
     /// Number of blocks by which this node lags behind the most advanced node.
     pub(crate) lag: Option<u64>,
-    /// Problem, or missing information.
+    /// Describes a problem or missing information.
     pub(crate) text: Option<String>,
     version: Option<String>,
     disks: Vec<DiskView>,

@@ -55,7 +55,8 @@ pub(crate) struct Consenter {
     pub(crate) address: String,
     msp_id: Option<String>,
     tls_ends: Option<String>,
-    /// BFT only, where orderers recognise a consenter by its identity.
+    /// Expiry time of the consenter's identity. Set only on BFT channels, where orderers recognise a consenter by its
+    /// identity.
     identity_ends: Option<String>,
     /// Days until the consenter's first certificate expires.
     pub(crate) days_left: Option<i64>,
@@ -169,7 +170,7 @@ fn consenters(config: &Bundle, now: SystemTime) -> Vec<Consenter> {
     }
 }
 
-/// Whole days, negative if `end` has passed.
+/// Returns the number of whole days until `end`, which is negative if `end` has passed.
 fn days_between(now: SystemTime, end: SystemTime) -> i64 {
     let days = |time: Duration| i64::try_from(time.as_secs() / DAY.as_secs()).unwrap_or(i64::MAX);
     match end.duration_since(now) {

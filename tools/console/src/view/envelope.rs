@@ -52,7 +52,7 @@ pub(crate) enum Verdict {
 pub(crate) struct Verdicts(Bytes);
 
 impl Verdicts {
-    /// Orderers do not validate transactions, so this slot of their blocks is ignored.
+    /// Orderers do not validate transactions, so this metadata entry is ignored in their blocks.
     pub(crate) fn from_block(block: &Block, service: DeliverService) -> Self {
         let slots = block
             .metadata
@@ -150,7 +150,7 @@ pub(crate) async fn envelope(app: &App, number: u64, index: usize) -> Result<Env
     })
 }
 
-/// The serialized envelope, and its block.
+/// Returns the serialized envelope, and its block.
 pub(crate) async fn entry(app: &App, number: u64, index: usize) -> Result<(Block, Bytes), Refusal> {
     let block = app.source.decoded(number).await?;
     let entries = block.data.as_ref().map_or(&[][..], |data| &data.data[..]);
@@ -186,7 +186,7 @@ fn check_signature(opened: &Opened, config: &Bundle) -> Option<Check> {
     })
 }
 
-/// Anyone can sign with a pseudonym. Only the credential proof ties it to an organisation.
+/// Anyone can sign with a pseudonym. Only the credential proof ties the pseudonym to an organisation.
 fn read_creator(creator: &[u8], config: &Bundle) -> Result<AnyIdentity, IdentityError> {
     let identity = config.msps().any_identity(creator)?;
     if matches!(identity, AnyIdentity::Idemix(_)) {

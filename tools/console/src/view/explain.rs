@@ -19,7 +19,7 @@ pub(crate) struct Explanation {
     /// Principals that could still sign.
     pub(crate) missing: Vec<String>,
     pub(crate) sentence: String,
-    /// Next step.
+    /// The command to run next.
     pub(crate) command: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Fields of a serialized message, read one by one.
+//! Reads the fields of a serialized message one at a time.
 //!
 //! Messages with repeated fields are not decoded as a whole: an empty element takes two bytes on the wire, and thirty times as
 //! much in memory. Decoding would also fail as a whole on one string that is not UTF-8.
@@ -55,7 +55,7 @@ fn take_field(rest: &mut Bytes) -> Option<(u32, Value)> {
     Some((number, value))
 }
 
-/// The values of field `number` that are bytes, strings or messages, up to the first malformed field.
+/// Iterates over the bytes, string or message values of field `number`, stopping at the first malformed field.
 pub(crate) fn all(message: &Bytes, number: u32) -> impl Iterator<Item = Bytes> + use<> {
     fields(message).flatten().filter_map(move |field| match field {
         (found, Value::Bytes(value)) if found == number => Some(value),
@@ -63,7 +63,7 @@ pub(crate) fn all(message: &Bytes, number: u32) -> impl Iterator<Item = Bytes> +
     })
 }
 
-/// The value at the end of a path of nested fields.
+/// Returns the value at the end of a path of nested fields.
 pub(crate) fn at(message: &Bytes, path: &[u32]) -> Option<Bytes> {
     let mut value = message.clone();
     for number in path {
@@ -73,12 +73,12 @@ pub(crate) fn at(message: &Bytes, path: &[u32]) -> Option<Bytes> {
     Some(value)
 }
 
-/// The value of a bytes, string or message field; empty if it is absent.
+/// Returns the value of a bytes, string or message field, or empty bytes if the field is absent.
 pub(crate) fn bytes(message: &Bytes, number: u32) -> Bytes {
     all(message, number).last().unwrap_or_default()
 }
 
-/// The value of an integer or boolean field; 0 if it is absent.
+/// Returns the value of an integer or boolean field, or 0 if the field is absent.
 pub(crate) fn number(message: &Bytes, number: u32) -> u64 {
     let values = fields(message).flatten().filter_map(|field| match field {
         (found, Value::Number(value)) if found == number => Some(value),

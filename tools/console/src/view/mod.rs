@@ -34,11 +34,11 @@ use prost::Message as _;
 use protos::wire::msp::SerializedIdentity;
 use serde::Serialize;
 
-/// Limit for values; longer ones are truncated.
+/// Maximum size of a value in bytes. Longer values are truncated.
 const TEXT_BYTES_MAX: usize = 4 << 10;
-/// Limit for names; longer ones are truncated.
+/// Maximum length of a name in characters. Longer names are truncated.
 const NAME_CHARS_MAX: usize = 256;
-/// Limit for the entries of one list of a transaction.
+/// Maximum number of entries shown for each list in a transaction.
 const ENTRIES_MAX: usize = 200;
 
 /// Result of a check, with its explanation.
@@ -88,12 +88,12 @@ impl Omissions {
     }
 }
 
-/// The start of some bytes, as text if they are readable and in hex otherwise.
+/// A prefix of a byte string, shown as text if it is readable and in hex otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Excerpt {
     kind: &'static str,
     text: String,
-    /// Length of the original.
+    /// Length in bytes of the original data.
     bytes: usize,
 }
 
@@ -122,7 +122,7 @@ impl Excerpt {
     }
 }
 
-/// The first `bytes_max` bytes, if they are readable text.
+/// Returns the first `bytes_max` bytes, if they are readable text.
 pub(crate) fn readable(bytes: &[u8], bytes_max: usize) -> Option<&str> {
     let is_readable = |char: char| matches!(char, '\n' | '\r' | '\t') || !is_invisible(char);
     utf8_start(bytes, bytes_max).filter(|text| text.chars().all(is_readable))
@@ -132,7 +132,7 @@ fn utf8_start(bytes: &[u8], bytes_max: usize) -> Option<&str> {
     let start = &bytes[..bytes.len().min(bytes_max)];
     match std::str::from_utf8(start) {
         Ok(text) => Some(text),
-        // The limit may be within a character.
+        // The limit may fall in the middle of a character.
         Err(error) if error.error_len().is_none() && start.len() < bytes.len() => {
             std::str::from_utf8(&start[..error.valid_up_to()]).ok()
         }
@@ -140,7 +140,7 @@ fn utf8_start(bytes: &[u8], bytes_max: usize) -> Option<&str> {
     }
 }
 
-/// An untrusted name, made [`visible`].
+/// Sanitises an untrusted name with [`visible`].
 pub(crate) fn name(text: &str) -> String {
     visible(text, NAME_CHARS_MAX)
 }
@@ -186,7 +186,7 @@ pub(crate) struct Signer {
 }
 
 impl Signer {
-    /// Reads a serialized identity, as far as it can be read.
+    /// Parses as much of a serialized identity as possible.
     pub(crate) fn from_serialized(serialized: &[u8]) -> Self {
         let Ok(identity) = SerializedIdentity::decode(serialized) else {
             return Self::default();
@@ -198,7 +198,7 @@ impl Signer {
     }
 }
 
-/// Subject of a certificate in PEM.
+/// Returns the subject of a PEM certificate.
 pub(crate) fn subject(pem: &[u8]) -> Option<String> {
     let certificate = Certificate::from_pem(pem).ok()?;
     Some(name(certificate.subject()))

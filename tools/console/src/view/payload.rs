@@ -19,7 +19,7 @@ pub(crate) enum Payload {
         value: Box<RawValue>,
         /// The same JSON as a string, for clients whose JSON parser would alter it.
         text: String,
-        /// The protobuf type that it was decoded from. None if the payload itself is this text.
+        /// The protobuf type that the text was decoded from, or `None` if the payload itself is this text.
         message: Option<&'static str>,
     },
     Text {
@@ -50,7 +50,7 @@ impl Payload {
         Self::json(&text, Some(message))
     }
 
-    /// JSON, other text, or hex.
+    /// Represents the data as JSON, plain text or hex.
     pub(crate) fn from_bytes(data: &[u8]) -> Self {
         if data.len() > SHOWN_BYTES_MAX {
             return Self::Large { bytes: data.len() };
@@ -77,7 +77,7 @@ impl Payload {
     }
 }
 
-/// The start of some bytes in one line, as text if possible.
+/// Formats the start of `data` on one line, as text if possible.
 pub(crate) fn preview(data: &[u8]) -> String {
     // A character has at most four bytes, so truncated input always gets its ellipsis.
     let hex = || hex::encode(&data[..data.len().min(PREVIEW_CHARS_MAX)]);

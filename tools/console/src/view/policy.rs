@@ -1,4 +1,4 @@
-//! Policies as phrases, such as `an administrator of Org1MSP and an administrator of Org2MSP`.
+//! Describes policies in plain English, such as `an administrator of Org1MSP and an administrator of Org2MSP`.
 
 use configtx::Bundle;
 use configtx::keys::{CHANNEL_READERS_PATH, CHANNEL_WRITERS_PATH};
@@ -35,7 +35,7 @@ pub(crate) fn policies(config: &Bundle) -> Vec<Policy> {
     policies.collect()
 }
 
-/// Required signatures for the most common actions.
+/// Returns the required signatures for the most common actions.
 pub(crate) fn tasks(config: &Bundle) -> Vec<Permission> {
     let changes = [
         (
@@ -77,7 +77,7 @@ fn sentence(policy: &PolicyState) -> String {
     visible(&Need::from_policy(policy).phrase(), PHRASE_CHARS_MAX)
 }
 
-/// The signatures that are still required to satisfy all these policies.
+/// Returns the signatures that are still required to satisfy all these policies.
 pub(crate) fn remaining<'a>(policies: impl Iterator<Item = &'a PolicyState>) -> String {
     let needs: Vec<Need> = policies
         .filter(|policy| !policy.satisfied)
@@ -96,7 +96,7 @@ enum Need {
     },
     /// A rule that is shown as written.
     Rule(String),
-    /// At least this many of the parts.
+    /// At least this many of the parts must be satisfied.
     Of(usize, Vec<Need>),
 }
 
@@ -222,7 +222,7 @@ impl Need {
     }
 }
 
-/// The roles and the MSP ids, if all parts are signers with the same roles.
+/// Returns the roles and the MSP ids, if all parts are signers with the same roles.
 fn organisations(parts: &[Need]) -> Option<(String, Vec<&str>)> {
     let shared = parts.first()?.roles()?;
     let msp_ids = parts.iter().map(|part| match part {

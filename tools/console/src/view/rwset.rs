@@ -6,17 +6,18 @@ use serde::Serialize;
 use super::fields::{Field, Shape, all, at, bytes, number, unexpected};
 use super::{Excerpt, Omissions, name_from_bytes};
 
-/// `Version`: block and transaction.
+/// Fields of `Version`: block number and transaction number.
 const VERSION: Shape = &[Field::Number, Field::Number];
-/// `KVRead` and `KVReadHash`: key and version.
+/// Fields of `KVRead` and `KVReadHash`: key and version.
 const READ: Shape = &[Field::Bytes, Field::Message(VERSION)];
-/// `KVWrite`: key, is deleted, value.
+/// Fields of `KVWrite`: key, delete flag and value.
 const WRITE: Shape = &[Field::Bytes, Field::Number, Field::Bytes];
-/// `KVWriteHash`: hashed key, is deleted, hashed value, is purged.
+/// Fields of `KVWriteHash`: key hash, delete flag, value hash and purge flag.
 const HASHED_WRITE: Shape = &[Field::Bytes, Field::Number, Field::Bytes, Field::Number];
-/// `KVMetadataWrite` and `KVMetadataWriteHash`: key, and entries of name and value.
+/// Fields of `KVMetadataWrite` and `KVMetadataWriteHash`: key and name-value entries.
 const METADATA_WRITE: Shape = &[Field::Bytes, Field::Repeated(&[Field::Bytes, Field::Bytes])];
-/// `RangeQueryInfo`: start, end, is exhausted, and the results either as reads or as a Merkle summary.
+/// Fields of `RangeQueryInfo`: start key, end key, exhausted flag, and the results either as reads or as a Merkle
+/// summary.
 const RANGE_QUERY: Shape = &[
     Field::Bytes,
     Field::Bytes,
@@ -24,22 +25,22 @@ const RANGE_QUERY: Shape = &[
     Field::Message(&[Field::Repeated(READ)]),
     Field::Message(&[Field::Number, Field::Number, Field::RepeatedBytes]),
 ];
-/// `KVRWSet`.
+/// Fields of `KVRWSet`.
 const PUBLIC: Shape = &[
     Field::Repeated(READ),
     Field::Repeated(RANGE_QUERY),
     Field::Repeated(WRITE),
     Field::Repeated(METADATA_WRITE),
 ];
-/// `HashedRWSet`.
+/// Fields of `HashedRWSet`.
 const HASHED: Shape = &[
     Field::Repeated(READ),
     Field::Repeated(HASHED_WRITE),
     Field::Repeated(METADATA_WRITE),
 ];
-/// `CollectionHashedReadWriteSet`: name, hashed set, hash of the private set.
+/// Fields of `CollectionHashedReadWriteSet`: name, hashed set, and hash of the private set.
 const COLLECTION: Shape = &[Field::Bytes, Field::Message(HASHED), Field::Bytes];
-/// `TxReadWriteSet`: data model, and for each namespace its name, public set and collections.
+/// Fields of `TxReadWriteSet`: the data model, and each namespace's name, public set and collections.
 const SET: Shape = &[
     Field::Number,
     Field::Repeated(&[Field::Bytes, Field::Message(PUBLIC), Field::Repeated(COLLECTION)]),
@@ -72,7 +73,7 @@ struct Scope {
 struct ScopedKey {
     #[serde(flatten)]
     scope: Scope,
-    /// With `key_kind` and `key_bytes`, the fields of an [`Excerpt`].
+    /// The key. This field, `key_kind` and `key_bytes` correspond to the fields of an [`Excerpt`].
     key: String,
     key_kind: &'static str,
     key_bytes: usize,
@@ -82,7 +83,7 @@ struct ScopedKey {
 struct Read {
     #[serde(flatten)]
     key: ScopedKey,
-    /// Block and transaction that wrote the key last; none if it did not exist.
+    /// The block and transaction that last wrote the key, or `None` if the key did not exist.
     version: Option<String>,
 }
 
@@ -171,7 +172,7 @@ impl ReadWriteSet {
     }
 }
 
-/// The values of `field` in each part.
+/// Returns the values of `field` in each part.
 fn children(parts: impl Iterator<Item = Part>, field: u32) -> impl Iterator<Item = Part> {
     parts.flat_map(move |(scope, part)| all(&part, field).map(move |child| (scope.clone(), child)))
 }
@@ -258,7 +259,7 @@ mod tests {
         encoded
     }
 
-    /// The view of a set with one namespace, and its omissions.
+    /// Builds a set with one namespace, and returns its view and omissions.
     fn shown(public: &[u8], collections: &[u8]) -> (Value, Value) {
         let namespace = [&field(1, "trade"), &field(2, public), collections].concat();
         let mut omissions = Omissions::default();

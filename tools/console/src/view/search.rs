@@ -33,7 +33,7 @@ pub(crate) struct SearchQuery {
     text: String,
     #[serde(default)]
     from: u64,
-    /// First envelope of block `from`.
+    /// Index of the first envelope to search in block `from`.
     #[serde(default)]
     envelope: usize,
     /// Last block, inclusive.
@@ -43,7 +43,7 @@ pub(crate) struct SearchQuery {
 #[derive(Debug, Serialize)]
 pub(crate) struct SearchPage {
     hits: Vec<Hit>,
-    /// Parameters of the next request; none at the end of the range.
+    /// Parameters for the next request, or `None` at the end of the range.
     next: Option<Position>,
     /// Last block of the range, limited to the height.
     to: u64,
@@ -124,9 +124,9 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
 }
 
 struct Needle {
-    /// In ASCII lower case.
+    /// The search text in ASCII lower case.
     text: String,
-    /// The bytes that a text starting with `0x` stands for.
+    /// The decoded bytes, if the search text is hex with a `0x` prefix.
     bytes: Option<Vec<u8>>,
 }
 
@@ -149,7 +149,7 @@ impl Needle {
         })
     }
 
-    /// The first `limit` matching envelopes from index `first` on.
+    /// Returns up to `limit` matching envelopes, starting at index `first`.
     fn hits(
         &self,
         sealed: &SealedBlock,

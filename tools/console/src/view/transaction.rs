@@ -75,7 +75,7 @@ pub(crate) fn code_name(code: u8) -> String {
     name.to_owned()
 }
 
-/// The `ChaincodeActionPayload` of the first action of a `Transaction`.
+/// Returns the `ChaincodeActionPayload` from the first action in a `Transaction`.
 fn action(data: &Bytes) -> Option<Bytes> {
     at(&all(data, 1).next()?, &[2])
 }
@@ -87,7 +87,7 @@ const ENDORSED: u32 = 2;
 /// Path from the endorsed action to its `ChaincodeAction`, the extension of the signed response payload.
 const EFFECTS: [u32; 2] = [1, 2];
 
-/// The arguments of a `ChaincodeSpec`, the function first.
+/// Returns the arguments in a `ChaincodeSpec`, starting with the function name.
 fn arguments(call: &Bytes) -> impl Iterator<Item = Bytes> + use<> {
     at(call, &[3]).into_iter().flat_map(|input| all(&input, 1))
 }
@@ -97,12 +97,13 @@ fn function_of(call: &Bytes) -> String {
     name_from_bytes(&first)
 }
 
-/// The function that a transaction calls; none if this is another application's data.
+/// Returns the function that a transaction calls, or `None` if the data belongs to another application.
 pub(crate) fn function(data: &Bytes) -> Option<String> {
     at(&action(data)?, &CALL).map(|call| function_of(&call))
 }
 
-/// The start of a transaction's arguments in one line; none if this is another application's data.
+/// Formats the start of a transaction's arguments on one line. Returns `None` if the data belongs to another
+/// application.
 pub(crate) fn arguments_preview(data: &Bytes) -> Option<String> {
     let call = at(&action(data)?, &CALL)?;
     let arguments = arguments(&call).skip(1).take(PREVIEW_CHARS_MAX);
@@ -111,7 +112,7 @@ pub(crate) fn arguments_preview(data: &Bytes) -> Option<String> {
 }
 
 impl FabricTransaction {
-    /// None if the data is not a Fabric transaction.
+    /// Returns `None` if the data is not a Fabric transaction.
     pub(crate) fn read(data: &Bytes) -> Option<Self> {
         let action = action(data)?;
         let call = at(&action, &CALL)?;

@@ -14,7 +14,7 @@ use super::{NetworkError, NetworkSpec, Organisation, connection_of, listed, writ
 use crate::settings::scalar;
 use crate::{program, shell};
 
-/// Host name of an agent in its certificate.
+/// The host name in an agent's certificate.
 const HOST: &str = "agent";
 /// The file with the TLS CAs of all members.
 const MEMBERS: &str = "members.pem";
@@ -59,9 +59,9 @@ done
 /// The agent of a member.
 #[derive(Clone, Debug)]
 pub struct AgentSpec {
-    /// Name for files and partners, such as `bank`.
+    /// The name used in file names and by partners, such as `bank`.
     pub name: String,
-    /// MSP id of its organisation.
+    /// MSP id of the agent's organisation.
     pub msp_id: String,
     /// The API, operations and agent-to-agent ports.
     pub ports: [u16; 3],
@@ -149,7 +149,7 @@ impl AgentMaker<'_> {
         let partners: Vec<_> = partners.collect();
         let own = self.spec.clients.iter().find(|org| org.msp_id == agent.msp_id);
         let tls = own.map(|org| {
-            // Relative, so that the folder can be moved.
+            // Use relative paths so that the folder can be moved.
             let paths: OrgPaths = listed(org).paths(Path::new(CRYPTO));
             paths.node_tls(&format!("{HOST}.{}", org.identities.domain))
         });

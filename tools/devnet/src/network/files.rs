@@ -14,12 +14,12 @@ pub(super) const SETTINGS: &str = "orderer.yaml";
 /// A node's MSP and TLS folders.
 pub(super) const KEYS: [&str; 2] = ["msp", "tls"];
 
-/// The connection file of the network in `folder`.
+/// Returns the path of the connection file for the network in `folder`.
 pub fn connection_file(folder: &Path) -> PathBuf {
     folder.join("connection.json")
 }
 
-/// The genesis block of the network in `folder`.
+/// Returns the path of the genesis block for the network in `folder`.
 pub fn genesis_file(folder: &Path) -> PathBuf {
     folder.join("genesis.block")
 }
@@ -31,7 +31,7 @@ pub fn is_local(address: &Address) -> bool {
 }
 
 impl Network<'_> {
-    /// All files and folders of a network.
+    /// Returns all files and folders of a network.
     pub(super) fn parts(&self) -> Vec<PathBuf> {
         let nodes = self.spec.nodes.iter().flat_map(|node| {
             let folder = self.folder.join(&node.folder);

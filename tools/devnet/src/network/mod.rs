@@ -73,9 +73,9 @@ pub struct Organisation {
 /// Describes a node. All its listeners use the same host.
 #[derive(Clone, Debug)]
 pub struct NodeSpec {
-    /// First label of its host name, such as `orderer1`.
+    /// First label of the node's host name, such as `orderer1`.
     pub name: String,
-    /// Relative to the network's folder; may be empty.
+    /// The node's folder, relative to the network's folder. May be empty.
     pub folder: PathBuf,
     /// The address for clients and other nodes.
     pub address: Address,
@@ -123,7 +123,7 @@ pub fn make(folder: &Path, spec: &NetworkSpec, now: SystemTime) -> Result<(), Ne
     made
 }
 
-/// The connection file for the users of a client organisation.
+/// Returns the connection file for the users of a client organisation.
 pub fn connection_of(
     folder: &Path,
     spec: &NetworkSpec,

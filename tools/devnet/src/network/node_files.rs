@@ -1,4 +1,4 @@
-//! Creates the files of one node, either with its network or later.
+//! Creates a node's files, either when the network is created or when the node is added later.
 
 use std::fs;
 use std::io;
@@ -27,7 +27,7 @@ Metrics:
 
 /// Creates node files in a network's folder.
 pub(super) struct NodeMaker<'a> {
-    /// Folder of the network.
+    /// The network's folder.
     pub(super) folder: &'a Path,
     /// The organisation that runs the nodes.
     pub(super) organisation: ManifestOrg,

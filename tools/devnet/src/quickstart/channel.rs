@@ -21,7 +21,7 @@ use super::ledgers;
 use super::status::{ClusterStatus, Leader, StatusPoller};
 use super::table;
 
-/// HTTP status of a channel that the node does not have.
+/// The HTTP status returned when the node does not have the channel.
 const NOT_FOUND: u16 = 404;
 /// Timeout for electing a leader. The first election takes a few heartbeats, and an election after a restart takes up
 /// to two seconds.
@@ -110,7 +110,7 @@ impl Channel {
         Ok(verifier)
     }
 
-    /// Polls the status of several nodes; `None` for a single one.
+    /// Returns a status poller for a cluster, or `None` for a single node.
     pub(super) fn poller(&self) -> Option<StatusPoller> {
         let nodes = self.names.iter().cloned().zip(self.admins.iter().cloned());
         (self.names.len() > 1).then(|| StatusPoller::start(&self.id, nodes.collect()))

@@ -1,4 +1,4 @@
-//! Errors of a quickstart, with advice.
+//! Quickstart errors and suggested fixes.
 
 use std::io;
 use std::path::PathBuf;

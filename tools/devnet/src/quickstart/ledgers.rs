@@ -1,4 +1,4 @@
-//! Compares the ledgers of all nodes: they must be equal and have each acknowledged envelope once.
+//! Checks that all nodes have identical ledgers that contain each acknowledged envelope exactly once.
 
 use client::Target;
 use client::connection::ConnectError;

@@ -1,4 +1,5 @@
-//! The load test: orders envelopes, may kill the leader meanwhile, and searches every ledger for each envelope.
+//! The load test. It submits envelopes, optionally kills the leader during the run, and searches every ledger for each
+//! envelope.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use super::status::StatusPoller;
 
 /// Bytes of data in each envelope.
 const PAYLOAD_BYTES: usize = 1024;
-/// Broadcast streams, each on its own connection. Larger clusters get one for each node.
+/// Minimum number of broadcast streams, each on its own connection. Larger clusters use one stream per node.
 const STREAMS_MIN: usize = 2;
 /// Maximum number of in-flight envelopes across all streams. A response arrives with the durable block, so this allows
 /// slightly more than two blocks of 500. Fewer would leave the nodes idle, and more would only add queueing delay.

@@ -54,9 +54,9 @@ const COUNT_WITH_FAILOVER: u32 = 20_000;
 
 /// Default number of nodes in a new network. A single node starts fastest.
 const NODES: usize = 1;
-/// Default with `--kill-leader`: the smallest cluster that tolerates a crashed node.
+/// Default node count with `--kill-leader`. This is the smallest cluster that tolerates a crashed node.
 const NODES_WITH_FAILOVER: usize = 3;
-/// Default with BFT: the smallest cluster that tolerates a Byzantine node.
+/// Default node count with BFT. This is the smallest cluster that tolerates a Byzantine node.
 const NODES_WITH_BFT: usize = 4;
 const NO_OTHER_NODE: &str = "--kill-leader requires at least 3 nodes, so that another node can take over";
 

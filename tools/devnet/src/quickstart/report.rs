@@ -1,4 +1,4 @@
-//! Texts printed while a quickstart runs.
+//! Messages printed while a quickstart runs.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The steps of a quickstart: folder, nodes, channel, load, summary, serving.
+//! Runs the quickstart: prepares the folder, starts the nodes, joins the channel, runs the load test, prints the
+//! summary and keeps serving.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ use super::{Arguments, NO_OTHER_NODE};
 use crate::node::NodeError;
 use crate::supervisor::{Control, Observer, Supervisor};
 
-/// If a step fails because a node died, its exit is noticed within this time and reported instead.
+/// If a step fails because a node died, the node's exit is detected within this time and reported instead of the step's
+/// error.
 const EXIT_NOTICE_TIME: Duration = Duration::from_millis(300);
 
 pub(super) fn start(arguments: &Arguments, read_ports: ReadPorts) -> Result<(), QuickstartError> {

@@ -1,4 +1,5 @@
-//! Changes ports in a node's `orderer.yaml`. The file belongs to the user: only ports in use are replaced.
+//! Changes ports in a node's `orderer.yaml`. The file belongs to the user, so only ports that are already in use are
+//! replaced.
 
 use std::error::Error;
 use std::fs;
@@ -38,7 +39,7 @@ fn loopback(port: u16) -> String {
     format!("ListenAddress: {}", address(port))
 }
 
-/// Replaces the ports `old` by `new` in `file`.
+/// Replaces the `old` ports with the `new` ports in `file`.
 pub fn change_ports(file: &Path, old: Ports, new: Ports, read_ports: ReadPorts) -> Result<(), SettingsError> {
     let io = |source| SettingsError::Io {
         file: file.to_owned(),

@@ -101,7 +101,7 @@ impl ClusterStatus {
         self.heights().max().unwrap_or_default()
     }
 
-    /// The height of all nodes, if they agree.
+    /// Returns the height if it is the same on all nodes.
     pub(super) fn common_height(&self) -> Option<u64> {
         let all_up = self.heights().count() == self.0.len();
         let lowest = self.heights().min();
@@ -194,7 +194,7 @@ async fn poll(admin: &AdminClient, channel: &ChannelId) -> State {
     }
 }
 
-/// Notifies receivers of changes only.
+/// Updates the status, and notifies receivers only if it changed.
 fn update(updates: &watch::Sender<ClusterStatus>, number: usize, state: State) {
     updates.send_if_modified(|status| match status.0.get_mut(number) {
         Some(node) if node.state != state => {

@@ -1,4 +1,4 @@
-//! The status of the nodes: a table for terminals, one line for pipes and files.
+//! Formats the nodes' status as a table for terminals, or as one line for pipes and files.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,5 @@
-//! Output of a quickstart: lines on standard output, errors, bars and the live table on standard error.
+//! Quickstart output. Regular lines go to standard output. Errors, progress bars and the live table go to standard
+//! error.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;

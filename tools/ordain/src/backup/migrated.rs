@@ -11,7 +11,7 @@ use crate::connect::Wait;
 pub(super) enum ProvenBlocks {
     Unopened(Client),
     Open(Blocks),
-    /// The channel is not of type BFT.
+    /// The channel does not use BFT.
     NotNeeded,
 }
 

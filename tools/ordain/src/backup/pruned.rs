@@ -59,7 +59,7 @@ impl Nodes {
         ))
     }
 
-    /// The first block after `missing` from which `node` serves all blocks.
+    /// Returns the first block after `missing` from which `node` serves all blocks.
     async fn first_served(&self, node: usize, mut missing: u64) -> Result<u64, ReadError> {
         let newest = self.source.tip(node).await?.height.saturating_sub(1);
         let mut first = newest;

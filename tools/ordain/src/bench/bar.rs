@@ -1,4 +1,4 @@
-//! Progress bars of `ordain bench`.
+//! Progress bars for `ordain bench`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

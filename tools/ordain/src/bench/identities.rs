@@ -1,4 +1,4 @@
-//! The signers: the default identity, or those with the requested key types.
+//! Selects the signers: either the default identity or the identities with the requested key types.
 
 use std::sync::Arc;
 

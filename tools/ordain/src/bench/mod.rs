@@ -23,7 +23,7 @@ use super::genesis::duration;
 use super::output;
 use identities::KeyArg;
 
-/// Each stream has its own connection.
+/// Maximum number of streams. Each stream has its own connection.
 const STREAMS_MAX: u64 = 1000;
 const IN_FLIGHT_MAX: u64 = 1_000_000;
 /// Default number of in-flight envelopes per stream.
@@ -32,7 +32,7 @@ const IN_FLIGHT: usize = 1000;
 const IN_FLIGHT_ONE_BY_ONE: usize = 32;
 /// Default number of connections with `--one-by-one`.
 const CONNECTIONS: usize = 4;
-/// No node accepts larger messages.
+/// Maximum payload size. No node accepts larger messages.
 const PAYLOAD_BYTES_MAX: u64 = 100 << 20;
 
 /// Benchmark channels, and check that every acknowledged envelope is delivered exactly once.

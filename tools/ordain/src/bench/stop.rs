@@ -7,7 +7,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::Failure;
 
-/// The failure of an interrupted run.
+/// Returns the error for an interrupted run.
 pub(super) fn interrupted() -> Failure {
     Failure::interrupted("interrupted before completion")
 }

@@ -87,12 +87,12 @@ impl AdminArgs {
         Ok(file.channel_id()?)
     }
 
-    /// The genesis block of the connection file.
+    /// Returns the genesis block path from the connection file.
     pub(super) fn genesis(&self) -> Result<Option<PathBuf>, Failure> {
         Ok(self.file()?.and_then(|file| file.genesis))
     }
 
-    /// The admin addresses of the chosen node, or of all nodes of the connection file.
+    /// Returns the admin addresses of the chosen node, or of all nodes of the connection file.
     pub(super) fn addresses(&self) -> Result<Vec<Address>, Failure> {
         let given = if let Some(address) = &self.admin {
             vec![address.clone()]
@@ -104,7 +104,7 @@ impl AdminArgs {
         given.iter().map(parse).collect()
     }
 
-    /// The connection file, the chosen node, and the TLS files for either.
+    /// Resolves the connection file, the chosen node, and the TLS files to use with them.
     async fn resolve(self) -> Result<(Option<ConnectionFile>, Option<String>, Option<TlsFiles>), Failure> {
         let file = self.file()?;
         let from_file = match &file {

@@ -32,7 +32,8 @@ struct NewestConfig {
     consenters: Option<Addresses>,
 }
 
-/// Returns the newest config block of the nodes in `file` if `given` is too old to find the consenters, or else `given`.
+/// If `given` is too old to locate the consenters, returns the newest config block from the nodes in `file`. Otherwise
+/// returns `given`.
 pub(super) async fn choose(given: Bytes, file: Option<ConnectionFile>) -> Result<Bytes, Failure> {
     let Some(newest) = replacement(&given, file).await.transpose()? else {
         return Ok(given);

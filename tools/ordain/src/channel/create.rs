@@ -37,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) struct Args {
     #[command(flatten)]
     channel: ChannelArgs,
-    /// Channel to copy the config from [default: the channel of the connection file].
+    /// Channel to copy the config from [default: the connection file's channel].
     #[arg(long, value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text))]
     from: Option<ChannelId>,
     /// File for the genesis block [default: CHANNEL.block].
@@ -52,7 +52,7 @@ pub(super) struct Args {
     connection: Option<PathBuf>,
 }
 
-/// A node of the connection file.
+/// A node listed in the connection file.
 struct Node {
     address: String,
     admin: AdminClient,
@@ -141,7 +141,7 @@ fn require_all_consenters(listed: usize, consenters: usize) -> Result<(), Failur
     .hint("list all of them, or create one block with ordain genesis and join each node with ordain channel join"))
 }
 
-/// The current config of `source`. All consenters must report the same one, since some may be Byzantine.
+/// Returns the current config of `source`. All consenters must report the same config, since some may be Byzantine.
 async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) -> Result<Bundle, Failure> {
     let differ = |blocks: &[SealedBlock]| blocks.windows(2).any(|pair| pair[0].hash() != pair[1].hash());
     let start = Instant::now();
@@ -195,7 +195,8 @@ fn new_genesis(config: &Bundle, channel: &ChannelId) -> Result<SealedBlock, Fail
     Ok(SealedBlock::seal(&block)?)
 }
 
-/// The genesis block of an earlier run that joined only some of the nodes. Fails for any other existing channel.
+/// Returns the genesis block from an earlier run that joined only some of the nodes. Fails for any other existing
+/// channel.
 async fn interrupted_genesis(
     holder: &Node,
     nodes: &[Node],
@@ -218,7 +219,8 @@ async fn interrupted_genesis(
     Ok(block)
 }
 
-/// Replaces an existing file only if it is a block of an earlier channel with the same name.
+/// Saves the genesis block. An existing file is replaced only if it holds a block from an earlier channel with the same
+/// name.
 fn save(path: &Path, genesis: &SealedBlock, channel: &ChannelId) -> Result<(), Failure> {
     let existing = read_block(path).and_then(|block| verified_config(&block));
     if path.exists() && !existing.is_ok_and(|config| config.channel_id() == channel) {

@@ -1,4 +1,4 @@
-//! `ordain channel fetch`: one block into a file.
+//! `ordain channel fetch`: saves one block to a file.
 
 use std::cmp::Reverse;
 use std::io::IsTerminal as _;
@@ -30,7 +30,7 @@ use super::await_response;
 
 Exit status: 0 if the block was written; 1 if no node has the block or channel, or no node responds.")]
 pub(super) struct Args {
-    /// Name of the channel; may be omitted [default: the channel of the connection file].
+    /// Name of the channel; may be omitted [default: the connection file's channel].
     #[arg(value_name = "CHANNEL")]
     first: Option<String>,
     /// Block to fetch: newest, oldest, config (the newest config block), or a block number.

@@ -1,5 +1,5 @@
-//! `ordain channel join` and its preflight checks: the node may still be starting, and it reports a wrong file only as
-//! a decoding error.
+//! `ordain channel join` and its preflight checks. The checks are needed because the node may still be starting, and
+//! because the node reports a wrong file only as a decoding error.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
   ordain channel join --recent --admin localhost:7053         without the old blocks"
 )]
 pub(super) struct Args {
-    /// Block file, for example from ordain genesis [default: the genesis block of the connection file].
+    /// Block file, for example from ordain genesis [default: the genesis block specified in the connection file].
     #[arg(short, long, value_name = "FILE", alias = "config-block")]
     block: Option<PathBuf>,
     /// Start at the newest block. The node fetches only the earlier blocks needed to verify the configs, and cannot

@@ -1,4 +1,4 @@
-//! Refuses joins that would fork a solo channel, or create a channel that can never order.
+//! Rejects joins that would fork a solo channel or create a channel that can never order envelopes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 const NEW_BLOCK: &str = "correct the consenters, and recreate the block with ordain genesis";
 
-/// Checks the join of the nodes `joining` with `block`. `file` lists the other known nodes.
+/// Checks that the nodes in `joining` can safely join using `block`. `file` lists the other known nodes.
 pub(super) async fn check(
     block: &Bytes,
     joining: &[AdminClient],
@@ -145,7 +145,7 @@ async fn has_channel(node: &AdminClient, channel: &ChannelId) -> bool {
     matches!(timeout(TIMEOUT, node.info(channel)).await, Ok(Ok(_)))
 }
 
-/// The admin listener of a node in the connection file that has the channel.
+/// Returns the admin listener of a node in the connection file that has the channel.
 async fn listed_holder(file: &ConnectionFile, channel: &ChannelId) -> Option<String> {
     for (_, node) in admin_tls::listeners(file).await.ok()? {
         if has_channel(&node, channel).await {
@@ -155,7 +155,7 @@ async fn listed_holder(file: &ConnectionFile, channel: &ChannelId) -> Option<Str
     None
 }
 
-/// An endpoint in `config` that serves the channel to the identity of the connection file.
+/// Returns an endpoint in `config` that serves the channel to the identity of the connection file.
 async fn serving_endpoint(config: &Bundle, file: &ConnectionFile) -> Option<String> {
     let signer = EnvelopeSigner::new(
         Arc::new(file.signing_identity().ok()?),

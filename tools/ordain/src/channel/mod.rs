@@ -129,7 +129,7 @@ enum Action {
     },
 }
 
-/// osnadmin's short flag for the address, on commands without an output file.
+/// Adds osnadmin's short flag for the address. Used for commands that have no output file.
 fn as_osnadmin(admin: clap::Arg) -> clap::Arg {
     admin.short_alias('o')
 }

@@ -1,4 +1,4 @@
-//! Checks before a config update is submitted.
+//! Checks that run before a config update is submitted.
 
 use std::path::Path;
 
@@ -67,7 +67,7 @@ pub(super) async fn submit(
     Ok(client.update(envelope).await?)
 }
 
-/// The configs before and after the update. Older orderers of Fabric serve no blocks on their admin listeners.
+/// Returns the configs before and after the update. Older Fabric orderers do not serve blocks on their admin listeners.
 async fn configs(
     client: &AdminClient,
     channel: &ChannelId,

@@ -63,7 +63,8 @@ impl Args {
     }
 }
 
-/// The config of a BFT channel has only one valid policy `BlockValidation`. Other configs are returned unchanged.
+/// Derives the `BlockValidation` policy for a BFT config, in which only one such policy is valid. Other configs are
+/// returned unchanged.
 fn with_derived_policy(edited: Config) -> Config {
     match derive_block_validation(edited.clone()) {
         Ok(derived) if derived != edited => {

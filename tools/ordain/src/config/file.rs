@@ -1,4 +1,4 @@
-//! Configs and updates in files.
+//! Reads and writes config files and update files.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ use super::super::{Failure, files};
 
 /// First byte of a serialized block, the tag of its header. A config begins with its sequence or its group.
 const BLOCK_BEGIN: u8 = 0x0a;
-/// World-readable: other signers must read the file, and it contains no secrets.
+/// The file is group-readable, because other signers must read it and it contains no secrets.
 const NEW_FILE_MODE: u32 = 0o640;
 
 pub(super) struct ConfigFile {
@@ -29,7 +29,7 @@ pub(super) fn read(path: &Path) -> Result<Bytes, Failure> {
     files::read(path).map(Bytes::from)
 }
 
-/// Reads a config: JSON or protobuf, alone or in its block.
+/// Reads a config or a config block, in JSON or protobuf format.
 pub(super) fn config(path: &Path) -> Result<ConfigFile, Failure> {
     let bytes = read(path)?;
     let failed = |what: &str, error: &dyn std::fmt::Display| {

@@ -1,4 +1,5 @@
-//! Adds a new node to its channel, for `ordain network add-node`: it joins, gets the blocks, and becomes a consenter.
+//! Adds a new node to its channel for `ordain network add-node`. The node joins, fetches the blocks, and becomes a
+//! consenter.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,7 +28,7 @@ pub(crate) struct NewNode {
     pub(crate) address: Address,
     pub(crate) admin: AdminClient,
     pub(crate) organisation: ManifestOrg,
-    /// Folder with the identities.
+    /// The folder that contains the identities.
     pub(crate) crypto: PathBuf,
 }
 

@@ -53,7 +53,7 @@ impl Report {
         )
     }
 
-    /// Like `refuse_incomplete`. The hint advises to add the missing signatures with `method`.
+    /// Like `refuse_incomplete`, but the hint suggests adding the missing signatures with `method`.
     pub(super) fn require_signatures(&self, method: &str) -> Result<(), Failure> {
         if self.update.explanation.is_allowed() {
             return Ok(());
@@ -69,7 +69,7 @@ impl Report {
         )))
     }
 
-    /// Changes, policies and signers.
+    /// Formats the changes, policies and signers as text.
     pub(super) fn text(&self, versions: bool, colours: bool) -> String {
         let changes = &self.update.changes;
         let tree = Tree {

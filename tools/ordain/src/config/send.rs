@@ -196,7 +196,7 @@ async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
     })
 }
 
-/// Advice for a refusal with this `common.Status` and reason.
+/// Returns advice for a rejection with this `common.Status` and reason.
 fn advice(status: i32, info: &str) -> &'static str {
     const CORRECT_IT: &str = "this update can never be ordered; correct it and collect the signatures again";
     match status {

@@ -1,4 +1,4 @@
-//! A connection to a channel, and the identity for it.
+//! A connection to a channel, and the identity used to access the channel.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,7 +89,8 @@ impl Login {
 }
 
 impl Session {
-    /// Connects to the first node of the connection file that orders the channel, or else to the one with the most blocks.
+    /// Connects to the first node in the connection file that is ordering the channel, or else to the node with the
+    /// most blocks.
     pub(super) async fn open(arguments: ConnectionArgs) -> Result<Self, Failure> {
         Self::log_in(Login::resolve(arguments)?).await
     }
@@ -115,7 +116,7 @@ impl Session {
         address.parse().map_err(Failure::usage)
     }
 
-    /// Another node, with the TLS settings of the connection file.
+    /// Returns a target for `address` that uses the connection file's TLS settings.
     pub(super) fn target(&self, address: &Address) -> Result<Target, Failure> {
         let tls = self.file.targets()?.remove(0).tls;
         Ok(Target {
@@ -157,7 +158,7 @@ impl Session {
         }
     }
 
-    /// The admin listener of a node, if it is `given` or the connection file names it.
+    /// Returns a node's admin listener, taken from `given` or from the connection file.
     async fn admin(
         &self,
         address: &Address,

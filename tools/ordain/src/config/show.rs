@@ -26,7 +26,7 @@ impl ShowArgs {
         }
     }
 
-    /// Prints the update, unless JSON follows at the end.
+    /// Prints the update, unless the result will be printed as JSON at the end.
     pub(super) fn print(&self, report: &Report) -> Result<(), Failure> {
         if self.json {
             return Ok(());

@@ -72,8 +72,8 @@ fn find_owner(folder: &Path, channel: Option<&Bundle>) -> Result<SigningIdentity
     .hint("to sign for an organisation anyway, specify its MSP id: --sign-as MSPID=DIR"))
 }
 
-/// Signs with the identities of `--sign-as`. Without any, signs with the session's identity, and with each administrator of the
-/// connection file whose signature the update lacks.
+/// Signs with the `--sign-as` identities. If there are none, signs with the session's identity and with each of the
+/// connection file's administrators whose signature is still needed.
 pub(super) fn sign_as(
     update: &mut UpdateEnvelope,
     named: &[SignAs],
@@ -91,7 +91,7 @@ pub(super) fn sign_as(
     }
 }
 
-/// Adds the signatures of those administrators of `file` that the update needs.
+/// Signs with each administrator associated with `file` whose signature the update needs.
 pub(super) fn add_administrators(
     update: &mut UpdateEnvelope,
     file: &ConnectionFile,

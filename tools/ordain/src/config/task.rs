@@ -82,7 +82,7 @@ impl ChangeArgs {
         !self.dry_run && self.output.is_none()
     }
 
-    /// Changes the config of the session's channel by `edit`.
+    /// Applies `edit` to the config of the session's channel.
     pub(super) async fn change(
         self,
         session: &Session,

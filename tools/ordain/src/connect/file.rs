@@ -1,4 +1,4 @@
-//! The connection file: given with `-c`, or found by default.
+//! Locates the connection file, which is either specified with `-c` or found in a default location.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub(crate) struct DefaultFile {
     by_variable: bool,
 }
 
-/// The path, and why this file was used.
+/// Formats the path and the reason that this file was used.
 impl fmt::Display for DefaultFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = self.path.display();
@@ -37,7 +37,7 @@ impl fmt::Display for DefaultFile {
 }
 
 impl DefaultFile {
-    /// The file that `variable` names, or else the one in the working folder.
+    /// Returns the file that `variable` names, or else the one in the working folder.
     fn find(variable: Option<PathBuf>, is_here: bool) -> Option<Self> {
         match variable.filter(|path| !path.as_os_str().is_empty()) {
             Some(path) => Some(Self {
@@ -52,8 +52,8 @@ impl DefaultFile {
     }
 }
 
-/// Reads the connection file `given` with `-c`, or the default one. The default file applies only if it lists all `addresses` of
-/// the command line, since its identity and TLS settings are not meant for other networks.
+/// Reads the connection file `given` with `-c`, or the default file. The default file applies only if it lists all
+/// `addresses` from the command line, since its identity and TLS settings are not meant for other networks.
 pub(crate) fn connection_file(
     given: Option<&Path>,
     addresses: &[String],

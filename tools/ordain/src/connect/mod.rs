@@ -1,4 +1,4 @@
-//! Arguments for connections: node, channel and identity, from a connection file or one by one.
+//! Connection arguments. The node, channel and identity come from a connection file or from individual flags.
 
 mod file;
 mod profile;
@@ -38,7 +38,7 @@ impl ConnectionArgs {
         Self { channel: None, node }
     }
 
-    /// Returns the channel name from the arguments, else `read`, else from the default connection file.
+    /// Returns the channel name from the arguments, falling back to `read` and then to the default connection file.
     pub(super) fn channel_name(&self, read: Option<String>) -> Result<Option<String>, Failure> {
         let file = self.node.connection.as_deref();
         let file = file.map(ConnectionFile::read).transpose()?;
@@ -230,7 +230,7 @@ impl NodeArgs {
     }
 }
 
-/// A client for commands that also work if the genesis block of `file` cannot be read.
+/// Creates a client for commands that work even if the genesis block in `file` cannot be read.
 pub(crate) fn lenient_client(file: &ConnectionFile) -> Result<sdk::Client, sdk::Error> {
     let without_genesis = ConnectionFile {
         genesis: None,

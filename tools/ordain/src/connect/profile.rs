@@ -7,7 +7,8 @@ use super::NodeArgs;
 use crate::Failure;
 
 impl NodeArgs {
-    /// The connection file. A profile is converted for `channel`, and errors name the flags for the parts that it lacks.
+    /// Reads the connection file. A connection profile is converted for `channel`. If the profile is incomplete, the
+    /// error names the flags that supply the missing parts.
     pub(super) fn file_for(&self, channel: Option<&str>) -> Result<Option<ConnectionFile>, Failure> {
         let file = self.file()?;
         let Some(profile) = file.as_ref().and_then(ConnectionProfile::behind) else {
@@ -45,7 +46,7 @@ impl NodeArgs {
         Ok(Some(file))
     }
 
-    /// The peers of a profile that has no orderers, unless `--orderer` is given.
+    /// Returns the profile's peers if the profile has no orderers and `--orderer` is not given.
     pub(super) fn profile_peers(&self) -> Result<Vec<String>, Failure> {
         if self.orderer.is_some() {
             return Ok(Vec::new());

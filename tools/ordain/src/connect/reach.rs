@@ -1,4 +1,4 @@
-//! Connects to orderers of the connection file.
+//! Connects to the orderers listed in the connection file.
 
 use std::fmt::Display;
 
@@ -131,7 +131,8 @@ pub(crate) async fn reachable(targets: Vec<Target>) -> Result<Vec<Target>, Failu
     Ok(good)
 }
 
-/// The failure if no orderer can be reached. The first error comes first, since it concerns the preferred node.
+/// Builds the failure reported when no orderer is reachable. It leads with the first error, which concerns the
+/// preferred node.
 pub(crate) fn unreachable<E: Display + Into<Failure>>(errors: Vec<E>) -> Failure {
     let mut errors = errors.into_iter();
     let Some(first) = errors.next() else {

@@ -1,4 +1,4 @@
-//! Organisations from flags: `--orderer-org OrdererMSP:example.com:nodes=3`.
+//! Parses organisations from flags such as `--orderer-org OrdererMSP:example.com:nodes=3`.
 
 use std::path::Path;
 use std::str::FromStr;

@@ -16,9 +16,9 @@ use flags::OrgFlags;
 
 pub(super) use flags::OrgArg;
 
-/// Default folder for organisations from a file, as in cryptogen.
+/// Default folder for organisations defined in a file, as in cryptogen.
 const CONFIG_TREE: &str = "crypto-config";
-/// Default folder for organisations from flags.
+/// Default folder for organisations defined with flags.
 const FLAGS_TREE: &str = "crypto";
 
 /// Create identities: organisations with certificate authorities, nodes and users.
@@ -206,7 +206,8 @@ fn read(file: &Path) -> Result<Vec<OrgSpec>, Failure> {
     Ok(orgs)
 }
 
-/// Standard output is the same as that of cryptogen, for scripts; the rest goes to standard error.
+/// Reports a new organisation. Standard output matches cryptogen's so that scripts keep working. All other messages go
+/// to standard error.
 fn report_new(org: &OrgSpec, paths: &OrgPaths) -> Result<(), Failure> {
     eprintln!("created {} ({})", paths.root().display(), members(org));
     if org.kind == OrgKind::Peer {

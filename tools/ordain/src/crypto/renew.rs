@@ -15,7 +15,7 @@ use crate::{files, output};
 /// Mode of a new file; an existing file keeps its mode.
 const FILE_MODE: u32 = 0o644;
 const KEY_MODE: u32 = 0o600;
-/// Certificates of a node or user in its folder.
+/// Paths of the TLS certificates within a node or user folder.
 const TLS: [&str; 2] = ["tls/server.crt", "tls/client.crt"];
 const ENROLMENT: &str = "msp/signcerts";
 /// A CA that expires sooner than this should be replaced, which requires updating all channels.
@@ -86,7 +86,7 @@ fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, F
         let content = files::read(file)?;
         let renewed = crypto::renew_with_new_key(crypto, files::text(&content)?, SystemTime::now());
         let renewed = renewed.map_err(|error| explain(file, &error))?;
-        // A node's folder can be named twice, directly and through the link in the folder of identities.
+        // A node's folder can be specified twice: directly, and through its symlink in the crypto folder.
         let resolved = file.canonicalize().map_err(|error| Failure::file(file, &error))?;
         issued.insert(resolved, (file, key_file(file)?, renewed));
     }
@@ -109,7 +109,7 @@ fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, F
     Ok(renewals)
 }
 
-/// The key of `NAME.crt` is `NAME.key`.
+/// Returns the key file for a certificate, such as `NAME.key` for `NAME.crt`.
 fn key_file(certificate: &Path) -> Result<PathBuf, Failure> {
     let key = certificate.with_extension("key");
     if key.is_file() {
@@ -135,7 +135,7 @@ fn save_backup(file: &Path) -> Result<(), Failure> {
     files::replace(&copy, &files::read(file)?, KEY_MODE)
 }
 
-/// The file itself, or the certificates in the folder of a node or user.
+/// Returns `path` if it is a file, or the certificates in it if it is a node or user folder.
 fn certificates(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);

@@ -26,7 +26,7 @@ fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, Failure> {
     })
 }
 
-/// Fails if two blocks of the same number differ.
+/// Fails if two blocks with the same number differ.
 fn check_same(known: &SealedBlock, got: &SealedBlock) -> Result<(), Failure> {
     if known.hash() == got.hash() {
         return Ok(());
@@ -58,13 +58,13 @@ pub(super) struct Check {
 
 enum State {
     Off,
-    /// Before block 0.
+    /// Block 0 has not arrived yet.
     Waiting(Option<SealedBlock>),
     Running(Box<ChainVerifier>),
 }
 
 impl Check {
-    /// Prepares verification from block `first` on.
+    /// Prepares to verify blocks starting at `first`.
     pub(super) async fn prepare(
         node: &Node,
         first: BlockNumber,

@@ -1,4 +1,4 @@
-//! Blocks from any orderer that has them.
+//! Reads blocks from any orderer that has them.
 
 use client::Address;
 use client::connection_file::ConnectionFile;
@@ -53,7 +53,7 @@ impl Source {
         })
     }
 
-    /// The next block, whose number is `due`.
+    /// Receives the next block, whose number is `due`.
     pub(super) async fn next(&mut self, due: BlockNumber) -> Result<SealedBlock, Failure> {
         let next = receive(&mut self.blocks, &mut self.is_stale);
         let block = match self.wait.until(format_args!("block {due}"), next).await? {
@@ -72,7 +72,7 @@ impl Source {
     }
 }
 
-/// The failure if the nodes have the channel, but none serves block `due`.
+/// Builds the error for the case where the nodes have the channel but none of them serves block `due`.
 async fn gap(file: &ConnectionFile, due: BlockNumber) -> Failure {
     let end = timeout(NOTICE_DELAY, first_stored(file)).await.ok().flatten();
     let cause = "the nodes have pruned old blocks, or joined with --recent";
@@ -87,7 +87,7 @@ async fn gap(file: &ConnectionFile, due: BlockNumber) -> Failure {
     }
 }
 
-/// The lowest block number from which a node has all blocks on its disk.
+/// Returns the lowest block number from which a node has all blocks on its disk.
 async fn first_stored(file: &ConnectionFile) -> Option<u64> {
     let (channel, mut firsts) = (file.channel_id().ok()?, Vec::new());
     for (_, node) in admin_tls::listeners(file).await.ok()? {

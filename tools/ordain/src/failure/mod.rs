@@ -1,4 +1,4 @@
-//! Advice for the errors of `ordain`.
+//! Hints for the errors that `ordain` reports.
 
 mod refused;
 
@@ -58,7 +58,7 @@ pub(crate) fn report(failure: &Failure) -> ExitCode {
     status
 }
 
-/// Adds hints to the errors of the libraries.
+/// Adds hints to library errors.
 pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
     let explained = error.downcast_ref().map(connect);
     explained

@@ -14,7 +14,7 @@ const ENVELOPE_TOO_LARGE: &str = "exceeds maximum allowed";
 pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel rejects envelopes larger than its AbsoluteMaxBytes, including config envelopes; send smaller \
      envelopes, or raise the limit with ordain config set-batch --absolute-bytes";
 
-/// Whether this is the reason for an envelope that is too large for the channel.
+/// Whether `reason` indicates that an envelope is too large for the channel.
 pub(crate) fn is_above_absolute_max(reason: &str) -> bool {
     reason.contains(ENVELOPE_TOO_LARGE)
 }

@@ -131,7 +131,7 @@ where
 }
 
 impl FlagArgs {
-    /// Reads all files of the channel.
+    /// Builds the channel's profile, reading all files that it refers to.
     pub(super) fn profile(&self, channel: ChannelId) -> Result<ReadProfile, Failure> {
         if self.capability == ChannelCapability::V2_0 {
             if self.consensus(0) == ConsensusArg::Bft {
@@ -226,7 +226,7 @@ impl FlagArgs {
         self.address_of(name)
     }
 
-    /// Warns of default addresses that the network in the folder above `root` does not use.
+    /// Warns if the network in the parent folder of `root` does not use the default addresses.
     fn warn_about_default_addresses(&self, root: &Path, nodes: &[&str]) {
         let Ok(file) = ConnectionFile::read(&connection_file(&root.join(".."))) else {
             return;

@@ -1,4 +1,4 @@
-//! A channel or an organisation from configtx.yaml.
+//! Reads a channel or an organisation from configtx.yaml.
 
 use std::path::{Path, PathBuf};
 

@@ -100,7 +100,7 @@ impl Args {
     }
 }
 
-/// Creates the block, prints warnings, and writes it.
+/// Creates the block, prints any warnings, and writes the block to a file.
 fn make(read: &ReadProfile, about: &str, channel: &str, path: &Path) -> Result<(), Failure> {
     output::warn(&read.warnings);
     let made = genesis_block(&read.profile, channel, rand::random(), SystemTime::now());

@@ -114,7 +114,7 @@ impl Args {
         listed.ok_or_else(|| Failure::new(format!("{} is not in the connection file", node.address)))
     }
 
-    /// The first `ordererN` that is neither a folder nor an identity.
+    /// Returns the first name of the form `ordererN` that no folder or identity uses.
     fn free_name(&self, organisation: &ManifestOrg) -> String {
         let is_taken = |name: &String| {
             let common_name = format!("{name}.{}", organisation.domain);
@@ -142,7 +142,7 @@ fn find(file: &ConnectionFile, address: &Address) -> Option<OrdererAddresses> {
     nodes.find(|node| node.address == address.to_string()).cloned()
 }
 
-/// The organisation that runs the nodes.
+/// Returns the organisation that runs the nodes.
 fn orderers(crypto: &Path) -> Result<ManifestOrg, Failure> {
     let organisations = Manifest::read(crypto)?.organisations;
     let found = organisations.into_iter().find(|org| org.kind == OrgKind::Orderer);

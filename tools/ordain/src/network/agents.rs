@@ -16,7 +16,7 @@ use super::{CRYPTO, Failure};
 /// Batch timeout. Short, because a user trying out payments waits for each one.
 pub(super) const BATCH_TIMEOUT: Duration = Duration::from_millis(250);
 const PROGRAM: &str = "ordain-agent";
-/// Distance between the first ports of two agents.
+/// Port offset between consecutive agents.
 const STEP: u16 = 10;
 /// Organisations that pay each other.
 pub(super) const ORGANISATIONS: [&str; 2] = ["BankMSP:bank.example", "ShopMSP:shop.example"];

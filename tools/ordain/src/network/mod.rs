@@ -26,7 +26,7 @@ use nodes::{Nodes, Ports};
 const TWO_NODES: &str =
     "a two-node channel becomes unavailable if either node fails; three nodes tolerate one failure";
 
-/// Folder with the identities of a network.
+/// The folder that contains a network's identities.
 const CRYPTO: &str = "crypto";
 
 /// The comment at the top of each node's settings.
@@ -244,7 +244,7 @@ fn sibling_ports(folder: &Path) -> Ports {
     parent.map(Ports::from_networks_in).unwrap_or_default()
 }
 
-/// A channel identifies organisations by their MSP ids.
+/// Rejects duplicate MSP ids, because a channel identifies organisations by MSP id.
 fn refuse_shared_ids(spec: &NetworkSpec) -> Result<(), Failure> {
     let mut ids = BTreeSet::new();
     let mut organisations = std::iter::once(&spec.orderers).chain(&spec.clients);

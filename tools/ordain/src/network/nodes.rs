@@ -18,9 +18,9 @@ const HOST: &str = "127.0.0.1";
 const PORT: u16 = 7050;
 /// Port offset between consecutive nodes.
 const STEP: usize = 10;
-/// Distance between a node's port and its admin port.
+/// Offset from a node's general port to its admin port.
 const TO_ADMIN: u16 = 3;
-/// Each node is a consenter and receives every block.
+/// Maximum number of nodes. Each node is a consenter and receives every block.
 const COUNT_MAX: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +128,7 @@ impl Ports {
             .extend(addresses.map(|address| (address.host().to_owned(), address.port())));
     }
 
-    /// Addresses for `count` nodes on this machine.
+    /// Finds free addresses for `count` nodes on this machine.
     fn free(&self, count: usize) -> Result<Vec<Address>, Failure> {
         let ports = (PORT..=u16::MAX).step_by(STEP);
         let ports = ports.filter(|port| !self.0.contains(&(HOST.to_owned(), *port)) && is_free(*port));

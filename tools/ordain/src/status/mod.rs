@@ -172,7 +172,7 @@ fn size(bytes: u64) -> String {
     )
 }
 
-/// The certificate that expires first.
+/// Returns the table cell for the certificate that expires first.
 fn certificates(node: &NodeStatus) -> Cell {
     let days = node
         .certificates
@@ -187,13 +187,13 @@ fn certificates(node: &NodeStatus) -> Cell {
     }
 }
 
-/// Sorted by channel.
+/// Builds the channel table's rows, sorted by channel name.
 fn channel_rows(nodes: &[NodeStatus]) -> Vec<Vec<Cell>> {
     let mut all: Vec<(&NodeStatus, &ChannelStatus)> = nodes
         .iter()
         .flat_map(|node| node.channels.iter().map(move |channel| (node, channel)))
         .collect();
-    // A stable sort, which keeps the order of the nodes.
+    // Use a stable sort to preserve the node order.
     all.sort_by(|(_, a), (_, b)| a.said.info.name.cmp(&b.said.info.name));
     let mut clusters = all
         .iter()

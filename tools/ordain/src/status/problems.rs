@@ -1,4 +1,4 @@
-//! The problems below the tables, each with the nodes that report it and the next step.
+//! Lists problems below the status tables, each with the nodes that report it and the next step.
 
 use client::diagnostics::{Severity, nodes};
 use client::operations::Reason;
@@ -6,7 +6,7 @@ use client::status::{ClusterStatus, NodeStatus};
 
 use super::super::table::Color;
 
-/// The first word of the line.
+/// The kind of problem, which is printed as the first word of its line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Unreachable,
@@ -54,7 +54,7 @@ impl Problem<'_> {
     }
 }
 
-/// All problems, notes last. The same problem of a channel on several nodes is listed once.
+/// Returns all problems, with notes last. A channel problem that several nodes share is listed once.
 pub(super) fn problems(status: &ClusterStatus) -> Vec<Problem<'_>> {
     let mut found: Vec<Problem<'_>> = Vec::new();
     for problem in status.nodes.iter().flat_map(node_problems) {

@@ -1,4 +1,4 @@
-//! Reads the blocks of a channel in order, each once, from any of its nodes.
+//! Reads a channel's blocks from any of its nodes, delivering each block exactly once and in order.
 //!
 //! [`Blocks`] verifies the blocks, and is intended for applications. A background task reads ahead, so calls are cancel
 //! safe. [`BlockSource`] is intended for tools that verify blocks themselves or read from peers.
@@ -44,7 +44,7 @@ pub(crate) enum FirstBlock {
     Next,
 }
 
-/// The blocks of a channel in order, each once.
+/// A stream that yields each of a channel's blocks exactly once, in order.
 #[derive(Debug)]
 pub struct Blocks {
     ahead: mpsc::Receiver<Result<SealedBlock, Error>>,

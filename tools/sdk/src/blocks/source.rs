@@ -13,7 +13,7 @@ use crate::connection::{Address, ConnectError, Connection, Target};
 use crate::deliver::{BlockReader, DeliverError, DeliverService, DeliverStream, Position, Resume, Seek};
 use crate::envelope::EnvelopeSigner;
 
-/// Timeout of one request for a node's newest block.
+/// Timeout for requesting a node's newest block.
 const TIP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delays between rounds in which all nodes failed.
 const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
@@ -45,13 +45,13 @@ impl ReadError {
     }
 }
 
-/// The errors of the nodes that were asked, with their indexes.
+/// The index and error of each node that was queried.
 pub type ReadErrors = Vec<(usize, ReadError)>;
 
 /// The state of a node's chain. Nodes with a greater tip are preferred for reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tip {
-    /// The node orders the channel, or is a peer. Other nodes may lack blocks.
+    /// Whether the node is ordering the channel or is a peer. Other nodes may be missing blocks.
     pub is_fresh: bool,
     /// The number of blocks.
     pub height: u64,
@@ -100,17 +100,17 @@ impl BlockSource {
         &self.nodes[node].0.address
     }
 
-    /// The node that is asked first.
+    /// Returns the node that is tried first.
     pub fn preferred(&self) -> usize {
         self.preferred.load(Ordering::Relaxed)
     }
 
-    /// Asks `node` first from now on.
+    /// Makes subsequent requests try `node` first.
     pub fn prefer(&self, node: usize) {
         self.preferred.store(node, Ordering::Relaxed);
     }
 
-    /// All nodes in turn, beginning with `first`.
+    /// Returns all nodes in turn, beginning with `first`.
     pub fn nodes_from(&self, first: usize) -> impl Iterator<Item = usize> + use<> {
         (first..self.nodes.len()).chain(0..first)
     }
@@ -128,7 +128,7 @@ impl BlockSource {
         self.nodes[node].1.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads from one node, without failover.
+    /// Returns a reader for one node, without failover.
     pub async fn reader(&self, node: usize) -> Result<BlockReader, ConnectError> {
         let connection = self.connect(node).await?;
         Ok(BlockReader::new(connection, self.signer.clone(), self.service))
@@ -195,7 +195,7 @@ impl BlockSource {
     }
 }
 
-/// Consecutive blocks from any node of a [`BlockSource`].
+/// A stream of consecutive blocks that fails over between the nodes in a [`BlockSource`].
 #[derive(Debug)]
 pub struct FailoverStream {
     source: BlockSource,
@@ -212,10 +212,10 @@ impl FailoverStream {
         self.node
     }
 
-    /// The next block. The caller must not read beyond the end of the range.
+    /// Receives the next block. The caller must not read beyond the end of the range.
     ///
     /// # Errors
-    /// Returns the errors of the last round, starting with that of [`node`](Self::node).
+    /// Returns the errors from the last round, starting with the error from [`node`](Self::node).
     pub async fn next(&mut self) -> Result<SealedBlock, ReadErrors> {
         let (mut backoff, mut failing_since) = (ROUND_BACKOFF, None);
         loop {

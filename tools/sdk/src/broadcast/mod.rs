@@ -66,7 +66,7 @@ impl Acknowledge {
     }
 }
 
-/// Options of a broadcast stream.
+/// Options for a broadcast stream.
 #[derive(Clone, Copy, Debug)]
 pub struct BroadcastOptions {
     /// The acknowledgement level, or `None` for the server's default.
@@ -98,7 +98,7 @@ pub enum BroadcastError {
     Refused {
         /// Zero-based index of the envelope on this stream. All earlier envelopes were acknowledged.
         index: u64,
-        /// `common.Status`.
+        /// The `common.Status` code.
         status: i32,
         /// The reason that the server gave.
         info: String,
@@ -109,7 +109,7 @@ pub enum BroadcastError {
         describe(source)
     )]
     Broken {
-        /// Acknowledged envelopes of this stream.
+        /// The number of envelopes acknowledged on this stream.
         acknowledged: u64,
         /// The number of sent envelopes without a response.
         unanswered: u64,
@@ -119,7 +119,7 @@ pub enum BroadcastError {
     /// The server closed the stream without responding to all envelopes.
     #[error("the server closed the stream with {unanswered} envelopes in flight")]
     Ended {
-        /// Acknowledged envelopes of this stream.
+        /// The number of envelopes acknowledged on this stream.
         acknowledged: u64,
         /// The number of sent envelopes without a response.
         unanswered: u64,
@@ -133,7 +133,7 @@ pub enum BroadcastError {
     /// A response is not a valid `orderer.BroadcastResponse`.
     #[error("cannot decode response {index}: {source}")]
     Malformed {
-        /// Index of the response, from 0.
+        /// Zero-based index of the response.
         index: u64,
         /// The decoding error.
         source: prost::DecodeError,
@@ -159,7 +159,7 @@ impl BroadcastError {
     }
 }
 
-/// The name of a `common.Status`, or its number.
+/// Returns the name of a `common.Status`, or its number if the status is unknown.
 pub fn status_name(status: i32) -> String {
     common::Status::try_from(status).map_or_else(
         |_| format!("status {status}"),
@@ -338,7 +338,7 @@ impl Drop for BroadcastAnswers {
 }
 
 impl BroadcastAnswers {
-    /// Acknowledged envelopes so far.
+    /// Returns the number of envelopes acknowledged so far.
     pub fn acknowledged(&self) -> u64 {
         self.responded
     }

@@ -1,4 +1,4 @@
-//! Connects to orderers: addresses, TCP, TLS, and HTTP/2 with windows for large blocks.
+//! Connects to orderers over TCP, TLS and HTTP/2, with flow control windows sized for large blocks.
 
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
@@ -34,9 +34,9 @@ use transport::Transport;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the first byte from a plaintext server.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Flow control window of a stream: a few large blocks, so that fetching does not wait for acknowledgements.
+/// Per-stream flow control window. It holds a few large blocks, so that fetching does not wait for acknowledgements.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
-/// Flow control window of a connection.
+/// Per-connection flow control window.
 const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
 /// Ping interval for a connection with open streams. Orderers disconnect clients that ping more than once in 60 s
 /// (`docs/spec/behaviour.md` §10.2, `ServerMinInterval`).
@@ -74,7 +74,7 @@ fn cause(character: Option<char>) -> String {
 }
 
 impl Address {
-    /// A name or IP address; IPv6 without brackets.
+    /// Returns the host name or IP address. IPv6 addresses are returned without brackets.
     pub fn host(&self) -> &str {
         &self.host
     }
@@ -173,7 +173,7 @@ pub enum ConnectError {
     Http {
         /// The address that was dialled.
         address: Address,
-        /// The reason.
+        /// The cause of the error.
         reason: String,
     },
 }
@@ -345,7 +345,7 @@ impl Connection {
         self.server_certificate.as_ref()
     }
 
-    /// The channel for clients of other gRPC services.
+    /// Returns the channel for clients of other gRPC services.
     pub fn channel(&self) -> Channel {
         self.channel.clone()
     }
@@ -381,7 +381,7 @@ pub(crate) fn describe(status: &Status) -> String {
     }
 }
 
-/// The innermost cause, which is the most precise one.
+/// Returns the innermost cause, which is the most precise one.
 pub(crate) fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {

@@ -29,7 +29,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
 /// One end of a connection.
 pub struct Peer {
-    /// The bytes to and from the other end.
+    /// The byte stream that connects to the other end.
     pub socket: Box<dyn Socket>,
     /// The TLS certificate of the other end, in DER.
     pub certificate: Bytes,
@@ -49,7 +49,7 @@ pub trait Host: Send + Sync {
     /// Accepts the byte streams that other hosts open to this one.
     fn listen(&self) -> mpsc::Receiver<Peer>;
 
-    /// The time of day.
+    /// Returns the simulated wall-clock time.
     fn wall_clock(&self) -> SystemTime;
 }
 
@@ -67,7 +67,7 @@ pub fn host() -> Option<Arc<dyn Host>> {
     HOST.with_borrow(Clone::clone)
 }
 
-/// Fills [`Connection::channel`] of simulated connections, and fails every call.
+/// A placeholder for [`Connection::channel`] on simulated connections. Every call on it fails.
 static NO_CHANNEL: LazyLock<Channel> = LazyLock::new(|| {
     let refuse = |_| async { Err::<TokioIo<DuplexStream>, _>(io::Error::from(io::ErrorKind::Unsupported)) };
     Endpoint::from_static("http://simulation.invalid").connect_with_connector_lazy(tower::service_fn(refuse))

@@ -19,7 +19,7 @@ const USERS: [&str; 2] = ["Admin", "User1"];
 type Pair = (Vec<u8>, Vec<u8>);
 
 impl ConnectionProfile {
-    /// The TLS CAs of all nodes.
+    /// Returns the TLS CAs of all nodes.
     pub(crate) fn tls_cas(&self) -> Result<Vec<u8>, ConnectionFileError> {
         // Profiles often refer to other organisations' files, which do not exist on this machine.
         let (mut found, mut failure) = (Vec::new(), None);
@@ -45,7 +45,7 @@ impl ConnectionProfile {
         }
     }
 
-    /// Adapts the `shared` TLS settings to the node at `address`. None if that node does not use TLS.
+    /// Adapts the `shared` TLS settings to the node at `address`. Returns `None` if that node does not use TLS.
     pub(crate) fn node_tls(
         &self,
         address: &Address,
@@ -69,7 +69,8 @@ impl ConnectionProfile {
         shared.with_server_name(&name).map(Some).map_err(invalid)
     }
 
-    /// The first user of the client's organisation: its administrator, an entry of `users`, or the MSP folder at `cryptoPath`.
+    /// Loads the first user found for the client's organisation: the administrator, an entry in `users`, or the MSP
+    /// folder at `cryptoPath`.
     pub(crate) fn signing_identity(&self, msp_id: &str) -> Result<SigningIdentity, ConnectionFileError> {
         let organisation = self.organisation();
         let users = names(&organisation["users"])

@@ -54,7 +54,7 @@ pub enum ProfileError {
 }
 
 impl ProfileError {
-    /// The profile error inside `error`, if there is one.
+    /// Returns the profile error inside `error`, if there is one.
     pub fn find(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }
@@ -147,7 +147,7 @@ impl ConnectionProfile {
         })
     }
 
-    /// The addresses of the peers of the client's organisation, or else of all peers.
+    /// Returns the peer addresses for the client's organisation, falling back to all peers.
     pub fn peers(&self) -> Result<Vec<String>, ConnectionFileError> {
         let own = names(&self.organisation()["peers"]);
         let peers = if own.is_empty() {
@@ -242,7 +242,7 @@ impl<'a> Node<'a> {
     }
 }
 
-/// The keys of a map, or the elements of a list: profiles use both forms.
+/// Returns the keys of a map or the elements of a list, because profiles use both forms.
 fn names(value: &Value) -> Vec<&str> {
     match value {
         Value::Object(map) => map
@@ -259,7 +259,7 @@ fn only(mut names: Vec<&str>) -> Option<&str> {
     names.pop().filter(|_| names.is_empty())
 }
 
-/// A non-empty scalar, with environment variables expanded.
+/// Returns a non-empty scalar, with environment variables expanded.
 fn text(value: &Value) -> Option<String> {
     match value {
         Value::String(text) if !text.is_empty() => Some(expand(text, |name| std::env::var(name).ok())),

@@ -34,7 +34,7 @@ impl Trust {
         self.root.as_ref().is_some_and(ChainVerifier::is_bft)
     }
 
-    /// The verifier to start from, for a stream that begins with block `first`.
+    /// Returns the verifier to start from, for a stream that begins with block `first`.
     pub(crate) fn before(&self, first: BlockNumber) -> Option<&ChainVerifier> {
         let root = self.root.as_ref()?;
         let is_between = |newest: &&ChainVerifier| (root.next()..=first).contains(&newest.next());
@@ -80,7 +80,7 @@ impl ChannelConfig {
         (self.sequence, self.unlinked_migration.is_none())
     }
 
-    /// The config at the end of `chain`, which began as `genesis`.
+    /// Returns the latest config in `chain`, which was verified starting from `genesis`.
     fn verified(
         number: BlockNumber,
         genesis: ChainVerifier,

@@ -27,7 +27,7 @@ const HEDGE_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Consensus {
-    /// One orderer is sufficient: Raft or solo.
+    /// Raft or solo, where a single orderer is sufficient.
     CrashTolerant,
     /// Envelopes go to all orderers, and blocks have the signatures of a quorum.
     Bft { consenters: usize },
@@ -125,7 +125,7 @@ impl Channel {
         }
     }
 
-    /// Batch timeout of the newest known config.
+    /// Returns the batch timeout of the newest known config.
     pub(crate) fn batch_timeout(&self) -> Duration {
         let cached = self.cached();
         cached
@@ -142,7 +142,7 @@ impl Channel {
         }
     }
 
-    /// The genesis block of the connection file, or the one that the orderers have agreed on.
+    /// Returns the genesis block from the connection file, or else the genesis block that the orderers agreed on.
     fn known_genesis(&self) -> Option<&SealedBlock> {
         self.genesis.as_ref().or(self.learned.genesis.get())
     }

@@ -19,7 +19,7 @@ use crate::channel::{Channel, NodeError};
 
 /// The responses received so far.
 struct Survey {
-    /// Orderers in the connection file.
+    /// The number of orderers in the connection file.
     listed: usize,
     /// Each config, with its orderer's position in the query order.
     configs: Vec<(usize, ChannelConfig)>,

@@ -69,7 +69,7 @@ pub enum DeliverError {
     /// The node ended delivery with a status other than SUCCESS. The protocol carries no reason.
     #[error("the node ended delivery with {}{}", status_name(*status), explanation(*status))]
     Refused {
-        /// `common.Status`.
+        /// The `common.Status` code.
         status: i32,
     },
     /// The connection broke, and resuming was disabled or failed.
@@ -94,7 +94,7 @@ pub enum DeliverError {
     },
 }
 
-/// The usual reason for a status (`docs/spec/behaviour.md` §2.2).
+/// Returns the usual reason for a status (`docs/spec/behaviour.md` §2.2).
 pub(crate) fn explanation(status: i32) -> &'static str {
     match common::Status::try_from(status) {
         Ok(common::Status::BadRequest) => {
@@ -114,7 +114,7 @@ pub(crate) fn explanation(status: i32) -> &'static str {
     }
 }
 
-/// The blocks of a channel in order.
+/// An ordered stream of a channel's blocks.
 #[derive(Debug)]
 pub struct DeliverStream {
     connection: Connection,

@@ -38,7 +38,7 @@ pub struct BlockReader {
 }
 
 impl BlockReader {
-    /// Reads the channel of `signer`.
+    /// Creates a reader for the channel that `signer` signs for.
     pub fn new(connection: Connection, signer: EnvelopeSigner, service: DeliverService) -> Self {
         Self {
             connection,
@@ -57,7 +57,7 @@ impl BlockReader {
         DeliverStream::new(&self.connection, self.signer.clone(), seek, resume).with_service(self.service)
     }
 
-    /// The first block of `seek`.
+    /// Fetches the first block that `seek` selects.
     ///
     /// # Errors
     /// Also returns [`DeliverError::Broken`] if no block arrives within `timeout`.
@@ -67,7 +67,7 @@ impl BlockReader {
 }
 
 impl DeliverStream {
-    /// The next block, which must exist and arrive within `time_limit`.
+    /// Receives the next block, which must exist and arrive within `time_limit`.
     pub(crate) async fn next_within(&mut self, time_limit: Duration) -> Result<SealedBlock, DeliverError> {
         let late = |_| DeliverError::Broken {
             source: Box::new(Status::deadline_exceeded(format!(

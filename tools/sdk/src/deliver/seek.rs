@@ -58,7 +58,7 @@ impl Seek {
         }
     }
 
-    /// The blocks from `start` to `stop`, both included.
+    /// Requests the blocks from `start` to `stop`, inclusive.
     pub fn range(start: Position, stop: Position) -> Self {
         Self {
             stop: Some(stop),
@@ -66,7 +66,7 @@ impl Seek {
         }
     }
 
-    /// The block at `position`; an error if it does not exist.
+    /// Requests the block at `position`. The request fails if the block does not exist.
     pub fn one(position: Position) -> Self {
         Self {
             fail_if_missing: true,

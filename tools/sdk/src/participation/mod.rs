@@ -24,7 +24,7 @@ use crate::tls::{self, ClientTls, TlsError};
 
 pub use lag::stalled;
 
-/// Start of the [`reason`](ChannelInfo::reason) of a consenter with a wrong MSP id or certificate.
+/// Prefix of the [`reason`](ChannelInfo::reason) that a consenter reports when its MSP id or certificate is wrong.
 pub const IDENTITY_REFUSED: &str = "the channel does not accept the identity of this node";
 
 const CHANNELS: &str = "/participation/v1/channels";
@@ -95,7 +95,7 @@ pub struct Consensus {
     pub leader: u64,
     /// The Raft term or BFT view of the reporting member.
     pub term: u64,
-    /// All members, in the order of the config.
+    /// All members, in the order in which the config lists them.
     #[serde(default)]
     pub members: Vec<u64>,
     /// Members that the leader has heard from recently; empty if that is unknown.
@@ -120,7 +120,7 @@ impl Consensus {
         if self.is_bft() { "view" } else { "term" }
     }
 
-    /// The number of members that are needed to order.
+    /// Returns the number of members required for a quorum.
     pub fn quorum(&self) -> usize {
         let members = self.members.len();
         if self.is_bft() {
@@ -149,10 +149,10 @@ impl Consensus {
     }
 }
 
-/// A block of a channel.
+/// Selects a block in a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlockChoice {
-    /// The newest one.
+    /// The newest block.
     Newest,
     /// The genesis block.
     Oldest,
@@ -209,7 +209,7 @@ pub enum AdminError {
     /// The HTTP client cannot be created.
     #[error("cannot create the HTTP client: {reason}")]
     Setup {
-        /// The reason.
+        /// The cause of the error.
         reason: String,
     },
     /// The expected server name is invalid.
@@ -258,12 +258,12 @@ impl AdminClient {
         &self.base
     }
 
-    /// All channels of the node.
+    /// Lists all channels on the node.
     pub async fn list(&self) -> Result<ChannelList, AdminError> {
         self.json(self.request(Method::GET, CHANNELS)).await
     }
 
-    /// The state of a channel.
+    /// Fetches the state of a channel.
     pub async fn info(&self, channel: &ChannelId) -> Result<ChannelInfo, AdminError> {
         let path = format!("{CHANNELS}/{channel}");
         self.json(self.request(Method::GET, &path)).await
@@ -367,7 +367,7 @@ pub async fn answer(request: RequestBuilder, base: &str) -> Result<(StatusCode, 
     Ok((status, body))
 }
 
-/// A form with one file.
+/// Builds a multipart form that contains one file.
 fn form(key: &'static str, file_name: &'static str, content: Bytes) -> Form {
     let bytes = content.len() as u64;
     let part = Part::stream_with_length(content, bytes).file_name(file_name);

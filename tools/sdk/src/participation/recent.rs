@@ -19,7 +19,7 @@ pub const JOIN_RECENT_PATH: &str = "/participation/v1/join-recent";
 pub struct TrustedBlock {
     /// Number of the block.
     pub number: BlockNumber,
-    /// Hash of its header.
+    /// The block's header hash.
     pub hash: Hash,
 }
 

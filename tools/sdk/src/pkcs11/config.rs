@@ -38,11 +38,11 @@ pub struct Pkcs11Config {
     pub pin: Option<Pin>,
     /// The `CKA_ID` to use for a key that is not listed in `key_ids`.
     pub alt_id: Option<String>,
-    /// The `CKA_ID` of keys, by the SHA-256 of their public point in lower-case hexadecimal.
+    /// Maps the SHA-256 hash of a key's public point, in lower-case hexadecimal, to the key's `CKA_ID`.
     pub key_ids: BTreeMap<String, String>,
 }
 
-/// The user's PIN of a token. It cannot be printed.
+/// A token's user PIN. The value cannot be printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Pin(pub(super) String);
 

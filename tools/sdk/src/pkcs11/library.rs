@@ -1,4 +1,4 @@
-//! A vendor's library. PKCS#11 has one state for the whole process, so all keys of a library share it.
+//! A vendor's PKCS#11 library. Library state is process-wide, so all keys that use a library share that state.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -28,7 +28,7 @@ pub(super) struct Token {
     sessions_max: usize,
 }
 
-/// A session that is logged in, with the private key.
+/// A logged-in session and the handle of the private key.
 pub(super) struct KeySession {
     session: Session,
     key: ObjectHandle,
@@ -291,7 +291,7 @@ impl KeySession {
     }
 }
 
-/// Fails if several tokens have the label of `config`.
+/// Fails if several tokens have the label specified in `config`.
 pub fn check_label(config: &Pkcs11Config) -> Result<(), Pkcs11Error> {
     let library = Library::load(&config.library)?;
     let _generation = library.generation();

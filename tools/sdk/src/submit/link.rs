@@ -40,7 +40,7 @@ pub enum SendOutcome<P> {
     Success,
     /// The envelope was not committed, and all orderers would reject it.
     Refused {
-        /// `common.Status`.
+        /// The `common.Status` code.
         status: i32,
         /// The reason that the orderer gave.
         reason: String,
@@ -138,7 +138,7 @@ impl Links {
 
 #[derive(Debug)]
 pub(super) struct Link {
-    /// None for a stream to all orderers.
+    /// The orderer's index, or `None` for a stream to all orderers.
     node: Option<usize>,
     sender: BroadcastSender,
     queue: Arc<Mutex<Queue>>,

@@ -44,11 +44,11 @@ const ONLY_TRANSACTIONS: &str = "order endorser transactions";
 /// The final position of a submission in the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt {
-    /// Id of the transaction.
+    /// The transaction id.
     pub tx_id: TxId,
     /// Number of the block.
     pub block: u64,
-    /// Index in the block, from 0.
+    /// Zero-based index of the transaction in its block.
     pub index: usize,
 }
 

@@ -18,7 +18,7 @@ const PROBE_DELAYS: [Duration; 3] = [
     Duration::from_secs(1),
 ];
 
-/// The process of an orderer. Shared by the envelopes of a stream, so that it is probed only once.
+/// An orderer process. All envelopes on a stream share this value, so that the process is probed only once.
 #[derive(Clone, Debug)]
 pub(super) struct Process(Arc<Inner>);
 

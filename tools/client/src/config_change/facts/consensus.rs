@@ -1,4 +1,4 @@
-//! Consensus: type, state, options, members.
+//! Describes the consensus type, state, options and members.
 
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
 use prost::Message as _;

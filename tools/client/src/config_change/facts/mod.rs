@@ -1,7 +1,7 @@
-//! A value's content as labelled texts, for comparing two values.
+//! Represents a config value as labelled strings, so that two values can be compared.
 //!
-//! A value's key determines its message type (`docs/spec/rules.md` §5). Unknown or undecodable values are one entry
-//! with length and fingerprint.
+//! A value's key determines its message type (`docs/spec/rules.md` §5). An unknown or undecodable value is shown as a
+//! single entry with its length and fingerprint.
 
 mod consensus;
 mod msp;
@@ -44,13 +44,13 @@ impl Fact {
     }
 }
 
-/// The parts of the value at `path`.
+/// Splits the value at `path` into labelled parts.
 pub fn value(path: &str, bytes: &Bytes) -> Vec<Fact> {
     let key = path.rsplit('/').next().unwrap_or_default();
     decode(key, bytes).unwrap_or_else(|| vec![Fact::new("content", fingerprint(bytes))])
 }
 
-/// The rule of a policy.
+/// Describes a policy's rule.
 pub fn policy(policy: &ConfigPolicy) -> Vec<Fact> {
     let rule = policy.policy.as_ref().map(policy_text::policy);
     vec![Fact::new("rule", rule.unwrap_or_else(|| "none".to_owned()))]
@@ -125,7 +125,7 @@ fn bytes_text(bytes: u32) -> String {
     bytes.to_string()
 }
 
-/// Length and SHA-256 prefix of a value that cannot be shown.
+/// Returns the length and SHA-256 prefix of a value that cannot be shown.
 pub fn fingerprint(bytes: &[u8]) -> String {
     let hash = hex::encode(&Sha256::digest(bytes)[..FINGERPRINT_BYTES]);
     format!("{} bytes, SHA-256 {hash}...", bytes.len())

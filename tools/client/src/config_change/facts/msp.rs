@@ -54,7 +54,7 @@ fn listed(label: &str, entries: &[Bytes], describe: impl Fn(&[u8]) -> String) ->
     entries.iter().map(fact).collect()
 }
 
-/// The organizational units that certificates use for roles.
+/// Returns the organizational units that certificates use for roles.
 fn roles(units: Option<&FabricNodeOUs>) -> Vec<Fact> {
     let Some(units) = units.filter(|units| units.enable) else {
         return vec![Fact::new("roles", "not defined by certificates")];

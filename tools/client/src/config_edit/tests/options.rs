@@ -1,8 +1,8 @@
-//! Options of Raft and BFT.
+//! Tests for editing Raft and BFT options.
 
 use super::*;
 
-/// Options by their names and values.
+/// Builds a list of options from name-value pairs.
 fn options(named: &[(&str, &str)]) -> Vec<(String, String)> {
     let owned = named
         .iter()

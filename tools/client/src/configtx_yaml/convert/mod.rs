@@ -1,4 +1,4 @@
-//! Converts sections to the types of [`configtx::genesis`], with the content of the files they name.
+//! Converts sections to the types in [`configtx::genesis`], reading the files that the sections refer to.
 //!
 //! Paths in the file are relative to its folder.
 
@@ -21,7 +21,7 @@ use super::setting::Fault;
 use crate::msp_folder::{MspFolder, read_idemix};
 
 pub(super) struct Converter<'a> {
-    /// The folder of configtx.yaml.
+    /// The folder that contains configtx.yaml.
     folder: &'a Path,
     /// Non-fatal problems to report to the operator.
     pub(super) warnings: Vec<String>,
@@ -165,7 +165,7 @@ pub(super) fn policies(sections: &Names<Policy>) -> Result<Policies, Fault> {
     sections.iter().map(policy).collect()
 }
 
-/// The enabled capabilities. An empty map leaves out the value.
+/// Returns the enabled capabilities. If the map is empty, the config value is omitted.
 fn capabilities(section: &Names<bool>) -> CapabilityNames {
     let on = section.iter().filter(|(_, on)| **on);
     (!section.is_empty()).then(|| on.map(|(name, _)| name.clone()).collect())

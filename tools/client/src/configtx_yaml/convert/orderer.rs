@@ -1,4 +1,4 @@
-//! The section `Orderer`: consensus type, consenters, options.
+//! Converts the `Orderer` section, including the consensus type, consenters and options.
 
 use bytes::Bytes;
 use configtx::consensus_metadata::{BFT, ETCDRAFT, SOLO};
@@ -12,10 +12,10 @@ use crate::configtx_yaml::read::Text;
 use crate::configtx_yaml::sections::{BftConsenter, EtcdRaft, Orderer, RaftConsenter, RaftOptions, SmartBft};
 use crate::configtx_yaml::setting::{Fault, ValuePosition};
 
-/// A consensus type of earlier versions of Fabric.
+/// A consensus type that earlier versions of Fabric supported.
 const KAFKA: &str = "kafka";
 
-/// A consensus type with its part of the section.
+/// A consensus type and its type-specific settings.
 enum Kind<'a> {
     Solo,
     Etcdraft(&'a EtcdRaft),
@@ -69,7 +69,7 @@ fn kind(section: &Orderer) -> Result<Kind<'_>, Fault> {
 }
 
 impl RaftOptions {
-    /// The position of the options, or their expected position if they are missing.
+    /// Returns the position of the options, or their expected position if they are missing.
     fn at_or(&self, raft: &ValuePosition) -> ValuePosition {
         if self.at == ValuePosition::default() {
             raft.key("Options")

@@ -19,15 +19,15 @@ use node::NodeEntry;
 pub const TEMPLATE: &str = include_str!("template.yaml");
 /// Name of the template in error messages.
 const TEMPLATE_NAME: &str = "(built-in template)";
-/// Limit for a count: each node or user takes about 10 KiB of memory until all are written.
+/// Maximum node or user count. Each node or user takes about 10 KiB of memory until all are written.
 pub const COUNT_MAX: i64 = 100_000;
 
-/// The content of a file.
+/// The parsed content of a `crypto-config.yaml` file.
 #[derive(Clone, Debug)]
 pub struct CryptoConfig {
-    /// In the order of creation: peer organisations first.
+    /// The organisations in creation order, with peer organisations first.
     pub organisations: Vec<OrgSpec>,
-    /// Warnings about keys without effect, one line each.
+    /// Warnings about keys that have no effect, one line each.
     pub warnings: Vec<String>,
 }
 
@@ -43,12 +43,12 @@ impl CryptoConfig {
     }
 }
 
-/// The organisations in `file`, without warnings.
+/// Reads the organisations in `file`, discarding any warnings.
 pub fn read(file: &Path) -> Result<Vec<OrgSpec>, YamlError> {
     organisations(&yaml::read(file)?)
 }
 
-/// The organisations of the [built-in template](TEMPLATE).
+/// Returns the organisations in the [built-in template](TEMPLATE).
 pub fn template() -> Result<Vec<OrgSpec>, YamlError> {
     organisations(&yaml::parse(Path::new(TEMPLATE_NAME), TEMPLATE)?)
 }
@@ -185,7 +185,7 @@ fn optional<T>(
     cursor.get(key)?.as_ref().map(read).transpose()
 }
 
-/// The elements of the list `key`, none of them null.
+/// Returns the elements of the list `key`. Null elements are rejected.
 fn elements<'a>(cursor: &Cursor<'a>, key: &str) -> Result<Vec<Cursor<'a>>, YamlError> {
     let Some(list) = cursor.get(key)? else {
         return Ok(Vec::new());
@@ -197,7 +197,7 @@ fn elements<'a>(cursor: &Cursor<'a>, key: &str) -> Result<Vec<Cursor<'a>>, YamlE
     }
 }
 
-/// Domains and common names become names of folders and files.
+/// Checks that a domain or common name can be used as a folder or file name.
 fn check_file_name(cursor: &Cursor<'_>, name: &str) -> Result<(), YamlError> {
     if matches!(name, "" | "." | "..") || name.contains(['/', '\0']) {
         return Err(cursor.wrong(format!("{name:?} is not a valid folder name")));

@@ -8,7 +8,7 @@ use crate::yaml::{Cursor, YamlError};
 const HOSTNAME: &str = "{{.Prefix}}{{.Index}}";
 /// Default common name of nodes and CAs.
 const COMMON_NAME: &str = "{{.Hostname}}.{{.Domain}}";
-/// Valid keys without effect on nodes.
+/// Keys that are valid but have no effect on nodes.
 const SUBJECT_KEYS: [&str; 6] = [
     "Country",
     "Province",
@@ -18,7 +18,7 @@ const SUBJECT_KEYS: [&str; 6] = [
     "PostalCode",
 ];
 
-/// A node or authority in the file, before its names are expanded.
+/// A node or CA entry in the file, before its names are expanded.
 #[derive(Clone)]
 pub(super) struct NodeEntry<'a> {
     cursor: Cursor<'a>,
@@ -42,7 +42,7 @@ impl<'a> NodeEntry<'a> {
         })
     }
 
-    /// The expanded common name, which must be a valid folder name.
+    /// Returns the expanded common name, which must be a valid folder name.
     pub(super) fn common_name(&self, domain: &str) -> Result<String, YamlError> {
         let given = self.common_name.as_ref().map(values::text).transpose()?;
         let template = given.filter(|text| !text.is_empty());
@@ -79,7 +79,7 @@ impl<'a> NodeEntry<'a> {
     }
 }
 
-/// The nodes of a `Template` section.
+/// Returns the nodes that a `Template` section describes.
 pub(super) fn series(template: &Cursor<'_>, prefix: &str, domain: &str) -> Result<Vec<NodeSpec>, YamlError> {
     let start = optional(template, "Start", values::integer)?.unwrap_or(0);
     let hostname = template.get("Hostname")?;

@@ -4,7 +4,7 @@ fn orgs(text: &str) -> Result<Vec<OrgSpec>, YamlError> {
     organisations(&yaml::parse(Path::new("c.yaml"), text)?)
 }
 
-/// The only organisation of a file with the domain `d.test` and the keys in `text`.
+/// Parses a file with one organisation, which has the domain `d.test` and the keys in `text`.
 fn peer_org(text: &str) -> OrgSpec {
     let text = format!("PeerOrgs: [{{Domain: d.test, {text}}}]");
     orgs(&text).unwrap_or_else(|error| panic!("{error}")).remove(0)

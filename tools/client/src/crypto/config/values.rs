@@ -1,13 +1,14 @@
-//! Scalars of `crypto-config.yaml` (`docs/spec/tools.md` §1.1).
+//! Parses scalar values in `crypto-config.yaml` (`docs/spec/tools.md` §1.1).
 
 use crate::yaml::{Cursor, YamlError};
 
-/// A string; also an unquoted number or bool.
+/// Reads a string. An unquoted number or bool is also accepted.
 pub(super) fn text(cursor: &Cursor<'_>) -> Result<String, YamlError> {
     Ok(cursor.scalar()?.text.clone())
 }
 
-/// An integer: decimal, octal (`0o17`, `017`), `0x`, `0b`, also with `_`, or with a fraction of zeros.
+/// Reads a decimal, octal (`0o17`, `017`), hexadecimal (`0x`) or binary (`0b`) integer. Underscores and an all-zero
+/// fractional part are allowed.
 pub(super) fn integer(cursor: &Cursor<'_>) -> Result<i64, YamlError> {
     let scalar = cursor.scalar()?;
     let number = (!scalar.quoted).then(|| parse_integer(&scalar.text)).flatten();
@@ -27,7 +28,7 @@ fn parse_integer(text: &str) -> Option<i64> {
         None => ("", plain.as_str()),
     };
     let (radix, digits) = radix(digits);
-    // A second sign is not a digit.
+    // Reject a second sign.
     if !digits.starts_with(|c: char| c.is_ascii_alphanumeric()) {
         return None;
     }
@@ -52,7 +53,7 @@ fn radix(digits: &str) -> (u32, &str) {
     }
 }
 
-/// An unquoted bool in any of its usual spellings.
+/// Reads an unquoted bool in any of its usual spellings.
 pub(super) fn flag(cursor: &Cursor<'_>) -> Result<bool, YamlError> {
     let scalar = cursor.scalar()?;
     match scalar.text.as_str() {

@@ -79,7 +79,7 @@ async fn lost_acknowledged_envelope_is_detected() {
 
 #[tokio::test]
 async fn duplicated_envelope_is_detected() {
-    // The last envelope, whose second copy is in the newest block.
+    // Duplicate the last envelope, so that its second copy is in the newest block.
     let faults = Faults {
         duplicate: Some(100),
         ..Faults::default()
@@ -122,7 +122,7 @@ async fn a_block_that_does_not_verify_fails_the_run() {
     );
 }
 
-/// Two orderers with the same chain. The first has `faults`.
+/// Starts two orderers that share a chain, and injects `faults` into the first.
 async fn two_orderers(faults: Faults) -> (Arc<FakeOrderer>, LoadSpec) {
     let (first, address) = FakeOrderer::start(faults, 3, None).await;
     let (_, other) = first.start_replica(Faults::default()).await;
@@ -190,7 +190,7 @@ async fn temporary_refusal_is_resent_unless_outcome_unknown() {
         let mut load = Load::prepare(&spec, &Arc::default(), None).await.unwrap();
         load.send().await;
         let tip = orderer.blocks().last().unwrap().number();
-        // Nothing was lost with this orderer: only refused envelopes count.
+        // This orderer lost no envelopes, so only rejected envelopes are resent.
         assert_eq!(load.send_again(9, tip).await.unwrap(), resent, "{text}");
         let (report, _) = load.finish().await;
         assert!(report.ok && report.losses[0].contains(text), "{report}");
@@ -215,7 +215,7 @@ async fn ledger_count_detects_missing_and_duplicate_envelopes() {
     assert_eq!((count.outcome().once, count.outcome().repeated), (99, 1));
 }
 
-/// A single stream with one envelope in flight, so that a stall delays all later ones.
+/// Runs a single stream with one envelope in flight, so that a stall delays all later envelopes.
 async fn run_stalled(rate: Option<u32>) -> LoadReport {
     let faults = Faults {
         stall_at: Some((10, Duration::from_millis(400))),

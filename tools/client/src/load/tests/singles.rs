@@ -1,4 +1,4 @@
-//! Loads with a stream for each envelope.
+//! Tests for loads that open a stream for each envelope.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Paths in the folder of a quickstart.
+//! Paths in the quickstart folder.
 
 use std::path::{Path, PathBuf};
 
@@ -25,7 +25,7 @@ pub struct NodeFiles {
 }
 
 impl NodeFiles {
-    /// Node `number` of `count`, counted from 1, in the network's `folder`.
+    /// Describes node `number` (starting at 1) in a network of `count` nodes stored in `folder`.
     pub(super) fn at(folder: &Path, number: usize, count: usize, ports: Ports) -> Self {
         let folder = node_folder(folder, number, count);
         Self {
@@ -40,7 +40,7 @@ impl NodeFiles {
         settings_file(&self.folder)
     }
 
-    /// `network` is the folder of all nodes.
+    /// Returns the node's spec. `network` is the folder that contains all nodes.
     pub(super) fn spec(&self, network: &Path) -> Result<NodeSpec, AddressError> {
         let within = self.folder.strip_prefix(network).unwrap_or(Path::new(""));
         Ok(NodeSpec {

@@ -15,7 +15,7 @@ use crate::arguments::NetworkKeys;
 use crate::network::{self, ChannelCapability, ConsensusKind, NetworkSpec, Organisation};
 use crate::ports::{Ports, address};
 
-/// Batch timeout: short, since users send single envelopes here.
+/// The batch timeout, kept short because quickstart users send single envelopes.
 pub(in super::super) const BATCH_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The connection file is written last.
@@ -61,7 +61,7 @@ pub(super) fn make(
 
 fn clients(key: KeyType) -> Organisation {
     let mut identities = OrgSpec::new(OrgKind::Peer, CLIENT_DOMAIN, key).with_users(2);
-    // A user for each type of key, so that `ordain bench --key` can compare them.
+    // Create a user for each key type, so that `ordain bench --key` can compare the types.
     if let Some(second) = identities.users.last_mut() {
         second.key = match key {
             KeyType::Ed25519 => KeyType::P256,

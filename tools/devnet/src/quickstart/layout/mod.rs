@@ -95,7 +95,7 @@ pub struct WantedNetwork {
     pub key: Option<KeyArg>,
 }
 
-/// A complete network folder, locked while this exists.
+/// A complete network folder, which stays locked until this value is dropped.
 #[derive(Debug)]
 pub struct Layout {
     folder: PathBuf,
@@ -113,7 +113,7 @@ pub struct PortChange {
 }
 
 impl Layout {
-    /// Opens the folder of an earlier run, or creates one.
+    /// Opens the folder from an earlier run, or creates a new folder.
     pub fn open_or_make(
         folder: &Path,
         wanted: &WantedNetwork,
@@ -207,7 +207,7 @@ impl Layout {
     }
 }
 
-/// The nodes that the connection file lists.
+/// Returns the nodes that the connection file lists.
 fn find(folder: &Path, count: NodeCount, read_ports: ReadPorts) -> Result<Vec<NodeFiles>, LayoutError> {
     let has = ConnectionFile::read(&network::connection_file(folder))?
         .orderers

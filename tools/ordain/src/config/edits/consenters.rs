@@ -1,4 +1,4 @@
-//! Tasks for the consenters of a raft or BFT channel.
+//! Subcommands that edit the consenters of a Raft or BFT channel.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! The arguments and the config edit of each task.
+//! Defines the arguments and the config edit for each subcommand.
 
 mod consenters;
 mod organisations;
@@ -43,7 +43,7 @@ pub(super) trait Edit: Args {
         None
     }
 
-    /// Risks of applying the change now.
+    /// Returns warnings about the risks of applying the change now.
     fn warnings(&self, _session: &Session) -> impl Future<Output = Vec<String>> {
         std::future::ready(Vec::new())
     }

@@ -1,4 +1,4 @@
-//! Tasks about organisations and their MSPs.
+//! Subcommands that edit organisations and their MSPs.
 
 use std::path::PathBuf;
 

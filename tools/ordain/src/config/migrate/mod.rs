@@ -33,18 +33,18 @@ use super::task;
 pub(super) use bft::Args as ToBft;
 pub(super) use raft::Args as ToRaft;
 
-/// Appended to a failure while clients are refused.
+/// Appended to the error message while the channel is rejecting clients.
 const IN_MAINTENANCE: &str = "; the channel is in maintenance mode: run the command again, or leave maintenance mode with ordain config \
      maintenance off";
-/// Advice if the new BFT members order nothing.
+/// The advice shown if the new BFT members fail to order anything.
 const NOT_ORDERING: &str = "the consensus type is now BFT, so a quorum of nodes must be running BFT; restart any Fabric nodes. Run \
      ordain doctor to check for other causes; for incorrect identities, see \
      docs/operating/bft.md#wrong-identities";
 
 #[derive(Debug, clap::Args)]
 struct MigrationArgs {
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
-    /// connection file, and the administrators of its organisation and of the nodes if needed].
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the connection
+    /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     sign_as: Vec<SignAs>,
     /// Verify everything, show the steps and exit.

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::node::{self, RESPONSE_TIMEOUT};
 use crate::Failure;
 
-/// A raft leader sends a list that was stable for four ticks, with its next message.
+/// A Raft leader includes the list in its next message once the list has been stable for four ticks.
 const SEND_TICKS: u32 = 5;
 /// Allowance for late ticks.
 const MARGIN: Duration = Duration::from_secs(1);

@@ -46,8 +46,8 @@ pub(super) struct Args {
     /// Addresses of the nodes, as listed in the connection file [default: all nodes with an admin listener].
     #[arg(value_name = "HOST:PORT")]
     nodes: Vec<String>,
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
-    /// connection file, and the administrators of its organisation and of the nodes if needed].
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the connection
+    /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     sign_as: Vec<SignAs>,
     /// Write the updates for the next node to this folder for others to sign, instead of submitting them.

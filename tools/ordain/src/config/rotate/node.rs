@@ -41,7 +41,8 @@ impl Channel {
     }
 }
 
-/// Address and admin listener of the `named` nodes, or of all that have one.
+/// Returns the address and admin listener of each `named` node or, by default, of every node that has an admin
+/// listener.
 pub(super) fn admins(file: &ConnectionFile, named: &[String]) -> Result<Vec<(String, AdminClient)>, Failure> {
     let is =
         |node: &OrdererAddresses, name: &String| node.address == *name || node.admin.as_ref() == Some(name);
@@ -141,8 +142,8 @@ impl Node {
         }
     }
 
-    /// Waits until a quorum of the other members is up, or all of them if they are fewer than a quorum. Checks the
-    /// channels to be updated, or all channels if a restart is needed.
+    /// Waits until enough other members are up to form a quorum, or until all of them are up if there are too few for a
+    /// quorum. Checks the channels to be updated, or all channels if a restart is needed.
     pub(super) async fn wait_until_spared(
         &self,
         to_update: &[&Channel],
@@ -192,7 +193,7 @@ impl Node {
         .await
     }
 
-    /// Whether the node has a config of `channel` with all its keys.
+    /// Whether the node has received a config for `channel` that contains all of the node's keys.
     pub(super) async fn has_update(&self, channel: &Channel) -> bool {
         self.admin
             .keys()
@@ -279,7 +280,7 @@ fn check_participation(info: &ChannelInfo) -> Result<(), String> {
     ))
 }
 
-/// Repeats `check` until it succeeds, and prints the reason if that takes long.
+/// Repeats `check` until it succeeds, and prints the reason for any long delay.
 pub(super) async fn wait_for(
     what: &str,
     time_limit: Duration,

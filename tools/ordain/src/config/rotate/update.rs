@@ -1,4 +1,4 @@
-//! The config update that gives one channel the new keys of one node.
+//! The config update that installs one node's new keys in one channel.
 
 use std::time::Duration;
 

@@ -56,7 +56,7 @@ impl Backlog {
         }
     }
 
-    /// The first envelope from index `next` on that is still to be sent.
+    /// Returns the first envelope at or after index `next` that still needs to be sent.
     pub(super) fn get(&self, next: u64) -> Option<(u64, Bytes)> {
         let from = next.max(self.first);
         let skipped = usize::try_from(from - self.first).ok()?;

@@ -29,12 +29,12 @@ use backlog::Backlog;
 use member::{DeliveryState, Member, Vote};
 pub use tally::Tally;
 
-/// Prefix of the rejection of an envelope that was not sent to any orderer.
+/// Prefix of the rejection message for an envelope that was not sent to any orderer.
 pub(crate) const TOO_FEW: &str = "too few orderers can be reached";
 
 /// Maximum number of responses waiting to be counted.
 const VOTES_MAX: usize = 1024;
-/// Accepted envelopes that are kept for orderers a little slower than the others.
+/// Maximum number of accepted envelopes kept for orderers that lag slightly behind the others.
 const ACCEPTED_MAX: usize = 256;
 
 /// The orderers of a BFT channel. Cheap to clone; clones share connections.
@@ -94,8 +94,8 @@ impl BroadcastGroup {
         self.open_with(tally, options)
     }
 
-    /// Like [`open`](Self::open), for callers that verify the blocks. At any level, an acknowledgement may come from
-    /// faulty orderers only.
+    /// Like [`open`](Self::open), for callers that verify the blocks. At any level, an acknowledgement might be backed
+    /// solely by faulty orderers.
     pub(crate) fn open_unconfirmed(
         &self,
         consenters: usize,

@@ -26,7 +26,7 @@ pub struct Tally {
     orderers: usize,
     /// The number of orderers that must accept an envelope.
     needed: usize,
-    /// The number of rejections that an envelope tolerates.
+    /// The maximum number of orderers that can reject an envelope without failing it.
     refusals_max: usize,
     /// Index of the oldest envelope without a response.
     first: u64,
@@ -203,7 +203,7 @@ mod tests {
         })
     }
 
-    /// A tally with one envelope.
+    /// Creates a tally with one envelope.
     fn new_tally(orderers: usize, consenters: usize) -> Tally {
         let mut tally = Tally::new(orderers, consenters);
         tally.add();
