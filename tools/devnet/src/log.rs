@@ -30,7 +30,7 @@ impl Log {
         &self.file
     }
 
-    /// Returns the everything that this run has logged.
+    /// Returns everything that this run has logged.
     pub fn text(&self) -> String {
         self.text_from(self.begin)
     }

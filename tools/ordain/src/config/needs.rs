@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 const STEP: &str = "  ";
 
-/// Returns the each policy with its state, and changes that no signature can allow.
+/// Describes each policy and its state, and any changes that no signature can allow.
 pub(super) fn policies(explanation: &Explanation) -> Vec<String> {
     let mut lines = Vec::new();
     for policy in explanation.policies.values() {
