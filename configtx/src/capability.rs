@@ -1,7 +1,7 @@
 //! Capabilities: the names in a config that state which features its nodes must support.
 //!
-//! A set enables the features of all its members. Unknown names are kept, and the config is rejected only when it would
-//! be applied. Source: `docs/spec/rules.md` §11.
+//! A capability set enables the features of every capability in it. Unknown names are kept, and the config is rejected
+//! only when it would be applied. Source: `docs/spec/rules.md` §11.
 
 use bytes::Bytes;
 use prost::Message;
@@ -63,12 +63,12 @@ impl ChannelCapabilities {
         }
     }
 
-    /// Orderer organisations may list endpoints of their own, and the channel-wide list may be empty.
+    /// Returns true if orderer organisations may list their own endpoints, and the channel-wide list may be empty.
     pub fn org_endpoints(&self) -> bool {
         self.level >= ChannelLevel::V1_4_2
     }
 
-    /// An update may change the consensus type.
+    /// Returns true if an update may change the consensus type.
     pub fn consensus_type_change(&self) -> bool {
         self.level >= ChannelLevel::V1_4_2
     }
@@ -115,12 +115,12 @@ impl OrdererCapabilities {
         &self.unsupported
     }
 
-    /// Broadcast refuses messages whose signer's certificate has expired.
+    /// Returns true if Broadcast rejects messages signed with an expired certificate.
     pub fn expiration_check(&self) -> bool {
         self.level >= OrdererLevel::V1_1
     }
 
-    /// Maintenance mode, and therefore consensus type migration, is available.
+    /// Returns true if maintenance mode, and therefore consensus type migration, is available.
     pub fn maintenance_mode(&self) -> bool {
         self.level >= OrdererLevel::V1_4_2
     }
@@ -142,7 +142,7 @@ impl ApplicationCapabilities {
         Self { acls }
     }
 
-    /// The group may hold the value `ACLs`.
+    /// Returns true if the group may contain the `ACLs` value.
     pub fn acls(&self) -> bool {
         self.acls
     }

@@ -1,4 +1,4 @@
-//! The config update that turns one config into another.
+//! Computes the config update that turns one config into another.
 //!
 //! The two configs are compared element by element, from the root down. The versions and sequence of the updated config
 //! are ignored, so an operator only edits the content:
@@ -27,7 +27,7 @@ pub enum ComputeUpdateError {
     NoDifference,
 }
 
-/// Computes the update of `channel_id` that turns `original` into `updated`. The name is not checked.
+/// Computes the update for `channel_id` that turns `original` into `updated`. Does not validate the channel name.
 pub fn compute_update(
     channel_id: &str,
     original: &Config,
@@ -106,11 +106,11 @@ impl Sets {
     }
 }
 
-/// The differences between a group's members of one kind.
+/// The differences in one kind of group member: sub-groups, values or policies.
 struct Members<T> {
     /// Members that are equal in both configs, reduced to their versions.
     unchanged: BTreeMap<String, T>,
-    /// Changed members in the read set: groups only.
+    /// Changed members in the read set. Only groups appear here.
     read: BTreeMap<String, T>,
     /// Changed and new members.
     written: BTreeMap<String, T>,
@@ -151,7 +151,7 @@ impl<T: Element> Members<T> {
         self.written.insert(name.to_owned(), element);
     }
 
-    /// The read set and the write set of a group that lists its unchanged members too.
+    /// Returns the group's read set and write set, including its unchanged members.
     fn with_unchanged(mut self) -> (BTreeMap<String, T>, BTreeMap<String, T>) {
         self.read.extend(self.unchanged.clone());
         self.written.extend(self.unchanged);
@@ -169,7 +169,7 @@ struct Change<T> {
 trait Element: Clone {
     fn version(&self) -> u64;
 
-    /// An element with its version only.
+    /// Returns an element with only its version set.
     fn at(version: u64) -> Self;
 
     /// Returns a copy of the element as newly added, with version 0.
@@ -256,7 +256,7 @@ fn all_new<T: Element>(members: &BTreeMap<String, T>) -> BTreeMap<String, T> {
     new.collect()
 }
 
-/// Only a fabricated config can overflow, and no node accepts the result.
+/// Increments a version. Only a fabricated config can cause an overflow, and no node accepts the result.
 fn next(version: u64) -> u64 {
     version.wrapping_add(1)
 }
@@ -282,7 +282,8 @@ mod tests {
         }
     }
 
-    /// Channel at 3 with the value A at 1, a policy P at 4, and the group Orderer at 2 with the value B at 5.
+    /// Returns a channel group (version 3) with value A (version 1), policy P (version 4) and group Orderer (version
+    /// 2), which contains value B (version 5).
     fn original() -> ConfigGroup {
         let orderer = ConfigGroup {
             values: [("B".to_owned(), value(5, "b"))].into(),

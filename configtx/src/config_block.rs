@@ -1,4 +1,4 @@
-//! Reading the configuration out of a config block.
+//! Reads the configuration from a config block.
 
 use prost::Message;
 use protos::block;
@@ -14,7 +14,7 @@ use crate::unknown_field::{self, UnknownField};
 pub struct ConfigBlock {
     /// The channel named in the envelope.
     pub channel_id: ChannelId,
-    /// The complete configuration from the next block on.
+    /// The complete configuration, which takes effect at the next block.
     pub config: Config,
     /// The update that produced the config. Absent in a genesis block.
     pub last_update: Option<Envelope>,

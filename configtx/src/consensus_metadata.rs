@@ -21,7 +21,7 @@ pub const ETCDRAFT: &str = "etcdraft";
 /// Consensus type of BFT channels.
 pub const BFT: &str = "BFT";
 
-/// The consensus types other than [`BFT`] whose blocks carry the signatures of a quorum.
+/// Consensus types, other than [`BFT`], whose blocks are signed by a quorum.
 static QUORUM_TYPES: RwLock<Vec<&str>> = RwLock::new(Vec::new());
 
 /// Declares, for this process, that a quorum of the listed consenters signs each block of the consensus type `kind`. A
@@ -62,19 +62,20 @@ pub struct RaftMetadata {
     pub options: RaftOptions,
 }
 
-/// Timing and limits of a raft channel.
+/// Timing settings and limits for a Raft channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftOptions {
     /// The tick length, greater than 0. A negative value, which only a committed config can have, is replaced by
     /// [`TICK_INTERVAL_DEFAULT`].
     pub tick_interval: Duration,
-    /// Ticks without a leader until a member campaigns; more than [`heartbeat_ticks`](Self::heartbeat_ticks).
+    /// The number of ticks without a leader before a member starts an election. Greater than
+    /// [`heartbeat_ticks`](Self::heartbeat_ticks).
     pub election_ticks: u32,
     /// The number of ticks between a leader's heartbeats. Greater than 0.
     pub heartbeat_ticks: u32,
     /// The maximum number of proposed blocks that are not yet committed. Greater than 0.
     pub inflight_blocks_max: u32,
-    /// Bytes of blocks between two snapshots; 0 means the built-in default.
+    /// The amount of block data between snapshots, in bytes. A value of 0 selects the built-in default.
     pub snapshot_interval_bytes: u32,
 }
 
@@ -107,10 +108,10 @@ pub enum ConsensusMetadataError {
     NoConsenters,
 }
 
-/// The consenters of a channel.
+/// Returns the consenters of a channel.
 ///
 /// # Errors
-/// The consensus type is unknown, or its metadata is not usable.
+/// Fails if the consensus type is unknown or its metadata is invalid.
 pub fn consenters_of(orderer: &OrdererConfig) -> Result<Consenters, ConsensusMetadataError> {
     let consensus = &orderer.consensus_type;
     match consensus.kind.as_str() {
@@ -144,7 +145,7 @@ impl RaftMetadata {
 }
 
 impl RaftOptions {
-    /// Checks each option and their relations.
+    /// Checks that each option is valid and consistent with the others.
     pub fn check(options: &etcdraft::Options, severity: Severity) -> Result<Self, ConsensusMetadataError> {
         let not_zero = [
             ("HeartbeatTick", options.heartbeat_tick),
@@ -170,7 +171,8 @@ impl RaftOptions {
     }
 }
 
-/// The rule only requires a non-zero interval. Fabric nodes cannot run with a negative one, so intake rejects it.
+/// Fabric's rule only requires a non-zero interval. Fabric nodes cannot run with a negative interval, so intake rejects
+/// it.
 fn check_tick_interval(text: &str, severity: Severity) -> Result<Duration, ConsensusMetadataError> {
     let parsed: GoDuration = text.parse().map_err(ConsensusMetadataError::TickInterval)?;
     match (parsed.to_std(), severity) {

@@ -45,7 +45,7 @@ impl GoDuration {
         u64::try_from(self.nanos).ok().map(Duration::from_nanos)
     }
 
-    /// The duration nearest to `value` that fits (292 years at most).
+    /// Converts `value`, saturating at the maximum of about 292 years.
     pub fn from_std(value: Duration) -> Self {
         Self::from_nanos(i64::try_from(value.as_nanos()).unwrap_or(i64::MAX))
     }

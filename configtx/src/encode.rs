@@ -66,7 +66,7 @@ fn varint(out: &mut Vec<u8>, field: u32, value: u64) {
     }
 }
 
-/// Appends one entry of the map field `field`: its key, and its value already serialized.
+/// Appends an entry to the map field `field`. The value must already be serialized.
 pub(crate) fn map_entry(out: &mut Vec<u8>, field: u32, key: &str, value: &[u8]) {
     let mut entry = Vec::with_capacity(key.len() + value.len() + 8);
     length_delimited(&mut entry, 1, key.as_bytes());

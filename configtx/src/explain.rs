@@ -42,7 +42,7 @@ pub enum ElementChange {
     Added,
     /// The element is rewritten, possibly with the same content.
     Changed,
-    /// Its group no longer lists the element.
+    /// The parent group no longer lists the element.
     Removed,
     /// The element is written but no group lists it. Nodes reject such an update.
     Lost,

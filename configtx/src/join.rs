@@ -51,7 +51,7 @@ pub enum InvalidJoinBlock {
     NoApplication,
 }
 
-/// Checks a join block and opens its config.
+/// Validates a join block and returns its parsed config.
 pub fn check_join_block(block: &Block) -> Result<Bundle, JoinError> {
     let bundle = open_join_block(block)?;
     bundle.check_supported()?;
@@ -89,7 +89,7 @@ fn open_join_block(block: &Block) -> Result<Bundle, InvalidJoinBlock> {
     }
 }
 
-/// Returns an error if the config is not that of an application channel.
+/// Returns an error if the config does not belong to an application channel.
 fn find_other_kind(root: &ConfigGroup) -> Option<InvalidJoinBlock> {
     if root.groups.contains_key(CONSORTIUMS) {
         Some(InvalidJoinBlock::Consortiums)

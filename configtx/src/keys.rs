@@ -19,7 +19,7 @@ pub const ORDERER_ADDRESSES: &str = "OrdererAddresses";
 pub const CONSORTIUM: &str = "Consortium";
 /// Orderer value: BFT consenters. Also accepted, and unused, as a channel value.
 pub const ORDERERS: &str = "Orderers";
-/// Orderer value: type, metadata, state.
+/// Orderer value: the consensus type, with its metadata and state.
 pub const CONSENSUS_TYPE: &str = "ConsensusType";
 /// Orderer value: limits on the size of a block.
 pub const BATCH_SIZE: &str = "BatchSize";
@@ -29,7 +29,7 @@ pub const BATCH_TIMEOUT: &str = "BatchTimeout";
 pub const CHANNEL_RESTRICTIONS: &str = "ChannelRestrictions";
 /// Orderer value: a legacy value that is decoded and ignored.
 pub const KAFKA_BROKERS: &str = "KafkaBrokers";
-/// Application value: resource names to policies.
+/// Application value: maps resource names to policies.
 pub const ACLS: &str = "ACLs";
 /// Organisation value: its MSP.
 pub const MSP: &str = "MSP";
@@ -51,11 +51,11 @@ pub const BLOCK_VALIDATION: &str = "BlockValidation";
 
 /// Path of the policy a block's signatures must satisfy.
 pub const BLOCK_VALIDATION_PATH: &str = "/Channel/Orderer/BlockValidation";
-/// Path of the policy of submitters.
+/// Path of the policy that authorizes submitters.
 pub const CHANNEL_WRITERS_PATH: &str = "/Channel/Writers";
-/// Path of the policy of readers.
+/// Path of the policy that authorizes readers.
 pub const CHANNEL_READERS_PATH: &str = "/Channel/Readers";
-/// Path of the policy of submitters in maintenance mode.
+/// Path of the policy that authorizes submitters in maintenance mode.
 pub const ORDERER_WRITERS_PATH: &str = "/Channel/Orderer/Writers";
-/// Path of the policy of readers in maintenance mode.
+/// Path of the policy that authorizes readers in maintenance mode.
 pub const ORDERER_READERS_PATH: &str = "/Channel/Orderer/Readers";

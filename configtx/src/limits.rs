@@ -7,10 +7,10 @@ use crate::outline::{
     has_mistyped_entry,
 };
 
-/// The maximum number of elements in an update. An organisation counts about 120 elements if the update writes the
+/// The maximum number of elements in an update. An organisation contributes about 120 elements if the update writes the
 /// whole organisation, and 4 if the update only lists it.
 pub const UPDATE_ELEMENTS_MAX: usize = 100_000;
-/// Enough for one administrator of each of 1,000 organisations.
+/// Allows one administrator signature from each of 1,000 organisations.
 pub const UPDATE_SIGNATURES_MAX: usize = 1000;
 /// Each signature covers its own header followed by the whole update, so the update is hashed once per signature. At
 /// this limit, hashing takes seconds.
@@ -19,7 +19,8 @@ pub const UPDATE_SIGNED_BYTES_MAX: usize = 1 << 30;
 pub const GROUP_LEVELS_MAX: usize = 6;
 /// A config of any size may have this many groups.
 pub const GROUPS_FLOOR: usize = 50_000;
-/// Minimum config size per group above the floor. An organisation's certificate alone is larger.
+/// The config size in bytes required for each group beyond `GROUPS_FLOOR`. An organisation's certificate alone is
+/// larger.
 const GROUP_BYTES_MIN: usize = 256;
 
 /// Fields of a `common.ConfigUpdateEnvelope`.

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Each arrow is one update. Source: `docs/spec/rules.md` §8.4. Tools match the prefixes of some messages
-//! (`docs/spec/dropin.md` §3); the rest of each message is ours.
+//! (`docs/spec/dropin.md` §3). The rest of each message is specific to Ordain.
 
 use protos::wire::common::Consenter as BftConsenter;
 use protos::wire::etcdraft::Consenter as RaftConsenter;
@@ -57,7 +57,7 @@ pub enum MaintenanceError {
         before: ConsensusState,
         after: ConsensusState,
     },
-    /// An unsupported change of the type.
+    /// The change of consensus type is not supported.
     #[error(
         "attempted to change consensus type from {old} to {new}, transition not supported, only one to {BFT} is"
     )]
@@ -92,7 +92,7 @@ pub enum MaintenanceError {
     NotOrdered { new: String, reason: String },
 }
 
-/// Why the write set of an update is not exactly the consensus type.
+/// An error for a write set that does not consist of exactly the consensus type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteSetError {
     #[error("the write set is empty")]

@@ -1,5 +1,4 @@
-//! The values of the orderer group: batch size and timeout, consensus type, BFT consenters; and its
-//! organisations.
+//! The orderer group's organisations and values: batch size, batch timeout, consensus type and BFT consenters.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,7 +22,7 @@ pub struct OrdererConfig {
     pub consensus_type: ConsensusType,
     /// Limits on the size of a block.
     pub batch_size: BatchSize,
-    /// How long a block stays open after its first message; above 0.
+    /// How long a block stays open after its first message. Always positive.
     pub batch_timeout: Duration,
     /// A limit on the number of channels. Not enforced.
     pub channels_max: u64,
@@ -56,7 +55,7 @@ pub enum ConsensusState {
     Other(i32),
 }
 
-/// Limits on the size of a block; all above 0, and preferred is at most absolute.
+/// Limits on the size of a block. All limits are positive, and the preferred size does not exceed the absolute maximum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchSize {
     /// A block with this many messages is cut.
@@ -78,8 +77,8 @@ impl fmt::Display for ConsensusState {
 }
 
 impl OrdererConfig {
-    /// Whether a quorum of the listed consenters signs each block: under BFT, and under each type that
-    /// [declares](crate::consensus_metadata::declare_signature_quorum) it.
+    /// Returns true if a quorum of the listed consenters signs each block. This applies to BFT and to any consensus
+    /// type that [declares](crate::consensus_metadata::declare_signature_quorum) a signature quorum.
     pub fn has_signature_quorum(&self) -> bool {
         has_signature_quorum(&self.consensus_type.kind)
     }

@@ -11,17 +11,17 @@ use crate::structure::{GroupAt, StructureError};
 /// An orderer organisation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OrdererOrg {
-    /// Name of its group.
+    /// Name of the organisation's group.
     pub name: String,
     pub msp_id: String,
-    /// `host:port` of its nodes.
+    /// The `host:port` addresses of the organisation's nodes.
     pub endpoints: Vec<String>,
 }
 
 /// An application organisation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApplicationOrg {
-    /// Name of its group.
+    /// Name of the organisation's group.
     pub name: String,
     pub msp_id: String,
     pub anchor_peers: Vec<AnchorPeer>,

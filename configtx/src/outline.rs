@@ -1,4 +1,5 @@
-//! Decodes only the parts of a config or an update that the caller needs, so that memory does not depend on the sender.
+//! Decodes only the parts of a config or an update that the caller needs, so that the sender cannot control memory
+//! usage.
 //!
 //! A *template* is a config tree. Groups, values and policies whose paths are not in the template are skipped without
 //! being decoded.
@@ -26,7 +27,7 @@ pub(crate) const ENTRY_VALUE: u32 = 2;
 /// The decoder rejects deeper messages.
 const DECODER_DEPTH_MAX: usize = 100;
 
-/// A message without the members that the template lacks.
+/// A decoded message that contains only the members listed in the template.
 #[derive(Debug)]
 pub struct Outline<M> {
     pub message: M,
@@ -40,12 +41,12 @@ struct LastUpdate {
     last_update: Option<Envelope>,
 }
 
-/// The update in a serialized `common.ConfigEnvelope`.
+/// Extracts the update from a serialized `common.ConfigEnvelope`.
 pub fn last_update(envelope: Bytes) -> Result<Option<Envelope>, DecodeError> {
     Ok(LastUpdate::decode(envelope)?.last_update)
 }
 
-/// A template with one value of the orderer group.
+/// Returns a template that selects one value in the orderer group.
 pub fn orderer_value(key: &str) -> ConfigGroup {
     let orderer = ConfigGroup {
         values: [(key.to_owned(), ConfigValue::default())].into(),
@@ -57,7 +58,7 @@ pub fn orderer_value(key: &str) -> ConfigGroup {
     }
 }
 
-/// The root group of the config in a serialized `common.ConfigEnvelope`.
+/// Decodes the root config group from a serialized `common.ConfigEnvelope`.
 pub fn config(envelope: &Bytes, template: &ConfigGroup) -> Result<Outline<ConfigGroup>, DecodeError> {
     let (mut reader, mut root) = (Reader::new(envelope), ConfigGroup::default());
     for encoded in contents(envelope, CONFIG).flat_map(|config| contents(config, CHANNEL_GROUP)) {
@@ -66,7 +67,7 @@ pub fn config(envelope: &Bytes, template: &ConfigGroup) -> Result<Outline<Config
     Ok(reader.finish(root))
 }
 
-/// A serialized `common.ConfigUpdate`, without its isolated data.
+/// Decodes a serialized `common.ConfigUpdate`, skipping its isolated data.
 pub fn update(encoded: &Bytes, template: &ConfigGroup) -> Result<Outline<ConfigUpdate>, DecodeError> {
     let (mut reader, mut update) = (Reader::new(encoded), ConfigUpdate::default());
     for field in update_fields(encoded) {

@@ -1,6 +1,6 @@
-//! How strictly a config is checked: before it is ordered, or after.
+//! The strictness of config validation, which depends on whether the config has been ordered.
 
-/// When a config is checked.
+/// The stage at which a config is checked.
 ///
 /// Before a config is ordered, it is safe to be stricter than Fabric. Once it is committed, all nodes must agree, so
 /// exactly Fabric's rules apply; otherwise channels would fork.

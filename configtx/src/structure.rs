@@ -17,7 +17,7 @@ pub enum StructureError {
     /// A value whose key is not allowed in its group.
     #[error("unexpected key {key} in the values of {group}")]
     UnexpectedKey {
-        /// The group that holds it.
+        /// The group that contains the value.
         group: String,
         key: String,
     },
@@ -42,7 +42,7 @@ pub enum StructureError {
     /// No group `/Channel/Orderer`.
     #[error("config has no Orderer group")]
     NoOrdererGroup,
-    /// A part of `BatchSize` is 0.
+    /// A field of `BatchSize` is 0.
     #[error("batch size {field} must be greater than 0")]
     BatchSizeZero { field: &'static str },
     /// The preferred size is above the limit.
@@ -59,7 +59,7 @@ pub enum StructureError {
     /// A batch timeout that is not positive.
     #[error("batch timeout {timeout} must be greater than 0")]
     BatchTimeoutNotPositive { timeout: String },
-    /// An orderer organisation has endpoints before capabilities allow it.
+    /// An orderer organisation has endpoints, but the capabilities do not allow them.
     #[error("endpoints of org {org} need channel capability V1_4_2 or later")]
     EndpointsTooEarly {
         /// Name of the organisation's group.
@@ -71,7 +71,7 @@ pub enum StructureError {
         /// Name of the organisation's group.
         org: String,
     },
-    /// The value `ACLs` without a capability for it.
+    /// The `ACLs` value is present without the required capability.
     #[error("ACLs require application capability V1_2 or later")]
     AclsTooEarly,
     /// An organisation's MSP has no name.
@@ -119,7 +119,7 @@ impl<'a> GroupAt<'a> {
         self.name
     }
 
-    /// Absolute, like `/Channel/Orderer/Org`.
+    /// Returns the absolute path, such as `/Channel/Orderer/Org`.
     pub(crate) fn path(&self) -> String {
         let above = self.parent.map(GroupAt::path).unwrap_or_default();
         format!("{above}/{}", self.name)

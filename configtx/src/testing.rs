@@ -1,4 +1,4 @@
-//! Channels and administrators of the vectors, and updates signed by them, for the tests of this crate.
+//! Test helpers that load channels and administrators from the test vectors and sign updates.
 
 use std::path::PathBuf;
 
@@ -19,13 +19,13 @@ fn vectors() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/vectors/ecdsa")
 }
 
-/// The config in a genesis block of the vectors.
+/// Loads the config from a genesis block in the test vectors.
 pub(crate) fn channel(name: &str) -> Bundle {
     let bytes = std::fs::read(vectors().join(format!("blocks/{name}.block"))).unwrap();
     Bundle::from_block(&Block::decode(&bytes[..]).unwrap()).unwrap()
 }
 
-/// One of the extra identities of the vectors.
+/// Loads one of the extra identities in the test vectors.
 pub(crate) fn identity(msp_id: &str, name: &str) -> SigningIdentity {
     let folder = vectors().join("crypto/extra").join(name);
     let read = |file: &str| std::fs::read_to_string(folder.join(file)).unwrap();
@@ -58,7 +58,8 @@ pub(crate) fn bare(group: &ConfigGroup) -> ConfigGroup {
     }
 }
 
-/// Read and write set of an update that changes nothing yet: root and orderer group at their versions.
+/// Returns an update with no changes. Its read and write sets list the root and orderer groups at their current
+/// versions.
 pub(crate) fn untouched(bundle: &Bundle) -> ConfigUpdate {
     let root = root(bundle);
     let mut set = bare(&root);
@@ -91,7 +92,7 @@ pub(crate) fn with_value(bundle: &Bundle, key: &str, value: &impl Message) -> Co
     update
 }
 
-/// Serializes `update` with a signature of each of `signers`.
+/// Serializes `update` with a signature from each of `signers`.
 pub(crate) fn signed(update: &ConfigUpdate, signers: &[&SigningIdentity]) -> Bytes {
     signed_bytes(&update.encode_to_vec(), signers)
 }
@@ -116,7 +117,7 @@ pub(crate) fn signed_bytes(update: &[u8], signers: &[&SigningIdentity]) -> Bytes
     envelope.encode_to_vec().into()
 }
 
-/// An unsigned envelope of some type on the channel.
+/// Returns an unsigned envelope of type `kind` for the channel.
 fn envelope(channel: &str, kind: HeaderType, data: Bytes) -> Envelope {
     let header = ChannelHeader {
         r#type: kind as i32,

@@ -23,7 +23,7 @@ pub enum TransitionError {
     /// An existing organisation changes its MSP ID.
     #[error("organisation {org} may not change its MSP ID from {old} to {new}")]
     MspId {
-        /// Path of its group.
+        /// Path of the organisation's group.
         org: String,
         old: String,
         new: String,

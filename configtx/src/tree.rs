@@ -1,4 +1,4 @@
-//! The configuration as a flat map from path to element, and back.
+//! Converts a configuration to and from a flat map of paths to elements.
 //!
 //! A config is a tree of groups, values and policies. Rules about single elements (versions, who may change
 //! them, legal names) are easier to state over a flat list of them:
@@ -22,7 +22,7 @@ use protos::wire::common::{ConfigGroup, ConfigPolicy, ConfigValue, Policy};
 /// Name of the root group.
 pub const ROOT: &str = "Channel";
 
-/// The three kinds of element. A group, a value and a policy of one path are different elements.
+/// The three kinds of element. A group, a value and a policy with the same path are different elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// A node with members.
@@ -36,7 +36,7 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     pub kind: Kind,
-    /// Absolute, like `/Channel/Orderer/BatchSize`.
+    /// The absolute path, such as `/Channel/Orderer/BatchSize`.
     pub path: String,
 }
 
@@ -45,7 +45,7 @@ pub struct Key {
 pub struct Element {
     /// The number of times that the element was changed.
     pub version: u64,
-    /// Name or path of the policy that governs changes to it.
+    /// Name or path of the policy that governs changes to the element.
     pub mod_policy: String,
     pub content: Content,
 }
@@ -72,7 +72,7 @@ pub struct Members {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("illegal key {key:?} in group {group}: {reason}")]
 pub struct IllegalKey {
-    /// Path of the group that holds it.
+    /// Path of the group that contains the key.
     pub group: String,
     pub key: String,
     pub reason: KeyError,
@@ -83,13 +83,13 @@ pub struct IllegalKey {
 pub enum KeyError {
     #[error("the name is empty")]
     Empty,
-    /// Over [`NAME_BYTES_MAX`] bytes.
+    /// The key is longer than [`NAME_BYTES_MAX`] bytes.
     #[error("the name is longer than {NAME_BYTES_MAX} bytes")]
     TooLong,
     /// `.` or `..`.
     #[error("the name is a reserved directory name")]
     Dots,
-    /// Something other than letters, digits, `.` and `-`.
+    /// The key contains characters other than letters, digits, `.` and `-`.
     #[error("the name contains illegal characters")]
     IllegalCharacters,
 }
@@ -200,7 +200,8 @@ impl Tree {
         self.elements.keys()
     }
 
-    /// True when every group from the root down to `key` lists the next one, and the last one lists `key`.
+    /// Returns true if `key` is reachable from the root, meaning that each element on its path is listed by its parent
+    /// group.
     pub fn lists(&self, key: &Key) -> bool {
         let Some((group, name)) = key.path.rsplit_once('/') else {
             return false;
@@ -269,7 +270,7 @@ impl Tree {
 }
 
 impl Members {
-    /// The names of one kind.
+    /// Returns the names of the members of the given kind.
     pub fn by_kind(&self, kind: Kind) -> &BTreeSet<String> {
         match kind {
             Kind::Group => &self.groups,

@@ -210,8 +210,8 @@ Admin: {{ListenAddress: 127.0.0.1:0}}
     ))
 }
 
-/// Configures a node without a client listener, so that it does not mistake the sources, whose certificate it shares,
-/// for itself.
+/// Configures a node without a client listener. The node shares its certificate with the sources, and would otherwise
+/// mistake them for itself.
 fn puller_config(msp: &Path, tls: &Path, data: &Path) -> Config {
     let (msp, tls, data) = (msp.display(), tls.display(), data.display());
     parse(&format!(

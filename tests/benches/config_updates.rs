@@ -36,7 +36,7 @@ const BLOCK_ENVELOPES: u32 = 500;
 /// The batch timeout is short, because an update leaves a partial last block that waits for this timeout.
 const BATCH_TIMEOUT: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Polling interval for the end of signing.
+/// Polling interval while waiting for signing to finish.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped

@@ -1,4 +1,4 @@
-//! Measures the cost of each stage of an envelope's path, on one thread: `cargo bench -p tests --bench stages`.
+//! Measures the cost of each envelope processing stage, on one thread: `cargo bench -p tests --bench stages`.
 //!
 //! Prints this thread's CPU time in nanoseconds per 1 KiB envelope, as the best of several rounds, next to the budget
 //! from `docs/architecture.md`. Only the sync waits for I/O, so it is measured in wall-clock time.
@@ -35,7 +35,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 
 const PAYLOAD_BYTES: usize = 1024;
 const BLOCK_ENVELOPES: usize = 500;
-/// Maximum number of envelopes in one batch of a stream.
+/// Maximum number of envelopes per batch read from a stream.
 const BATCH: usize = 128;
 const ROUNDS: usize = 30;
 
@@ -98,7 +98,7 @@ fn thread_time() -> Duration {
     Duration::try_from(time).expect("the CPU time should not be negative")
 }
 
-/// The cost that the architecture's table states for a stage.
+/// Returns a stage's budget from the table in `docs/architecture.md`.
 fn budget(row: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/architecture.md");
     let text = std::fs::read_to_string(path).expect("docs/architecture.md");

@@ -1,4 +1,4 @@
-//! A real node under load, on one machine: `cargo bench -p tests --bench throughput`.
+//! Benchmarks a real node under load, on one machine: `cargo bench -p tests --bench throughput`.
 //!
 //! ```text
 //! this process: load ──TLS──> node process: solo, one channel, 500 envelopes a block
@@ -33,7 +33,7 @@ use tests::fixture::variables::number;
 const PAYLOAD_BYTES: usize = 1024;
 const BLOCK_ENVELOPES: u32 = 500;
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Polling interval for the end of signing.
+/// Polling interval while waiting for signing to finish.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Number of CPUs that the targets assume.
 const CORES: f64 = 2.0;

@@ -34,11 +34,11 @@ use tests::fixture::variables::{choice, number};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Name, unit and value of a figure.
+/// The name, unit and value accessor of a metric.
 type Column = (&'static str, &'static str, fn(&Figures) -> f64);
 
-/// The compared figures: envelopes per second, median latency to the block, and CPU time per envelope of the nodes and
-/// the load.
+/// The metrics to compare: envelopes per second, median latency from submission to block, and per-envelope CPU time for
+/// the nodes and the load generator.
 const COLUMNS: [Column; 4] = [
     ("rate", "/s", |figures| figures.rate),
     ("p50", " ms", |figures| figures.p50_ms),

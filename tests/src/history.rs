@@ -29,7 +29,7 @@ pub enum Outcome {
     Accepted,
     /// The envelope is not in any block.
     Rejected,
-    /// No response, or a response that leaves the outcome open.
+    /// There was no response, or the response does not determine the outcome.
     Unknown,
 }
 
@@ -73,13 +73,13 @@ pub struct History {
 pub enum Violation {
     /// A committed envelope is not in the chain.
     Lost { write: usize },
-    /// Block `second` repeats an envelope of block `first`.
+    /// Block `second` repeats an envelope from block `first`.
     Duplicate { first: u64, second: u64 },
     /// A block contains an envelope that was rejected.
     RejectedButOrdered { write: usize, block: u64 },
     /// A block contains an envelope that no writer sent.
     NeverSent { block: u64 },
-    /// An envelope precedes another envelope that was acknowledged or delivered before the first one was sent.
+    /// Envelope A precedes envelope B in the chain, although B was acknowledged or delivered before A was sent.
     Reordered { write: usize, block: u64 },
     /// A stream skipped or repeated a block.
     Gap {
@@ -146,7 +146,8 @@ impl History {
         violations
     }
 
-    /// Walks the chain backwards. No envelope may have been sent after a later one was known to be ordered.
+    /// Walks the chain backwards, checking that no envelope was sent after one of its successors was known to be
+    /// ordered.
     fn check_order(&self, chain: &[Block]) -> Vec<Violation> {
         let (indices, mut violations) = (self.write_indices(), Vec::new());
         let mut delivered = HashMap::new();
@@ -177,7 +178,7 @@ fn envelopes(chain: &[Block]) -> impl Iterator<Item = (u64, &EnvelopeId)> {
         .flat_map(|block| block.envelopes.iter().map(|id| (block.number, id)))
 }
 
-/// Returns the first violation of a stream.
+/// Returns the first violation in a deliver stream.
 fn check_read(read: &Read, chain: &[Block]) -> Option<Violation> {
     let node = read.node;
     (read.start..)

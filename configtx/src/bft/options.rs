@@ -38,7 +38,7 @@ pub enum BftOptionsError {
     Rotation,
 }
 
-/// Decodes and validates the metadata of a migration to BFT, including its batch limits.
+/// Decodes and validates the consensus metadata for a migration to BFT, including its batch limits.
 pub fn check_options(metadata: &[u8]) -> Result<Options, BftOptionsError> {
     check(Options::decode(metadata).map_err(BftOptionsError::Decode)?)
 }
@@ -62,7 +62,7 @@ fn check(options: Options) -> Result<Options, BftOptionsError> {
     Ok(options)
 }
 
-/// Errors use the names that the limits have in the config.
+/// Checks the batch limits. Errors refer to each limit by its name in the config.
 fn check_batch_size(options: &Options, batch_size: &BatchSize) -> Result<(), BftOptionsError> {
     let bytes = batch_size.absolute_max_bytes;
     if u64::from(bytes) < BATCH_BYTES_MIN {

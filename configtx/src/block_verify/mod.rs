@@ -6,7 +6,7 @@
 //!              + verify_signatures  policy BlockValidation of the config that applies before the block
 //! ```
 //!
-//! Blocks from other nodes (in catch-up, onboarding and clients) must pass all three. After a config block, its
+//! Blocks from other nodes (in catch-up, onboarding and clients) must pass all three checks. After a config block, its
 //! [`Bundle`] becomes the current config. Source: `docs/spec/rules.md` §2.
 
 mod signatures;
@@ -76,7 +76,7 @@ pub fn verify_block(previous: &BlockHeader, block: &Block, bundle: &Bundle) -> R
     verify_signatures(block, bundle)
 }
 
-/// Checks number and previous hash.
+/// Checks the block's number and previous hash.
 pub fn verify_link(previous: &BlockHeader, block: &Block) -> Result<(), BlockVerifyError> {
     let header = header(block)?;
     let expected = BlockNumber(previous.number).next();
@@ -90,7 +90,7 @@ pub fn verify_link(previous: &BlockHeader, block: &Block) -> Result<(), BlockVer
     Ok(())
 }
 
-/// Checks metadata slots, data and data hash, but no signature.
+/// Checks the metadata slots, the data and the data hash. Does not check signatures.
 pub fn verify_content(block: &Block) -> Result<(), BlockVerifyError> {
     let header = header(block)?;
     let number = BlockNumber(header.number);
@@ -109,15 +109,15 @@ pub fn verify_content(block: &Block) -> Result<(), BlockVerifyError> {
     Ok(())
 }
 
-/// Checks that the block's signatures satisfy `BlockValidation` of `bundle`.
+/// Checks that the block's signatures satisfy the `BlockValidation` policy in `bundle`.
 pub fn verify_signatures(block: &Block, bundle: &Bundle) -> Result<(), BlockVerifyError> {
     proving_signatures(block, bundle).map(drop)
 }
 
 /// Like [`verify_signatures`], but also returns slot 0 with only the signatures that count.
 pub(crate) fn proving_signatures(block: &Block, bundle: &Bundle) -> Result<Metadata, BlockVerifyError> {
-    // Signers may be identified by consenter ID only if the capabilities allow it, or under a signature quorum, whose blocks
-    // use no other form.
+    // Signers may be identified by consenter ID only if the capabilities allow it or the channel uses a signature
+    // quorum. Quorum-signed blocks always identify signers by ID.
     let by_number = bundle.capabilities().v3() || bundle.orderer().has_signature_quorum();
     let consenters = by_number.then_some(&bundle.orderer().consenters[..]);
     signatures::proof(block, bundle, consenters)
@@ -132,7 +132,8 @@ pub fn verify_later_config(block: &Block, bundle: &Bundle) -> Result<(), BlockVe
     }
 }
 
-/// The BFT consenters in a config block. Builds no [`Bundle`], which is too expensive for an unverified block.
+/// Returns the BFT consenters in a config block. Does not build a [`Bundle`], because that is too expensive for an
+/// unverified block.
 fn listed_consenters(block: &Block) -> Option<Vec<Consenter>> {
     let data = block.data.as_ref().filter(|data| block::is_config_data(data))?;
     let envelope = protos::envelope::Opened::open(data.data.first()?.clone())
@@ -178,8 +179,9 @@ pub(crate) fn without_additions(
     SealedBlock::seal(&block)
 }
 
-/// Checks that a signature of `identity` alone satisfies `BlockValidation` of `bundle`, so that other nodes accept its
-/// blocks. Not for BFT, where one signature is never enough. Does not sign anything, because an HSM may be slow.
+/// Checks that a single signature by `identity` satisfies the `BlockValidation` policy in `bundle`, so that other nodes
+/// accept its blocks. Does not apply to BFT, where one signature is never enough. Does not sign anything, because an
+/// HSM may be slow.
 pub fn accepts_signer(bundle: &Bundle, identity: &SigningIdentity) -> Result<(), PolicyError> {
     let unknown = || PolicyError::Unknown {
         policy: BLOCK_VALIDATION_PATH.to_owned(),

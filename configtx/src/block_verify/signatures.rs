@@ -1,5 +1,5 @@
-//! Finds the signatures that prove a block. Each is verified once, and their number is bounded, so the cost is linear in the
-//! size of the block.
+//! Finds the signatures that prove a block. Each signature is verified once, and the number of signatures is bounded,
+//! so the cost is linear in the size of the block.
 
 use std::collections::BTreeSet;
 
@@ -17,12 +17,12 @@ use crate::keys::BLOCK_VALIDATION_PATH;
 use crate::policy::{Policy, PolicyError, RejectedSignature, SignedData, verified_signer};
 use crate::{Bundle, bft};
 
-/// A block has at most one signature of each consenter. The margin lets other software add its own.
+/// A block has at most one signature per consenter. The margin lets other software add its own signatures.
 const SIGNATURES_PER_CONSENTER_MAX: usize = 4;
 /// The limit for small channels and for channels without BFT consenters.
 const SIGNATURES_MAX_FLOOR: usize = 64;
 
-/// A metadata slot whose signatures are counted but not decoded, which needs no memory.
+/// A metadata slot whose signatures are counted without being decoded, to avoid allocating memory.
 #[derive(Message)]
 pub(crate) struct SlotOutline {
     #[prost(bytes = "bytes", tag = "1")]
@@ -39,7 +39,7 @@ struct Signer<'a> {
     /// Whether that header is canonically encoded.
     is_canonical: bool,
     is_by_number: bool,
-    /// The view of a BFT channel, if the signature names one.
+    /// The BFT view encoded in the signature, if any.
     view: Option<u64>,
 }
 
@@ -52,8 +52,9 @@ struct Checked {
     signer: Result<AnyIdentity, RejectedSignature>,
 }
 
-/// Checks `BlockValidation` of `bundle`, and returns slot 0 with only the signatures that count: valid, from one view,
-/// and one per signer. `consenters` are the signers that signatures may identify by ID, if the channel allows that.
+/// Checks the `BlockValidation` policy in `bundle`, and returns slot 0 with only the signatures that count: valid
+/// signatures from a single view, one per signer. `consenters` are the signers that signatures may identify by ID, if
+/// the channel allows that.
 pub(super) fn proof(
     block: &Block,
     bundle: &Bundle,
@@ -126,7 +127,7 @@ fn has_consenter_metadata(value: &Bytes) -> bool {
     OrdererBlockMetadata::decode(value.clone()).is_ok_and(|value| !value.consenter_metadata.is_empty())
 }
 
-/// The first set of signatures of one view that satisfies the policy.
+/// Returns the first set of signatures from a single view that satisfies the policy.
 fn satisfying<'a>(checked: &'a [Checked], bundle: &Bundle) -> Result<Vec<&'a Checked>, PolicyError> {
     let policy = bundle.policy(BLOCK_VALIDATION_PATH);
     let policy = policy.ok_or_else(|| PolicyError::Unknown {

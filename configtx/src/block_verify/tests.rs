@@ -23,7 +23,7 @@ fn bundle(path: &str) -> Bundle {
     Bundle::from_block(&block(path)).unwrap()
 }
 
-/// The first node of the test vectors, signing as a member of `msp_id`.
+/// Returns the signing identity of the first node in the test vectors, as a member of `msp_id`.
 fn first_node(msp_id: &str) -> SigningIdentity {
     node(1, msp_id)
 }
@@ -72,7 +72,7 @@ fn block_signature_results_match_fabric() {
     }
 }
 
-/// Every chain of the vectors: set, channel, node, number of blocks.
+/// Lists every chain in the test vectors by set, channel and node, with its number of blocks.
 fn chains() -> impl Iterator<Item = (String, u64)> {
     let node = |set: &'static str, channel: &'static str, nodes: u32, blocks: u64| {
         (1..=nodes).map(move |node| (format!("{set}/chain/{channel}/o{node}"), blocks))
@@ -112,7 +112,7 @@ fn config_after_bft_migration_verifies_against_earlier_policy() {
     assert!(verify_later_config(&later, &raft).is_err());
 }
 
-/// Block 1 of a raft chain after `change`, verified after block 0.
+/// Applies `change` to block 1 of a Raft chain, and verifies the result against block 0.
 fn changed(change: impl FnOnce(&mut Block)) -> BlockVerifyError {
     let genesis = block("ecdsa/chain/raft-three/o1-000.block");
     let mut next = block("ecdsa/chain/raft-three/o1-001.block");
@@ -329,7 +329,8 @@ fn excess_signatures_are_rejected_before_they_are_decoded() {
     assert!(error.to_string().contains("1000 signatures"), "{error}");
 }
 
-/// The config of a Raft channel with capability `V3_0`, plus an `Orderers` value in which `count` IDs name node 1.
+/// Returns the config of a Raft channel with capability `V3_0`, plus an `Orderers` value in which `count` IDs refer to
+/// node 1.
 fn raft_with_consenters(count: u32) -> Bundle {
     let first = bundle("ecdsa/blocks/bft-four.block").orderer().consenters[0].clone();
     let consenter_mapping = (1..=count).map(|id| Consenter { id, ..first.clone() }).collect();
@@ -344,7 +345,7 @@ fn raft_with_consenters(count: u32) -> Bundle {
     Bundle::new(raft.channel_id().clone(), config).unwrap()
 }
 
-/// A signature of node 1 that identifies the node by its certificate.
+/// Returns a signature by node 1 that identifies the node by its certificate.
 fn signature_by_certificate(value: &[u8], header: &BlockHeader) -> MetadataSignature {
     let node = first_node("OrdererMSP");
     let (creator, nonce) = (node.serialized().clone(), Bytes::from_static(b"nonce"));

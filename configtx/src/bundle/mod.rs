@@ -110,7 +110,7 @@ impl Bundle {
         &self.tree
     }
 
-    /// An unknown field in the config block, which [`config`](Self::config) therefore omits.
+    /// Returns an unknown field found in the config block, if any. [`config`](Self::config) omits unknown fields.
     pub fn unknown_field(&self) -> Option<&UnknownField> {
         self.unknown_field.as_ref()
     }

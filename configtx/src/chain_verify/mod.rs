@@ -25,7 +25,7 @@ use crate::block_verify::{
 };
 use crate::validator::{self, CommitError};
 
-/// An error in a block, given its position in a chain.
+/// An error from verifying a block at its position in a chain.
 #[derive(Debug, thiserror::Error)]
 pub enum ChainError {
     #[error(transparent)]
@@ -67,7 +67,7 @@ pub enum ChainError {
     },
 }
 
-/// Follows a chain and checks each block of it.
+/// Verifies the blocks of a chain in order.
 #[derive(Clone, Debug, Default)]
 pub struct ChainVerifier {
     /// The expected channel. If `None`, the first config determines it.
@@ -77,7 +77,7 @@ pub struct ChainVerifier {
     config: Option<NewestConfig>,
 }
 
-/// The newest config known, and its block.
+/// The newest known config and the block that contains it.
 #[derive(Clone, Debug)]
 struct NewestConfig {
     number: BlockNumber,
@@ -161,8 +161,8 @@ impl ChainVerifier {
         self.verify(block).map(|verified| verified.config)
     }
 
-    /// Verifies a block that will be stored. Also returns the block without the additions that any source can make:
-    /// invalid, duplicate and foreign signatures, and on a BFT channel the content of unsigned slots.
+    /// Verifies a block that will be stored. Also returns the block stripped of data that any sender could have added:
+    /// invalid, duplicate and unrelated signatures, and on a BFT channel the content of unsigned slots.
     pub fn check_for_storage(
         &mut self,
         block: &SealedBlock,
@@ -183,7 +183,7 @@ impl ChainVerifier {
         self.check_link(block)?;
         let decoded = block.decode()?;
         verify_content(&decoded)?;
-        // Verify signatures before the more expensive config, so that only valid signers can cause that cost.
+        // Verify the signatures first, so that only valid signers can trigger the more expensive config validation.
         let signers = self.config_before(number);
         let proof = signers.map(|bundle| proving_signatures(&decoded, &bundle));
         let proof = proof.transpose()?;
@@ -253,7 +253,7 @@ impl ChainVerifier {
         self.channel.as_ref()
     }
 
-    /// The newest config known.
+    /// Returns the newest known config.
     pub fn bundle(&self) -> Option<&Arc<Bundle>> {
         self.config.as_ref().map(|config| &config.bundle)
     }
@@ -313,7 +313,7 @@ impl ChainVerifier {
             });
         }
         let slots = block.metadata.as_ref();
-        // A missing slot is reported by the check of the slot count.
+        // The slot count check reports a missing slot.
         let repeats = slots
             .and_then(|slots| slots.metadata.get(SLOT_LAST_CONFIG))
             .is_none_or(|slot| {

@@ -15,7 +15,7 @@ fn vectors() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/vectors")
 }
 
-/// Chains recorded from live Fabric orderers, as set and channel.
+/// Chains recorded from live Fabric orderers, identified by vector set and channel.
 const CHAINS: [&str; 5] = [
     "ecdsa/chain/raft-one",
     "ecdsa/chain/raft-three",
@@ -38,7 +38,7 @@ fn chain_of(name: &str, orderer: u32) -> Vec<SealedBlock> {
         .collect()
 }
 
-/// Signs `block` as the first orderer of the channel would, naming `last_config`.
+/// Signs `block` as the channel's first orderer would, with `last_config` as the last config index.
 fn sealed(mut block: Block, last_config: u64) -> SealedBlock {
     let folder =
         vectors().join("ecdsa/crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test/msp");
@@ -186,7 +186,7 @@ fn altered(block: &SealedBlock, change: impl FnOnce(&mut Metadata, &mut Vec<Byte
     SealedBlock::seal(&block).unwrap()
 }
 
-/// Block 1 of `chain` as it is stored after it was received as `received`.
+/// Returns the stored form of `received`, which is verified as block 1 of `chain`.
 fn stored(chain: &[SealedBlock], received: &SealedBlock) -> SealedBlock {
     let mut verifier = ChainVerifier::default();
     verifier.check(&chain[0]).unwrap();

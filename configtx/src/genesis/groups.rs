@@ -1,4 +1,4 @@
-//! The config tree of a profile.
+//! Builds the config tree from a profile.
 
 use bytes::Bytes;
 use prost::Message;
@@ -23,7 +23,7 @@ use crate::{bft, keys};
 const ORDERER_ADMINS: &str = "/Channel/Orderer/Admins";
 const REQUIRED_POLICIES: [&str; 3] = [keys::READERS, keys::WRITERS, keys::ADMINS];
 
-/// The root group of `profile`'s configuration; all versions are 0.
+/// Builds the root config group for `profile`. All versions are 0.
 pub fn channel_group(profile: &Profile) -> Result<ConfigGroup, GenesisError> {
     if profile.application.is_none() && profile.consortiums.is_none() {
         return Err(GenesisError::NoApplication);
@@ -212,7 +212,8 @@ fn check_bft(consenters: &[Consenter]) -> Result<(), GenesisError> {
     Ok(())
 }
 
-/// Refuses a consenter without host or port, or with one of `fields` (name, is empty) missing.
+/// Rejects a consenter that lacks a host, a port or one of `fields`. Each entry gives a field's name and whether the
+/// field is empty.
 fn check_fields(host: &str, port: u32, fields: &[(&'static str, bool)]) -> Result<(), GenesisError> {
     let address = [("host", host.is_empty()), ("port", port == 0)];
     match address.iter().chain(fields).find(|(_, missing)| *missing) {
@@ -264,7 +265,7 @@ fn consortium_group(name: &str, organizations: &[Organization]) -> Result<Config
     Ok(group)
 }
 
-/// The group of an organisation below `Orderer`: its MSP and endpoints.
+/// Builds an organisation's group under `Orderer`, with its MSP and endpoints.
 pub fn orderer_org_group(org: &Organization) -> Result<ConfigGroup, GenesisError> {
     orderer_org_group_at(&org.name, org)
 }
@@ -280,7 +281,7 @@ fn orderer_org_group_at(path: &str, org: &Organization) -> Result<ConfigGroup, G
     Ok(group)
 }
 
-/// The group of an organisation below `Application`: its MSP and anchor peers.
+/// Builds an organisation's group under `Application`, with its MSP and anchor peers.
 pub fn application_org_group(org: &Organization) -> Result<ConfigGroup, GenesisError> {
     application_org_group_at(&org.name, org)
 }

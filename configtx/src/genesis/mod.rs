@@ -39,7 +39,7 @@ pub use groups::{application_org_group, channel_group, check_raft_options, order
 pub(crate) use policies::role_principal;
 pub use policies::{any_of_roles, implicit, signature};
 
-/// Bytes of the nonce in a genesis block's header.
+/// Length in bytes of the nonce in a genesis block's header.
 pub const NONCE_BYTES: usize = 24;
 
 /// The input for building a genesis block.
@@ -68,9 +68,9 @@ pub type Policies = BTreeMap<String, Policy>;
 /// The `Orderer` group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OrdererProfile {
-    /// Type and metadata of the consensus, and its members.
+    /// The consensus type, with its metadata and members.
     pub consensus: Consensus,
-    /// Channel-wide `host:port`; not allowed with capability `V3_0`.
+    /// Channel-wide `host:port` addresses. Not allowed with capability `V3_0`.
     pub addresses: Vec<String>,
     /// The batch timeout. A value of 0 selects [`BATCH_TIMEOUT`].
     pub batch_timeout: GoDuration,
@@ -86,7 +86,7 @@ pub struct OrdererProfile {
     pub capabilities: CapabilityNames,
 }
 
-/// Type, metadata and members of a consensus.
+/// A consensus type with its metadata and members.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Consensus {
     /// A single node.
@@ -127,13 +127,14 @@ pub struct ApplicationProfile {
 /// An organisation in any group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Organization {
-    /// The name of its group. If two organisations share a name, the later one wins.
+    /// The name of the organisation's config group. If two organisations share a name, the later one wins.
     pub name: String,
     /// The organisation's MSP config, which contains the MSP ID.
     pub msp: MspConfig,
     /// Policies by name. `Readers`, `Writers` and `Admins` are required.
     pub policies: Policies,
-    /// `host:port` of its orderers; required in orderer organisations with capability `V3_0`.
+    /// The `host:port` addresses of the organisation's orderers. Capability `V3_0` requires them for orderer
+    /// organisations.
     pub endpoints: Vec<String>,
     /// Anchor peers of an application organisation.
     pub anchor_peers: Vec<AnchorPeer>,
@@ -153,7 +154,7 @@ pub enum GenesisError {
     /// The profile has neither an application section nor consortiums.
     #[error("the profile has no Application section")]
     NoApplication,
-    /// Channel-wide addresses with capability `V3_0`.
+    /// The profile has channel-wide addresses, which capability `V3_0` forbids.
     #[error(
         "/Channel/OrdererAddresses: channel capability V3_0 does not allow channel-wide addresses \
          ({addresses}); set endpoints for each orderer organisation instead"
@@ -162,7 +163,7 @@ pub enum GenesisError {
         /// The configured addresses.
         addresses: String,
     },
-    /// BFT without capability `V3_0`.
+    /// The profile uses BFT without capability `V3_0`.
     #[error("/Channel/Orderer/ConsensusType: BFT requires channel capability V3_0")]
     BftWithoutV3,
     /// An orderer organisation has no endpoints although capability `V3_0` requires them.
@@ -179,7 +180,7 @@ pub enum GenesisError {
         /// The consensus type.
         kind: &'static str,
     },
-    /// A consenter without one of its fields.
+    /// A consenter is missing a required field.
     #[error("consenter {host}:{port} has no {field}")]
     ConsenterField {
         host: String,
@@ -193,9 +194,9 @@ pub enum GenesisError {
     /// The election timeout would expire before a heartbeat is sent.
     #[error("etcdraft ElectionTick ({election}) must be greater than HeartbeatTick ({heartbeat})")]
     ElectionTick {
-        /// Election ticks after defaults.
+        /// The election ticks, after defaults are applied.
         election: u32,
-        /// Heartbeat ticks after defaults.
+        /// The heartbeat ticks, after defaults are applied.
         heartbeat: u32,
     },
 }
@@ -213,8 +214,8 @@ pub fn genesis_block(
     Ok(block(channel_group(profile)?, channel, nonce, now))
 }
 
-/// The genesis block of a new channel that starts with a copy of `config`, in which all versions are 0. The other arguments are
-/// those of [`genesis_block`].
+/// Builds the genesis block of a new channel from a copy of `config`, with all versions reset to 0. The other arguments
+/// are the same as for [`genesis_block`].
 pub fn genesis_block_like(
     config: &Config,
     channel: &str,

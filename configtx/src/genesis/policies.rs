@@ -7,7 +7,8 @@ use protos::wire::common::{
     signature_policy,
 };
 
-/// `ANY`, `ALL` or `MAJORITY` of the policies named `sub_policy` one level below.
+/// Returns a policy that requires `ANY`, `ALL` or a `MAJORITY` of the policies named `sub_policy` in the direct
+/// sub-groups.
 pub fn implicit(rule: Rule, sub_policy: &str) -> Policy {
     let message = ImplicitMetaPolicy {
         sub_policy: sub_policy.to_owned(),
@@ -59,7 +60,7 @@ pub(super) fn accept_all() -> Policy {
     })
 }
 
-/// The members of `msp_id` with `role`.
+/// Returns a principal that matches members of `msp_id` that have `role`.
 pub(crate) fn role_principal(msp_id: &str, role: MspRoleType) -> MspPrincipal {
     let role = MspRole {
         msp_identifier: msp_id.to_owned(),

@@ -51,7 +51,7 @@ fn org(name: &str, msp: MspConfig, msp_id: &str) -> Organization {
     }
 }
 
-/// A small solo channel, with MSPs of the vectors.
+/// Returns the profile of a small solo channel, with MSPs from the test vectors.
 fn profile() -> Profile {
     let block = ConfigBlock::read(&vector("ecdsa/blocks/raft-one.block")).unwrap();
     let root = block.config.channel_group.unwrap();

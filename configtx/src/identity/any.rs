@@ -1,11 +1,11 @@
-//! An identity of either kind of MSP.
+//! An identity from an X.509 or Idemix MSP.
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::{HashFamily, IdemixIdentity, Identity, IdentityError, Principal, SignatureCheck};
 
-/// An X.509 or Idemix identity: the signers that policies are evaluated over. Cheap to clone.
+/// An X.509 or Idemix identity, used as a signer in policy evaluation. Cheap to clone.
 #[derive(Clone, Debug)]
 pub enum AnyIdentity {
     X509(Arc<Identity>),
@@ -28,7 +28,7 @@ impl AnyIdentity {
         }
     }
 
-    /// A signature check, to be done alone or in a batch.
+    /// Prepares a signature check that can run individually or in a batch.
     pub fn check<'a>(&'a self, message: &'a [u8], signature: &'a [u8]) -> SignatureCheck<'a> {
         match self {
             Self::X509(identity) => identity.check(message, signature),

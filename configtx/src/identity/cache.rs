@@ -1,4 +1,4 @@
-//! A bounded cache of identities by their serialized bytes.
+//! A bounded cache of identities, keyed by their serialized bytes.
 
 use std::fmt;
 
@@ -12,22 +12,22 @@ const GENERATION_MAX: usize = 2048;
 /// checked later, so anyone could otherwise fill memory with variants of a member's identity.
 const IDENTITY_BYTES_MAX: usize = 4 << 10;
 
-/// Recently used identities by their serialized bytes.
+/// Recently used identities, keyed by their serialized bytes.
 pub struct IdentityCache(GenerationCache<AnyIdentity>);
 
 impl IdentityCache {
-    /// An empty cache. It keeps at least the last `generation_max` identities, and at most twice as many, about 5 KiB
-    /// each. Unusually long ones are never kept.
+    /// Creates an empty cache that keeps at least the last `generation_max` identities, and at most twice as many. Each
+    /// takes about 5 KiB. Unusually long identities are never cached.
     pub fn new(generation_max: usize) -> Self {
         Self(GenerationCache::new(generation_max))
     }
 
-    /// The identity with these bytes, if it was used recently.
+    /// Returns the cached identity for `serialized`, if it was used recently.
     pub fn get(&self, serialized: &[u8]) -> Option<AnyIdentity> {
         self.0.get(serialized)
     }
 
-    /// Caches the identity under a copy of `serialized`, unless that is too long.
+    /// Caches the identity, keyed by a copy of `serialized`. Does nothing if `serialized` is too long.
     pub fn insert(&self, serialized: &[u8], identity: impl Into<AnyIdentity>) {
         if serialized.len() <= IDENTITY_BYTES_MAX {
             self.0.insert(serialized, identity.into());

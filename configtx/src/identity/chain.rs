@@ -60,13 +60,13 @@ pub enum LinkFault {
     /// A critical extension is not understood.
     #[error("has an unsupported critical extension")]
     UnhandledCritical,
-    /// Not valid at the validation time.
+    /// The candidate is not valid at the validation time.
     #[error("has expired or is not yet valid")]
     OutsideValidity,
     /// The candidate's name constraints exclude a name lower in the chain.
     #[error("has name constraints that the chain violates")]
     Name,
-    /// Its path length is exceeded.
+    /// The candidate's path length constraint is exceeded.
     #[error("has a path length limit that the chain exceeds")]
     PathLength,
     /// The search reached its limit.
@@ -88,7 +88,7 @@ pub(crate) struct ValidationTime {
 }
 
 impl ValidationTime {
-    /// The beginning of a Unix second.
+    /// Creates a validation time from whole Unix seconds.
     pub(crate) fn seconds(unix: i64) -> Self {
         Self {
             started: unix,
@@ -117,7 +117,7 @@ impl From<SystemTime> for ValidationTime {
     }
 }
 
-/// Certificates that chains are built from. Each certificate counts once.
+/// The certificates available for building chains, without duplicates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pool {
     roots: Vec<Arc<Certificate>>,
@@ -281,7 +281,7 @@ impl Search<'_> {
     }
 }
 
-/// True when a certificate of the same subject, key and alternative names is in the chain already.
+/// Returns true if the chain already contains a certificate with the same subject, key and alternative names.
 fn is_in_chain(candidate: &Certificate, chain: &Chain) -> bool {
     chain.iter().any(|member| {
         candidate.raw_subject() == member.raw_subject()

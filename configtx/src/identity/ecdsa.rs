@@ -35,7 +35,7 @@ const P521_ORDER: [u8; 66] = [
     0xb5, 0xc9, 0xb8, 0x89, 0x9c, 0x47, 0xae, 0xbb, 0x6f, 0xb7, 0x1e, 0x91, 0x38, 0x64, 0x09,
 ];
 
-/// Half of an odd number, rounded down.
+/// Divides an odd number by two, rounding down.
 const fn halved<const N: usize>(number: [u8; N]) -> [u8; N] {
     let mut half = [0; N];
     let mut at = 0;
@@ -54,7 +54,7 @@ static P384_HALF: [u8; 48] = halved(P384_ORDER);
 static P521_HALF: [u8; 66] = halved(P521_ORDER);
 
 impl Curve {
-    /// The curve with this object identifier (its DER content).
+    /// Returns the curve for an object identifier, given as DER content bytes.
     pub(crate) fn from_oid(oid: &[u8]) -> Option<Self> {
         match oid {
             [0x2b, 0x81, 0x04, 0x00, 0x21] => Some(Self::P224),
@@ -65,7 +65,7 @@ impl Curve {
         }
     }
 
-    /// The order of the group, big-endian; its length is that of `r` and `s` in fixed form.
+    /// Returns the group order, big-endian. It has the same length as `r` and `s` in fixed-width form.
     pub(crate) fn order(self) -> &'static [u8] {
         match self {
             Self::P224 => &P224_ORDER,
@@ -100,7 +100,7 @@ impl<'a> Pair<'a> {
         (!r.is_empty() && !s.is_empty()).then_some(Self { r, s })
     }
 
-    /// Reads `r` and `s` of equal length, which may be less than that of the order. Zero is refused.
+    /// Parses `r` and `s` from two halves of equal length, which may be shorter than the curve order. Rejects zero.
     pub(crate) fn from_halves(raw: &'a [u8], curve: Curve) -> Option<Self> {
         if !raw.len().is_multiple_of(2) || raw.len() > 2 * curve.order().len() {
             return None;
@@ -124,7 +124,7 @@ impl<'a> Pair<'a> {
         der::encode(der::SEQUENCE, &[&r, &s])
     }
 
-    /// The pair as strict DER with `s` or `order - s`, whichever is low. `None` when `s` exceeds the order.
+    /// Encodes the pair as strict DER, using the lower of `s` and `order - s`. Returns `None` if `s` exceeds the order.
     pub(crate) fn to_low_s_der(self, curve: Curve) -> Option<Vec<u8>> {
         if self.is_low_s(curve) {
             Some(self.to_der())
@@ -133,7 +133,7 @@ impl<'a> Pair<'a> {
         }
     }
 
-    /// The pair with `order - s`, which verifies whenever the pair does.
+    /// Encodes the pair with `s` replaced by `order - s`. The result verifies whenever the original does.
     pub(crate) fn negated(self, curve: Curve) -> Option<Vec<u8>> {
         let other = difference(curve.order(), self.s)?;
         let start = other.iter().position(|digit| *digit != 0)?;

@@ -12,7 +12,7 @@ use super::policy_rules::PolicyRules;
 pub(crate) struct Extensions {
     /// `None` when the extension is absent.
     pub(crate) basic_constraints: Option<BasicConstraints>,
-    /// The keyUsage extension names usages, and certSign is not among them.
+    /// Whether the keyUsage extension lists usages but omits certSign.
     pub(crate) forbids_issuing: bool,
     pub(crate) extended_usage: Option<ExtendedUsage>,
     pub(crate) subject_key_id: Option<Box<[u8]>>,
@@ -20,7 +20,7 @@ pub(crate) struct Extensions {
     pub(crate) subject_names: Option<(Box<[u8]>, SubjectNames)>,
     pub(crate) name_constraints: Option<NameConstraints>,
     pub(crate) policy_rules: PolicyRules,
-    /// An unknown critical extension.
+    /// Whether the certificate has an unknown critical extension.
     pub(crate) has_unhandled_critical: bool,
 }
 
@@ -134,8 +134,8 @@ impl Extensions {
 /// Returns true if `take` supports the extension with this DER-encoded OID.
 fn is_understood(oid: &[u8]) -> bool {
     const AUTHORITY_INFO_ACCESS: [u8; 8] = [0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x01, 0x01];
-    /// Subject key id, key usage, alternative name, basic constraints, name constraints, CRL points,
-    /// policies, authority key id, extended key usage: all below 2.5.29.
+    /// The arcs under 2.5.29 for subject key ID, key usage, alternative name, basic constraints, name constraints, CRL
+    /// distribution points, policies, authority key ID and extended key usage.
     const BELOW_ID_CE: [u8; 9] = [14, 15, 17, 19, 30, 31, 32, 35, 37];
     match oid {
         [0x55, 0x1d, last] => BELOW_ID_CE.contains(last),

@@ -117,12 +117,12 @@ impl Identity {
         self.certificate.expires_at()
     }
 
-    /// The organizational units of its subject.
+    /// The organizational units in the certificate's subject.
     pub fn organizational_units(&self) -> &[String] {
         self.certificate.organizational_units()
     }
 
-    /// True when both are the same certificate of the same MSP, byte for byte.
+    /// Returns true if both identities have the same MSP and byte-identical certificates.
     pub fn is_same(&self, other: &Self) -> bool {
         self.der() == other.der() && self.msp_id() == other.msp_id()
     }
@@ -138,7 +138,7 @@ impl Identity {
         }
     }
 
-    /// A signature check, to be done alone or in a batch.
+    /// Prepares a signature check that can run individually or in a batch.
     pub fn check<'a>(&'a self, message: &'a [u8], signature: &'a [u8]) -> SignatureCheck<'a> {
         SignatureCheck {
             key: self.public_key(),
@@ -153,7 +153,7 @@ impl Identity {
         self.check(message, signature).verify()
     }
 
-    /// Whether the certificate is valid for its MSP (`docs/spec/rules.md` §10.2). Checked once.
+    /// Checks that the certificate is valid for its MSP (`docs/spec/rules.md` §10.2). The result is cached.
     pub fn validate(&self) -> Result<(), IdentityError> {
         self.status().validity.clone()
     }

@@ -69,7 +69,7 @@ struct Network {
 }
 
 impl NameConstraints {
-    /// The constraints, and whether every kind of name in them is understood. `None` when malformed.
+    /// Returns the constraints and whether all their name types are supported, or `None` if they are malformed.
     pub(crate) fn read(parsed: &ParsedConstraints<'_>) -> Option<(Self, bool)> {
         let permitted = parsed.permitted_subtrees.as_deref().unwrap_or_default();
         let excluded = parsed.excluded_subtrees.as_deref().unwrap_or_default();
@@ -164,7 +164,7 @@ impl Network {
     }
 }
 
-/// The labels of a domain, last first. `None` when one is empty or not printable.
+/// Returns the labels of a domain in reverse order, or `None` if a label is empty or not printable.
 fn labels(domain: &str) -> Option<Vec<&str>> {
     if domain.is_empty() {
         return Some(Vec::new());
@@ -189,7 +189,7 @@ fn within_domain(domain: &str, tree: &str) -> bool {
             .all(|(ours, theirs)| ours.eq_ignore_ascii_case(theirs))
 }
 
-/// Local part and domain.
+/// Splits an email address into its local part and domain.
 fn mailbox(address: &str) -> Option<(&str, &str)> {
     let (local, domain) = address.rsplit_once('@')?;
     (!local.is_empty() && !domain.is_empty() && labels(domain).is_some()).then_some((local, domain))

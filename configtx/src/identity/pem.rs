@@ -15,7 +15,7 @@ const END: &[u8] = b"-----END ";
 /// Base64 characters per line when encoding.
 const LINE_CHARACTERS: usize = 64;
 
-/// Padding is required; bits left over in the last character may be anything.
+/// Padding is required. Unused bits in the last character may have any value.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new()
@@ -23,8 +23,8 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
         .with_decode_padding_mode(DecodePaddingMode::RequireCanonical),
 );
 
-/// The content of the first readable block; `None` when there is none. Takes linear time for any text, since clients
-/// send it.
+/// Returns the content of the first well-formed block, if any. Always runs in linear time, because the input comes from
+/// clients.
 pub(crate) fn first_block(text: &[u8]) -> Option<Vec<u8>> {
     let mut rest = text;
     let mut last: Option<Body<'_>> = None;
@@ -71,7 +71,7 @@ impl<'a> Body<'a> {
         }
     }
 
-    /// The content, if the END line has this label.
+    /// Returns the decoded content if the END line has this label.
     fn read(&mut self, label: &[u8], has_headers: bool) -> Option<Vec<u8>> {
         let (base64, trailer) = match self.begin.strip_prefix(END) {
             Some(trailer) if !has_headers => (&self.begin[..0], trailer),
@@ -135,7 +135,7 @@ fn find(text: &[u8], wanted: &[u8]) -> Option<usize> {
     text.windows(wanted.len()).position(|window| window == wanted)
 }
 
-/// A block with this label, lines of 64 characters.
+/// Encodes `content` as a PEM block with the given label and 64-character lines.
 pub(crate) fn encode(label: &str, content: &[u8]) -> String {
     let base64 = BASE64.encode(content);
     let mut out = format!("-----BEGIN {label}-----\n");

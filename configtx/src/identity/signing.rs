@@ -23,7 +23,7 @@ pub struct SigningIdentity {
 #[derive(Debug)]
 enum Key {
     Local(Box<Signer>),
-    /// Callers rely on an identity being unwind safe, which a trait object is not automatically.
+    /// Callers rely on identities being unwind safe, and trait objects are not unwind safe by default.
     External(AssertUnwindSafe<Arc<dyn ExternalKey>>),
 }
 

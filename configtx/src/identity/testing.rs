@@ -184,7 +184,7 @@ pub(crate) struct Spec {
     /// In generalized time format, like `end`.
     pub(crate) start: &'static str,
     pub(crate) end: &'static str,
-    /// `None`: no basicConstraints.
+    /// `None` omits the basicConstraints extension.
     pub(crate) ca: Option<bool>,
     pub(crate) path_length: Option<u8>,
     pub(crate) key_usage: Option<u8>,
@@ -194,11 +194,11 @@ pub(crate) struct Spec {
     pub(crate) permitted_dns: Vec<&'static str>,
     pub(crate) has_unknown_critical: bool,
     pub(crate) has_high_s: bool,
-    /// More extensions: last number below 2.5.29, critical or not, value.
+    /// Additional extensions, each given as its OID arc under 2.5.29, its critical flag and its value.
     pub(crate) more: Vec<(u8, bool, Vec<u8>)>,
     /// The raw serial number, for values that `serial` cannot express.
     pub(crate) raw_serial: Option<&'static [u8]>,
-    /// Without a version, which means 1, and without extensions.
+    /// If true, omits the extensions and the version field, which implies version 1.
     pub(crate) is_version_1: bool,
 }
 
@@ -311,7 +311,7 @@ fn key_id(key: &TestKey) -> Vec<u8> {
     digest.as_ref()[..20].to_vec()
 }
 
-/// A key with a certificate that can issue others.
+/// A CA certificate and its key.
 pub(crate) struct Issuer {
     pub(crate) key: TestKey,
     pub(crate) der: Vec<u8>,
@@ -336,7 +336,7 @@ impl Issuer {
         }
     }
 
-    /// A certificate in DER for `key`.
+    /// Issues a DER certificate for `key`.
     pub(crate) fn issue(&self, spec: &Spec, key: &TestKey) -> Vec<u8> {
         sign_certificate(spec, key, &self.subject, &self.key)
     }
@@ -425,7 +425,7 @@ pub(crate) fn certificate_pem(der: &[u8]) -> Bytes {
     pem::encode("CERTIFICATE", der).into()
 }
 
-/// Settings of an MSP "Org" with these roots and intermediates and all four node OUs on.
+/// Returns the settings for MSP "Org", with the given roots and intermediates and all four node OUs enabled.
 pub(crate) fn settings(roots: &[&Issuer], intermediates: &[&Issuer]) -> FabricMspConfig {
     let ou = |unit: &str| {
         Some(FabricOuIdentifier {
@@ -455,7 +455,7 @@ pub(crate) fn config(settings: &FabricMspConfig) -> MspConfig {
     }
 }
 
-/// An encoded `SerializedIdentity` of "Org".
+/// Returns an encoded `SerializedIdentity` for MSP "Org".
 pub(crate) fn serialized(pem: Bytes) -> Vec<u8> {
     SerializedIdentity {
         mspid: "Org".to_owned(),

@@ -1,4 +1,4 @@
-//! Policies over the policies of the direct sub-groups.
+//! Implicit meta policies, which combine the policies of a group's direct sub-groups.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ enum Threshold {
 }
 
 impl ImplicitMeta {
-    /// `sub_groups` are the policies of that name, one entry for each direct sub-group.
+    /// `sub_groups` has one entry per direct sub-group, holding the sub-policy that `wire` names.
     pub(super) fn new(wire: &ImplicitMetaPolicy, sub_groups: Vec<Option<Arc<Policy>>>) -> Self {
         let threshold = threshold(wire.rule, sub_groups.len());
         Self {
@@ -40,7 +40,7 @@ impl ImplicitMeta {
         self.threshold == Threshold::None
     }
 
-    /// The policies of that name that the sub-groups have.
+    /// Returns the sub-policies found in the sub-groups.
     pub(super) fn policies(&self) -> &[Arc<Policy>] {
         &self.policies
     }

@@ -1,4 +1,4 @@
-//! Policies by path, evaluated over signatures (`docs/spec/rules.md` §6, §9).
+//! Looks up policies by path and evaluates them against signatures (`docs/spec/rules.md` §6, §9).
 //!
 //! ```text
 //! [SignedData] --verify, one by one--> [Identity] --Policy--> satisfied or not
@@ -70,7 +70,7 @@ enum Rule {
 }
 
 impl Policy {
-    /// Its absolute path, such as `/Channel/Writers`.
+    /// The policy's absolute path, such as `/Channel/Writers`.
     pub fn path(&self) -> &str {
         &self.path
     }
@@ -81,8 +81,8 @@ impl Policy {
         self.evaluate_verified(&accepted, signed.len(), uncounted.as_ref())
     }
 
-    /// Evaluates the policy over the distinct valid signers of `given` signatures. `rejected` is the error of one
-    /// invalid signature.
+    /// Evaluates the policy over the distinct valid signers. `given` is the total number of signatures, and `rejected`
+    /// is the error from one invalid signature.
     pub(crate) fn evaluate_verified(
         &self,
         signers: &[AnyIdentity],
@@ -163,7 +163,7 @@ fn accept(msps: &MspManager, signed: &[SignedData<'_>]) -> (Vec<AnyIdentity>, Op
     (distinct_signers(valid), uncounted)
 }
 
-/// The first identity of each signer, in order.
+/// Removes duplicate signers, keeping the first identity for each and preserving the order.
 pub(crate) fn distinct_signers(identities: Vec<AnyIdentity>) -> Vec<AnyIdentity> {
     if identities.len() < 2 {
         return identities;

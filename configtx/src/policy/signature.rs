@@ -1,4 +1,4 @@
-//! Signature policies: n-of trees over principals.
+//! Signature policies: trees of n-out-of rules over principals.
 //!
 //! Evaluation is greedy, without backtracking: a `signed_by` takes the first unused identity that fits, rules run left
 //! to right without stopping early, and a failed rule releases its identities (`docs/spec/rules.md` §9). So the order
@@ -54,7 +54,7 @@ impl SignaturePolicy {
         &self.principals
     }
 
-    /// Appends the principals that the rule refers to, which may be a subset of all.
+    /// Appends the principals that the rule refers to, which may be a subset of the policy's principals.
     pub(super) fn add_referenced_principals<'a>(&'a self, referenced: &mut Vec<&'a Principal>) {
         let indices = self.rule.principals();
         referenced.extend(indices.iter().map(|index| &self.principals[*index]));

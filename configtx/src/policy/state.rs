@@ -11,7 +11,7 @@ use crate::identity::{AnyIdentity, Identity};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PolicyState {
     pub path: String,
-    /// Whether the signers satisfy it.
+    /// Whether the signers satisfy the policy.
     pub satisfied: bool,
     pub requirement: Requirement,
 }

@@ -15,7 +15,7 @@ use crate::identity::MspManager;
 /// Path of the root group.
 const ROOT: &str = "/Channel";
 
-/// Every policy of a configuration, under the root and by paths relative to it.
+/// All policies in a configuration, indexed by path relative to the root group.
 #[derive(Debug)]
 pub struct PolicyTree {
     table: Table,
@@ -41,7 +41,7 @@ pub enum PolicyFault {
     /// Neither a signature nor an implicit meta policy.
     #[error("has unsupported type {found}, expected 1 (signature) or 3 (implicit meta)")]
     Type { found: i32 },
-    /// Its value does not decode.
+    /// The policy's value cannot be decoded.
     #[error("cannot be decoded")]
     Malformed,
     /// Only version 0 exists.
@@ -75,7 +75,7 @@ impl PolicyTree {
         self.get(&format!("{group}/{name}"))
     }
 
-    /// Evaluates the policy of this name; an unknown one is not satisfied.
+    /// Evaluates the named policy. An unknown policy is never satisfied.
     pub fn evaluate(&self, name: &str, signed: &[SignedData<'_>]) -> Result<(), PolicyError> {
         let unknown = || PolicyError::Unknown {
             policy: name.to_owned(),
@@ -87,8 +87,8 @@ impl PolicyTree {
         self.table.values()
     }
 
-    /// Returns the path of each policy that names an MSP ID which no organisation has, with that ID. An organisation
-    /// added later with this ID could sign for the policy.
+    /// Returns a policy path and MSP ID for each reference to an MSP ID that no organisation has. An organisation added
+    /// later with this ID could sign for the policy.
     pub fn unknown_msp_ids(&self) -> BTreeSet<(&str, &str)> {
         self.iter()
             .flat_map(|policy| {
@@ -115,7 +115,7 @@ fn find<'a>(table: &'a Table, path: &str, name: &str) -> Option<&'a Arc<Policy>>
     table.get(relative)
 }
 
-/// The table of one group: its own policies and, under relative paths, those of all groups below.
+/// Builds a group's policy table, which holds the group's own policies and its descendants' policies by relative path.
 fn compile_group(path: &str, group: &ConfigGroup, msps: &Arc<MspManager>) -> Result<Table, PolicyTreeError> {
     let mut sub_groups = Vec::with_capacity(group.groups.len());
     for (name, sub_group) in &group.groups {

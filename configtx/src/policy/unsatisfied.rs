@@ -1,4 +1,4 @@
-//! Explains why signers do not satisfy a policy: which identities have none of its roles.
+//! Explains why signers do not satisfy a policy, by listing the identities that match none of its roles.
 
 use super::{Policy, Rule};
 use crate::identity::{AnyIdentity, IdentityError, Principal};
@@ -53,7 +53,7 @@ impl Policy {
     }
 }
 
-/// `Org1MSP (OU=peer) matches none of Org1MSP.admin, Org1MSP.client`
+/// Returns a description such as `Org1MSP (OU=peer) matches none of Org1MSP.admin, Org1MSP.client`.
 fn describe_mismatch(identity: &AnyIdentity, referenced: &[&Principal]) -> String {
     if let Err(fault) = identity.validate() {
         return fault.to_string();

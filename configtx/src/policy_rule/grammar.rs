@@ -182,7 +182,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// `MSPID.ROLE`
+/// Parses a principal of the form `MSPID.ROLE`.
 fn principal(text: &str) -> Result<MspPrincipal, Fault> {
     let parts = text.rsplit_once('.').and_then(|(msp_id, name)| {
         let role = match name {

@@ -1,4 +1,4 @@
-//! Policies as operators write them: a type and a rule in text.
+//! Parses policies from the text form that operators write: a type and a rule.
 //!
 //! ```text
 //! ImplicitMeta   ANY Readers                                      parse_implicit
@@ -6,9 +6,9 @@
 //!                OutOf(2, 'A.member', 'B.member', 'C.member')
 //! ```
 //!
-//! A signature rule is a gate; a gate's arguments are principals in quotes and further gates. Principals are numbered
-//! inside out: first those of the gates among the arguments, from left to right, then the gate's own. A principal that
-//! is named twice is in the policy twice.
+//! A signature rule is a gate, whose arguments are quoted principals and nested gates. Principals are numbered from the
+//! inside out: the principals of nested gates come first, from left to right, followed by the gate's own principals. A
+//! principal that is named twice appears in the policy twice.
 //!
 //! Source: `docs/spec/tools.md` §2.4.
 
@@ -47,7 +47,7 @@ pub enum PolicyRuleError {
     #[error("implicit rule {rule:?} begins with {found:?}: expected ANY, ALL or MAJORITY")]
     ImplicitQuantity {
         rule: String,
-        /// Its first word.
+        /// The first word of the rule.
         found: String,
     },
     /// A signature rule that does not follow the grammar.
@@ -72,7 +72,7 @@ pub enum Fault {
     /// A principal without a known role.
     #[error("principal {found:?} does not end in .member, .admin, .client, .peer or .orderer")]
     Role { found: String },
-    /// A principal whose MSP id a rule cannot express.
+    /// A principal's MSP ID cannot be expressed in a rule.
     #[error("MSP ID {found:?} in a rule may contain only letters, digits, dots and dashes")]
     MspId { found: String },
     /// A gate has no arguments.
@@ -102,7 +102,7 @@ fn excerpt(rule: &str, column: usize) -> String {
     format!("{before}{shown}{after}")
 }
 
-/// The policy of type `kind`, which is `ImplicitMeta` or `Signature`, that `rule` describes.
+/// Parses `rule` as a policy of type `kind`, which must be `ImplicitMeta` or `Signature`.
 pub fn parse_policy(kind: &str, rule: &str) -> Result<Policy, PolicyRuleError> {
     let (kind, value) = match kind {
         "ImplicitMeta" => (PolicyType::ImplicitMeta, parse_implicit(rule)?.encode_to_vec()),
@@ -144,7 +144,7 @@ pub fn parse_implicit(rule: &str) -> Result<ImplicitMetaPolicy, PolicyRuleError>
     })
 }
 
-/// Reads a gate over principals and gates.
+/// Parses a signature rule: a gate whose arguments are principals and nested gates.
 ///
 /// `OutOf` accepts a quoted or unquoted number from 0 to the number of its arguments plus one. Whitespace between
 /// tokens and a trailing comma are allowed.

@@ -4,7 +4,7 @@ use protos::wire::common::{MspRole, SignaturePolicy, signature_policy};
 
 use super::*;
 
-/// `2[0 1[1 2]]`: a gate as its number and its arguments.
+/// Formats a gate as its threshold followed by its arguments, for example `2[0 1[1 2]]`.
 fn shape(policy: &SignaturePolicy) -> String {
     match policy.r#type.as_ref().unwrap() {
         signature_policy::Type::SignedBy(index) => index.to_string(),
@@ -15,7 +15,7 @@ fn shape(policy: &SignaturePolicy) -> String {
     }
 }
 
-/// The shape of a rule's tree, and its principals in order.
+/// Parses a rule and returns the shape of its tree and its principals in order.
 fn read(rule: &str) -> (String, Vec<String>) {
     let envelope = parse_signature(rule).unwrap_or_else(|error| panic!("{error}"));
     let named = envelope.identities.iter().map(|principal| {

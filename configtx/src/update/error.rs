@@ -21,7 +21,7 @@ pub enum UpdateError {
     /// The update is for a different channel.
     #[error("config update is for channel {found:?}, but this is channel {expected}")]
     Channel { found: String, expected: ChannelId },
-    /// A key in one of its sets is illegal.
+    /// The read set or write set contains an illegal key.
     #[error("{set}: {source}")]
     Key { set: Set, source: IllegalKey },
     /// The read set has an element that the config lacks.
@@ -80,7 +80,7 @@ pub enum UpdateError {
     /// The signatures are insufficient.
     #[error(transparent)]
     Denied(#[from] Denied),
-    /// The X.509 signatures are not enough, and this build cannot verify others.
+    /// The X.509 signatures are insufficient, and this build cannot verify Idemix signatures.
     #[error(
         "{0}; to verify signatures of the channel's Idemix organisation, build with the Cargo feature `idemix` of `sdk`"
     )]
@@ -90,7 +90,7 @@ pub enum UpdateError {
     Member(#[from] MissingMember),
 }
 
-/// One of the two sets of an update.
+/// Identifies the read set or the write set of an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Set {
     /// The elements that the update was computed from.

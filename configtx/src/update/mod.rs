@@ -1,4 +1,4 @@
-//! Config updates: computes their changes, checks their signatures and builds the resulting config.
+//! Computes the changes in a config update, checks its signatures and builds the resulting config.
 //!
 //! ```text
 //! bytes -> Update -> delta: read set and versions hold? -> authorize: policies over the signatures
@@ -37,7 +37,7 @@ const FILLED_MOD_POLICY: &str = "Admins";
 /// Updates with more elements are authorised before they are decoded. Smaller ones take a few megabytes at most.
 const SMALL_ELEMENTS_MAX: usize = 2000;
 
-/// A `common.ConfigUpdateEnvelope` whose signatures are validated and counted, which needs no memory.
+/// A `common.ConfigUpdateEnvelope` whose signatures are validated and counted without allocating memory.
 #[derive(Message)]
 struct EnvelopeOutline {
     #[prost(bytes = "bytes", tag = "1")]
@@ -71,7 +71,7 @@ pub struct Change<'a> {
 /// The result of applying an update.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
-    /// The new config, at the next sequence.
+    /// The new config, with the next sequence number.
     pub config: Config,
     /// Elements that the update writes but the new config omits, because no group lists them. Intake rejects such an
     /// update, but it is accepted in a committed block.
@@ -83,12 +83,12 @@ pub struct Outcome {
 pub struct Signers {
     /// Number of signatures on the update.
     pub given: usize,
-    /// The identities whose signature verified, in order, each once.
+    /// The distinct identities whose signatures are valid, in order.
     pub accepted: Vec<AnyIdentity>,
 }
 
 impl Update {
-    /// Opens a serialized `common.ConfigUpdateEnvelope`, the payload of a `CONFIG_UPDATE` message.
+    /// Decodes a serialized `common.ConfigUpdateEnvelope`, the payload of a `CONFIG_UPDATE` message.
     pub fn read(data: Bytes) -> Result<Self, UpdateError> {
         let signed = signed_part(&data)?;
         let update = ConfigUpdate::decode(signed.clone()).map_err(undecodable("config update"))?;
@@ -364,7 +364,7 @@ impl Change<'_> {
     }
 }
 
-/// The group that relative names start from.
+/// Returns the group against which relative policy names are resolved.
 fn governing_group(key: &Key) -> &str {
     match key.kind {
         Kind::Group => &key.path,
@@ -401,7 +401,7 @@ impl<'a> Verdicts<'a> {
     }
 }
 
-/// The config after `delta`: the tree that its groups list, from the root down.
+/// Builds the config that results from `delta`, keeping only the elements reachable from the root.
 pub(crate) fn outcome(
     delta: &[Change<'_>],
     current: &Tree,
@@ -427,7 +427,7 @@ pub(crate) fn outcome(
     Ok(Outcome { config, lost })
 }
 
-/// An absent set is empty; a present one has at least the root group.
+/// Flattens a read or write set. An absent set is empty. Otherwise the result contains at least the root group.
 fn flatten(set: Set, group: Option<&ConfigGroup>) -> Result<Tree, UpdateError> {
     let flat = group.map(Tree::flatten).transpose();
     flat.map(Option::unwrap_or_default)

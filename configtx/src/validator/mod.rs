@@ -66,13 +66,14 @@ pub enum ProposeError {
 /// block.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IntakeRefusal {
-    /// Elements would be lost, so that any client could cause blocks that change nothing.
+    /// The new config would omit some written elements. Accepting this would let any client create blocks that change
+    /// nothing.
     #[error(
         "{} would be lost: the write set adds it to a group whose version is not incremented",
         list(elements)
     )]
     Lost {
-        /// Never empty.
+        /// The elements that would be lost. Never empty.
         elements: Vec<Key>,
     },
     /// This node would drop a field that other nodes keep, so their configs would differ.
@@ -213,7 +214,7 @@ fn open_update(envelope: &Envelope) -> Result<Bytes, CommitError> {
     Ok(opened.data)
 }
 
-/// Structural equality of the two trees.
+/// Checks that the two config trees are structurally equal.
 fn check_same(computed: &Config, found: &Config) -> Result<(), CommitError> {
     if computed.channel_group == found.channel_group {
         return Ok(());

@@ -159,7 +159,7 @@ fn removing_block_validation_fails_intake_but_commits() {
     assert!(commit(&current, &update, |_| {}).is_ok());
 }
 
-/// An update that gives the orderers' organisation one more root certificate, with a negative serial number.
+/// Returns an update that adds a root certificate with a negative serial number to the orderer organisation.
 fn with_odd_root(current: &Bundle) -> ConfigUpdate {
     let spec = Spec {
         raw_serial: Some(&[0x80, 1]),

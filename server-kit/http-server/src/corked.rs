@@ -4,9 +4,9 @@
 //! stream responses ─> HTTP/2 frames ─> Corked, until all ready tasks have run ─> one TLS record, one write
 //! ```
 //!
-//! A stream with a response wakes its connection's task, which the runtime runs next, before the other streams, so each
-//! response would be written separately. To avoid this, a small write yields once to the ready tasks and includes their
-//! output. If no task is ready, the write proceeds immediately. No timer is involved.
+//! When a stream has a response ready, it wakes the connection's task. The runtime runs that task before the other
+//! streams, so each response would be written separately. To avoid this, a small write yields once to the ready tasks
+//! and includes their output. If no task is ready, the write proceeds immediately. No timer is involved.
 //!
 //! Further writes in the same poll of the task proceed immediately: HTTP/2 writes each message of a few hundred bytes
 //! separately, and on a busy node a yield lasts until dozens of other tasks have run.
@@ -20,7 +20,7 @@ use std::task::{Context, Poll, Wake, Waker, ready};
 use futures::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Writes of at least this size do not wait. Equals about ten responses, or part of a block.
+/// Writes of at least this size do not wait. The size corresponds to about ten responses, or part of a block.
 const LARGE_BYTES_MIN: usize = 1 << 10;
 
 /// A connection that coalesces small writes.

@@ -1,4 +1,4 @@
-//! Truncates and escapes the message of a gRPC status, which may quote the client.
+//! Truncates and escapes gRPC status messages, which may quote client input.
 
 use http::HeaderMap;
 use logging::Excerpt;

@@ -30,7 +30,7 @@ static REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Grace period for in-flight requests during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves `router` until `stop`, as [`serve_each`] does.
+/// Serves `router` until `stop` is cancelled, as [`serve_each`] does.
 pub async fn serve(incoming: Incoming, router: Router, stop: CancellationToken) {
     let mut http1 = http1::Builder::new();
     http1
@@ -102,7 +102,7 @@ pub async fn serve_connection<S, B>(
     }
 }
 
-/// Adds an id to each reply: the client's, or a new one.
+/// Adds a request ID to each response. Uses the client's ID, or generates a new one.
 pub async fn with_request_id(request: Request, next: Next) -> Response {
     let given = request.headers().get(&REQUEST_ID).cloned();
     let mut reply = next.run(request).await;

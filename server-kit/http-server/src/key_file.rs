@@ -7,7 +7,8 @@ use std::path::Path;
 
 use rustix::process::geteuid;
 
-/// Reads a file, and removes the encoding that a Windows editor may have added. If permission is denied, the error names the user of this process and the owner of the file.
+/// Reads a file, undoing any re-encoding by a Windows editor. If permission is denied, the error reports the process's
+/// user and the file's owner.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)
         .map(settings::pasted::normalize_key)

@@ -5,7 +5,8 @@
 
 use tokio_util::sync::CancellationToken;
 
-/// Window sizes in bytes. The connection's is larger, so that a few paused streams do not block the others.
+/// Window sizes in bytes. The connection window is larger than the stream window, so that a few paused streams do not
+/// block the others.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WindowSizes {
     pub(crate) stream: u32,

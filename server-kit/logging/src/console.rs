@@ -33,7 +33,7 @@ pub struct Console {
 pub struct ConsoleLayer(pub Arc<Console>);
 
 impl Console {
-    /// Writes entries that `spec` admits to `output`.
+    /// Creates a console that writes the entries enabled by `spec` to `output`.
     pub fn new(spec: Spec, format: Format, output: Box<dyn Write + Send>) -> Self {
         Self {
             spec: ArcSwap::from_pointee(spec),
@@ -45,7 +45,7 @@ impl Console {
         }
     }
 
-    /// Sets the names of the loggers, to which the spec refers.
+    /// Sets the logger names that the spec refers to.
     #[must_use]
     pub fn with_names(self, names: LoggerNames) -> Self {
         Self { names, ..self }
@@ -73,7 +73,7 @@ impl Console {
         let mut entry = Entry::read(event, self.names);
         self.entries.count_checked(entry.level());
         let mut line = String::new();
-        // Numbered under the lock, so that the lines are in order.
+        // Assign the sequence number under the lock, so that lines are written in order.
         let mut output = self.output.lock();
         entry.number = self.next.fetch_add(1, Ordering::Relaxed);
         entry.time = Timestamp::now();

@@ -9,7 +9,7 @@ use tracing::Level;
 /// The names of the levels in metrics, from the most to the least verbose.
 const NAMES: [&str; 5] = ["payload", "debug", "info", "warn", "error"];
 
-/// Numbers of entries since the start of the process.
+/// Log entry counts since the process started.
 #[derive(Debug, Default)]
 pub struct Entries {
     levels: [Counts; NAMES.len()],
@@ -25,7 +25,7 @@ struct Counts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LevelCounts {
     pub level: &'static str,
-    /// Entries that the spec admits.
+    /// The number of entries enabled by the spec.
     pub checked: u64,
     pub written: u64,
 }

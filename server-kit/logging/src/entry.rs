@@ -10,8 +10,8 @@ use tracing::{Event, Level, Metadata};
 use super::excerpt::truncate;
 use super::names::LoggerNames;
 
-/// The longest message or field, in case client text was logged without an [`Excerpt`](crate::Excerpt). The report of a node with
-/// 500 channels fits.
+/// Maximum length of a message or field, in case client text is logged without an [`Excerpt`](crate::Excerpt). Large
+/// enough for the report from a node with 500 channels.
 const VALUE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Value {
 }
 
 impl Entry {
-    /// Reads an event, without time and number.
+    /// Converts an event to an entry, leaving the time and sequence number unset.
     pub(crate) fn read(event: &Event<'_>, names: LoggerNames) -> Self {
         let mut entry = Self {
             time: Timestamp::UNIX_EPOCH,

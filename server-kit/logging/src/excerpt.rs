@@ -4,7 +4,8 @@ use std::fmt::{self, Display, Write as _};
 
 /// Longer than any valid channel name.
 pub const NAME_BYTES_MAX: usize = 256;
-/// Longer than any error message without oversized input in it, and far below gRPC's limit for headers when escaped.
+/// Exceeds the length of any error message that does not quote oversized input. Even when escaped, a message of this
+/// length is far below gRPC's header limit.
 pub const MESSAGE_BYTES_MAX: usize = 2048;
 
 /// Length-limited text without control characters. The beginning and the end are kept, because an error message often

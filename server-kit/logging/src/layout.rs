@@ -1,4 +1,4 @@
-//! Go time layouts, which specify a format by writing the time 2 January 2006, 15:04:05 in it.
+//! Go time layouts, which specify a format by showing how the reference time, 2 January 2006 at 15:04:05, is written.
 //!
 //! A layout is converted to `strftime` formats once. Times are in UTC.
 
@@ -48,7 +48,7 @@ pub(crate) struct Layout(Vec<Piece>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Piece {
     Strftime(String),
-    /// `.000` or `.999`: digits of the second, with or without trailing zeros.
+    /// `.000` or `.999`: fractional seconds, with or without trailing zeros.
     Fraction {
         separator: char,
         digits: usize,
@@ -99,7 +99,7 @@ impl Layout {
 fn part(text: &str) -> Option<(&'static str, &str)> {
     PARTS.iter().find_map(|(go, strftime)| {
         let rest = text.strip_prefix(go)?;
-        // `Month` contains no month name, and `January` was matched before.
+        // The word `Month` is not a layout element, and `January` has already been matched.
         let is_in_word = matches!(*go, "Jan" | "Mon") && rest.starts_with(|c: char| c.is_ascii_lowercase());
         (!is_in_word).then_some((*strftime, rest))
     })

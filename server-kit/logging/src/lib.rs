@@ -61,7 +61,7 @@ pub enum LoggingError {
     Twice,
 }
 
-/// The logger of the process.
+/// The process-wide logger.
 #[derive(Clone, Debug)]
 pub struct Logging {
     console: Arc<Console>,
@@ -87,7 +87,7 @@ impl Logging {
         self.console.spec().to_string()
     }
 
-    /// Replaces the spec; on an error the old one stays.
+    /// Replaces the spec. On error, the current spec is kept.
     pub fn set_spec(&self, text: &str) -> Result<(), SpecError> {
         self.console.set_spec(Spec::parse(text)?);
         Ok(())

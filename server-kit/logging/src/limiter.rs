@@ -1,7 +1,7 @@
-//! Rate limits for log messages that repeat: the first few are logged, the others counted.
+//! Rate limits for repeated log messages. The first few are logged, and the rest are only counted.
 //!
-//! Tools wait for some of these messages after each of their own attempts, so the limits allow a small burst of each
-//! kind.
+//! Some tools wait for one of these messages after each attempt that they make, so the limits allow a small burst of
+//! each kind.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -107,7 +107,7 @@ impl ClientErrorLimiter {
     }
 }
 
-/// ` (3 more since the last such message)`, or nothing.
+/// Returns a note such as ` (3 more since the last such message)`, or an empty string if nothing was suppressed.
 pub fn suppressed_note(suppressed: u64) -> String {
     match suppressed {
         0 => String::new(),

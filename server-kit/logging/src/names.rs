@@ -5,8 +5,8 @@
 
 use std::borrow::Cow;
 
-/// Maps module paths to logger names, which also apply to their submodules. The longest matching path wins. An unmapped
-/// module is logged as its path with dots.
+/// Maps module paths to logger names, which also apply to submodules. The longest matching path wins. An unmapped
+/// module uses its dot-separated path as the logger name.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LoggerNames(pub &'static [(&'static str, &'static str)]);
 

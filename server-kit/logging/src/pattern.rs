@@ -10,7 +10,7 @@
 //! | `shortfunc` | the event's `function` field, or the last part of the module path | a string format |
 //! | `time` | the time | a Go time layout ([`layout`](mod@super::layout)) |
 //!
-//! The fields of an entry follow at the end of the line, ` key=value` for each.
+//! Each field of an entry is appended to the line as ` key=value`.
 
 use std::fmt::Write as _;
 

@@ -42,7 +42,7 @@ pub enum SpecError {
 }
 
 impl Spec {
-    /// Parses `text`; empty means `info`.
+    /// Parses `text`. An empty string selects `info`.
     pub fn parse(text: &str) -> Result<Self, SpecError> {
         let mut spec = Self {
             default: Level::Info,
@@ -119,7 +119,7 @@ impl Spec {
     }
 }
 
-/// Letters, digits, `_`, `#` and `-`, in parts with dots between them.
+/// Returns true if `name` consists of dot-separated segments of letters, digits, `_`, `#` and `-`.
 fn is_name(name: &str) -> bool {
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '#' | '-');
     name.split('.')

@@ -10,7 +10,7 @@ use super::instrument::{Counter, Gauge, Histogram, Snapshot, Total, to_f64};
 /// Name, help and labels of a family.
 #[derive(Clone, Copy, Debug)]
 pub struct Description {
-    /// The statsd name, with dots where Prometheus has `_`.
+    /// The statsd name, which uses dots instead of the underscores in the Prometheus name.
     pub path: &'static str,
     pub help: &'static str,
     /// Label names, in the order used for statsd.
@@ -43,7 +43,7 @@ pub type Sample = (Vec<String>, Value);
 
 pub trait Instrument: Clone + Send + Sync {
     const KIND: Kind;
-    /// `bounds` are for histograms.
+    /// Creates an instrument. Only histograms use `bounds`.
     fn fresh(bounds: &'static [f64]) -> Self;
     fn value(&self) -> Value;
 }
@@ -96,7 +96,7 @@ impl Instrument for Histogram {
     }
 }
 
-/// The instruments of one name, by their labels. Cheap to clone.
+/// Instruments that share a name, keyed by label values. Cheap to clone.
 ///
 /// A lookup takes a lock, so frequent callers should cache the result.
 #[derive(Clone, Debug)]
@@ -116,7 +116,7 @@ struct Member<T> {
 }
 
 impl<T: Instrument> Family<T> {
-    /// `bounds` are for histograms.
+    /// Creates a family. Only histograms use `bounds`.
     pub fn new(description: Description, bounds: &'static [f64]) -> Self {
         Self(Arc::new(Members {
             description,
@@ -125,7 +125,7 @@ impl<T: Instrument> Family<T> {
         }))
     }
 
-    /// The instrument with these labels, which is exported from now on.
+    /// Returns the instrument with these labels, and exports it from now on.
     pub fn with(&self, labels: &[&str]) -> T {
         debug_assert_eq!(labels.len(), self.0.description.labels.len(), "{labels:?}");
         let labels: Vec<String> = labels.iter().map(|label| (*label).to_owned()).collect();
@@ -199,7 +199,7 @@ impl<T: Instrument> Drop for Lease<T> {
     }
 }
 
-/// A family of any type of instrument.
+/// A type-erased instrument family.
 pub trait Collect: Send + Sync {
     fn description(&self) -> &Description;
 

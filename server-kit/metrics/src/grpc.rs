@@ -1,4 +1,4 @@
-//! Metrics of gRPC calls: started, messages, duration, status codes.
+//! gRPC call metrics: call counts, message counts, durations and status codes.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -76,7 +76,7 @@ impl Families {
         self.unary.method(service, name)
     }
 
-    /// Counts a connection, which is open until the result is dropped.
+    /// Counts a connection as open until the returned guard is dropped.
     pub fn connected(&self) -> OpenConnection {
         self.conn_opened.inc();
         OpenConnection(self.conn_closed.clone())
@@ -182,7 +182,7 @@ impl Unary {
     }
 }
 
-/// Exports the code OK from the start: rates need a first value.
+/// Exports the series for status OK immediately, because rate calculations need an initial sample.
 fn export_ok(completed: &Family<Counter>, duration: &Family<Histogram>, [service, name]: [&str; 2]) {
     let labels = [service, name, code_name(Code::Ok)];
     completed.with(&labels);
@@ -199,7 +199,7 @@ impl Method {
         }
     }
 
-    /// A method that is not exported.
+    /// Returns method metrics that are not exported.
     pub fn unseen() -> Arc<Self> {
         let description = Description {
             path: "unseen",
@@ -237,7 +237,7 @@ impl Method {
     }
 }
 
-/// A call in progress. If it is dropped before its end, the client has cancelled it.
+/// A call in progress. If it is dropped before it ends, it counts as cancelled by the client.
 #[derive(Debug)]
 pub struct Call {
     method: Arc<Method>,
@@ -246,7 +246,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// A call that is not exported, such as one of an unknown method.
+    /// Returns a call whose metrics are not exported, for example a call to an unknown method.
     pub fn unseen() -> Self {
         Method::unseen().begin()
     }

@@ -1,4 +1,5 @@
-//! Counters, gauges and histograms: handles on atomic numbers, cheap to clone, without locks or allocations.
+//! Counters, gauges and histograms. They are handles to atomic values, are cheap to clone, and use no locks or
+//! allocations.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,7 +37,7 @@ impl Gauge {
         self.0.store(value.to_bits(), Ordering::Relaxed);
     }
 
-    /// Sets the gauge to a count, rounded above 2^53.
+    /// Sets the gauge to `count`. Values above 2^53 are rounded.
     pub fn set_count(&self, count: impl TryInto<u64>) {
         self.set(to_f64(count.try_into().unwrap_or(u64::MAX)));
     }
@@ -53,7 +54,7 @@ impl Gauge {
         f64::from_bits(self.0.load(Ordering::Relaxed))
     }
 
-    /// Adds one until the result is dropped.
+    /// Increments the gauge and returns a guard that decrements it when dropped.
     pub fn count_one(&self) -> GaugeGuard {
         self.add(1.0);
         GaugeGuard(self.clone())
@@ -74,7 +75,7 @@ impl Total {
     }
 }
 
-/// Counts as one in a gauge until it is dropped.
+/// Decrements a gauge when dropped.
 #[derive(Debug)]
 pub struct GaugeGuard(Gauge);
 
@@ -84,7 +85,7 @@ impl Drop for GaugeGuard {
     }
 }
 
-/// Counts values by range.
+/// Counts observed values in buckets.
 #[derive(Clone, Debug)]
 pub struct Histogram(Arc<Buckets>);
 
@@ -102,7 +103,7 @@ struct Bucket {
     sum: AtomicU64,
 }
 
-/// The values of a histogram at one time.
+/// A point-in-time copy of a histogram's values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Snapshot {
     /// Upper bounds of all buckets but the last.
@@ -136,7 +137,7 @@ impl Histogram {
         self.observe(time.as_secs_f64());
     }
 
-    /// Counts the time since `begin`, `count` times.
+    /// Records `count` observations of the time elapsed since `begin`.
     pub fn observe_since(&self, begin: Instant, count: u64) {
         self.observe_many(begin.elapsed().as_secs_f64(), count);
     }
@@ -164,7 +165,7 @@ impl Snapshot {
     }
 }
 
-/// Rounds above 2^53.
+/// Converts to floating point. Values above 2^53 are rounded.
 #[expect(
     clippy::cast_precision_loss,
     reason = "rounding is acceptable for an exported metric"

@@ -16,9 +16,10 @@
 //! | [`text`] | the Prometheus text format |
 //! | [`statsd`] | the statsd format, and the task that sends it |
 //!
-//! A lookup by labels takes a lock, so frequent callers keep the handle. Counting with it takes no lock and allocates nothing.
+//! A lookup by labels takes a lock, so frequent callers keep the handle. Updates through the handle take no lock and do
+//! not allocate.
 //!
-//! `docs/adr/022-custom-metrics.md` explains why no metrics library is used, and the cost of counting.
+//! `docs/adr/022-custom-metrics.md` explains why no metrics library is used, and gives the cost of updating a metric.
 //!
 //! Out of scope: application metrics. Each application registers its own families.
 

@@ -1,4 +1,4 @@
-//! Metrics of the process from the operating system, under the names that all Prometheus clients use.
+//! Process metrics from the operating system, exported under the standard Prometheus names.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -46,7 +46,7 @@ impl Process {
             self.open_files_max.set_count(max);
         }
         if let Ok(open) = fs::read_dir("/proc/self/fd") {
-            // The folder itself is open while it is read.
+            // Exclude the descriptor that is used to read the directory itself.
             self.open_files.set_count(open.count().saturating_sub(1));
         }
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! All families of a process.
+//! The registry of all metric families in a process.
 
 use super::family::{Collect, Description, Family, Instrument, Kind, Sample};
 use super::instrument::{Counter, Gauge, Histogram, Total};
@@ -12,7 +12,7 @@ pub struct Registry {
     families: Vec<Box<dyn Collect>>,
 }
 
-/// A family with its values at one time.
+/// A point-in-time copy of a family's values.
 #[derive(Clone, Debug)]
 pub struct FamilySnapshot {
     pub description: Description,
@@ -78,7 +78,7 @@ impl Registry {
         family
     }
 
-    /// All families that have values, by name.
+    /// Returns snapshots of all families that have values, sorted by name.
     pub fn collect(&self) -> Vec<FamilySnapshot> {
         let mut collected: Vec<FamilySnapshot> = self
             .families

@@ -30,7 +30,7 @@ pub struct Statsd {
     /// `HOST:PORT`.
     pub address: String,
     pub write_interval: Duration,
-    /// Precedes every name, with a dot; may be empty.
+    /// Prefix for all metric names, separated from the name by a dot. May be empty.
     pub prefix: String,
 }
 

@@ -39,7 +39,7 @@ impl<'a> Assembly<'a> {
     /// Returns the warnings, ending with those about ineffective keys and variables.
     ///
     /// # Errors
-    /// The problems, if there are any.
+    /// Fails with the collected problems, if there are any.
     pub fn finish(mut self) -> Result<Vec<String>, Vec<Problem>> {
         self.warn_about_keys();
         self.warn_about_variables();
@@ -50,7 +50,7 @@ impl<'a> Assembly<'a> {
         }
     }
 
-    /// Reads a key with `host:port`.
+    /// Reads a key whose value is `host:port`.
     pub fn listen(&mut self, path: &str) -> Listen {
         let text = self.values.text(path);
         Listen::parse(text).unwrap_or_else(|| {
@@ -84,8 +84,8 @@ impl<'a> Assembly<'a> {
         }
     }
 
-    /// Reads the section `section` with the keys `Enabled`, `PrivateKey`, `Certificate`, `RootCAs`, `ClientAuthRequired`,
-    /// `ClientRootCAs` and `TLSHandshakeTimeShift`; none if it is not enabled.
+    /// Reads the keys `Enabled`, `PrivateKey`, `Certificate`, `RootCAs`, `ClientAuthRequired`, `ClientRootCAs` and
+    /// `TLSHandshakeTimeShift` from `section`. Returns `None` if TLS is disabled.
     pub fn tls(&mut self, section: &str) -> Option<ServerTls> {
         let name = |key: &str| format!("{section}.{key}");
         if !self.values.flag(&name("Enabled")) {
@@ -141,7 +141,7 @@ impl<'a> Assembly<'a> {
         self.values.list(path).iter().map(PathBuf::from).collect()
     }
 
-    /// A number, limited to the range of `usize`.
+    /// Returns the value of a numeric key, clamped to the range of `usize`.
     pub fn size(&self, path: &str) -> usize {
         usize::try_from(self.values.number(path)).unwrap_or(usize::MAX)
     }

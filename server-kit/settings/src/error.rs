@@ -1,4 +1,4 @@
-//! Errors in settings, all of them reported together.
+//! Settings errors, which are collected and reported together.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

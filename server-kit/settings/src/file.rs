@@ -15,14 +15,14 @@ pub(crate) const NO_TEXTS: &str = "expected all list elements to be strings";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Setting {
     pub(crate) path: String,
-    /// Line of its key, counted from 1.
+    /// The 1-based line number of the key.
     pub(crate) line: usize,
     pub(crate) raw: Raw,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Raw {
-    /// Nothing, `null`, `~`, `""` or `{}`: as if the key were missing.
+    /// No value, `null`, `~`, `""` or `{}`. Treated as if the key were missing.
     Empty,
     Text(String),
     List(Vec<String>),
@@ -30,13 +30,13 @@ pub(crate) enum Raw {
     Records(Vec<BTreeMap<String, String>>),
     /// A map; its entries follow as separate settings.
     Section,
-    /// The settings below a key of the kind `Map`, which the file has as a section.
+    /// The settings nested under a `Map` key, which is written as a section in the file.
     Parts(Vec<Setting>),
     /// A value that no key accepts, such as a list of lists.
     Odd(&'static str),
 }
 
-/// All settings in `text`, parents before children.
+/// Returns all settings in `text`, with parents before their children.
 pub(crate) fn settings(file: &Path, text: &str) -> Result<Vec<Setting>, SettingsError> {
     let broken = |line: usize, what: String| SettingsError::Yaml {
         file: file.to_owned(),

@@ -88,7 +88,7 @@ fn choice(choices: &'static [&'static str], text: &str) -> Result<Value, String>
         .ok_or_else(|| format!("'{text}' is not one of {}", choices.join(", ")))
 }
 
-/// The spellings of Go's `strconv.ParseBool`.
+/// Parses a boolean, accepting the same spellings as Go's `strconv.ParseBool`.
 fn flag(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
@@ -124,7 +124,7 @@ fn size(text: &str) -> Result<u64, String> {
         })
 }
 
-/// Bytes: `65536`, `64k`, `1 MB`, `2g`; the units are powers of 1024.
+/// Parses a byte size such as `65536`, `64k`, `1 MB` or `2g`. The units are powers of 1024.
 fn bytes(text: &str) -> Option<u64> {
     let digits = text.trim_end_matches(|c: char| !c.is_ascii_digit());
     let unit = text[digits.len()..].trim().to_ascii_lowercase();
@@ -141,7 +141,7 @@ fn bytes(text: &str) -> Option<u64> {
     number.checked_mul(factor)
 }
 
-/// `[a, b]`, or one element without brackets.
+/// Parses a list such as `[a, b]`, or a single element without brackets.
 fn list(text: &str) -> Vec<String> {
     let inner = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let elements: Vec<&str> = inner.map_or_else(|| vec![text], |inner| inner.split(',').collect());
@@ -164,7 +164,7 @@ const UNITS: [(&str, u64); 8] = [
     ("h", 3_600 * 1_000_000_000),
 ];
 
-/// A duration as Go writes it: `5s`, `1m0s`, `2h45m`, `1.5s`, `642ms`; `0` needs no unit.
+/// Parses a Go duration such as `5s`, `1m0s`, `2h45m`, `1.5s` or `642ms`. `0` needs no unit.
 fn duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("'{text}' is not a valid duration, such as 5s, 642ms, 1m30s or 2h");
     if text == "0" {
@@ -195,7 +195,7 @@ fn leading_part(text: &str) -> Option<(u64, &str)> {
     Some((scaled(number, *nanos)?, after))
 }
 
-/// Multiplies a decimal number; fractions of a nanosecond are cut off.
+/// Multiplies a decimal number by `nanos`, truncating to whole nanoseconds.
 fn scaled(number: &str, nanos: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.is_empty() && fraction.is_empty() {
@@ -211,7 +211,7 @@ fn scaled(number: &str, nanos: u64) -> Option<u64> {
     Some(sum)
 }
 
-/// `duration` as Go prints it: `0s`, `642ms`, `5s`, `1m0s`, `2h0m0s`.
+/// Formats `duration` as Go does, for example `0s`, `642ms`, `5s`, `1m0s` or `2h0m0s`.
 pub fn go_duration(duration: Duration) -> String {
     let nanos = duration.subsec_nanos();
     let seconds = duration.as_secs();

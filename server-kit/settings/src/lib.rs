@@ -21,7 +21,8 @@
 //! Names are case-insensitive. Variables take precedence over the file, whether or not the file has their section.
 //! Errors for unknown keys include the line and a suggested key.
 //!
-//! Nothing here opens the files that keys name, except the `{File: path}` and `_FILE` forms, whose content *is* the value.
+//! This crate does not open files that settings refer to, except in the `{File: path}` and `_FILE` forms, where the
+//! file's content *is* the value.
 //!
 //! Out of scope: the application's keys, and the location of its file.
 
@@ -57,7 +58,7 @@ pub fn environment() -> Environment {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Effective {
     pub key: &'static str,
-    /// In the notation of the file; `(secret)` for secrets.
+    /// The value in settings file syntax, or `(secret)` for secrets.
     pub value: String,
     pub origin: Origin,
 }

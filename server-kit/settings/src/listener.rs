@@ -18,7 +18,7 @@ pub struct Listen {
 pub struct ServerTls {
     /// PEM file with the private key (PKCS#8, SEC1 or PKCS#1).
     pub private_key: PathBuf,
-    /// PEM file with the certificate, followed by intermediate ones.
+    /// PEM file with the certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// PEM files with the CAs that this process trusts as a client.
     pub root_cas: Vec<PathBuf>,
@@ -32,7 +32,7 @@ pub struct ServerTls {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificatePair {
-    /// PEM file with the certificate, followed by intermediate ones.
+    /// PEM file with the certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// PEM file with the private key (PKCS#8, SEC1 or PKCS#1).
     pub private_key: PathBuf,
@@ -51,7 +51,7 @@ pub struct Keepalive {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     pub connections: usize,
-    /// Concurrent handshakes; further connections wait in the system's backlog.
+    /// Maximum number of concurrent handshakes. Further connections wait in the OS backlog.
     pub handshakes: usize,
     pub streams_per_connection: u32,
     /// Timeout for receiving request headers.

@@ -63,10 +63,10 @@ struct Resolver<'a> {
     folder: &'a Path,
     /// The values set in the file, keyed by lower-case path.
     written: BTreeMap<String, RawValue>,
-    /// The path and line of each unknown key, by the path in lower case.
+    /// The path and line of each unknown key, keyed by lower-case path.
     unknown: BTreeMap<String, (String, usize)>,
     unknown_accepted: Vec<String>,
-    /// The settings below keys of the kind `Map`, by paths in lower case.
+    /// The settings nested under `Map` keys, with lower-case paths.
     parts: Vec<Setting>,
     problems: Vec<Problem>,
 }
@@ -94,7 +94,8 @@ impl Resolver<'_> {
         }
     }
 
-    /// Handles a path that is neither key nor section: the `{File: path}` form, a key of an open section, or an unknown one.
+    /// Handles a path that is not a known key or section: the `{File: path}` form, a key in an open section, or an
+    /// unknown key.
     fn other(&mut self, path: String, lower: String, line: usize, raw: &Raw) {
         let parent = lower
             .strip_suffix(".file")
@@ -122,7 +123,7 @@ impl Resolver<'_> {
 
     /// Reads a file that holds a value, and trims it.
     ///
-    /// For keys that name a PEM file, a file with PEM in it is itself the value.
+    /// If the key expects the path of a PEM file and the file contains PEM, the value is the file's path.
     fn content(&mut self, key: &str, named: &str, origin: &Origin) -> Option<String> {
         let path = self.folder.join(named);
         match pasted::read_to_string(&path) {
@@ -180,7 +181,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// The settings below a key of the kind `Map`.
+    /// Returns the settings nested under a `Map` key.
     fn parts_of(&mut self, lower: &str) -> Option<RawValue> {
         let prefix = format!("{lower}.");
         let all = std::mem::take(&mut self.parts).into_iter();
@@ -264,7 +265,7 @@ fn quoted_variables(table: &Table, environment: &Environment) -> Vec<String> {
     variables.filter(is_quoted).collect()
 }
 
-/// The dotted prefixes of `path`, without `path`.
+/// Returns the dot-separated prefixes of `path`, excluding `path` itself.
 pub(crate) fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('.').map(|(at, _)| &path[..at])
 }

@@ -1,4 +1,4 @@
-//! Suggests the key that was probably meant by an unknown name.
+//! Suggests a known key for an unknown name.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub(crate) fn unknown_text(table: &Table, path: &str, lower: &str) -> String {
     }
 }
 
-/// The key or section that was probably meant: a similar name, or the same name in another section.
+/// Returns the key or section that the user probably meant: a similar name, or the same name in another section.
 fn suggestion(table: &Table, lower: &str) -> Option<&'static str> {
     let paths: BTreeSet<&'static str> = table
         .keys

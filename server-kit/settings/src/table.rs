@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::values::Values;
 use crate::{Environment, SettingsError, file, resolve};
 
-/// The keys of a program.
+/// The settings keys that an application accepts.
 #[derive(Debug)]
 pub struct Table {
     /// Prefix of the environment variables: `ORDERER` for `ORDERER_GENERAL_LISTENPORT`.
@@ -24,9 +24,9 @@ pub struct Key {
     /// Dotted path, matched case-insensitively.
     pub path: &'static str,
     pub kind: Kind,
-    /// The value if the key is absent, empty or null, in the notation of the file; may be empty.
+    /// The value to use if the key is absent, empty or null, in settings file syntax. May be empty.
     pub default: &'static str,
-    /// Whether 0 means the default too.
+    /// Whether a value of 0 also selects the default.
     pub zero_is_default: bool,
     pub effect: Effect,
 }
@@ -41,7 +41,7 @@ pub enum Kind {
     Flag,
     Port,
     Count,
-    /// Bytes below 4 GiB: `65536`, `64k`, `1 MB`.
+    /// A byte size below 4 GiB, such as `65536`, `64k` or `1 MB`.
     Size,
     /// A size in bytes, without the 4 GiB limit.
     DiskSize,
@@ -57,7 +57,7 @@ pub enum Kind {
     Map,
 }
 
-/// The base of relative paths.
+/// The directory against which relative paths are resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Base {
     /// The folder of the settings file.
@@ -74,7 +74,7 @@ pub enum Effect {
     Unsupported(&'static str),
 }
 
-/// A key with its documented effect.
+/// Declares a supported key.
 pub const fn key(path: &'static str, kind: Kind, default: &'static str) -> Key {
     Key {
         path,
@@ -93,12 +93,12 @@ pub const fn unsupported(path: &'static str, kind: Kind, default: &'static str, 
     }
 }
 
-/// A key that is accepted and ignored.
+/// Declares a key that is accepted but ignored.
 pub const fn ignored(path: &'static str, kind: Kind) -> Key {
     ignored_dependent(path, kind, "")
 }
 
-/// Declares an ignored key of a feature whose enabling key is rejected or causes a warning.
+/// Declares a key that is ignored because enabling its feature already causes an error or a warning.
 pub const fn ignored_dependent(path: &'static str, kind: Kind, default: &'static str) -> Key {
     Key {
         effect: Effect::Ignored,
@@ -106,7 +106,7 @@ pub const fn ignored_dependent(path: &'static str, kind: Kind, default: &'static
     }
 }
 
-/// Makes 0 mean the default too.
+/// Makes a value of 0 also select the default.
 pub const fn or_zero(key: Key) -> Key {
     Key {
         zero_is_default: true,
@@ -166,10 +166,11 @@ impl Table {
     }
 }
 
-/// The paths of all keys and sections in `text`, known or not, to compare a sample with its table.
+/// Returns the paths of all keys and sections in `text`, including unknown ones. Used to compare a sample file with its
+/// table.
 ///
 /// # Errors
-/// Invalid YAML.
+/// Fails if `text` is not valid YAML.
 pub fn written(file: &Path, text: &str) -> Result<Vec<String>, SettingsError> {
     let settings = file::settings(file, text)?;
     Ok(settings.into_iter().map(|setting| setting.path).collect())

@@ -1,4 +1,4 @@
-//! The values of all keys of a table.
+//! The resolved values for all keys in a table.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ pub struct Values {
     pub(crate) table: &'static Table,
     pub(crate) folder: PathBuf,
     pub(crate) by_path: BTreeMap<&'static str, ResolvedSetting>,
-    /// Unknown keys of open sections, as written.
+    /// Unknown keys in open sections, with their original spelling.
     pub(crate) unknown_accepted: Vec<String>,
     /// Variables that match no key, each with a suggested name.
     pub(crate) idle_variables: Vec<String>,
@@ -33,12 +33,12 @@ pub(crate) struct ResolvedSetting {
 }
 
 impl Values {
-    /// The folder of the settings file, where relative paths start.
+    /// Returns the settings file's directory, against which relative paths are resolved.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// The text of a key of the kind text, choice or path; empty if absent.
+    /// Returns the value of a text, choice or path key, or an empty string if the key is absent.
     pub fn text(&self, path: &str) -> &str {
         match self.value(path) {
             Some(Value::Text(text)) => text,
@@ -46,7 +46,7 @@ impl Values {
         }
     }
 
-    /// The list of a key; empty if absent.
+    /// Returns the value of a list key, or an empty slice if the key is absent.
     pub fn list(&self, path: &str) -> &[String] {
         match self.value(path) {
             Some(Value::List(elements)) => elements,
@@ -129,7 +129,7 @@ impl Values {
         self.by_path.get(path)?.value.as_ref()
     }
 
-    /// Keys that are set but belong to features that do not exist, with the reason.
+    /// Returns the keys that are set for unsupported features, each with the reason.
     pub(crate) fn unsupported(&self) -> Vec<(&'static str, &'static str)> {
         let set = |resolved: &ResolvedSetting| match resolved.key.effect {
             Effect::Unsupported(why) if resolved.differs() => Some((resolved.key.path, why)),
@@ -174,7 +174,7 @@ impl ResolvedSetting {
     }
 }
 
-/// Bytes in the largest unit without a fraction: `100 MB`.
+/// Formats a byte size in the largest unit that gives a whole number, such as `100 MB`.
 pub fn shown_bytes(bytes: u64) -> String {
     const UNITS: [(&str, u64); 4] = [("TB", 1 << 40), ("GB", 1 << 30), ("MB", 1 << 20), ("KB", 1 << 10)];
     let whole = |(_, unit): &&(&str, u64)| bytes >= *unit && bytes.is_multiple_of(*unit);

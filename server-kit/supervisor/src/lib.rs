@@ -8,7 +8,7 @@
 //! A server awaits [`first_failure`] together with its stop signal. Permanent tasks also return during a normal
 //! shutdown, but by then the server is no longer waiting for a failure.
 //!
-//! A task that belongs to one channel of an orderer quarantines that channel instead, and is not a [`Task`].
+//! An orderer's per-channel tasks do not use [`Task`]. When one of them fails, its channel is quarantined instead.
 
 use std::any::Any;
 use std::borrow::Cow;
@@ -43,7 +43,8 @@ pub async fn first_failure() -> TaskFailure {
     FIRST_FAILURE.wait().await.clone()
 }
 
-/// Starts `work` on a blocking thread. The future propagates its panic, and stays pending if the runtime shuts down.
+/// Starts `work` on a blocking thread. The returned future propagates any panic from `work`, and stays pending if the
+/// runtime shuts down.
 pub fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> {
     let task = tokio::task::spawn_blocking(work);
     async {
@@ -94,7 +95,8 @@ impl Task {
         tokio::spawn(self.run(work))
     }
 
-    /// Runs `work` on a thread with the task's name. A permanent task that cannot start has failed, too.
+    /// Runs `work` on a thread named after the task. For a permanent task, failure to start the thread also counts as a
+    /// task failure.
     pub fn spawn_thread(self, work: impl FnOnce() + Send + 'static) -> io::Result<thread::JoinHandle<()>> {
         let (task, is_permanent, first_failure) =
             (self.name.to_string(), self.is_permanent, self.first_failure);

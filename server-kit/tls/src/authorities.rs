@@ -48,7 +48,7 @@ pub trait ServerInspector: Debug + Send + Sync {
 }
 
 impl Authorities {
-    /// Trusts these certificates. Invalid ones are [not used](check_authority) to verify others.
+    /// Trusts these certificates. Invalid certificates are [not used](check_authority) as CAs.
     pub fn new(trusted: &[CertificateDer<'_>]) -> Self {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let subjects = store(trusted.iter()).subjects();
@@ -56,7 +56,7 @@ impl Authorities {
         let servers = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let clients = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider));
         Self {
-            // Both fail only if there are no roots.
+            // Both builders fail only if there are no roots.
             servers: servers.build().ok(),
             clients: clients.build().ok(),
             as_in_go: Arc::new(TlsAuthorities::from_roots(trusted.iter().map(AsRef::as_ref))),

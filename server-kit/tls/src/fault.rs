@@ -10,7 +10,7 @@ use x509_parser::time::ASN1Time;
 /// Maximum number of hosts listed in a message.
 const HOSTS_MAX: usize = 5;
 
-/// Describes a connection error; `other` is the other side.
+/// Describes a connection error. `other` identifies the remote side.
 pub fn connection_fault(error: &io::Error, other: Side) -> String {
     let error = unwrapped(error);
     if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {

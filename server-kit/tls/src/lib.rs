@@ -1,4 +1,4 @@
-//! TLS for clients, and the certificate checks that servers share with them.
+//! Client-side TLS, and the certificate checks shared by clients and servers.
 //!
 //! | module | contents |
 //! |---|---|
@@ -67,7 +67,7 @@ pub enum TlsError {
     /// A CA certificate is invalid.
     #[error("invalid CA certificate: {}", certificate_fault(.0))]
     AuthorityUnusable(rustls::Error),
-    /// The file of the client certificate holds no certificate.
+    /// The client certificate file contains no certificate.
     #[error("client certificate file contains no certificate: {0}")]
     Certificate(pem::Error),
     /// The key file holds no private key.
@@ -79,7 +79,7 @@ pub enum TlsError {
     /// The name is neither a DNS name nor an IP address.
     #[error("{name:?} is not a valid server name")]
     ServerName {
-        /// The name.
+        /// The invalid server name.
         name: String,
     },
 }
@@ -129,7 +129,7 @@ impl ClientTls {
         Ok(Self::from_config(config, hash))
     }
 
-    /// Accepts certificates that have expired within `shift`.
+    /// Accepts certificates that expired at most `shift` ago.
     #[must_use]
     pub fn looking_back(mut self, shift: Duration) -> Self {
         if !shift.is_zero() {
@@ -153,12 +153,13 @@ impl ClientTls {
         Ok(self)
     }
 
-    /// SHA-256 of the client certificate in DER, to which Deliver requests are bound with mutual TLS.
+    /// Returns the SHA-256 hash of the DER client certificate. With mutual TLS, Deliver requests are bound to this
+    /// hash.
     pub fn certificate_hash(&self) -> Option<&Bytes> {
         self.certificate_hash.as_ref()
     }
 
-    /// The expected name for `host`.
+    /// Returns the server name to verify when connecting to `host`.
     pub fn name_for(&self, host: &str) -> Result<ServerName<'static>, TlsError> {
         self.server_name.clone().map_or_else(|| server_name(host), Ok)
     }
@@ -192,7 +193,8 @@ impl TimeProvider for ShiftedClock {
     }
 }
 
-/// A configuration for HTTP without TLS, which the HTTP library requires. It accepts no server.
+/// Returns a TLS configuration that trusts no server. The HTTP library requires a configuration even for plaintext
+/// HTTP.
 pub fn trusting_nobody() -> Result<ClientConfig, TlsError> {
     Ok(trusting(Authorities::new(&[]))?.with_no_client_auth())
 }
@@ -225,7 +227,7 @@ fn without_byte_order_mark(pem: &[u8]) -> &[u8] {
     pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem)
 }
 
-/// All certificates of a PEM text, at least one.
+/// Parses all certificates in `pem`. Fails if there are none.
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
     let all = CertificateDer::pem_slice_iter(without_byte_order_mark(pem)).collect::<Result<Vec<_>, _>>()?;
     if all.is_empty() {

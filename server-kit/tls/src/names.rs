@@ -1,7 +1,7 @@
 //! Server names, and whether a certificate is valid for them.
 //!
 //! An IPv4 address also has an IPv6 notation, such as `::ffff:10.0.0.1`. Go treats both as equal, whereas `webpki`
-//! compares bytes. This module expects the IPv4 notation, and also accepts certificates that use the other.
+//! compares bytes. This module expects the IPv4 notation, and also accepts certificates that use the IPv6 notation.
 
 use std::net::IpAddr;
 
@@ -29,7 +29,8 @@ pub fn holds_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
     server_name(host).is_ok_and(|name| check_name(certificate, &name).is_ok())
 }
 
-/// The hosts in a certificate's subjectAltName, which X.509 version 1 lacks. Clients ignore common names.
+/// Returns the hosts in a certificate's subjectAltName extension, which X.509 version 1 certificates lack. Clients
+/// ignore common names.
 pub fn hosts(certificate: &CertificateDer<'_>) -> Vec<String> {
     let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
         return Vec::new();

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// A TLS connection of a client or a server.
+/// A client-side or server-side TLS connection.
 #[derive(Debug)]
 pub struct SharedStream(Arc<Mutex<TlsStream<TcpStream>>>);
 

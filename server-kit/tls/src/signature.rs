@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-/// Verifies handshake signatures by the key in a certificate, which may be of any X.509 version.
+/// Verifies handshake signatures against the key in a certificate of any X.509 version.
 #[derive(Clone, Copy, Debug)]
 pub struct SignatureVerifier(WebPkiSupportedAlgorithms);
 
@@ -24,7 +24,7 @@ impl SignatureVerifier {
         self.0.supported_schemes()
     }
 
-    /// Verifies a signature of a TLS 1.2 handshake.
+    /// Verifies a TLS 1.2 handshake signature.
     pub fn verify_tls12(
         &self,
         message: &[u8],
@@ -39,7 +39,7 @@ impl SignatureVerifier {
         })
     }
 
-    /// Verifies a signature of a TLS 1.3 handshake.
+    /// Verifies a TLS 1.3 handshake signature.
     pub fn verify_tls13(
         &self,
         message: &[u8],

@@ -7,9 +7,9 @@ use std::ops::RangeInclusive;
 /// A space lookalike where YAML expects whitespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OddBlank {
-    /// Counted from 1.
+    /// The 1-based line number.
     pub line: usize,
-    /// In characters, counted from 1.
+    /// The 1-based column, in characters.
     pub column: usize,
     pub character: char,
 }
@@ -65,7 +65,7 @@ fn in_line(line: &str) -> Option<(usize, char)> {
     odd
 }
 
-/// `column 3 is a no-break space (U+00A0); ...`
+/// Formats a message such as `column 3 is a no-break space (U+00A0); ...`.
 impl fmt::Display for OddBlank {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "column {} is {}", self.column, described(self.character))

@@ -48,7 +48,7 @@ struct Builder<'a> {
     file: &'a Path,
     text: &'a str,
     parser: Parser<'a, StrInput<'a>>,
-    /// The values of anchors, by the parser's number.
+    /// Anchored nodes, keyed by the parser's anchor ID.
     anchors: BTreeMap<usize, Node>,
     /// The keys and list indexes that lead to the current node.
     path: Vec<String>,
@@ -179,7 +179,7 @@ impl<'a> Builder<'a> {
         Err(self.wrong(line, YamlFault::Key))
     }
 
-    /// The parser gives a missing value the line of the next token.
+    /// Parses the value of a map entry. The parser reports a missing value on the line of the next token.
     fn entry_value(&mut self, key_line: usize) -> Result<Node, YamlError> {
         let (event, line) = self.next()?;
         let missing = matches!(&event, Event::Scalar(text, ScalarStyle::Plain, ..) if text.is_empty());
@@ -256,12 +256,12 @@ fn is_merge_key(event: &Event<'_>) -> bool {
 #[derive(Default)]
 struct MapBuilder {
     entries: Vec<Entry>,
-    /// Lines of the keys.
+    /// The line number of each key.
     lines: BTreeMap<String, usize>,
 }
 
 impl MapBuilder {
-    /// Adds the entries of `source`, a map or a list of maps, whose keys are missing here.
+    /// Merges in the entries of `source`, a map or a list of maps, without replacing existing keys.
     fn merge(&mut self, source: Node) {
         match source.value {
             Value::Map(map) => map.entries.into_iter().for_each(|entry| self.add_missing(entry)),

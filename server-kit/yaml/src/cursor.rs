@@ -1,4 +1,4 @@
-//! Access to the nodes of a document, with errors that name line and path.
+//! Access to the nodes of a document, with errors that include the line and path.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -30,12 +30,12 @@ impl<'a> Cursor<'a> {
         self.node
     }
 
-    /// The keys that lead here, such as `PeerOrgs[0].Template.Count`; empty for the root.
+    /// Returns the path to this node, such as `PeerOrgs[0].Template.Count`. The root's path is empty.
     pub fn path(&self) -> &str {
         &self.path
     }
 
-    /// Counted from 1.
+    /// Returns the 1-based line number.
     pub fn line(&self) -> usize {
         self.node.line
     }
@@ -44,7 +44,7 @@ impl<'a> Cursor<'a> {
         self.node.is_null()
     }
 
-    /// An error about this node.
+    /// Creates an error located at this node.
     pub fn wrong(&self, what: impl Display) -> YamlError {
         self.fault(YamlFault::Value(what.to_string()))
     }

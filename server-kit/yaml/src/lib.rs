@@ -1,4 +1,4 @@
-//! Reads YAML to a tree with line numbers, for settings and the files of operators' tools.
+//! Parses YAML into a tree with line numbers, for settings files and the input files of operator tools.
 //!
 //! ```text
 //! read, parse ──> build (aliases, merge keys) ──> Document ──> Cursor: access with key path and line
@@ -10,8 +10,8 @@
 //! | [`pasted`] | normalizes text altered by editors and mail clients |
 //! | [`typo`] | suggestions for unknown names |
 //!
-//! Types are not guessed: a scalar keeps its text and whether it was quoted, since the files that are read here
-//! have different rules for the same text (`docs/spec/tools.md` §1.1, §2.2). The common rules are applied here:
+//! Types are not inferred. A scalar keeps its text and whether it was quoted, because different file formats interpret
+//! the same text differently (`docs/spec/tools.md` §1.1, §2.2). This crate applies the rules common to all formats:
 //!
 //! * only the first document of a file is read;
 //! * duplicate keys are errors;
@@ -45,7 +45,7 @@ pub struct Document {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Counted from 1; for an alias the line of the anchor.
+    /// The 1-based line number. For an alias, this is the anchor's line.
     pub line: usize,
     pub value: Value,
 }
@@ -73,7 +73,7 @@ impl Scalar {
     }
 }
 
-/// A map in the order of the file; merged entries come last.
+/// A map with its entries in file order. Merged entries come last.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Map {
     /// Keys are unique.
@@ -82,7 +82,7 @@ pub struct Map {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// As written, without quotes.
+    /// The key as written, without quotes.
     pub key: String,
     /// Line of the key, counted from 1.
     pub line: usize,
@@ -112,7 +112,7 @@ impl Document {
         self.root.as_ref().map(|root| Cursor::root(&self.file, root))
     }
 
-    /// The line where a second document begins, which is ignored.
+    /// Returns the line where a second document begins, if any. That document is ignored.
     pub fn second_document(&self) -> Option<usize> {
         self.second
     }
@@ -134,7 +134,7 @@ pub fn read(file: &Path) -> Result<Document, YamlError> {
     parse(file, &text)
 }
 
-/// Parses `text`; errors name `file`.
+/// Parses `text`. `file` is the file name shown in errors.
 pub fn parse(file: &Path, text: &str) -> Result<Document, YamlError> {
     build::document(file, text, true)
 }

@@ -13,7 +13,7 @@ fn refused(text: &str) -> String {
     }
 }
 
-/// The tree in a form that is easy to compare: `{a: 1, b: ['x', ~]}`, quoted texts in quotes.
+/// Formats the tree for easy comparison, as in `{a: 1, b: ['x', ~]}`. Quoted scalars are shown in quotes.
 fn shown(node: &Node) -> String {
     match &node.value {
         Value::Scalar(scalar) if scalar.is_null() => "~".to_owned(),

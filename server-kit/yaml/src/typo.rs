@@ -1,6 +1,6 @@
-//! Suggests the known name that was probably meant by an unknown one.
+//! Suggests corrections for misspelled names.
 
-/// The name in `known` that is most similar to `name`, in any letter case, if it is a likely typing error.
+/// Returns the closest match for `name` in `known`, ignoring case, if the difference is likely a typo.
 pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let lower = name.to_lowercase();
     let letters_off = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &lower);

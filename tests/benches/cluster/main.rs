@@ -1,4 +1,4 @@
-//! Real nodes on one machine: `cargo bench -p tests --bench cluster`.
+//! Benchmarks a cluster of real nodes on one machine: `cargo bench -p tests --bench cluster`.
 //!
 //! | part | measures |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Loads and timing probes shared by several parts.
+//! Load generators and timing probes shared by several benchmarks.
 
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ const SAMPLES: usize = 200;
 /// Keeps the probe itself from saturating the disk.
 const SYNC_INTERVAL: Duration = Duration::from_millis(7);
 
-/// Runs a load at the leader.
+/// Sends load to the leader.
 pub(crate) async fn load(cluster: &Cluster, change: impl FnOnce(LoadSpec) -> LoadSpec) -> LoadReport {
     let leader = cluster.leader().await;
     let spec = change(LoadSpec {

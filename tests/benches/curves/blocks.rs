@@ -15,7 +15,7 @@ use super::{Options, load, row};
 
 /// Length of the shortest chain. Each further chain is ten times longer.
 const BLOCKS_MIN: u32 = 1000;
-/// Number of final blocks of each chain that are really ordered, to warm up the node.
+/// Number of blocks at the end of each chain that the node orders itself, as a warm-up.
 const WARM_UP: u32 = 500;
 const MEASURED: u32 = 20_000;
 /// Payload size of the single envelope in each block.

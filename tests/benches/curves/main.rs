@@ -1,7 +1,8 @@
-//! Throughput, latency and cost as curves: `cargo bench -p tests --bench curves`.
+//! Plots throughput, latency and cost curves: `cargo bench -p tests --bench curves`.
 //!
-//! Measures the node. With `ORDAIN_OTHER`, it alternates with a second binary: another build, or Hyperledger Fabric's
-//! orderer, built separately. Every run is a row of the printed table and a point in one of the plots:
+//! Measures the node. If `ORDAIN_OTHER` is set, runs alternate between the node and a second binary: another build, or
+//! Hyperledger Fabric's orderer, built separately. Every run is a row of the printed table and a point in one of the
+//! plots:
 //!
 //! | plot | shows |
 //! |---|---|

@@ -59,7 +59,7 @@ impl Line {
     }
 }
 
-/// Lines over the same axes.
+/// A set of lines that share the same axes.
 pub(crate) struct Panel {
     pub(crate) title: String,
     pub(crate) x: Axis,

@@ -10,7 +10,7 @@ use super::{Options, lines, load, row};
 const STEPS: [u32; 5] = [1, 4, 16, 64, 256];
 /// Envelopes in flight per persistent stream.
 const IN_FLIGHT: usize = 32;
-/// Connections that carry the streams for single envelopes.
+/// Number of connections used when each envelope has its own stream.
 const CONNECTIONS: usize = 4;
 
 /// Number of persistent streams that is typical of a busy node, and low enough for each read to return several

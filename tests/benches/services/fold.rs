@@ -30,7 +30,7 @@ const BLOCK_MESSAGES: usize = 500;
 const BATCH_MESSAGES: usize = 20;
 /// Number of blocks that a lagging agent folds together.
 const BLOCKS_PER_FOLD: usize = 64;
-/// Number of accounts with payment channels, half of them as leaders. Batch verification is cheaper when keys repeat.
+/// Number of accounts with payment channels, half of which are leaders. Batch verification is cheaper when keys repeat.
 const ACCOUNTS: u16 = 1000;
 /// Payload size of messages that belong to no module.
 const OTHER_BYTES: usize = 1024;
@@ -127,7 +127,7 @@ impl Chain {
         ledger.append(&genesis).expect("block 0");
         let store = Store::open(&folder.path().join("state.redb")).expect("a store");
         let signer = file.signer().expect("an identity");
-        // Treat the messages as foreign, because an agent also stores the outcomes of its own messages.
+        // Treat the messages as another member's, because an agent also stores the outcomes of its own messages.
         let applier = BlockApplier::open(store.clone(), &genesis, Rules::default(), Bytes::new());
         let mut chain = Self {
             tag: ChannelTag(*genesis.hash()),
@@ -175,7 +175,7 @@ impl Chain {
     /// Writes messages with this data into blocks. Returns the time from reading the blocks until the resulting state
     /// is durable.
     async fn fold(&mut self, module: &str, data: impl IntoIterator<Item = Bytes>) -> Duration {
-        // The first setup precedes the rules that it selects.
+        // The first setup is written before the rules that it selects take effect.
         let rules = if module == setup::NAME {
             RulesVersion::V1
         } else {
@@ -233,7 +233,7 @@ fn different_verdicts(tag: &ChannelTag) -> (usize, usize) {
         kind: "verdict",
     };
     let mut points = Vec::new();
-    // 0, 1, and the numbers around the prime of the curve, each with both signs.
+    // Test 0, 1 and the values near the field prime, each with both signs.
     for (low, rest, high) in [
         (0, 0, 0),
         (1, 0, 0),

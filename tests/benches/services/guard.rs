@@ -38,7 +38,7 @@ use super::pair::{FIRST, Pair};
 use super::{channel, row};
 
 const CHANNELS: u64 = 10_000;
-/// Key seed of the single partner of all payment channels.
+/// Key seed for the partner, which is the same in all payment channels.
 const PARTNER: [u8; 32] = [200; 32];
 /// Number of blocks whose cost is measured.
 const BLOCKS: u32 = 60;

@@ -76,7 +76,7 @@ fn per_second(count: u64, time: Duration) -> f64 {
     count as f64 / time.as_secs_f64()
 }
 
-/// A channel with its setup, and the bank's agent in this process.
+/// Starts a channel with its setup, and runs the bank's agent in this process.
 async fn channel() -> (Members, Member) {
     let mut members = Members::new();
     members.start().await;

@@ -97,7 +97,7 @@ fn balances(paid: u64) -> Balances {
     }
 }
 
-/// The data of an envelope for the module `settlement`.
+/// Encodes the envelope data for a `settlement` module message.
 pub(crate) fn message(kind: Kind) -> Bytes {
     SettlementMessage { kind: Some(kind) }.encode_to_vec().into()
 }

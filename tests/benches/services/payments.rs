@@ -1,4 +1,4 @@
-//! Payments between two members, whose agents are both in this process, over TLS.
+//! Benchmarks payments over TLS between two members, whose agents both run in this process.
 
 use std::time::{Duration, Instant};
 

@@ -4,7 +4,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// Messages as bytes, in both directions.
+/// A codec that sends and receives messages as raw bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RawCodec;
 

@@ -66,13 +66,13 @@ pub struct Faults {
 /// The server, which runs until the test's runtime shuts down.
 pub struct FakeOrderer {
     faults: Faults,
-    /// Empty blocks at the beginning of each chain.
+    /// Number of empty blocks at the start of each chain.
     empty_blocks: u64,
     chains: Arc<Mutex<BTreeMap<String, Arc<Chain>>>>,
     received: AtomicU64,
     /// Simulates a lack of consensus: strict deliver requests get `SERVICE_UNAVAILABLE`.
     pub is_idle: AtomicBool,
-    /// Request metadata `x-acknowledge` of broadcast streams.
+    /// The `x-acknowledge` request metadata from each broadcast stream.
     pub acknowledge: Mutex<Vec<Option<String>>>,
     /// Channel headers of deliver requests.
     pub seeks: Mutex<Vec<ChannelHeader>>,
@@ -102,7 +102,7 @@ impl Chain {
 pub const CHANNEL: &str = "test";
 
 impl FakeOrderer {
-    /// Starts with chains of `empty_blocks` empty blocks, at least one.
+    /// Starts the orderer. Each chain begins with `empty_blocks` empty blocks. Pass at least 1.
     pub async fn start(
         faults: Faults,
         empty_blocks: u64,

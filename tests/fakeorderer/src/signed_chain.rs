@@ -1,4 +1,4 @@
-//! A signed chain that begins under Raft and can migrate to BFT, made with the keys of the vectors.
+//! A chain that begins under Raft and can migrate to BFT, signed with keys from the test vectors.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,8 @@ use protos::wire::common::{
 };
 use protos::{BlockNumber, SealedBlock, block};
 
-/// A chain of four consenters. A clone that grows differently is a fork, which a single member can create under Raft.
+/// A chain with four consenters. Appending different blocks to a clone creates a fork, which a single member can do
+/// under Raft.
 #[derive(Clone)]
 pub struct SignedChain {
     pub blocks: Vec<SealedBlock>,
@@ -64,7 +65,7 @@ impl SignedChain {
         }
     }
 
-    /// Appends `count` blocks, each of one envelope with this data.
+    /// Appends `count` blocks, each containing one envelope with this data.
     #[must_use]
     pub fn with_data(mut self, count: usize, data: &'static str) -> Self {
         let entry = envelope(HeaderType::EndorserTransaction, data.into()).encode_to_vec();
@@ -103,7 +104,7 @@ impl SignedChain {
         self
     }
 
-    /// Appends a block of one entry: with one signature under Raft, and with three under BFT.
+    /// Appends a single-entry block. The block has one signature under Raft, and three under BFT.
     pub fn append(&mut self, entry: Bytes) {
         let tip = self.blocks.last().unwrap();
         let number = tip.number().next();

@@ -1,4 +1,4 @@
-//! The manifests and objects of an archive, and a node's record of it, as the node reads them after pruning.
+//! Fuzzes the archive data that a node reads after pruning: manifests, objects and the node's own archive record.
 
 use std::sync::{Arc, LazyLock};
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::{Input, Step, accepted, disk};
 
-/// An object with the step's name.
+/// An object, stored under the step's name.
 const OBJECT: u64 = 0;
 /// A manifest whose checksums and object name are computed from the object in the preceding step.
 const MANIFEST: u64 = 1;

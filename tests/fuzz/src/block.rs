@@ -1,4 +1,4 @@
-//! Blocks and their metadata, as a node receives them when it catches up or joins a channel.
+//! Fuzzes the blocks and block metadata that a node receives when it catches up or joins a channel.
 
 use std::sync::LazyLock;
 
@@ -14,10 +14,10 @@ use protos::{SealedBlock, block_file};
 
 use crate::{Input, Step, accepted, select, vectors};
 
-/// A block whose hashes and signatures are renewed after the mutation.
+/// A block whose hashes and signatures are recomputed after the mutation.
 const SIGNED: u64 = 0;
 const UNCHANGED: u64 = 1;
-/// A record of a block file.
+/// A record in a block file.
 const RECORD: u64 = 2;
 
 const CHAINS: [&str; 3] = [
@@ -26,7 +26,7 @@ const CHAINS: [&str; 3] = [
     "ed25519/chain/raft-one",
 ];
 
-/// Each block of the chains, with a verifier that expects it.
+/// Every block in the chains, paired with a verifier positioned just before that block.
 static POSITIONS: LazyLock<Vec<(ChainVerifier, SealedBlock)>> = LazyLock::new(|| {
     let mut positions = Vec::new();
     for chain in CHAINS {

@@ -1,6 +1,6 @@
 //! Certificates, revocation lists, MSP definitions and PEM files.
 //!
-//! The steps build one MSP. It replaces an organisation of a config, and then validates the leaf certificates.
+//! The steps build one MSP. That MSP replaces an organisation in a config, and then validates the leaf certificates.
 
 use std::sync::LazyLock;
 
@@ -15,7 +15,7 @@ use protos::wire::msp::{FabricMspConfig, MspConfig, SerializedIdentity};
 
 use crate::{Input, Step, accepted, vectors};
 
-// For these four kinds the data is DER. A nonzero number selects the key that signs it after the mutation.
+// For these four kinds, the data is DER. A nonzero step number selects the key that signs the data after the mutation.
 const LEAF: u64 = 0;
 const ROOT: u64 = 1;
 const INTERMEDIATE: u64 = 2;
@@ -26,7 +26,7 @@ const MSP: u64 = 4;
 const PEM: u64 = 5;
 
 const ORG1: &str = "ecdsa/crypto/peerOrganizations/org1.vec.test";
-/// The number of Org1's CA key. Lower numbers are seeds of Ed25519 keys.
+/// The key number that selects Org1's CA key. Lower numbers are used as Ed25519 key seeds.
 const ORG1_CA: u8 = 4;
 
 static SIGNERS: LazyLock<Vec<Signer>> = LazyLock::new(|| {
@@ -107,7 +107,7 @@ fn validate(msp: &FabricMspConfig, leaves: &[Certificate]) -> Option<()> {
     Some(())
 }
 
-/// Renews the signature of a certificate or revocation list.
+/// Re-signs a certificate or revocation list.
 fn signed(step: &Step) -> Option<Vec<u8>> {
     let signer = SIGNERS.get(usize::try_from(step.number.checked_sub(1)?).ok()?)?;
     let mut parts = Reader::new(&step.data).sequence()?;
@@ -142,7 +142,7 @@ pub fn seeds() -> Vec<Input> {
     seeds
 }
 
-/// A chain with the extensions that the vectors lack, with and without its MSP.
+/// Generates a chain with the extensions that the test vectors lack, both with and without its MSP.
 fn generated_chains() -> Vec<Input> {
     let names = [
         (0x82, &b"node.example.com"[..]),

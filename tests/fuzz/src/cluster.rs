@@ -1,4 +1,4 @@
-//! Messages from other consenters, from the gRPC message to the Raft or BFT core.
+//! Fuzzes the handling of messages from other consenters, from gRPC decoding through to the Raft or BFT core.
 
 use bytes::Bytes;
 use consensus::ClusterMessage;
@@ -10,9 +10,9 @@ use crate::cluster_codec::{Outgoing, decode, decode_node};
 use crate::member::{self, Event, Member};
 use crate::{Input, Step, accepted};
 
-/// A message from the member with the step's number.
+/// A message from the member identified by the step's number.
 const MESSAGE: u64 = 0;
-/// As many ticks as the step's number.
+/// Clock ticks. The step's number is the tick count.
 const TICKS: u64 = 1;
 /// An envelope from a client.
 const SUBMIT: u64 = 2;

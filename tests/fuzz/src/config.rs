@@ -22,11 +22,11 @@ use protos::{BlockNumber, ConsenterId, block};
 
 use crate::{Input, Step, accepted, select, vectors};
 
-/// A `ConfigUpdateEnvelope` whose signatures are renewed after the mutation.
+/// A `ConfigUpdateEnvelope` that is re-signed after the mutation.
 const UPDATE: u64 = 0;
 const CONFIG: u64 = 1;
 const POLICY: u64 = 2;
-/// A policy rule as text. The step's name is its type.
+/// A policy rule as text. The step's name is the policy type.
 const RULE: u64 = 3;
 const DURATION: u64 = 4;
 

@@ -23,7 +23,7 @@ pub fn folder(disk: &SimDisk) -> Arc<dyn Directory> {
     chains.folder(channel().as_str()).unwrap()
 }
 
-/// Starts as a node does that has no index.
+/// Opens the ledger the way a node does when it starts without an index.
 pub fn factory(disk: &SimDisk) -> LedgerFactory {
     let options = LedgerOptions {
         segment_bytes_max: SEGMENT_BYTES,

@@ -1,4 +1,4 @@
-//! Envelopes, as Broadcast and a BFT proposal check receive them, and Deliver's seek requests.
+//! Fuzzes the envelopes passed to Broadcast and to BFT proposal validation, and Deliver's seek requests.
 
 use std::sync::{Arc, LazyLock, OnceLock};
 

@@ -14,7 +14,7 @@ use crate::{Input, Step};
 
 /// The default of `General.MaxRecvMsgSize`.
 const LIMIT_MAX: u64 = 100 << 20;
-/// The padding of all frames together.
+/// Maximum total padding across all frames.
 const PADDING_MAX: usize = 3 * LARGE_BYTES_MIN;
 const BATCH_COUNT_MAX: usize = 3;
 

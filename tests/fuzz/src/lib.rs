@@ -118,7 +118,7 @@ fn accepted<T>(result: Result<T, impl Display>) -> Option<T> {
     result.map_err(|error| black_box(error.to_string())).ok()
 }
 
-/// Selects an item with any number.
+/// Selects the item at index `number`, modulo the number of items.
 fn select<T>(items: &[T], number: u64) -> &T {
     &items[(number % items.len() as u64) as usize]
 }

@@ -23,7 +23,7 @@ use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
 
 use crate::{accepted, vectors};
 
-/// The variants that select a protocol, modulo 2.
+/// The variant, modulo 2, selects the protocol.
 pub const RAFT: u64 = 1;
 pub const BFT: u64 = 2;
 

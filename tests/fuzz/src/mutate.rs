@@ -4,7 +4,7 @@
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use protos::der;
 
-/// Slightly more than the nesting of a certificate extension in a config block.
+/// Slightly more than the nesting depth of a certificate extension in a config block.
 const DEPTH_MAX: usize = 24;
 /// The number of bytes by which one byte-level mutation may grow an element.
 const GROWTH_MAX: usize = 64;

@@ -1,4 +1,4 @@
-//! Startup from disk: the ledger's segment files, Fabric's block files, and the records of the consensus log.
+//! Fuzzes recovery from the ledger's segment files, Fabric's block files and consensus log records.
 
 use bytes::{Buf, Bytes};
 use consensus::wal::storage::records::{checkpoint_bytes, encode_records, read_checkpoint, read_record};
@@ -16,7 +16,7 @@ use crate::{Input, Step, accepted, disk};
 /// The variant for the ledger. Any other variant is a consensus log, for the protocol that [`Member::open`] selects.
 const LEDGER: usize = 0;
 
-/// Begins the file with the step's name.
+/// Starts a new file, named by the step's name.
 const FILE: u64 = 0;
 /// Appends a block as a record with valid checksums. The number is the durable height. An empty previous hash is
 /// replaced with the hash of the preceding block.
@@ -24,12 +24,12 @@ const BLOCK: u64 = 1;
 /// Appends the data unchanged.
 const RAW: u64 = 2;
 
-/// The log record with the step's name.
+/// A log record, stored under the step's name.
 const RECORD: u64 = 0;
 const CHECKPOINT: u64 = 1;
-/// The number is the index of the first entry.
+/// The step's number is the index of the first entry.
 const FIRST_INDEX: u64 = 2;
-// For these two kinds the number is the term.
+// For these two kinds, the step's number is the term.
 const ENTRY: u64 = 3;
 const CONF_CHANGE: u64 = 4;
 

@@ -13,10 +13,10 @@ const BINARY: u64 = 1;
 const YAML: u64 = 2;
 /// An `orderer.yaml`.
 const SETTINGS: u64 = 3;
-/// The value of the environment variable with the step's name.
+/// Sets an environment variable. The step's name is the variable name.
 const VARIABLE: u64 = 4;
 
-/// Larger JSON vectors repeat the structures of the binary ones.
+/// Maximum seed size. Larger JSON vectors only repeat structures that the binary vectors already cover.
 const SEED_BYTES_MAX: usize = 24 << 10;
 
 pub fn run(input: &Input) {

@@ -1,4 +1,4 @@
-//! The files of `tests/vectors`, and signatures with their private keys.
+//! Reads the files in `tests/vectors`, and signs with the private keys stored there.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -64,7 +64,7 @@ pub fn files(folder: impl AsRef<Path>, suffix: &str) -> Vec<PathBuf> {
     found
 }
 
-/// The intake rules of a channel, from its genesis block.
+/// Builds a channel's intake rules from its genesis block.
 pub fn rules(genesis: impl AsRef<Path>) -> Arc<Rules> {
     let bundle = Bundle::from_block(&block(genesis)).unwrap();
     Arc::new(Rules::new(Arc::new(bundle), false).unwrap())

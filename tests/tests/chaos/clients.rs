@@ -16,7 +16,7 @@ use tests::history::{Block, History, Outcome, Read, Write};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// The writers of each node.
+/// The acknowledgement level of each writer on a node.
 const LEVELS: [Acknowledge; 3] = [
     Acknowledge::Committed,
     Acknowledge::Committed,

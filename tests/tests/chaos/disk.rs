@@ -17,11 +17,12 @@ const DISK_BYTES: u64 = 2 << 30;
 const BLOCK_BYTES: u64 = 4096;
 const LOOP_MAJOR: u32 = 7;
 
-/// `FS_IOC_SHUTDOWN` with the flag `NOLOGFLUSH` on the file system of stdin. The workspace forbids unsafe code, which
-/// an ioctl from Rust needs.
+/// A Perl script that issues `FS_IOC_SHUTDOWN` with `NOLOGFLUSH` on stdin's file system. Calling the ioctl from Rust
+/// would need unsafe code, which the workspace forbids.
 const SHUTDOWN: &str = r#"ioctl(STDIN, 0x8004587d, my $flags = pack("L", 2)) or die $!"#;
 
-/// The kernel releases the loop device when the disk is unmounted, at the latest with the suite's mount namespace.
+/// The kernel releases the loop device when the disk is unmounted, which happens at the latest when the suite's mount
+/// namespace is destroyed.
 pub(crate) struct Disk {
     folder: TempDir,
 }
@@ -106,7 +107,7 @@ impl Disk {
     }
 
     fn format(&self) {
-        // A new inode, because the previous loop device may not be released yet.
+        // Use a new inode, because the previous loop device may not be released yet.
         let image = tempfile::NamedTempFile::new_in(self.folder.path()).expect("an image file");
         image.as_file().set_len(DISK_BYTES).expect("a sparse file");
         image.persist(self.image()).expect("the image should be renamed");
@@ -116,7 +117,7 @@ impl Disk {
             .arg(self.image()));
     }
 
-    /// The options turn off the flushes that would hide a missing fsync.
+    /// Mounts the disk with options that disable flushes that would hide a missing fsync.
     fn mount(&self) {
         let options = ["-t", "ext4", "-o", "loop,noauto_da_alloc,commit=300"];
         run(Command::new("mount")
@@ -125,7 +126,8 @@ impl Disk {
             .arg(self.root()));
     }
 
-    /// Retries, because a child that another thread is spawning briefly holds copies of this process's open files.
+    /// Unmounts the disk, retrying on failure. A child process being spawned by another thread briefly inherits this
+    /// process's open files.
     fn unmount(&self) {
         let started = Instant::now();
         loop {

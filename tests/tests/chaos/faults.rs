@@ -64,7 +64,7 @@ struct Machine {
     process: Process,
     disk: Disk,
     full_until: Option<Instant>,
-    /// Whether the disk was full at some time since the process was launched, which may prevent its start.
+    /// Whether the disk has been full since the process was launched. A full disk may prevent startup.
     was_full: bool,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Testbed {
     pub(crate) cluster: Cluster,
     machines: Vec<Machine>,
     net: Net,
-    /// The blocked links, each with the end of its fault.
+    /// The blocked links, each with the time at which it is unblocked.
     blocked: BTreeMap<(usize, usize), Instant>,
     /// Prune requests. Each returns the number of bytes that it freed.
     prunes: JoinSet<u64>,
@@ -85,7 +85,7 @@ pub(crate) struct Testbed {
 }
 
 impl Testbed {
-    /// Starts all nodes, on the binary `old` if given, and joins them to the channel.
+    /// Starts all nodes, using the binary `old` if given, and joins them to the channel.
     pub(crate) async fn start(spec: ClusterSpec, old: Option<&Path>) -> Self {
         let net = Net::new(NODES);
         let mut spec = spec.with_ledger("SegmentSize", "128 KB");

@@ -38,7 +38,7 @@ use tests::fixture::variables;
 struct Settings {
     seed: u64,
     duration: Duration,
-    /// The binary on which the nodes start.
+    /// The binary that the nodes run initially.
     old: Option<PathBuf>,
 }
 

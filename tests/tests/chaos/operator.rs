@@ -1,5 +1,5 @@
-//! The procedures of `docs/operating/cluster.md`, `bft.md` and `recover.md`. Each step is retried until it succeeds,
-//! because faults continue in the meantime. The caller sets the timeout.
+//! Runs the procedures in `docs/operating/cluster.md`, `bft.md` and `recover.md`. Each step is retried until it
+//! succeeds, because faults continue in the meantime. The caller sets the timeout.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,4 @@
-//! One run: rounds of faults, each followed by a progress check, and then the check of the history.
+//! Runs rounds of faults, each followed by a progress check, and then checks the history.
 
 use std::cell::Cell;
 use std::fmt::Write as _;
@@ -110,7 +110,7 @@ impl Run {
         }
     }
 
-    /// Injects the faults while the operator works, and then waits until all members vote.
+    /// Injects the faults while the operator procedure runs, and then waits until all members vote.
     async fn round(&mut self, round: Round) {
         let (started, (offset, procedure)) = (Instant::now(), round.procedure);
         self.member_changes += usize::from(!matches!(procedure, Procedure::Rebuild(_)));
@@ -139,7 +139,7 @@ impl Run {
         self.testbed.note("all faults and the procedure have ended");
     }
 
-    /// Waits until every member votes and then commits a new envelope. It does so twice, because a wiped BFT member
+    /// Waits until every member votes and then commits a new envelope. The check runs twice, because a wiped BFT member
     /// counts as faulty until two more blocks are ordered.
     async fn await_progress(&mut self) {
         let recover = async {

@@ -16,7 +16,7 @@ const SUBMISSIONS: usize = 30;
 /// One-way delay between the clients and the slow member.
 const DELAY: Duration = Duration::from_millis(40);
 
-/// The connection file of an application with the genesis block. Member 2 is reached over a slow relay.
+/// Writes an application's connection file, including the genesis block. Member 2 is reached over a slow relay.
 async fn connection_file(cluster: &Cluster) -> (PathBuf, Relay) {
     let path = cluster.connection_file_of("application", &ALL);
     let genesis = cluster.folder().join("genesis.block");

@@ -12,7 +12,7 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 /// The view that the members have left. The first member leads the next view.
 const VIEW: u64 = 11;
 
-/// A lock of [`VIEW`] on the proposal `name`.
+/// Builds a lock on proposal `name` in [`VIEW`].
 fn lock(name: &'static str, sequence: u64) -> Vec<Record> {
     let metadata = ViewMetadata {
         view_id: VIEW,
@@ -46,7 +46,7 @@ fn lock(name: &'static str, sequence: u64) -> Vec<Record> {
     vec![Record::Proposed { pre_prepare, prepare }, Record::Commit(commit)]
 }
 
-/// Appends `records` to the log of a stopped member, and makes it leave [`VIEW`].
+/// Appends `records` to a stopped member's log, and makes the member leave [`VIEW`].
 fn leave_view(cluster: &Cluster, node: usize, mut records: Vec<Record>) {
     records.push(Record::ViewChange { next_view: VIEW });
     let member = &cluster.members[node];

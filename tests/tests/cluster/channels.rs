@@ -32,7 +32,7 @@ async fn three() -> (Cluster, std::sync::Arc<Oracle>) {
     (cluster, oracle)
 }
 
-/// Creates another channel of all three nodes and joins the first two to it.
+/// Creates another channel with all three nodes as members, and joins the first two nodes to it.
 async fn joined_by_two(cluster: &Cluster, channel: &str) -> Block {
     let block = cluster.first_block(channel, 3);
     for node in [0, 1] {

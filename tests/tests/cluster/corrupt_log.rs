@@ -17,7 +17,7 @@ const LOST: &str = "the raft log cannot be read";
 const SINGLE_MEMBER_LOG_RESET: &str = "Starting a new raft log after block";
 const DAMAGED: usize = 2;
 
-/// Three members of two channels. The last member's log folder was corrupted while it was stopped.
+/// Three nodes that are members of two channels. The last node's log folder was corrupted while the node was stopped.
 struct World {
     cluster: Cluster,
     oracle: std::sync::Arc<Oracle>,
@@ -91,7 +91,7 @@ fn log_files(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Changes three bytes of an envelope of the first channel.
+/// Changes three bytes in one of the first channel's envelopes.
 fn corrupt_entry(folder: &Path) {
     let file = log_files(folder).pop().expect("a file");
     let mut bytes = fs::read(&file).expect("the file should be readable");

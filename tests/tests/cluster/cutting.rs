@@ -1,4 +1,4 @@
-//! `General.Broadcast.CutWhenIdle`.
+//! Tests `General.Broadcast.CutWhenIdle`.
 
 use std::time::Duration;
 

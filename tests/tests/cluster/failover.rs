@@ -1,4 +1,5 @@
-//! `ordain` with a connection file of three nodes, when the first node is down or the node in use crashes.
+//! Tests `ordain` with a connection file that lists three nodes, when the first node is down or the node in use
+//! crashes.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! The log texts of `docs/spec/dropin.md` §2, in their order and with their fields.
+//! Checks the order and fields of the log messages in `docs/spec/dropin.md` §2.
 
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
@@ -14,7 +14,7 @@ impl Reader {
         Self { node, read: 0 }
     }
 
-    /// Waits for the next line with `text` and returns the line from there on.
+    /// Waits for the next line that contains `text`, and returns the line starting at the match.
     async fn next(&mut self, cluster: &Cluster, text: &str) -> String {
         let what = format!("{text:?} in the log of node {}", self.node);
         let (read, node) = (self.read, self.node);

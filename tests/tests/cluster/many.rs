@@ -1,4 +1,4 @@
-//! 500 channels.
+//! Tests nodes with 500 channels.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use tests::fixture::memory;
 
 const CHANNELS: usize = 500;
 
-/// Number of channels submitted to concurrently.
+/// Number of channels that receive submissions concurrently.
 const AT_A_TIME: usize = 32;
 
 /// `docs/spec/dropin.md` §7: a node is ready within 15 s, even with all channels.

@@ -60,7 +60,7 @@ fn migrate(cluster: &Cluster, through: usize) {
     );
 }
 
-/// Switches the channel to BFT in maintenance mode, by updates through one node.
+/// Switches the channel to BFT in maintenance mode, by submitting updates through one node.
 pub(crate) async fn change_type(cluster: &Cluster, through: usize) {
     cluster
         .change(through, |config| set_maintenance(config, true))

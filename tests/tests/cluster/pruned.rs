@@ -65,7 +65,7 @@ fn read(cluster: &Cluster, file: &str) -> Vec<u8> {
     fs::read(cluster.folder().join(file)).expect("a copy")
 }
 
-/// The files of a folder that have `part` in their names, sorted.
+/// Returns the files in `folder` whose names contain `part`, sorted.
 pub(crate) fn files(folder: &Path, part: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder)
         .expect("a folder")
@@ -382,7 +382,7 @@ pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
         &prune(2, &["--older-than", "6m", "--last-copy"]),
         "minutes or months",
     );
-    // `script` of util-linux provides the terminal.
+    // The `script` command from util-linux provides the terminal.
     let (ordain, connection) = (binaries::ordain(), cluster.connection_file(0));
     let line = format!(
         "{} channel prune fixture --older-than 0s --last-copy -c {}",
@@ -417,7 +417,7 @@ pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
     assert!(!chain_folder(&cluster, 0).exists());
 }
 
-/// Fabric's orderer joins as a follower, once with archives and once with one complete member.
+/// Fabric's orderer joins as a follower, once with archives and once with one member that has the complete chain.
 pub(crate) async fn fabrics_orderer_catches_up_past_pruned_members() {
     let program = Program::other().expect("ORDAIN_OTHER should be set to Fabric's orderer");
     let mut spec = ClusterSpec::with_members(3).with_spares(1).for_fabric();

@@ -120,7 +120,7 @@ pub(crate) async fn channel_reports_members_that_never_joined() {
     assert!(text.contains(NO_LEADER), "{text}");
     cluster.launch(&[1, 2]);
     cluster.join(&[1]).await;
-    // Two of three are enough.
+    // Two of the three nodes form a quorum.
     cluster.orders(&[0, 1], &oracle).await;
     cluster.join(&[2]).await;
     cluster.assert_converged(&all, &oracle).await;

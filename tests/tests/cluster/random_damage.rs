@@ -206,7 +206,7 @@ fn save_old_copy(folder: &Path, old: &Path) {
     for file in written_files(folder, |_| true) {
         let to = old.join(&file);
         fs::create_dir_all(to.parent().expect("a folder")).expect("a folder");
-        // The running member may have deleted it.
+        // The running member may have deleted the file.
         let _ = fs::copy(folder.join(&file), to);
     }
 }

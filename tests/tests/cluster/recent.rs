@@ -1,4 +1,4 @@
-//! Nodes that join at a recent block, without the chain before it.
+//! Nodes that join at a recent block without fetching the earlier blocks.
 
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -52,8 +52,8 @@ async fn newest(cluster: &Cluster, node: usize) -> SealedBlock {
     newest.expect("the newest block")
 }
 
-/// Asserts that `node` counts for the quorum while `stopped` are down, has the same chain as node 0, and lacks the old
-/// blocks.
+/// Asserts that `node` counts towards the quorum while the `stopped` nodes are down, has the same chain as node 0, and
+/// lacks the old blocks.
 async fn assert_orders_without(cluster: &mut Cluster, node: usize, stopped: &[usize], oracle: &Oracle) {
     cluster.until_consenter(node).await;
     cluster.orders(&[node], oracle).await;
@@ -83,7 +83,7 @@ async fn assert_orders_without(cluster: &mut Cluster, node: usize, stopped: &[us
     cluster.assert_converged(&complete, oracle).await;
 }
 
-/// Returns the warnings of `ordain config add-consenter`.
+/// Returns the warnings printed by `ordain config add-consenter`.
 fn warning(cluster: &Cluster, node: usize, more: &[&str]) -> String {
     let member = &cluster.members[node];
     let mut command = Command::new(binaries::ordain());

@@ -18,7 +18,7 @@ use tests::oracle::Oracle;
 use tonic::{Code, Status};
 
 const CHANNEL: &str = "fixture";
-/// A channel of nodes 0 and 2.
+/// A channel whose members are nodes 0 and 2.
 const OTHER: &str = "other";
 
 /// Default of `General.MaxRecvMsgSize`.
@@ -130,7 +130,8 @@ fn refusals(log: &str) -> u64 {
     log.lines().filter(is_refusal).count() as u64
 }
 
-/// Nodes that log every rejection, including repeats. The election timeout tolerates CPU scheduling delays.
+/// Returns a spec for nodes that log every rejection, including repeats. The election timeout tolerates CPU scheduling
+/// delays.
 fn telling(members: usize) -> ClusterSpec {
     let logging = "orderer.common.cluster=debug:orderer.consensus.etcdraft=debug:info";
     let variable = ("FABRIC_LOGGING_SPEC".to_owned(), logging.to_owned());
@@ -235,7 +236,7 @@ pub(crate) async fn messages_for_another_channel_are_refused() {
             assert_not_authorized(&status);
         }
     }
-    // Every message is validated, not only the first of a stream.
+    // Every message on a stream is validated, not only the first.
     let messages = [CHANNEL, OTHER].map(|channel| peer::consensus(channel, &old_heartbeat()));
     field
         .refuses("a second channel on the stream of the first", &messages)

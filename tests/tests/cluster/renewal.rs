@@ -21,7 +21,7 @@ const ALL: [usize; 3] = [0, 1, 2];
 /// Logged by a node that has found a certificate with a different key.
 const WAITS: &str = "takes effect on the next start";
 
-/// Starts three nodes, installs their next certificates and waits until they detect them.
+/// Starts three nodes, installs new certificates, and waits until the nodes detect the new files.
 async fn with_new_files() -> (Cluster, Arc<Oracle>) {
     let interval = ["ORDERER_GENERAL_CERTRELOADINTERVAL", "200ms"].map(str::to_owned);
     let spec = ClusterSpec {

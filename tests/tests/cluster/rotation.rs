@@ -25,7 +25,7 @@ fn reloading(spec: ClusterSpec) -> ClusterSpec {
     }
 }
 
-/// `ordain` with a connection file of all nodes.
+/// Builds an `ordain` command with a connection file that lists all nodes.
 fn ordain(cluster: &Cluster, arguments: &[&str]) -> Command {
     let mut command = Command::new(binaries::ordain());
     let connection = cluster.connection_file_of("all", &cluster.all());
@@ -56,7 +56,7 @@ fn address(cluster: &Cluster, node: usize) -> String {
     cluster.members[node].addresses().client.to_string()
 }
 
-/// Asserts that each node uses the keys in its files, and that all its channels list them.
+/// Asserts that each node uses the keys in its files, and that all of the node's channels list those keys.
 async fn assert_rotated(cluster: &Cluster) {
     for node in cluster.all() {
         let keys = cluster
@@ -237,7 +237,7 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
         "the excluded node should be rotated first:\n{printed}"
     );
 
-    // A node that was restarted with its new files too early.
+    // Simulate a node that was restarted with its new files too early.
     cluster.stop(&[2]);
     cluster.members[2].install(&cluster.second_tls_files(2));
     cluster.members[2].node.start();

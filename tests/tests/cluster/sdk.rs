@@ -1,4 +1,4 @@
-//! An application on three nodes that are killed one after the other, written with the crate `sdk`.
+//! An application built with the `sdk` crate uses three nodes, which are killed one after another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ type Receipts = Arc<Mutex<Vec<Receipt>>>;
 /// Transaction IDs by block number and index.
 type Seen = BTreeMap<(u64, usize), String>;
 
-/// The connection file of an application: all nodes, and the genesis block to check them against.
+/// Writes an application's connection file, with all nodes and the genesis block used to verify their blocks.
 fn connection_file(cluster: &Cluster) -> PathBuf {
     let path = cluster.connection_file_of("application", &[0, 1, 2]);
     let genesis = cluster.folder().join("genesis.block");

@@ -58,7 +58,8 @@ fn second_organisation(cluster: &Cluster, node: usize) -> OrgPaths {
     made.expect("identities").remove(0)
 }
 
-/// Gives a stopped node the identity and TLS files of that organisation. Its administrators do not change.
+/// Gives a stopped node an identity and TLS files from the second organisation. The node's administrators do not
+/// change.
 fn move_to_organisation(cluster: &Cluster, node: usize, second: &OrgPaths) -> TlsFiles {
     let member = &cluster.members[node];
     let name = format!("o.{SECOND_DOMAIN}");

@@ -9,7 +9,7 @@ use tests::fixture::cluster::deployment::local_addresses;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// How long to confirm that no leader is elected while one of the two running nodes may not vote. Spans several
+/// How long to check that no leader is elected while one of the two running nodes is not allowed to vote. Spans several
 /// election timeouts.
 const LEADERLESS_PERIOD: Duration = Duration::from_secs(4);
 
@@ -84,7 +84,7 @@ pub(crate) async fn node_without_log_does_not_vote_until_repaired() {
     assert_counts(&mut cluster, &oracle).await;
 }
 
-/// The default `EvictionSuspicion`, so that no case can pass by waiting for it.
+/// Uses the default `EvictionSuspicion`, so that no case can pass by waiting for that timeout.
 fn with_default_suspicion(mut spec: ClusterSpec) -> ClusterSpec {
     let variable = ("ORDERER_CONSENSUS_EVICTIONSUSPICION".to_owned(), "10m".to_owned());
     spec.variables.push(variable);
@@ -159,7 +159,7 @@ pub(crate) async fn wiped_founder_joins_with_newest_config_block() {
     cluster.assert_converged(&[0, 1, 2], &oracle).await;
 }
 
-/// The genesis block lists one consenter, but the endpoints of all nodes.
+/// The genesis block lists only one consenter, but includes the endpoints of all nodes.
 pub(crate) async fn wiped_founder_finds_channel_at_other_endpoints() {
     let mut spec = with_default_suspicion(ClusterSpec::with_members(1).with_spares(2));
     spec.addresses = (0..3).map(|_| local_addresses()).collect();
@@ -172,7 +172,7 @@ pub(crate) async fn wiped_founder_finds_channel_at_other_endpoints() {
     cluster.assert_converged(&[0, 1, 2], &oracle).await;
 }
 
-/// `docs/spec/dropin.md` §5: a stopped node whose snapshot folder was deleted, its log kept.
+/// `docs/spec/dropin.md` §5: a stopped node's snapshot folder is deleted, but its log is kept.
 pub(crate) async fn deleted_snapshots_are_recreated() {
     let oracle = oracle();
     let mut spec = ClusterSpec::with_members(3);

@@ -189,7 +189,7 @@ fn table(document: &str) -> BTreeMap<String, Row> {
     rows_under("\n## Crate edges\n", document)
 }
 
-/// The rows of the first table under a heading: name, level, uses.
+/// Parses the first table under `heading`. Each row has a name, a level and a list of dependencies.
 fn rows_under(heading: &str, document: &str) -> BTreeMap<String, Row> {
     let (_, section) = document.split_once(heading).expect(heading);
     let lines = section.lines().skip_while(|line| !line.starts_with("| `"));

@@ -13,7 +13,7 @@ fn ledger_tests_select_the_features_of_the_workspace() {
     );
 }
 
-/// Each package that Cargo builds for `selection`, with its features.
+/// Returns the packages that Cargo builds for `selection`, with their features.
 fn packages(selection: &str) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
         .args([

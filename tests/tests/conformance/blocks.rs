@@ -28,7 +28,7 @@ struct Case {
     policies: Vec<String>,
 }
 
-/// Every `blocks/CHANNEL.json`.
+/// Lists the `blocks/CHANNEL.json` cases.
 pub(crate) fn list(folder: &Folder, kind: &str) -> Result<Vec<Named>, String> {
     let names = folder.names(kind, "json")?.into_iter();
     let read = |name: String| Ok((name.clone(), folder.json(&format!("{kind}/{name}.json"))?));

@@ -84,7 +84,7 @@ impl Chains<'_> {
         })
     }
 
-    /// Returns the config that applies to the block: that of the newest preceding config block, or of the genesis
+    /// Returns the config that applies to the block, taken from the newest preceding config block or from the genesis
     /// block.
     fn config_before(&self, case: &Case) -> Result<Arc<Bundle>, String> {
         let newest = self

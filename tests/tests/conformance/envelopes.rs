@@ -49,7 +49,7 @@ fn rules_of(rules: &Arc<Rules>, name: &str) -> Option<Arc<Rules>> {
     (rules.bundle().channel_id().as_str() == name).then(|| rules.clone())
 }
 
-/// Number of signatures by one key that exercises every verification path. A P-256 key gets its table after 24.
+/// Enough signatures by one key to exercise every verification path. A P-256 key's table is built after 24 signatures.
 const BATCH: usize = 26;
 
 /// Like [`processor::process`], but verifies the signature in a batch, as a busy stream does.

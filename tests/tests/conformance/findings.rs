@@ -1,4 +1,4 @@
-//! Collects the mismatches of a case.
+//! Collects the mismatches found in a case.
 
 use std::fmt::Display;
 

@@ -51,7 +51,7 @@ struct TransactionCase {
     tx_id: String,
 }
 
-/// The cases of the three lists of `hashes/cases.json`.
+/// Returns the cases from all three lists in `hashes/cases.json`.
 pub(crate) fn list(folder: &Folder, kind: &str) -> Result<Vec<Named>, String> {
     let file: File = folder.json(&format!("{kind}/cases.json"))?;
     let lists = [

@@ -37,7 +37,7 @@ pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> R
     Ok(())
 }
 
-/// The smallest channel that is valid at this capability, with one application organisation.
+/// Builds the smallest valid channel group for this capability, with one application organisation.
 fn channel_group(capability: &str, org: ConfigGroup) -> ConfigGroup {
     let batch_size = BatchSize {
         max_message_count: 1,

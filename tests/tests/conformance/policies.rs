@@ -1,4 +1,5 @@
-//! Signature policies, policies of a config by path, and single principals (`docs/spec/rules.md` §6, §9).
+//! Checks signature policies, config policies looked up by path, and individual principals (`docs/spec/rules.md` §6,
+//! §9).
 
 use bytes::Bytes;
 use configtx::Bundle;

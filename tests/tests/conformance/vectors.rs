@@ -50,7 +50,7 @@ impl Vectors {
     }
 }
 
-/// A set of cases, with a folder for each kind. Paths in the cases are relative to it.
+/// A directory of cases, with a folder for each kind. Paths in the cases are relative to this directory.
 pub(crate) struct Folder {
     root: PathBuf,
 }
@@ -66,7 +66,7 @@ impl Folder {
         self.root.join(path)
     }
 
-    /// The bytes of a file.
+    /// Reads a file.
     pub(crate) fn bytes(&self, path: &str) -> Result<Bytes, String> {
         std::fs::read(self.path(path))
             .map(Bytes::from)
@@ -90,7 +90,7 @@ impl Folder {
         Config::decode(self.bytes(path)?).map_err(|error| format!("{path}: {error}"))
     }
 
-    /// The identity in an MSP folder.
+    /// Loads the identity in an MSP folder.
     pub(crate) fn identity(&self, msp_id: &str, path: &str) -> Result<SigningIdentity, String> {
         let only = |folder: &str| -> Result<String, String> {
             let folder = self.path(path).join(folder);

@@ -123,7 +123,7 @@ impl Anvil {
         receipt.filter(|receipt| !receipt.is_null())
     }
 
-    /// Makes deposits for accounts, a batch in each block, and returns the hashes of their transactions.
+    /// Makes deposits to the given accounts, one batch per block, and returns the transaction hashes.
     ///
     /// No block is mined while a batch is sent: anvil 1.7.1 may leave a transaction queued forever if it arrives while
     /// the transaction with the previous nonce is being mined.

@@ -34,7 +34,7 @@ const VOTER: &str = "ORDAIN_VOTER";
 /// Printed by a voter process once it is ready.
 const READY: &str = "this voter votes";
 const BYZANTINE: &str = "liar";
-/// A fake deposit.
+/// The amount of a fake deposit.
 const FALSE: u64 = 666;
 const NODES: usize = 3;
 /// The voting members, followed by the non-voting user.

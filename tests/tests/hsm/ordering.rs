@@ -22,7 +22,7 @@ const FAILS: &str = "signing is suspended until the HSM recovers";
 const IS_BACK: &str = "the HSM has recovered: token";
 const CKR_PIN_INCORRECT: u64 = 0xa0;
 
-/// A cluster whose members have their keys in these tokens.
+/// Starts a cluster whose members keep their keys in these tokens.
 async fn start(spec: ClusterSpec, tokens: &[SoftHsm]) -> Cluster {
     let mut cluster = Cluster::new(&ClusterSpec {
         key: KeyType::P256,

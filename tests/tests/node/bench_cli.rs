@@ -14,7 +14,7 @@ const SECOND: &str = "second";
 /// Timeout for a benchmark to start producing blocks.
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Number of blocks that shows that a benchmark is running.
+/// Minimum number of blocks needed to confirm that a benchmark is running.
 const BLOCKS_MIN: u64 = 3;
 
 /// A running node with two channels, and its connection file.

@@ -1,4 +1,4 @@
-//! Applies the edits of `ordain config` to the channels of the vectors, and validates the resulting updates as a node
+//! Applies `ordain config` edits to the channels in the test vectors, and validates the resulting updates as a node
 //! would.
 //!
 //! Each update goes through the common checks and then through the Raft consenter's validator.

@@ -14,7 +14,7 @@ use tests::fixture::candidate::Program;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::http::Caller;
 
-/// The page of a running console.
+/// A client for a running console's web page.
 struct Page {
     console: Child,
     browser: Caller,

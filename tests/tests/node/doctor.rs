@@ -99,7 +99,7 @@ async fn stopped_node_is_reported_with_quorum_impact() {
     );
 }
 
-/// Starts a cluster of three whose last node uses a TLS key pair that is not in the config.
+/// Starts a three-node cluster whose last node uses a TLS key pair that is not in the config.
 async fn with_another_pair() -> Cluster {
     let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
     let node = &mut cluster.members[2].node;
@@ -245,7 +245,7 @@ async fn unacceptable_block_signer_is_reported() {
     );
 }
 
-/// A BFT cluster of four, and the file of its genesis block.
+/// Returns a four-node BFT cluster and the path of its genesis block.
 fn bft_cluster() -> (Cluster, String) {
     let cluster = Cluster::new(&ClusterSpec::bft(4));
     let block = cluster.folder().join("genesis.block");

@@ -190,7 +190,7 @@ async fn join_is_logged() {
     assert!(offset("Joining channel fixture") < offset(expected), "{log}");
 }
 
-/// Number of connections, and of envelopes that each sends sequentially.
+/// Number of connections, and number of envelopes that each connection sends sequentially.
 const CONNECTIONS: usize = 50;
 const ENVELOPES_EACH: usize = 100;
 

@@ -47,13 +47,13 @@ fn update(write_set: &[u8]) -> Vec<u8> {
     [element(1, b"fixture"), element(3, write_set)].concat()
 }
 
-/// A config update of exactly `bytes` bytes, between 20 KB and 2 MB.
+/// Builds a config update of exactly `bytes` bytes, which must be between 20 KB and 2 MB.
 fn padded_update(bytes: usize) -> Vec<u8> {
     let padded = |padding| update(&element(5, &vec![b'g'; padding]));
     padded(bytes - (padded(bytes).len() - bytes))
 }
 
-/// A block whose data is one element, followed by empty entries.
+/// Builds a block with `elements` protobuf elements: the data field and the empty entries inside it.
 fn block(elements: usize) -> Vec<u8> {
     element(2, &element(1, b"").repeat(elements - 1))
 }
@@ -73,7 +73,7 @@ fn update_envelope(network: &Network, update: &[u8], signatures: usize) -> Bytes
     envelope.bytes
 }
 
-/// Returns the reason for which the node refuses `envelope`.
+/// Returns the node's reason for rejecting `envelope`.
 async fn refusal(connection: &RawConnection, envelope: &[u8]) -> String {
     let outcome = connection.send(Rpc::Broadcast, framed(envelope)).await;
     let response = BroadcastResponse::decode(outcome.messages[0].clone()).expect("a response");

@@ -1,7 +1,7 @@
 //! `orderer ledger` and `ordain backup` as processes, with running, killed and relocated nodes.
 //!
-//! The reports of these tools for corrupt folders are tested in `orderer/src/tools/ledger/tests`. The `pages` suite
-//! runs `docs/operating/backup.md` and `recover.md`.
+//! The output of these tools for corrupt folders is tested in `orderer/src/tools/ledger/tests`. The `pages` suite runs
+//! `docs/operating/backup.md` and `recover.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -161,7 +161,8 @@ async fn oversized_join_block_is_rejected_and_limit_logged() {
     network.node.wait_for(limit, TIMEOUT);
 }
 
-/// Whether the admin listener rejects this many consecutive requests for lack of capacity. It must report the reason.
+/// Returns true if the admin listener rejects `times` consecutive requests for lack of capacity. The rejections must
+/// state the reason.
 async fn is_refused(caller: &Caller, times: u32) -> bool {
     for _ in 0..times {
         let (status, text) = caller
@@ -309,7 +310,7 @@ async fn silent_connections_are_closed() {
     assert!(bounds.contains(&elapsed), "{elapsed:?}");
 }
 
-/// Preface and empty SETTINGS of a client.
+/// The client connection preface, followed by an empty SETTINGS frame.
 const BEGIN: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// The start of a 100-byte HEADERS frame that does not complete the request headers.
 const HALF_A_HEAD: &[u8] = b"\0\0\x64\x01\0\0\0\0\x01\x82";

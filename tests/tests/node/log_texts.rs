@@ -127,7 +127,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The rows of the first table of section 2.
+/// Returns the rows of the first table in section 2.
 fn rows() -> Vec<String> {
     let spec = fs::read_to_string(root().join("docs/spec/dropin.md")).expect("the specification");
     let (_, section) = spec

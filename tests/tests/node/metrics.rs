@@ -26,7 +26,7 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::metrics::{Scrape, Scraper, with_variables};
 use tests::fixture::network::{Network, NetworkSpec};
 
-/// Envelopes sent at each level.
+/// Number of envelopes sent at each acknowledgement level.
 const SENT: u32 = 25;
 
 fn runtime() -> tokio::runtime::Runtime {
@@ -128,7 +128,7 @@ fn assert_broadcast(scrape: &Scrape) {
     assert!(of("grpc_comm_conn_closed", "") <= of("grpc_comm_conn_opened", ""));
 }
 
-/// Checks the metrics of a chain of this height that was read once.
+/// Checks the block metrics after a chain of this height has been read once.
 fn assert_blocks(scrape: &Scrape, height: f64) {
     let channel = |name: &str| scrape.value(&format!("{name}{{channel=\"fixture\"}}"));
     // The genesis block came from the join and was not cut.
@@ -464,7 +464,7 @@ fn docs(name: &str) -> String {
     std::fs::read_to_string(path).expect("a page of the documentation")
 }
 
-/// The rows of the tables of `metrics.md` that begin with a metric.
+/// Parses the table rows in `metrics.md` that start with a metric name.
 fn documented() -> Documented {
     let page = docs("metrics.md");
     let rows = page.lines().filter(|line| line.starts_with("| `"));
@@ -593,7 +593,7 @@ fn bft_channel_exports_bft_metrics() {
     assert_eq!(scrapes.iter().map(leads).sum::<f64>(), 1.0);
 }
 
-/// Names of metrics in the queries of the dashboard.
+/// Returns the metric names used in the dashboard's queries.
 fn dashboard() -> BTreeSet<String> {
     let dashboard: serde_json::Value = serde_json::from_str(&docs("grafana.json")).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("panels");
@@ -605,7 +605,7 @@ fn dashboard() -> BTreeSet<String> {
     queries.flat_map(names_in).collect()
 }
 
-/// Names of metrics in the alert rules.
+/// Returns the metric names used in the alert rules.
 fn alerts() -> BTreeSet<String> {
     let rules = docs("alerts.yaml");
     let queries = rules
@@ -637,7 +637,7 @@ fn names_in(query: &str) -> BTreeSet<String> {
     names.map(str::to_owned).collect()
 }
 
-/// The metrics listed in `docs/spec/dropin.md` §9, except those of another language's runtime.
+/// The metrics listed in `docs/spec/dropin.md` §9, except the Go runtime metrics.
 const STATSD: [&str; 11] = [
     "ordererorg_orderer.consensus.etcdraft.committed_block_number",
     "ordererorg_orderer.participation.consensus_relation",

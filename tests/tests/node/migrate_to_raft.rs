@@ -35,7 +35,7 @@ fn organisation(kind: OrgKind, msp_id: &str, domain: &str) -> Organisation {
     }
 }
 
-/// A shell in the folder of a network whose channel is of type solo.
+/// A shell running in the folder of a network with a solo channel.
 struct Field {
     shell: Shell,
     folder: tempfile::TempDir,

@@ -98,7 +98,7 @@ fn unit_and_image_folders_match_shipped_settings() {
     }
 }
 
-/// The status of the container's health check under these variables.
+/// Runs the container's health check with these environment variables and returns its exit status.
 fn health(variables: &[(String, String)]) -> Option<i32> {
     let programs = binaries::ordain().parent().expect("a folder");
     let others = std::env::var("PATH").expect("a PATH");

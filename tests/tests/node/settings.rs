@@ -75,7 +75,7 @@ impl World {
     }
 }
 
-/// One combination of `docs/spec/dropin.md` §1.2.
+/// One listener combination from `docs/spec/dropin.md` §1.2.
 #[derive(Clone, Copy)]
 struct Combination {
     name: &'static str,
@@ -477,7 +477,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     );
 }
 
-/// Every line of base64 in a key file.
+/// Returns the base64 lines in a key file.
 fn secret_lines(file: &Path) -> Vec<String> {
     let text = fs::read_to_string(file).expect("a key");
     let secret = |line: &&str| !line.starts_with("-----") && line.len() > 10;

@@ -52,7 +52,7 @@ impl Collector {
         stream.write_all(response.as_bytes()).await.expect("answered");
     }
 
-    /// The spans of each trace, by their names.
+    /// Returns each trace's spans, keyed by span name.
     fn traces(&self) -> Vec<BTreeMap<String, Value>> {
         let mut traces = BTreeMap::<String, BTreeMap<String, Value>>::new();
         let text = |value: &Value| value.as_str().expect("a text").to_owned();
@@ -115,7 +115,7 @@ async fn envelope_is_traced_from_broadcast_to_deliver() {
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
     let chain = cluster.agree(&all, &oracle).await;
-    // Each node has ordered one envelope and delivered all of them.
+    // Each node has ordered one envelope and delivered every envelope.
     let whole = async || {
         let traces = collector.traces();
         let names = ["broadcast", "validate", "order", "consensus", "write", "deliver"];

@@ -1,5 +1,5 @@
-//! Mistakes in consenter entries on running networks: the refusals of `docs/operating/config.md` and `genesis.md`, and the
-//! procedures of `docs/operating/bft.md`.
+//! Tests incorrect consenter entries on running networks. Covers the rejections described in `docs/operating/config.md`
+//! and `genesis.md`, and the procedures in `docs/operating/bft.md`.
 
 use std::fs;
 use std::time::SystemTime;
@@ -22,7 +22,7 @@ stop_node() { kill $(cat orderer$1.pid); wait $(cat orderer$1.pid); }
 order() { until echo hello | ordain broadcast --acknowledge committed "$@" > order.log 2>&1; do sleep 0.2; done; }
 "#;
 
-/// A shell in the folder of a network.
+/// A shell running in a network's folder.
 struct Network {
     shell: Shell,
     folder: tempfile::TempDir,
@@ -30,7 +30,7 @@ struct Network {
 }
 
 impl Network {
-    /// Starts the nodes of `ordain network init`, without a channel.
+    /// Starts the nodes created by `ordain network init`, without a channel.
     fn new(count: usize, options: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder should be created");
         let nodes: Vec<_> = (0..count)
@@ -78,7 +78,7 @@ impl Network {
         self.assert_prints(&format!("if {command}; then false; fi"), expected);
     }
 
-    /// Runs the first `console` block below a heading of `bft.md`.
+    /// Runs the first `console` block under `heading` in `bft.md`.
     fn follow(&mut self, heading: &str) -> String {
         let page = include_str!("../../../docs/operating/bft.md");
         let (_, section) = page.split_once(&format!("# {heading}\n")).expect("the heading");

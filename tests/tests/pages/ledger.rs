@@ -5,7 +5,7 @@ use tests::fixture::page::{self, Shell};
 use crate::runbook::{Runbook, free_address};
 
 const ALL: [u32; 3] = [1, 2, 3];
-/// Overwrites bytes in the middle of a file, which the envelopes of `ordain bench` have filled.
+/// Overwrites bytes in the middle of a file, which `ordain bench` has filled with envelopes.
 const CORRUPT: &str = "corrupt() { printf CORRUPT | dd of=$1 bs=1 seek=100000 conv=notrunc 2> /dev/null; }";
 
 #[test]

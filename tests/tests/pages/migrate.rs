@@ -9,7 +9,8 @@ use std::path::Path;
 use tests::fixture::page::{self, Shell, Step};
 use tests::fixture::ports;
 
-/// Setup: identities, a single-member channel with some blocks, its folder, and the node's settings.
+/// Setup script that creates identities, a single-member channel with some blocks, the channel's folder and the node's
+/// settings.
 const BEFORE: &str = r#"
 ordain crypto --orderer-org OrdererMSP:example.com --org Org1MSP:org1.example.com
 ordain genesis --channel mychannel --crypto crypto --consensus etcdraft --batch-timeout 250ms \
@@ -86,7 +87,7 @@ fn page_commands_migrate_a_channel_that_keeps_ordering() {
     assert_eq!(listing(&old), before, "the old folder was changed");
 }
 
-/// Every file below a folder with its content.
+/// Returns every file under `folder`, with its content.
 fn listing(folder: &Path) -> Vec<(String, Vec<u8>)> {
     let mut found = Vec::new();
     let entries = fs::read_dir(folder).expect("a folder");

@@ -1,5 +1,5 @@
-//! Checks `docs/operating/monitor.md`: the node exports the metrics that the page names, a running node responds at the
-//! routes of `operations.md`, and the alert rules link to their troubleshooting entries.
+//! Checks `docs/operating/monitor.md`: the node exports the metrics that the page names, a running node serves the
+//! routes listed in `operations.md`, and the alert rules link to their troubleshooting entries.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -45,7 +45,7 @@ fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The paths in the rows that begin with `GET`.
+/// Returns the paths from the table rows that begin with `GET`.
 fn paths(page: &str) -> Vec<String> {
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `GET "));
     rows.filter_map(|row| row.split('`').next())
@@ -79,7 +79,7 @@ async fn node_responds_at_every_documented_route() {
     cluster.assert_converged(&[0], &oracle).await;
 }
 
-/// Names of metrics in a text.
+/// Extracts the metric names from `text`.
 fn metrics(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let is_one = |word: &&str| {

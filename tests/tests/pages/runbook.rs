@@ -23,7 +23,7 @@ pub(crate) struct Runbook {
 }
 
 impl Runbook {
-    /// Opens a page of `docs/operating`, and starts a shell in which `NODES` lists `nodes` free addresses.
+    /// Opens a page in `docs/operating` and starts a shell. The shell variable `NODES` holds one free address per node.
     pub(crate) fn open(name: &str, nodes: usize) -> Self {
         let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operating");
         let steps = numbered_steps(&fs::read_to_string(pages.join(name)).expect("the page"));
@@ -43,7 +43,7 @@ impl Runbook {
         self.folder.path()
     }
 
-    /// Runs a command of the test, and returns its output.
+    /// Runs a command supplied by the test, and returns its output.
     pub(crate) fn run(&mut self, command: &str) -> String {
         self.shell.step(&Step {
             command: command.to_owned(),
@@ -51,7 +51,7 @@ impl Runbook {
         })
     }
 
-    /// Runs a step of the page, which must succeed.
+    /// Runs a step from the page, which must succeed.
     pub(crate) fn follow(&mut self, heading: &str, number: u32) -> String {
         self.run_step(heading, number, str::to_owned)
     }
@@ -79,7 +79,7 @@ impl Runbook {
         })
     }
 
-    /// Asserts that the test has run every command of the page.
+    /// Asserts that the test has run every command on the page.
     pub(crate) fn finish(self) {
         assert!(self.not_run.is_empty(), "steps not run: {:?}", self.not_run);
     }
@@ -104,7 +104,7 @@ pub(crate) fn free_address() -> String {
     format!("127.0.0.1:{}", ports::free())
 }
 
-/// The steps of a page that contain commands.
+/// Returns the page's steps that contain commands.
 fn numbered_steps(page: &str) -> BTreeMap<StepId, Vec<Step>> {
     let mut texts: BTreeMap<StepId, String> = BTreeMap::new();
     let mut id = StepId::default();

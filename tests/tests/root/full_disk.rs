@@ -105,7 +105,7 @@ fn assert_reports_full_disk(info: &str) {
     );
 }
 
-/// Three members, each with small disks for its blocks and its log. Intake stops below 20 MB.
+/// Creates three members, each with small disks for its blocks and its log. Intake stops below 20 MB of free space.
 async fn three_on_small_disks() -> Cluster {
     let mut spec = ClusterSpec::with_members(3);
     spec.variables = [("MINFREE", "20 MB"), ("INTERVAL", "20ms")]

@@ -1,4 +1,4 @@
-//! A node whose archive is a real S3 server: `weed` of the package `seaweedfs`, which must be in `PATH`.
+//! Tests a node that archives to a real S3 server. The `weed` binary from the `seaweedfs` package must be in `PATH`.
 //!
 //! Run with `cargo suite s3`. `ORDAIN_ARCHIVE_MB` sets how much data the last case archives and reads back, and
 //! `-- --nocapture` prints its measurements.

@@ -30,7 +30,7 @@ pub enum CertificateError {
     /// The certificate is in DER instead of PEM.
     #[error("expected PEM, found DER; convert the file with: openssl x509 -inform DER -in OLD -out NEW")]
     Der,
-    /// Not a certificate in strict DER, or bytes follow it.
+    /// The input is not a strict DER certificate, or has trailing bytes.
     #[error("not a valid DER-encoded X.509 certificate")]
     Malformed,
     /// The two signature algorithm fields differ.
@@ -138,8 +138,8 @@ impl Certificate {
         &self.public_key
     }
 
-    /// Whether its own key or its issuer's key is Ed25519. BFT does not accept such a consenter (`docs/spec/rules.md`
-    /// §10.3).
+    /// Returns true if the certificate's key or its issuer's key is Ed25519. BFT rejects consenters with such
+    /// certificates (`docs/spec/rules.md` §10.3).
     pub fn uses_ed25519(&self) -> bool {
         self.public_key.algorithm() == KeyAlgorithm::Ed25519
             || self.signature_algorithm == SignatureAlgorithm::Ed25519
@@ -235,8 +235,8 @@ impl Certificate {
         algorithm.verify(&self.public_key, message, signature)
     }
 
-    /// Whether the certificate may issue others. A version 3 certificate needs CA = true, CA = false forbids issuing in
-    /// any version, and a keyUsage extension must include certSign.
+    /// Returns true if the certificate may act as an issuer. A version 3 certificate needs CA = true. CA = false
+    /// forbids issuing in any version. A keyUsage extension must include certSign.
     pub fn may_issue(&self) -> bool {
         let by_constraints = match &self.extensions.basic_constraints {
             Some(constraints) => constraints.ca,
@@ -285,7 +285,7 @@ fn subslice_range(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
     Some(start..end)
 }
 
-/// A big-endian number of any length in decimal.
+/// Formats a big-endian number of any length in decimal.
 fn decimal(number: &[u8]) -> String {
     // Least significant digit first.
     let mut digits = vec![0_u32];
@@ -367,7 +367,7 @@ fn text(value: &Any<'_>) -> Option<String> {
     }
 }
 
-/// `PrintableString` plus `*` and `&`, which old CAs use.
+/// Returns true for `PrintableString` characters, and for `*` and `&`, which old CAs use.
 fn is_printable(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b" '()+,-./:=?*&".contains(&byte)
 }
@@ -399,7 +399,8 @@ pub(super) fn public_key(info: &SubjectPublicKeyInfo<'_>) -> Option<PublicKey> {
     None
 }
 
-/// True for keys that identities may have at MSP level 1.4.3; Ed25519 needs 3.0 (`docs/spec/rules.md` §10.2).
+/// Returns true for the identity key algorithms allowed at MSP level 1.4.3. Ed25519 requires level 3.0
+/// (`docs/spec/rules.md` §10.2).
 pub(crate) fn is_identity_key(algorithm: KeyAlgorithm, ed25519_allowed: bool) -> bool {
     algorithm.is_ecdsa() || ed25519_allowed && algorithm == KeyAlgorithm::Ed25519
 }

@@ -36,7 +36,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// The bits of a BIT STRING as a number of whole bytes. Unused bits must be zero.
+/// Right-aligns the bits of a BIT STRING to whole bytes. Unused bits must be zero.
 fn right_aligned(content: &[u8]) -> Option<Box<[u8]>> {
     let (&unused, bytes) = content.split_first()?;
     if unused == 0 {

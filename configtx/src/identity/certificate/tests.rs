@@ -99,7 +99,7 @@ fn unsigned_part_is_parsed_as_in_fabric() {
         with(&plain, b"\x05\x00").is_ok(),
         "an element behind the signature"
     );
-    // The first byte of an ECDSA signature is 0x30, so everything can move up by two bits.
+    // The first byte of an ECDSA signature is 0x30, so the signature can be shifted left by two bits.
     let doubled = parts.signature.iter().chain([&0]).collect::<Vec<_>>();
     let moved = doubled.windows(2).map(|pair| pair[0] << 2 | pair[1] >> 6);
     let moved: Vec<u8> = [2].into_iter().chain(moved).collect();

@@ -21,7 +21,7 @@ enum Critical {
 }
 
 struct KnownExtension {
-    /// Content of the identifier.
+    /// The DER content bytes of the object identifier.
     id: &'static [u8],
     name: &'static str,
     critical: Critical,

@@ -51,7 +51,7 @@ pub(super) fn is_domain(text: &str) -> bool {
     text.is_empty() || text.split('.').all(is_label)
 }
 
-/// True for a mailbox whose name needs no quotes.
+/// Returns true for a mailbox whose local part needs no quoting.
 pub(super) fn is_mailbox(text: &str) -> bool {
     let Some((name, domain)) = text.rsplit_once('@') else {
         return false;

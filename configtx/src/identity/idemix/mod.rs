@@ -148,7 +148,7 @@ fn credential(signer: &IdemixMspSignerConfig) -> Credential<'_> {
     }
 }
 
-/// A pseudonym with the OU and role that it claims, and the proof of a credential for both. Not yet validated.
+/// A pseudonym, its claimed OU and role, and a credential proof for both claims. Not yet validated.
 pub struct IdemixIdentity {
     msp: Arc<IdemixMsp>,
     key: PublicKey,
@@ -164,7 +164,7 @@ impl IdemixIdentity {
         &self.msp.name
     }
 
-    /// The pseudonym, as the key that verifies its signatures.
+    /// Returns the pseudonym as a public key for verifying the identity's signatures.
     pub fn public_key(&self) -> &PublicKey {
         &self.key
     }
@@ -226,7 +226,7 @@ impl IdemixIdentity {
     }
 }
 
-/// The first bytes of the pseudonym. The OU is left out, since it is unverified text of any length.
+/// Shows the first bytes of the pseudonym. The OU is omitted because it is unverified text of any length.
 impl fmt::Display for IdemixIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Idemix pseudonym ")?;

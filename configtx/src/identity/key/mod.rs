@@ -1,7 +1,7 @@
 //! Keys: verifying one signature or a batch, and signing.
 //!
-//! - Ed25519 over the message itself, ECDSA over its SHA-256 (SHA3-256 if the MSP specifies it) with low `s`
-//!   (`docs/spec/rules.md` §10.3).
+//! - Ed25519 signs the message itself. ECDSA signs its SHA-256 hash (SHA3-256 if the MSP specifies it) and requires a
+//!   low `s` (`docs/spec/rules.md` §10.3).
 //! - [`PublicKey::verify`] and [`verify_each`] give the result that all nodes agree on. A [`BatchVerifier`] may accept
 //!   a crafted Ed25519 signature that they reject, so it is only for checks that other nodes need not repeat: the
 //!   Writers check of Broadcast.
@@ -44,7 +44,7 @@ pub enum HashFamily {
 }
 
 impl HashFamily {
-    /// Reads the name in an MSP's settings; empty is the default.
+    /// Parses the hash family name from an MSP's settings. An empty name selects the default.
     pub fn from_name(name: &str) -> Self {
         match name {
             "" | "SHA2" => Self::Sha2,
@@ -78,7 +78,7 @@ pub enum KeyAlgorithm {
 }
 
 impl KeyAlgorithm {
-    /// True for the four curves.
+    /// Returns true for ECDSA on any of the four supported curves.
     pub fn is_ecdsa(self) -> bool {
         !matches!(self, Self::Ed25519 | Self::Rsa | Self::Idemix)
     }
@@ -93,11 +93,11 @@ impl KeyAlgorithm {
     }
 }
 
-/// A public key, ready to verify.
+/// A parsed public key for verifying signatures.
 #[derive(Clone)]
 pub struct PublicKey {
     kind: Kind,
-    /// The key as its certificate carries it: a point, 32 bytes, or an RSA key in DER.
+    /// The key as encoded in its certificate: an ECDSA point, a 32-byte Ed25519 key, or an RSA key in DER.
     raw: Box<[u8]>,
 }
 
@@ -112,7 +112,7 @@ enum Kind {
 }
 
 impl PublicKey {
-    /// An Ed25519 key from its 32 bytes. `None` for another length.
+    /// Creates an Ed25519 key. Returns `None` unless `bytes` is 32 bytes long.
     pub fn ed25519(bytes: &[u8]) -> Option<Self> {
         let point = VerifyingKey::from_bytes(bytes.try_into().ok()?).ok();
         Some(Self {
@@ -121,7 +121,8 @@ impl PublicKey {
         })
     }
 
-    /// An ECDSA key from an uncompressed point (`04 || x || y`). `None` when it is not on the curve.
+    /// Creates an ECDSA key from an uncompressed point (`04 || x || y`). Returns `None` if the point is not on the
+    /// curve.
     pub(crate) fn ecdsa(curve: Curve, point: &[u8]) -> Option<Self> {
         if point.first() != Some(&4) {
             return None;
@@ -145,7 +146,7 @@ impl PublicKey {
         })
     }
 
-    /// An RSA key from its `RSAPublicKey` in DER.
+    /// Creates an RSA key from a DER-encoded `RSAPublicKey`.
     pub(crate) fn rsa(der: &[u8]) -> Option<Self> {
         ParsedPublicKey::new(&aws::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY, der).ok()?;
         Some(Self {
@@ -172,7 +173,7 @@ impl PublicKey {
         }
     }
 
-    /// The key's own bytes: an uncompressed point, an Ed25519 key, or an `RSAPublicKey` in DER.
+    /// Returns the raw key: an uncompressed point, an Ed25519 key, or an `RSAPublicKey` in DER.
     pub fn as_bytes(&self) -> &[u8] {
         &self.raw
     }
@@ -278,7 +279,7 @@ fn p224_signature(pair: &Pair<'_>) -> Option<p224::ecdsa::Signature> {
 pub struct SignatureCheck<'a> {
     /// The key of the claimed signer.
     pub key: &'a PublicKey,
-    /// The hash of the signer's MSP.
+    /// The hash function that the signer's MSP uses.
     pub hash: HashFamily,
     /// The bytes that were signed.
     pub message: &'a [u8],

@@ -4,9 +4,9 @@
 //! multiple for every signed digit at every position of a scalar. The two products are therefore a sum of 69 table
 //! entries, without any doubling.
 //!
-//! The entries are added in pairs, in affine coordinates. Each such addition divides, and all divisions of one round share one
-//! inversion (Montgomery's trick), across signatures too. Nothing else is shared: each signature has its own equation, and its
-//! result does not depend on the others.
+//! The entries are added in pairs, in affine coordinates. Each addition needs a division, and all divisions in a round
+//! share one inversion (Montgomery's trick), even across signatures. Nothing else is shared: each signature has its own
+//! equation, and its result does not depend on the others.
 
 use std::iter;
 use std::sync::LazyLock;
@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 use crrl::field::GFp256;
 use crrl::p256::{Point, Scalar};
 
-/// The bits of a scalar, plus one for the carry of its highest digit.
+/// The number of bits in a scalar, plus one for the carry from its highest digit.
 const SCALAR_BITS: usize = 257;
 /// The digit width of key tables. Each key's table takes 86 KiB.
 const KEY_DIGIT_BITS: usize = 6;
@@ -137,7 +137,8 @@ pub(super) fn verify(claims: &[Claim<'_>]) -> Vec<bool> {
     claims.iter().zip(sums).map(holds).collect()
 }
 
-/// Halves the number of terms of each sum. A sum with a pair of equal x loses all terms, since the chord rule does not apply.
+/// Halves the number of terms in each sum. If the points of a pair have the same x, the chord rule does not apply, and
+/// the sum is cleared.
 fn add_pairs(sums: &mut [Vec<AffinePoint>]) {
     let mut inverses = Vec::with_capacity(sums.iter().map(|terms| terms.len() / 2).sum());
     for terms in &mut *sums {
@@ -229,7 +230,8 @@ mod tests {
         sums[0].first().and_then(|sum| Point::from_affine(sum.x, sum.y))
     }
 
-    /// Digest and signature whose equation has the factors `u` and `v`, for the key that is the base point.
+    /// Returns a digest and a signature whose verification equation has the factors `u` and `v`, with the base point as
+    /// the key.
     fn with_factors(u: Scalar, v: Scalar) -> ([u8; 32], Vec<u8>) {
         let r = Scalar::decode_reduce(&Point::mulgen(&(u + v)).to_affine().0.encode32());
         let s = r / v;

@@ -25,13 +25,13 @@ pub enum KeyError {
         "private key is encrypted; remove the passphrase with: openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW"
     )]
     Encrypted,
-    /// Neither PKCS#8 nor SEC 1.
+    /// The key is in neither PKCS#8 nor SEC 1 format.
     #[error("private key is neither PKCS#8 nor an EC PRIVATE KEY")]
     Malformed,
     /// The algorithm or curve is not supported for signing.
     #[error("private key has an unsupported algorithm; expected Ed25519, P-224, P-256, P-384 or P-521")]
     Unsupported,
-    /// The numbers do not form a key.
+    /// The key components do not form a valid key.
     #[error("invalid private key: its parameters are out of range or do not match its public key")]
     Rejected,
 }
@@ -76,7 +76,7 @@ impl Signer {
         }
     }
 
-    /// An Ed25519 key from its 32 secret bytes.
+    /// Creates an Ed25519 key from a 32-byte secret seed.
     pub fn from_ed25519_seed(seed: &[u8; 32]) -> Self {
         let key = SigningKey::from_bytes(seed);
         let verifying = key.verifying_key();
@@ -152,10 +152,11 @@ impl Signer {
         &self.public
     }
 
-    /// Signs `message`: 64 bytes for Ed25519, low-S DER over its SHA-256 for ECDSA.
+    /// Signs `message`. Returns a 64-byte signature for Ed25519, or a low-S DER signature over the SHA-256 hash for
+    /// ECDSA.
     ///
     /// # Panics
-    /// When the operating system has no randomness or memory left for an ECDSA signature.
+    /// Panics if the operating system cannot provide randomness or memory for an ECDSA signature.
     pub fn sign(&self, message: &[u8]) -> Vec<u8> {
         match &self.secret {
             Secret::Ed25519(key) => key.sign(message).to_bytes().to_vec(),

@@ -209,7 +209,7 @@ fn s_at_or_above_the_order_is_refused() {
 
 #[test]
 fn invalid_point_key_verifies_nothing() {
-    // y = 2 has no x.
+    // No point on the curve has y = 2.
     let mut no_point = [0; 32];
     no_point[0] = 2;
     let key = PublicKey::ed25519(&no_point).unwrap();
@@ -327,7 +327,7 @@ fn ec_parameters_may_precede_the_key() {
     }
 }
 
-/// Takes the inner key out of PKCS#8 and names the curve in it.
+/// Converts a PKCS#8 key to SEC 1 by extracting the inner key and adding the curve identifier.
 fn to_sec1(pkcs8: &[u8]) -> Vec<u8> {
     let mut fields = Reader::new(pkcs8).sequence().unwrap();
     fields.magnitude().unwrap();

@@ -60,7 +60,7 @@ impl AnyMsp {
     }
 }
 
-/// The MSPs of one configuration and the identities read with them.
+/// The MSPs of one configuration, with a cache of parsed identities.
 #[derive(Default)]
 pub struct MspManager {
     by_name: BTreeMap<String, AnyMsp>,
@@ -74,7 +74,7 @@ pub enum MspManagerError {
     /// The MSP of an organisation is not valid.
     #[error("organisation {org}: {source}")]
     Msp {
-        /// Path of its group.
+        /// Path of the organisation's group.
         org: String,
         source: Box<MspError>,
     },
@@ -88,8 +88,8 @@ pub enum MspManagerError {
 }
 
 impl MspManager {
-    /// Sets up the MSP of every organisation, given as path of its group and settings. One MSP ID may occur
-    /// in several groups, with the same settings.
+    /// Sets up each organisation's MSP from its group path and settings. An MSP ID may occur in several groups if the
+    /// settings are identical.
     pub fn new(
         orgs: impl IntoIterator<Item = (String, MspConfig)>,
         level: MspLevel,
@@ -108,7 +108,7 @@ impl MspManager {
         Ok(manager)
     }
 
-    /// Sets up an MSP, whose name must be new.
+    /// Sets up an MSP. Its ID must not already be in use.
     fn new_msp(&self, org: &str, config: &MspConfig, level: MspLevel) -> Result<AnyMsp, MspManagerError> {
         let msp = AnyMsp::new(config, level).map_err(|source| MspManagerError::Msp {
             org: org.to_owned(),
@@ -130,7 +130,7 @@ impl MspManager {
         AnyMsp::new(config, level).map(drop)
     }
 
-    /// Reads an encoded `SerializedIdentity` under the MSP it names; does not validate it.
+    /// Parses an encoded `SerializedIdentity` using the MSP that it specifies. Does not validate the identity.
     ///
     /// Recently used identities come from a cache.
     pub fn any_identity(&self, serialized: &[u8]) -> Result<AnyIdentity, IdentityError> {
@@ -158,7 +158,7 @@ impl MspManager {
         }
     }
 
-    /// Decodes a principal; an identity in it is read with these MSPs.
+    /// Decodes a principal, using these MSPs to parse any identity that it contains.
     pub fn principal(&self, principal: &MspPrincipal) -> Principal {
         Principal::new(principal, &|serialized| self.any_identity(serialized).ok())
     }
@@ -173,7 +173,7 @@ impl MspManager {
         self.by_org.get(path)?.x509()
     }
 
-    /// Every X.509 MSP once, by MSP ID.
+    /// Returns the distinct X.509 MSPs, sorted by MSP ID.
     pub fn msps(&self) -> impl Iterator<Item = &Msp> {
         self.by_name.values().filter_map(AnyMsp::x509)
     }

@@ -20,7 +20,7 @@ pub enum MspError {
     /// The MSP ID is empty.
     #[error("msp has no name")]
     NoName,
-    /// Unknown hash for chain identifiers.
+    /// The hash function for chain identifiers is unknown.
     #[error("msp {msp_id}: identity hash {found:?} is not known")]
     IdentityHash { msp_id: String, found: String },
     #[error("msp {msp_id}: no root certificate")]
@@ -29,7 +29,7 @@ pub enum MspError {
     #[error("msp {msp_id}: entry {entry} of {list}: {source}")]
     Certificate {
         msp_id: String,
-        /// Field of the settings.
+        /// The settings field that contains the certificate.
         list: &'static str,
         /// Zero-based index in the field.
         entry: usize,
@@ -39,7 +39,7 @@ pub enum MspError {
     #[error("msp {msp_id}: {list}: {source}")]
     Chain {
         msp_id: String,
-        /// Field of the settings.
+        /// The settings field that contains the certificate.
         list: &'static str,
         source: ChainError,
     },
@@ -54,7 +54,7 @@ pub enum MspError {
     #[error("msp {msp_id}: {list}: CA certificate {subject} {fault}")]
     Authority {
         msp_id: String,
-        /// Field of the settings.
+        /// The settings field that contains the certificate.
         list: &'static str,
         subject: String,
         fault: AuthorityFault,
@@ -67,13 +67,13 @@ pub enum MspError {
     /// Below level 1.4.3 node OUs need both a client and a peer unit.
     #[error("msp {msp_id}: node OUs must define both a client OU and a peer OU")]
     NodeOus { msp_id: String },
-    /// The MSP cannot have any admin.
+    /// No identity can be an admin of the MSP.
     #[error("msp {msp_id}: no admin certificate and no admin node OU")]
     NoAdmin { msp_id: String },
     /// An admin certificate is not valid.
     #[error("msp {msp_id}: admins: {source}")]
     Admin { msp_id: String, source: IdentityError },
-    /// With node OUs on, an admin certificate carries neither the client nor the admin unit.
+    /// Node OUs are enabled, but an admin certificate has neither the client OU nor the admin OU.
     #[error("msp {msp_id}: admins: {subject} has neither the client OU nor the admin OU")]
     AdminUnit { msp_id: String, subject: String },
 }
@@ -86,7 +86,7 @@ pub enum AuthorityFault {
     NotAuthority,
     #[error("has no subject key identifier")]
     NoKeyId,
-    /// The certificate is revoked, or may be.
+    /// The certificate is revoked, or its revocation status is unknown.
     #[error("is not usable: {0}")]
     Revocation(BrokenRule),
 }
@@ -130,7 +130,7 @@ pub enum IdentityError {
 /// A validity rule that an identity certificate violates (`docs/spec/rules.md` §10.2).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BrokenRule {
-    /// RSA, or Ed25519 below level 3.0.
+    /// The key is RSA, or is Ed25519 at an MSP level below 3.0.
     #[error("{0:?} keys are not allowed for identities on this channel")]
     KeyAlgorithm(KeyAlgorithm),
     /// The certificate is a CA certificate.

@@ -42,7 +42,7 @@ pub enum MspLevel {
     V1_3,
     /// `V1_4_3`, `V2_0`: node OUs for admin and orderer.
     V1_4_3,
-    /// `V3_0`: Ed25519 keys of identities.
+    /// `V3_0`: identities may use Ed25519 keys.
     V3_0,
 }
 
@@ -59,7 +59,7 @@ struct Inner {
     /// CAs with subordinate CAs, which may not issue identities.
     not_issuing: Vec<Arc<Certificate>>,
     revocation_lists: Vec<RevocationList>,
-    /// Admin certificates by their DER.
+    /// DER-encoded admin certificates.
     admins: Vec<Bytes>,
     unit_identifiers: UnitIdentifiers,
     /// `None` if node OUs are disabled.
@@ -69,7 +69,7 @@ struct Inner {
 }
 
 impl Msp {
-    /// Sets an MSP up and checks every rule of `docs/spec/rules.md` §10.1, in its order.
+    /// Sets up an MSP, checking the rules in `docs/spec/rules.md` §10.1 in order.
     pub fn new(config: &MspConfig, level: MspLevel) -> Result<Self, MspError> {
         setup::set_up(config, level).map(|inner| Self(Arc::new(inner)))
     }
@@ -83,12 +83,12 @@ impl Msp {
         self.0.level
     }
 
-    /// The hash for ECDSA signatures of its identities.
+    /// The hash function that this MSP's identities use for ECDSA signatures.
     pub fn hash_family(&self) -> HashFamily {
         self.0.hash_family
     }
 
-    /// Whether the roles of its identities come from organizational units.
+    /// Whether this MSP derives roles from organizational units.
     pub(crate) fn has_node_ous(&self) -> bool {
         self.0.node_ous.is_some()
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::BrokenRule;
 
-/// The role that a node OU gives.
+/// The role that a node OU grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NodeRole {
     Client,
@@ -28,13 +28,14 @@ impl NodeRoles {
     }
 }
 
-/// The node OUs of an MSP that enables them.
+/// An MSP's node OU settings, used when node OUs are enabled.
 #[derive(Debug, Default)]
 pub(super) struct NodeOus {
     units: [Option<NodeOu>; 4],
 }
 
-/// One organizational unit, and the chain identifier its certificates must have if it names a CA.
+/// An organizational unit. If the unit specifies a CA, this also holds the chain identifier that certificates must
+/// have.
 #[derive(Clone, Debug)]
 pub(super) struct NodeOu {
     pub(super) unit: String,
@@ -64,7 +65,7 @@ impl NodeOus {
     pub(super) fn check(&self, units: &[String], certifier: &[u8]) -> Result<(), BrokenRule> {
         let mut found = 0;
         for unit in units {
-            // When two roles share a unit the last one's certifier counts.
+            // If two roles share a unit, the last role's certifier applies.
             let Some(ou) = self.units.iter().flatten().rfind(|ou| ou.unit == *unit) else {
                 continue;
             };

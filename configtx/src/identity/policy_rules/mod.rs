@@ -1,7 +1,7 @@
-//! Checks certificate policies along a chain, if one of its certificates requires it (RFC 9618).
+//! Checks certificate policies along a chain, if a certificate in the chain requires the check (RFC 9618).
 //!
-//! Go checks them since 1.24, and refused such certificates before. If no certificate requires it, policies are ignored
-//! as in older releases, so that valid chains stay valid.
+//! Go has checked policies since 1.24, and earlier versions rejected such certificates. If no certificate requires the
+//! check, policies are ignored as in older releases, so that valid chains stay valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,7 +100,8 @@ impl PolicyRules {
     }
 }
 
-/// The policies that are valid down to a certificate, each with the policies that may continue it.
+/// The policies that are valid from the root down to a certificate, each mapped to the policies that match it in the
+/// next certificate.
 struct ValidPolicies(BTreeMap<Policy, BTreeSet<Policy>>);
 
 impl ValidPolicies {
@@ -109,7 +110,7 @@ impl ValidPolicies {
     }
 }
 
-/// True if the policies along `chain` satisfy its certificates, or none requires any.
+/// Returns true if `chain` meets the policy requirements of its certificates, or if no certificate requires a policy.
 pub(crate) fn hold(chain: &Chain) -> bool {
     let mut rules = chain.iter().map(|link| &link.extensions().policy_rules);
     !rules.any(|rules| rules.is_critical_constraint) || check_policies(chain)

@@ -34,7 +34,7 @@ enum Kind {
         role: MspRoleType,
     },
     Unit(OrganizationUnit),
-    /// One certificate of one MSP, in DER with low `s`.
+    /// A specific certificate in a specific MSP, DER-encoded with a low `s`.
     Exactly {
         msp_id: String,
         der: Bytes,

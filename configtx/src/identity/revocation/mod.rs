@@ -34,7 +34,7 @@ pub(crate) enum Verdict {
 }
 
 impl RevocationList {
-    /// Reads DER, or PEM that begins with its BEGIN line.
+    /// Parses DER or PEM. PEM input must start with the BEGIN line.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let block = bytes
             .starts_with(PEM_BEGIN)

@@ -1,8 +1,8 @@
 //! Identifies and verifies the signatures of certificates and revocation lists.
 //!
-//! ECDSA on every curve, Ed25519, RSA with PKCS#1 v1.5 or PSS, over SHA-256, SHA-384 or SHA-512. SHA-1 and
-//! MD5 never verify (`docs/spec/rules.md` §10.2). Unlike message signatures these may have high `s` and must
-//! be strict DER.
+//! Supports ECDSA on all curves, Ed25519, and RSA with PKCS#1 v1.5 or PSS, over SHA-256, SHA-384 or SHA-512. SHA-1 and
+//! MD5 signatures never verify (`docs/spec/rules.md` §10.2). Unlike message signatures, these signatures may have a
+//! high `s` and must be strict DER.
 
 use aws_lc_rs::digest;
 use aws_lc_rs::signature::{self as aws, UnparsedPublicKey, VerificationAlgorithm};
@@ -15,7 +15,7 @@ use super::key::{HashFamily, KeyAlgorithm, PublicKey};
 /// How a certificate is signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SignatureAlgorithm {
-    /// `None` for SHA-1: counts as ECDSA, never verifies.
+    /// The hash is `None` for SHA-1. Such a signature is classified as ECDSA but never verifies.
     Ecdsa(Option<Hash>),
     Rsa(Hash),
     RsaPss(Hash),

@@ -39,7 +39,7 @@ impl TlsCertificateError {
 }
 
 impl TlsAuthorities {
-    /// The TLS roots and intermediates of `msps` together.
+    /// Collects the TLS roots and intermediates of all `msps`.
     pub fn new<'a>(msps: impl IntoIterator<Item = &'a Msp>) -> Self {
         let mut pool = Pool::default();
         for msp in msps {

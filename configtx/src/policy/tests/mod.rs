@@ -15,7 +15,7 @@ use crate::identity::MspLevel;
 use crate::identity::testing::{Issuer, Spec, certificate_pem, config, ed25519, p256, serialized, settings};
 use crate::policy_rule::parse_signature;
 
-/// One organisation "Org" and a way to sign in its name.
+/// A fixture with one organisation, "Org", and helpers for signing as its members.
 struct World {
     root: Issuer,
     msps: Arc<MspManager>,
@@ -93,7 +93,7 @@ fn n_out_of(n: i32, rules: Vec<WireRule>) -> WireRule {
     }
 }
 
-/// Principal 0 is member, then admin, client, peer, orderer.
+/// Builds a policy whose principals are member, admin, client, peer and orderer, numbered from 0.
 fn envelope(rule: WireRule) -> SignaturePolicyEnvelope {
     let principal = |role| MspPrincipal {
         principal_classification: Classification::Role as i32,
@@ -412,7 +412,7 @@ proptest! {
         let signers: Vec<_> = units.iter().map(|unit| world.signed_by(UNITS[*unit])).collect();
         let signers: Vec<_> = signers.iter().collect();
         let tree = world.tree(&group(&[("P", signature(rule.clone()))], vec![])).unwrap();
-        // Principal 0 is member; principal k is the unit k - 1.
+        // Principal 0 matches any member. Principal k matches organizational unit k - 1.
         let fits = |index: i32, position: usize| index == 0 || usize::try_from(index).unwrap() == units[position] + 1;
         let expected = model(&rule, &fits, &mut vec![false; units.len()]);
         prop_assert_eq!(tree.evaluate("P", &views(&signers)).is_ok(), expected);

@@ -1,4 +1,4 @@
-//! Random trees, random mutations, random bytes.
+//! Property tests with random trees, mutations and bytes.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ prop_compose! {
     }
 }
 
-/// A tree of a few elements, so that two of them have much in common.
+/// Generates trees from a small set of elements, so that any two trees overlap heavily.
 fn tree() -> impl Strategy<Value = ConfigGroup> {
     let members = || {
         (
@@ -90,7 +90,7 @@ fn sign_by_all(update: &[u8]) -> Bytes {
     signed_bytes(update, &all_admins().each_ref())
 }
 
-/// Updates of the vectors that are accepted, as they were before signing.
+/// Returns the accepted updates from the test vectors, without their signatures.
 fn accepted_updates() -> Vec<Vec<u8>> {
     let current = channel("raft-three");
     vec![
@@ -108,7 +108,7 @@ fn accepted_updates() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Checks that an accepted update matches its explanation, and commits.
+/// Checks that an accepted update matches its explanation and can be committed.
 fn check_effect(current: &Bundle, data: &Bytes) -> Result<(), TestCaseError> {
     let Ok(proposal) = validator::propose_config_update(current, data.clone()) else {
         return Ok(());

@@ -38,10 +38,10 @@ pub enum Problem {
     UnknownMsp { msp_id: String, known: Vec<String> },
     #[error("its enrolment certificate is not valid: {0}")]
     Identity(IdentityError),
-    /// Other members would reject its signatures.
+    /// Other members would reject the consenter's signatures.
     #[error("its enrolment certificate is not authorised to sign blocks: {0}")]
     NotWriter(PolicyError),
-    /// One key would have two votes, but count once in a block's signatures.
+    /// Two entries share a key, which would have two votes but count only once in a block's signatures.
     #[error("it has the same enrolment key as consenter {other}")]
     SharedKey { other: String },
     #[error("its TLS server certificate is not valid in this channel: {0}")]
@@ -118,7 +118,7 @@ pub fn entries(config: &Bundle) -> Vec<Consenter> {
     }
 }
 
-/// `host:port`.
+/// Returns the entry's address as `host:port`.
 pub fn address(entry: &Consenter) -> String {
     host_port(&entry.host, entry.port)
 }
@@ -133,14 +133,14 @@ pub fn quorum(config: &Bundle) -> usize {
     }
 }
 
-/// All faults of the entries in `config`.
+/// Returns all faults found in the consenter entries of `config`.
 pub fn faults(config: &Bundle, now: SystemTime) -> Vec<Fault> {
     let mut faults = identity_faults(config);
     faults.extend(tls_faults(config, now));
     faults
 }
 
-/// The faults of the enrolment certificates in a BFT config.
+/// Returns the faults found in the enrolment certificates of a BFT config.
 pub fn identity_faults(config: &Bundle) -> Vec<Fault> {
     let invalid = bft_entries(config).iter().filter_map(|entry| {
         let problem = check_identity(config, &entry.msp_id, &entry.identity).err()?;
@@ -174,11 +174,12 @@ pub fn check_identity(config: &Bundle, msp_id: &str, certificate: &Bytes) -> Res
     verdict.map_err(Problem::NotWriter)
 }
 
-/// Checks the entries of `new`, which follows `old`. Faults that `old` has already are ignored, or else they would block every
-/// other update.
+/// Checks the entries of `new`, the successor of `old`. Faults already present in `old` are ignored, because they would
+/// otherwise block every other update.
 ///
-/// Returns the faults that `new` causes in unchanged entries, for example by a revocation. They are allowed while a quorum
-/// has valid identities. TLS faults do not count, since a BFT member can use a renewed certificate that its entry lacks.
+/// Returns the faults that `new` causes in unchanged entries, for example by a revocation. These faults are allowed
+/// while a quorum has valid identities. TLS faults do not count, since a BFT member can use a renewed certificate that
+/// is not in its entry.
 pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<Fault>, ConsenterError> {
     let (before, after) = (faults(old, now), faults(new, now));
     let caused = only_new(&after, &before);
@@ -204,7 +205,7 @@ pub fn new_shared_key(old: &Bundle, new: &Bundle) -> Option<Fault> {
     only_new(&shared_keys(new), &shared_keys(old)).into_iter().next()
 }
 
-/// The number of entries in `config` that have none of `faults`. Entries that only share a key count as one.
+/// Counts the entries in `config` that have none of `faults`. Entries whose only fault is a shared key count as one.
 pub fn count_valid(config: &Bundle, faults: &[Fault]) -> usize {
     let is_invalid = |entry: &Consenter| {
         let mut own = faults.iter().filter(|fault| fault.entry == *entry);
@@ -262,7 +263,7 @@ fn tls_faults(config: &Bundle, now: SystemTime) -> Vec<Fault> {
     let all_cas = TlsAuthorities::new(orderer_msp_ids(config).filter_map(|id| config.msps().msp(id)));
     let mut faults = Vec::new();
     for entry in entries(config) {
-        // A BFT member's listener is verified by the CAs of its own organisation only.
+        // A BFT member's server certificate is verified only against its own organisation's CAs.
         let own = config.msps().msp(&entry.msp_id);
         let own = own.map(|msp| TlsAuthorities::new([msp]));
         let server = own

@@ -45,7 +45,7 @@ fn with_msp(config: &Bundle, change: impl FnOnce(&mut FabricMspConfig)) -> Bundl
     })
 }
 
-/// The config in which only the first `count` consenters may sign blocks.
+/// Returns a copy of `config` in which only the first `count` consenters may sign blocks.
 fn with_writers(config: &Bundle, count: usize) -> Bundle {
     let mut policy = bft::block_validation_policy(&entries(config)[..count]);
     let mut rule = protos::wire::common::SignaturePolicyEnvelope::decode(policy.value.clone()).unwrap();

@@ -12,11 +12,11 @@ use super::ClientLimits;
 use super::frames::{Frame, Frames, go_away};
 use super::pings::Pings;
 
-/// Timeout for sending GOAWAY, and then for the client to close the connection. If the server closed it first, the
-/// client might lose unread responses.
+/// Timeout for sending GOAWAY, and then for the client to close the connection. If the server closed the connection
+/// first, the client might lose unread responses.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The reason that gRPC clients expect.
+/// The GOAWAY reason that gRPC clients expect.
 const TOO_MANY_PINGS: &str = "too_many_pings";
 
 /// A connection that enforces limits on its client.

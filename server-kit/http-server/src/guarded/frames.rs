@@ -2,7 +2,7 @@
 
 /// The connection preface of a client.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Bytes of a frame header: length (3), type, flags, stream (4).
+/// Length in bytes of a frame header: 3 for the length, 1 each for the type and flags, and 4 for the stream ID.
 const HEAD_BYTES: usize = 9;
 
 const ACK: u8 = 0x1;
@@ -18,7 +18,7 @@ pub enum Frame {
     Other,
 }
 
-/// Parses the frame headers of one direction.
+/// Parses the frame headers sent in one direction.
 #[derive(Debug)]
 pub struct Frames {
     state: State,
@@ -40,7 +40,7 @@ const BETWEEN: State = State::Head {
 };
 
 impl Frames {
-    /// Expects the preface first.
+    /// Creates a parser for client input, which starts with the connection preface.
     pub fn for_client() -> Self {
         Self {
             state: State::Preface {

@@ -1,4 +1,4 @@
-//! One HTTP/2 stream: the request body, and sending the response.
+//! Reads the request body and sends the response on one HTTP/2 stream.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

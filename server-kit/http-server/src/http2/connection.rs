@@ -1,6 +1,6 @@
 //! One HTTP/2 connection: accepts calls, widens its windows on request, and pings an idle client.
 //!
-//! It uses `h2` directly, because `hyper` cannot change the windows of an open connection.
+//! This module uses `h2` directly, because `hyper` cannot change the windows of an open connection.
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
@@ -26,7 +26,7 @@ use crate::window::{INITIAL, WIDE};
 /// Largest HTTP/2 frame. Messages within one frame are not copied.
 const FRAME_BYTES_MAX: u32 = 64 << 10;
 const HEADER_BYTES_MAX: u32 = 16 << 10;
-/// Bytes of responses that are buffered for one stream before its handler waits.
+/// The number of response bytes buffered per stream before the handler must wait.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]

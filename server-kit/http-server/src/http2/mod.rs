@@ -41,14 +41,14 @@ pub trait Serve: Clone + Send + Sync + 'static {
     /// Returns the response to the first call on a connection that exceeds the limit.
     fn too_many_connections(&self) -> Response<Self::Body>;
 
-    /// Counts a connection until the result is dropped.
+    /// Counts a connection as open until the returned guard is dropped.
     fn connected(&self) -> OpenConnection;
 }
 
 #[derive(Clone, Debug)]
 pub struct Http2 {
     pub keepalive: Keepalive,
-    /// Concurrent calls on one connection.
+    /// Maximum number of concurrent calls per connection.
     pub streams_max: u32,
     pub client_limits: ClientLimits,
 }
@@ -102,7 +102,8 @@ async fn serve_connection(
     }
 }
 
-/// Refuses the first call of a connection above the limit, and closes it. Clients retry, or use another node.
+/// Rejects the first call on a connection that exceeds the limit, and closes the connection. Clients then retry or use
+/// another node.
 async fn refuse_connection(connection: Connection, settings: Http2, routes: impl Serve) {
     let address = connection.peer().remote_addr;
     tracing::debug!("refusing the connection from {address}: too many connections");

@@ -13,7 +13,7 @@ use crate::window::{INITIAL, WIDE};
 
 const LONG: Duration = Duration::from_mins(1);
 
-/// Starts a server that never reads a request or responds. A call of `/member` widens its connection.
+/// Starts a server that never reads a request or responds. A call to `/member` enlarges the connection's windows.
 async fn server(ping_interval: Duration) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut incoming = Incoming::new(listener, Acceptor::for_grpc(None, LONG).unwrap()).unwrap();

@@ -19,7 +19,7 @@
 //! The listener has its own thread and runtime, so that it responds even when the rest of the process is busy or stuck.
 //!
 //! With TLS, `/metrics` and `/logspec` require a client certificate. The other routes do not, because probes have no
-//! certificate, but they reveal no names to such clients.
+//! certificate. Those routes omit names from responses to clients without a certificate.
 
 pub mod health;
 pub mod reply;
@@ -51,7 +51,7 @@ const THREAD: &str = "operations";
 /// Grace period for in-flight requests after the application has stopped.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Renders all metrics: content type and text. May block.
+/// Renders all metrics, returning the content type and the text. May block.
 pub type Exposition = Arc<dyn Fn() -> (&'static str, Bytes) + Send + Sync>;
 
 /// Provides the version and readiness of the application.
@@ -129,7 +129,7 @@ pub struct Operations {
     ended: mpsc::Receiver<()>,
 }
 
-/// The state of the routes.
+/// State shared by the route handlers.
 struct Shared {
     is_tls: bool,
     health: Health,

@@ -45,7 +45,7 @@ struct CapitalErrorJson<'a> {
     error: &'a str,
 }
 
-/// 200, or 503 with the failed checks.
+/// Returns status 200, or status 503 with the failed checks.
 pub(super) fn health(failed_checks: &[FailedCheck]) -> Response {
     let (code, status) = if failed_checks.is_empty() {
         (StatusCode::OK, "OK")

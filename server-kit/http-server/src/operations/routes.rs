@@ -1,4 +1,4 @@
-//! The routes, and the authentication of their clients.
+//! Route handlers and client authentication.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

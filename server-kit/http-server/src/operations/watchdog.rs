@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::health::FailedCheck;
 
-/// Several notifications for each timeout, so that a late one does not cause a restart.
+/// Several notifications are sent per timeout period, so that one late notification does not cause a restart.
 const NOTIFICATIONS_PER_TIMEOUT: u32 = 4;
 
 #[derive(Debug)]

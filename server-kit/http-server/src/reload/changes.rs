@@ -6,7 +6,7 @@ pub(crate) struct Stamp {
     pub(crate) device: u64,
     pub(crate) inode: u64,
     pub(crate) bytes: u64,
-    /// Time of the last change of its content: seconds and nanoseconds.
+    /// Time of the last content change, as seconds and nanoseconds.
     pub(crate) modified: (i64, i64),
     /// Time of the last change of content or metadata.
     pub(crate) changed: (i64, i64),

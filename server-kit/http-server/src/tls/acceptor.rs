@@ -38,7 +38,7 @@ struct Tls {
     pair: Arc<OwnPair>,
     /// The CAs for client certificates. This lock also serializes configuration changes.
     roots: Mutex<Roots>,
-    /// The part shared by all configurations.
+    /// Settings shared by all TLS configurations.
     base_config: ConfigBuilder<ServerConfig, WantsVerifier>,
     /// The configuration for new connections.
     current: ArcSwap<ServerConfig>,
@@ -106,7 +106,7 @@ impl Acceptor {
         })
     }
 
-    /// Reads the files again, for new connections.
+    /// Reloads the TLS files. Only new connections are affected.
     ///
     /// The configuration is unchanged on error.
     pub fn reload(&self) -> Result<(), TlsError> {
@@ -218,7 +218,7 @@ fn config(
     config
 }
 
-/// The expiry of a certificate in DER.
+/// Returns the expiry time of a DER certificate.
 pub fn certificate_expiry(certificate: &[u8]) -> Option<SystemTime> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let seconds = u64::try_from(certificate.validity().not_after.timestamp()).ok()?;

@@ -11,7 +11,8 @@ use super::roots::Roots;
 /// A listener's policy for client certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientCertificates {
-    /// Any certificate, or none. The client must still hold its key, which the handshake proves.
+    /// A certificate is optional and is not verified. The handshake still proves that the client holds the
+    /// certificate's private key.
     Unverified,
     /// A certificate is optional, but verified if presented.
     VerifiedIfShown,

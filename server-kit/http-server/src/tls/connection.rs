@@ -24,7 +24,7 @@ pub struct Connection {
     slot: Option<ConnectionSlot>,
 }
 
-/// A connection's share of the listener's limit, until it is dropped.
+/// A permit that counts a connection against the listener's limit until dropped.
 #[derive(Debug)]
 pub enum ConnectionSlot {
     Served(OwnedSemaphorePermit),

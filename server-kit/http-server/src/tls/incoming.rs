@@ -22,10 +22,10 @@ use super::connection::{Connection, ConnectionSlot, remote_addr};
 /// Maximum number of excess connections being rejected concurrently. Further ones are closed immediately.
 const SURPLUS_MAX: usize = 64;
 
-/// Accepted connections that may wait for the server.
+/// Maximum number of accepted connections queued for the server.
 const READY_MAX: usize = 64;
 
-/// Connections that the operating system queues until they are accepted.
+/// Maximum number of pending connections that the operating system queues.
 const BACKLOG: i32 = 1024;
 
 /// Delay after an accept fails for lack of resources, such as file descriptors.

@@ -1,4 +1,4 @@
-//! The server side of TLS: one acceptor for every listener of a program.
+//! Server-side TLS, with a common acceptor type for all listeners.
 //!
 //! ```text
 //! TcpListener ─► Incoming ─► handshake tasks (limited in number and time) ─► Connection + Peer ─► tonic, hyper
@@ -18,8 +18,8 @@
 //! | [`connection`] | [`Connection`] and [`Peer`] |
 //! | [`incoming`] | [`Incoming`]: accepts connections |
 //!
-//! TLS 1.2 and 1.3; keys are ECDSA, Ed25519 or RSA. Rules: `docs/spec/dropin.md` §1.2.
-//! Sessions are not resumed: that would skip the check of the client's certificate.
+//! Supports TLS 1.2 and 1.3 with ECDSA, Ed25519 or RSA keys, following `docs/spec/dropin.md` §1.2. Session resumption
+//! is disabled, because it would skip client certificate verification.
 //!
 //! Out of scope: outgoing connections, certificate validation rules (`ordain_tls::authorities`), and authorisation.
 

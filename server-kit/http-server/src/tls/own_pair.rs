@@ -1,4 +1,4 @@
-//! The certificates of this program with their keys, in memory.
+//! In-memory copies of this process's certificates and private keys.
 //!
 //! Other nodes may identify this process by its public key. In that case, a new key in the files takes effect only on
 //! restart or with [`OwnPair::switch_to`], so that the new key can be announced first.
@@ -29,7 +29,7 @@ pub struct OwnPair {
     /// The reason why a new key requires a restart, or `None` if it does not.
     known_by_key: Option<&'static str>,
     shown: ArcSwap<CertifiedKey>,
-    /// The certificate in the files, if it needs a restart.
+    /// The certificate on disk, if it takes effect only after a restart.
     waiting: Mutex<Option<CertificateDer<'static>>>,
 }
 
@@ -43,7 +43,7 @@ impl OwnPair {
         })
     }
 
-    /// Loads a listener's pair, whose key may change on reload.
+    /// Loads a listener's certificate and key. The key may change on reload.
     pub fn for_listener(tls: &ServerTls) -> Result<Self, TlsError> {
         Self::read(tls.pair(), None)
     }
@@ -53,7 +53,7 @@ impl OwnPair {
         Self::read(files, Some(reason))
     }
 
-    /// The pair in use.
+    /// Returns the certificate and key currently in use.
     pub fn shown(&self) -> Arc<CertifiedKey> {
         self.shown.load_full()
     }
@@ -69,12 +69,12 @@ impl OwnPair {
         &self.files
     }
 
-    /// Whether the files hold a certificate that needs a restart.
+    /// Whether the certificate on disk takes effect only after a restart.
     pub fn is_replaced_at_next_start(&self) -> bool {
         self.waiting.lock().is_some()
     }
 
-    /// The pair in the files, if it has a new key that [`renew`](Self::renew) would not use.
+    /// Returns the pair on disk if it has a new key that [`renew`](Self::renew) would not use.
     pub fn pending(&self) -> Result<Option<Arc<CertifiedKey>>, TlsError> {
         if self.known_by_key.is_none() {
             return Ok(None);

@@ -12,9 +12,9 @@ use super::{TlsError, files};
 /// The CAs for client certificates.
 #[derive(Debug, Default)]
 pub struct Roots {
-    /// From the files in the settings.
+    /// CAs from the files listed in the settings.
     pub from_settings: Vec<CertificateDer<'static>>,
-    /// From the configs of the channels.
+    /// CAs from the channel configs.
     pub from_channels: Vec<CertificateDer<'static>>,
 }
 

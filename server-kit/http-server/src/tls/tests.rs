@@ -90,7 +90,7 @@ async fn grpc_listener_accepts_and_exposes_any_certificate() {
     }
 }
 
-/// Accepts a connection of `connector`.
+/// Accepts a connection from `connector`.
 async fn connected(
     acceptor: &Acceptor,
     connector: &tokio_rustls::TlsConnector,

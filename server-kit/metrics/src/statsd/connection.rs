@@ -9,7 +9,7 @@ use tokio::net::{TcpStream, UdpSocket, lookup_host};
 
 use super::Network;
 
-/// Largest UDP packet: an Ethernet frame, less some bytes for tunnels.
+/// Maximum UDP packet size: an Ethernet frame minus an allowance for tunnel headers.
 const PACKET_BYTES_MAX: usize = 1400;
 /// Timeout for connecting and sending.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,7 +37,7 @@ impl Connection {
         }
     }
 
-    /// Sends all of `lines`. After an error some may have arrived.
+    /// Sends all of `lines`. On error, some lines may already have been delivered.
     pub(super) async fn send(&mut self, lines: &[String]) -> io::Result<()> {
         if lines.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The agent's messages: module messages in blocks, and the messages between the two members of a payment channel.
+//! Fuzzes the agent's messages: module messages in blocks, and messages between the two members of a payment channel.
 
 mod modules;
 mod pair;

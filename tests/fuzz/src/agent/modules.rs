@@ -1,4 +1,4 @@
-//! Module messages in blocks. No module may panic, and `Chain::send` checks that no funds are created or lost.
+//! Fuzzes module messages in blocks. No module may panic, and `Chain::send` checks that no funds are created or lost.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use state::{BlockCtx, ChannelTag, Code, Message, Module, StateTx};
 
 use crate::{Step, select, vectors};
 
-/// A message for the module with the step's name, from the organisation that its number selects.
+/// A module message. The step's name selects the module, and its number selects the sending organisation.
 const MESSAGE: u64 = 0;
 /// A setup, which the administrators sign after the mutation.
 const SETUP: u64 = 1;
@@ -68,7 +68,7 @@ pub fn run(steps: &[Step]) {
             }
             SETUP => entries.push(signed_setup(&chain, step.data.clone())),
             END_OF_BLOCK => {
-                // An agent stops at a setup whose rules it lacks.
+                // An agent halts at a setup whose rules it does not support.
                 let next = chain.read(|state| setup::for_block(state, chain.height));
                 if chain.fold.missing(&next).is_some() {
                     return;
@@ -94,7 +94,7 @@ fn signed_setup(chain: &Chain, body: Bytes) -> Bytes {
     sign(&signer("bank"), chain.fold.channel(), rules, setup::NAME, message).bytes
 }
 
-/// Converts the chains below the directory `FUZZ_CHAINS`, which the agent's unit tests have written.
+/// Builds seeds from the chains that the agent's unit tests wrote to the `FUZZ_CHAINS` directory.
 pub fn seeds() -> Vec<Vec<Step>> {
     let folder =
         PathBuf::from(std::env::var_os("FUZZ_CHAINS").expect("FUZZ_CHAINS is set by tests/fuzz/run"));

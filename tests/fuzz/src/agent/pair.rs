@@ -1,4 +1,5 @@
-//! The messages between the two members of a payment channel. Each member receives the steps with its index as number.
+//! Fuzzes the messages between the two members of a payment channel. A step's number is the index of the member that
+//! receives it.
 
 use bytes::Bytes;
 use payments::pair::{Pair, PairContext, Steps};
@@ -15,7 +16,7 @@ use crate::Step;
 
 /// A frame from the other member, who signs its proposals after the mutation.
 const FRAME: u64 = 0;
-/// A request of the member's own application.
+/// A request from the member's own application.
 const REQUEST: u64 = 1;
 
 const TAG: ChannelTag = ChannelTag([7; 32]);

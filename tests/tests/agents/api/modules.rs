@@ -1,4 +1,4 @@
-//! Messages and records of modules, as bytes. `tests/released` has an agent with a module of its own.
+//! Tests module messages and records as raw bytes. `tests/released` tests an agent with a custom module.
 
 use ordain_agent::api::ModulesClient;
 use ordain_agent::api::v1::{GetModuleRecordRequest, ListModuleRecordsRequest, SubmitMessageRequest};

@@ -1,4 +1,4 @@
-//! The bank watches an application's channel on two ledgers, over gRPC and through the program of
+//! The bank watches an application's channel on two ledgers, over gRPC and through the example program in
 //! `docs/build-on-ordain.md`.
 
 #[path = "../../../released/programs/multi_ledger.rs"]
@@ -28,14 +28,14 @@ use super::*;
 
 const CHANNELS: [&str; 2] = ["paris", "rome"];
 
-/// The leader has 100 in paris, and the follower 100 in rome.
+/// A pair in which the leader has 100 on channel `paris` and the follower has 100 on channel `rome`.
 struct Pair {
     keys: [AccountKey; 2],
     params: Params,
     agreement: Agreement,
 }
 
-/// Returns the balances after the leader has exchanged `amount` in paris for twice as much in rome.
+/// Returns the balances after the leader has exchanged `amount` on `paris` for twice as much on `rome`.
 fn balances(amount: u64) -> Balances {
     Balances {
         leader: vec![100 - amount, 2 * amount],

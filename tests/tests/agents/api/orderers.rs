@@ -1,4 +1,4 @@
-//! Transfers and payments count once even if the leader and the agents are killed repeatedly.
+//! Transfers and payments are applied exactly once, even if the leader and the agents are killed repeatedly.
 //!
 //! ```text
 //! bank ──> north ──> south ──> bank        transfers, each with a unique note, over three Raft nodes
@@ -25,7 +25,7 @@ const TRANSFERS_MIN: usize = 5;
 /// Each member's funds for transfers.
 const OWN: u64 = 100_000;
 
-/// Notes of the confirmed transfers.
+/// The notes attached to confirmed transfers.
 type ConfirmedNotes = Arc<Mutex<BTreeSet<String>>>;
 
 fn count(made: &ConfirmedNotes) -> usize {

@@ -7,7 +7,7 @@ use tokio::runtime::Runtime;
 
 use super::*;
 
-/// Starts the node and the agents of `names`, the bank first, and funds north.
+/// Starts the node and the agents listed in `names`, beginning with the bank, and funds north.
 fn start<const N: usize>(runtime: &Runtime, names: [&str; N]) -> (Members, [Agent; N]) {
     let mut members = Members::new();
     members
@@ -45,7 +45,7 @@ fn prune(members: &Members, bank: &Agent) {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// Standard output and standard error of a command.
+/// Runs a command and returns its stdout and stderr.
 fn printed(agent: &Agent, arguments: &[&str]) -> String {
     let output = agent.run(arguments);
     String::from_utf8([output.stdout, output.stderr].concat()).expect("text")

@@ -1,4 +1,4 @@
-//! A node and the agents of three members resume from the folders of the first release (`tests/vectors/stored`).
+//! A node and three members' agents resume from data written by the first release (`tests/vectors/stored`).
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,13 +14,13 @@ use tests::fixture::process::Node;
 use super::*;
 
 const ARCHIVE: &str = "vectors/stored/f843c2e.tar.gz";
-/// Members with the stored ports of their API and operations listener.
+/// Each member's name, with the API port and operations port in its stored settings.
 const STORED: [(&str, u16, u16); 3] = [
     ("bank", 28500, 28501),
     ("shop", 28510, 28511),
     ("guard", 28520, 28521),
 ];
-/// The other ports in the settings: the node's, and those for connections between agents.
+/// The remaining ports in the settings, used by the node and for connections between agents.
 const OTHER_PORTS: [u16; 6] = [28000, 28003, 28004, 28502, 28512, 28522];
 
 /// Unpacks the folders, assigns free ports to all processes, and returns the agents.

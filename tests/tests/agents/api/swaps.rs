@@ -48,7 +48,7 @@ fn restart(agent: &mut Agent) {
     agent.wait_until_ready();
 }
 
-/// The bank sends ticks on both channels and guards for the other two members.
+/// The bank sends ticks on both channels and acts as the guard for the other two members.
 struct Market {
     agents: [Agent; 3],
     channels: [Members; 2],
@@ -100,7 +100,7 @@ impl Market {
         market
     }
 
-    /// Waits until both members' balances show these payments, by north in paris and by south in rome.
+    /// Waits until both members' balances reflect north's payment on `paris` and south's payment on `rome`.
     async fn wait_for_balances(&self, [north, south]: [u64; 2]) {
         let expected = [
             ("north", [MONEY - north, south]),

@@ -1,4 +1,4 @@
-//! Commands that have to wait report the reason, and finally the outcome of the payment.
+//! Commands that have to wait report why they are waiting, and then report the outcome of the payment.
 
 use tokio::runtime::Runtime;
 

@@ -1,5 +1,5 @@
-//! An application asks an agent to watch the payment channels of its own protocol, and queries how the agent's payment
-//! channels were closed.
+//! An application asks an agent to watch payment channels that use the application's own protocol, and queries how the
+//! agent's payment channels were closed.
 
 #[path = "../../../released/programs/game.rs"]
 #[allow(unreachable_pub, reason = "a standalone program")]
@@ -169,7 +169,7 @@ fn start(runtime: &Runtime, name: &str, setting: &str) -> (Members, [Agent; 2]) 
     (members, agents)
 }
 
-/// A sub-channel is watched and stopped before its parent, and a preimage has 32 bytes.
+/// Checks that watching must stop for a sub-channel before its parent, and that a preimage must be 32 bytes long.
 async fn check_subs_and_preimages(pair: &Pair, agent: &Agent) {
     let mut client = watcher(agent).await;
     let request = StartWatchingRequest {

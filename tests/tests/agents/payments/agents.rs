@@ -1,4 +1,4 @@
-//! Agents reach equal states, or report where they diverge.
+//! Agents reach the same state, or report where they diverge.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ fn beat(member: &Member) -> u64 {
     member.replica().position().borrow().beat
 }
 
-/// Returns the ticks of each beat: the sender and the digests of its state.
+/// Returns the ticks for each beat, with each tick's sender and state digests.
 fn ticks_by_beat(member: &Member) -> BTreeMap<u64, Vec<(String, Vec<services::wire::clock::Digest>)>> {
     let events = member.replica().events(0, 100_000).expect("events");
     let mut ticks = BTreeMap::<_, Vec<_>>::new();

@@ -1,4 +1,4 @@
-//! One of several real orderers is slow, but never silent.
+//! One of several real orderers is slow, but keeps responding.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,10 +12,10 @@ use super::*;
 
 /// Bandwidth of a slow orderer in bytes per second: about one block every few seconds.
 const SLOW_BYTES: usize = 1024;
-/// Number of blocks that takes the slow orderer several times [`TIMEOUT`] to deliver.
+/// Size of a block backlog that the slow orderer needs several times [`TIMEOUT`] to deliver.
 const BACKLOG: usize = 100;
 
-/// Relays connections to `orderer`, and returns its own address.
+/// Starts a proxy that relays connections to `orderer`, and returns the proxy's address.
 async fn proxy(orderer: String, is_slow: Arc<AtomicBool>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener

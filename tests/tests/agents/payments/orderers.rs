@@ -118,7 +118,8 @@ async fn forged_block_is_rejected_and_fetched_elsewhere() {
     tasks.end().await;
 }
 
-/// A node restored from an older copy of its disk signs a different block for a number that the agents have seen.
+/// A node restored from an older copy of its disk signs a different block with a block number that the agents have
+/// already seen.
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicting_block_raises_alarm_and_changes_nothing() {
     let (mut members, bank, north) = channel(&["bank"]).await;
@@ -132,7 +133,7 @@ async fn conflicting_block_raises_alarm_and_changes_nothing() {
     members.node.start();
     let transfer = in_time(north.transfer(bank.account(), EURO, 1, "")).await;
     assert_eq!(transfer.expect("the request should get a response"), Code::Ok);
-    // The transfer was resent until its block was seen. This envelope is ordered after all its copies.
+    // The transfer was resent until its block was seen. This envelope is ordered after all copies of the transfer.
     let client = Client::new(&connection(&members), Options::default()).expect("a client");
     in_time(client.submit("the last one")).await.expect("a receipt");
     in_time(north.replica().catch_up(&client)).await;

@@ -1,4 +1,4 @@
-//! Rejected orders on a channel whose rules do not make them final.
+//! Rejected orders on a channel whose rules do not make rejections final.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -173,7 +173,7 @@ async fn market() -> (Members, Forger) {
 
 /// Has the gateway open a session, and waits until it can be claimed.
 async fn ended_session(forger: &Forger, client: &Caller) -> SessionHeader {
-    // The supplier is unreachable, but the gateway opens a session before it finds out.
+    // The supplier is unreachable, but the gateway opens a session before it detects that.
     until("a session is opened", async || {
         let (status, text) = client.get("/today").await.expect("the gateway should respond");
         status == 503 && text.contains("cannot be reached")

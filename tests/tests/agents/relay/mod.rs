@@ -49,7 +49,7 @@ const BOND: u64 = 300;
 /// North's initial balance, and its stake per session.
 const MONEY: u64 = 1_000_000;
 const STAKE: u64 = 30_000;
-/// The amount that suppliers stake. The bond of a claim exceeds its payout.
+/// The amount that suppliers stake. A claim's bond exceeds the claim's payout.
 const SUPPLIER_STAKE: u64 = 10 * STAKE;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Upper bound for any step of these tests.

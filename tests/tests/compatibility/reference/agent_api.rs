@@ -1,4 +1,4 @@
-//! The reference of the agent's gRPC API, from the descriptors that the agent is built with.
+//! Generates the agent's gRPC API reference from the descriptors that the agent is built with.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,5 @@
-//! The reference of the node's settings. Types and defaults come from the key table, and descriptions from the sample file.
+//! Generates the node's settings reference. Types and defaults come from the key table, and descriptions from the
+//! sample file.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -81,7 +82,8 @@ fn type_name(kind: Kind) -> String {
     }
 }
 
-/// The comment above each key and section of the sample, by path. The remarks about the package are omitted.
+/// Returns the comment above each key and section in the sample file, keyed by path. Remarks about the package are
+/// omitted.
 fn descriptions() -> HashMap<String, String> {
     let (mut descriptions, mut path, mut comment) = (HashMap::new(), Vec::new(), Vec::new());
     for line in SAMPLE.lines() {

@@ -196,7 +196,7 @@ fn metadata(latest_sequence: u64) -> ViewMetadata {
     }
 }
 
-/// The decision with this sequence in the chain of all cases.
+/// Returns the decision with this sequence number in the chain that all cases share.
 fn decision(sequence: u64) -> Decision {
     let genesis = Proposal {
         verification_sequence: u64::MAX,
@@ -214,7 +214,8 @@ fn decision(sequence: u64) -> Decision {
     }
 }
 
-/// Returns the block for a decision placeholder: the block of [`decision`], unless the case specifies "other".
+/// Returns the block for a decision placeholder. This is the block from [`decision`], unless the case specifies
+/// "other".
 fn block_for(stated: &Proposal) -> Proposal {
     let metadata = view_metadata(stated);
     let Some(before) = metadata.latest_sequence.checked_sub(1) else {

@@ -1,4 +1,4 @@
-//! Messages and log records, byte for byte.
+//! Checks the exact encoding of messages and log records.
 
 use bytes::Bytes;
 use consensus::bft::Record;

@@ -1,4 +1,4 @@
-//! Bytes and pure rules of the BFT consenter (`docs/spec/bft.md`).
+//! Checks the BFT consenter's encodings and pure rules (`docs/spec/bft.md`).
 
 mod blocks;
 mod evidence;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::findings::Findings;
 use crate::vectors::{Folder, Hex, Named, parse};
 
-/// Checks all cases of a file.
+/// Checks all cases in a file.
 type Check = fn(&Value, &mut Findings) -> Result<(), String>;
 
 const FILES: [(&str, Check); 9] = [
@@ -30,7 +30,7 @@ const FILES: [(&str, Check); 9] = [
     ("new_view", evidence::new_view),
 ];
 
-/// One test for each file.
+/// Lists one test per file.
 pub(crate) fn list(folder: &Folder, kind: &str) -> Result<Vec<Named>, String> {
     let case = |(name, _): &(&str, Check)| {
         let cases: Value = folder.json(&format!("{kind}/{name}.json"))?;
@@ -57,7 +57,7 @@ fn quorum(cases: &Value, findings: &mut Findings) -> Result<(), String> {
 #[derive(Deserialize)]
 struct Leaders {
     ids: Vec<u64>,
-    /// View and leader.
+    /// Pairs of a view and its leader.
     leaders: Vec<(u64, u64)>,
 }
 

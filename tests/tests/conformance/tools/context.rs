@@ -1,4 +1,4 @@
-//! File locations of a case, and helpers to run `ordain`.
+//! Helpers that locate a case's files and run `ordain`.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tests::fixture::binaries;
 
-/// The folder of the cases, and an empty folder for one case.
+/// The folder that contains the cases, and an empty scratch folder for the current case.
 pub(crate) struct Context {
     folder: PathBuf,
     scratch: TempDir,
@@ -24,7 +24,7 @@ impl Context {
         })
     }
 
-    /// Resolves a path relative to the folder of the cases.
+    /// Resolves a path relative to the folder that contains the cases.
     pub(crate) fn path(&self, relative: &str) -> PathBuf {
         self.folder.join(relative)
     }

@@ -8,7 +8,7 @@
 //! | [`context`] | the folder of the cases, a temporary folder, the process |
 //! | [`difference`] | human-readable differences between two texts or JSON documents |
 //!
-//! How results are compared: `tests/vectors/README.md`, section "Tools".
+//! The "Tools" section of `tests/vectors/README.md` describes how results are compared.
 
 mod configtx;
 mod context;
@@ -31,7 +31,7 @@ struct File {
     cases: Vec<Value>,
 }
 
-/// The cases of `tools/cases.json`.
+/// Lists the cases in `tools/cases.json`.
 pub(crate) fn list(folder: &Folder, kind: &str) -> Result<Vec<Named>, String> {
     let file: File = folder.json(&format!("{kind}/cases.json"))?;
     let cases = named(file.cases).into_iter();

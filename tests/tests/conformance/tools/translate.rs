@@ -124,8 +124,8 @@ fn decode(case: &Translation, context: &Context) -> Result<(), String> {
 }
 
 /// Checks that the JSON output survives a round trip. Only an empty message inside a bytes field changes: the first
-/// decoding expands it, and after re-encoding has dropped its bytes it decodes as null. The second encoding must
-/// therefore equal the first.
+/// decoding expands the message, re-encoding drops its bytes, and the field then decodes as null. The second encoding
+/// must therefore equal the first.
 fn stable(type_name: &str, shown: &[u8]) -> Result<(), String> {
     let options = Options::default();
     let encode = |text: &str| {
@@ -199,7 +199,7 @@ fn same_bytes(type_name: &str, expected: &[u8], got: &[u8]) -> Result<(), String
     ))
 }
 
-/// Compares messages with bytes fields taken literally and maps in any order.
+/// Compares two messages, matching bytes fields exactly and ignoring the order of map entries.
 fn same_message<T: Message + Default + PartialEq>(
     type_name: &str,
     expected: &[u8],

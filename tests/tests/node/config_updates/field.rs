@@ -205,24 +205,24 @@ impl Field {
         joined.expect("the node should join");
     }
 
-    /// An organisation that is not in the channel yet.
+    /// Creates an organisation that is not in the channel yet.
     pub(crate) fn newcomer(&self, name: &'static str) -> Org {
         Org::make(&self.folder.path().join("crypto"), name, OrgKind::Peer)
     }
 
-    /// The group that an organisation would have below `Application`.
+    /// Builds the config group for `org` under `Application`.
     pub(crate) fn application_group(&self, org: &Org) -> ConfigGroup {
         let genesis = Bundle::from_block(&self.genesis(CHANNEL, &[org])).expect("a config");
         let root = genesis.config().channel_group.as_ref().expect("a root");
         root.groups["Application"].groups[org.name].clone()
     }
 
-    /// The node's REST interface.
+    /// Returns a client for the node's REST interface.
     pub(crate) fn admin(&self) -> AdminClient {
         AdminClient::new(&self.admin_address, Some(&self.tls(&self.orderers))).expect("an admin client")
     }
 
-    /// A connection with a TLS certificate of the orderers' organisation.
+    /// Connects with a TLS certificate from the orderer organisation.
     pub(crate) async fn connect(&self) -> Connection {
         self.connect_as(&self.orderers)
             .await

@@ -117,7 +117,7 @@ async fn tls_cas_track_the_channel_organisations() {
     until(&field, &gamma, false).await;
 }
 
-/// Whether a message is accepted on a connection with a certificate of `org`.
+/// Returns true if a message is accepted on a connection that uses a certificate from `org`.
 async fn is_served(field: &Field, org: &Org) -> bool {
     let Ok(connection) = field.connect_as(org).await else {
         return false;

@@ -69,7 +69,7 @@ fn channel(name: &str) -> ChannelId {
     ChannelId::parse(name).expect("the channel name should be valid")
 }
 
-/// A block, signed by the node, with a config that skips some sequences.
+/// Builds a block, signed by the node, whose config skips some sequence numbers.
 fn forged(field: &Field, tip: &SealedBlock, config: Config) -> SealedBlock {
     let config = ConfigEnvelope {
         config: Some(Config {

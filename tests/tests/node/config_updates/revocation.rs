@@ -16,7 +16,7 @@ const AUTHORITY_KEY_IDENTIFIER: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x23];
 const ED25519: &[u8] = &[0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70];
 const VERSION_2: &[u8] = &[0x02, 0x01, 0x01];
 
-/// Returns a PEM revocation list of `org` that revokes the certificate of `revoked`.
+/// Returns a PEM revocation list, issued by `org`, that revokes the certificate of `revoked`.
 pub(crate) fn list(org: &Org, revoked: &SigningIdentity) -> String {
     let folder = org.paths().root().join("ca");
     let (certificate, key) = (read(&folder, "pem"), read(&folder, "_sk"));
@@ -81,7 +81,7 @@ fn integer(bytes: &[u8]) -> Vec<u8> {
 
 fn tlv(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = u16::try_from(content.len()).expect("a list of a few entries");
-    // Use the minimal length encoding, because other implementations accept no other.
+    // Use the minimal length encoding, because other implementations require it.
     let length = match length.to_be_bytes() {
         [0, short] if short < 0x80 => vec![short],
         [0, short] => vec![0x81, short],

@@ -1,4 +1,4 @@
-//! Signers and certificates, genesis blocks, the node's own keys.
+//! Faults in signers, certificates, genesis blocks and the node's own keys.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};
 
 use super::{TIMEOUT, assert_refused, fetch, noise, running};
 
-/// Asserts that the envelopes of `signer` get this response and that its seeks are forbidden.
+/// Asserts that envelopes from `signer` get this response, and that the signer's seek requests are forbidden.
 async fn assert_shut_out(network: &Network, signer: &EnvelopeSigner, status: Status, text: &str) {
     let envelope = signer.transaction(Bytes::from_static(b"x")).bytes;
     assert_refused(network, envelope, status, text).await;

@@ -66,7 +66,7 @@ async fn assert_refused(network: &Network, envelope: Bytes, status: Status, text
     }
 }
 
-/// Returns the blocks of a seek, and the status if the seek ended early.
+/// Returns the blocks delivered for a seek request, and the status if the stream ended early.
 async fn fetch(network: &Network, signer: &EnvelopeSigner, seek: Seek) -> (Vec<SealedBlock>, Option<Status>) {
     let connection = network.connect().await;
     let mut stream = DeliverStream::new(&connection, signer.clone(), seek, Resume::NEVER);

@@ -91,7 +91,7 @@ async fn stalled_readers_share_bounded_memory_without_blocking_others() {
     const ENVELOPES: usize = 100;
     /// Number of stalled readers that resume at the end.
     const READING_ON: usize = 3;
-    /// 256 MiB, plus 64 KiB per reader, plus the node's baseline. Without a bound, usage would be about 2 GB.
+    /// Allows 256 MiB, plus 64 KiB per reader, plus the node's baseline. Without a bound, usage would be about 2 GB.
     const RESIDENT_BYTES_MAX: u64 = 700 << 20;
     let network = running(&NetworkSpec::default()).await;
     let signer = network.signer();

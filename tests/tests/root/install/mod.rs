@@ -50,7 +50,7 @@ pub(crate) async fn page_commands_install_run_and_stop_a_node() {
     assert!(!log.contains("ERRO"), "{log}");
 }
 
-/// Mounts an empty overlay over a system folder, which receives all writes.
+/// Mounts an empty overlay over a system folder. All writes go to the overlay.
 fn overlay(layers: &Path, folder: &str) {
     let (upper, work) = (layers.join(folder), layers.join(format!("{folder}.work")));
     for layer in [&upper, &work] {

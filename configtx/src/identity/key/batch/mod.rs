@@ -17,7 +17,7 @@ use super::p256_table::{self, Table};
 use super::{Curve, Kind, Pair, SignatureCheck};
 use crate::identity::generation_cache::GenerationCache;
 
-/// At least this many recent keys keep their tables, and at most twice as many (90 MB).
+/// Tables are cached for at least this many recently used keys, and for at most twice as many (90 MB).
 const KEYS_MAX: usize = 512;
 
 /// Building a table takes about as much time as it saves over this many signatures.
@@ -28,7 +28,7 @@ const SIGNATURES_BEFORE_TABLE: u32 = 24;
 /// A batch may accept a crafted Ed25519 signature that single verification rejects. Use
 /// [`verify_each`](Self::verify_each) for any result that nodes must agree on.
 pub struct BatchVerifier {
-    /// ECDSA keys on P-256, by their points.
+    /// P-256 ECDSA keys, indexed by their encoded points.
     keys: GenerationCache<Arc<Key>>,
 }
 
@@ -60,7 +60,7 @@ impl BatchVerifier {
         verify_unconfirmed(checks, confirmed)
     }
 
-    /// The results of [`SignatureCheck::verify`], on which all nodes agree, in the order of `checks`.
+    /// Returns the result of [`SignatureCheck::verify`] for each of `checks`, in order. All nodes get the same results.
     pub fn verify_each(&self, checks: &[SignatureCheck<'_>]) -> Vec<bool> {
         verify_unconfirmed(checks, self.confirm_by_tables(checks))
     }

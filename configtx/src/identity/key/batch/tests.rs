@@ -37,7 +37,7 @@ impl Signed {
 enum P256Case {
     Valid,
     OtherMessage,
-    /// Valid for aws-lc, but not on a channel.
+    /// Accepted by aws-lc, but invalid on a channel.
     HighS,
     /// Valid: the x coordinate of `R` is `r + n`.
     XAboveOrder,
@@ -45,7 +45,7 @@ enum P256Case {
     RAboveOrder,
     /// Valid: `u·G = v·Q`.
     Doubling,
-    /// `R` is the identity.
+    /// `R` is the identity element.
     Identity,
 }
 
@@ -172,7 +172,7 @@ fn edwards_point(case: EdwardsCase, seed: &[u8]) -> ([u8; 32], EdwardsScalar) {
 }
 
 fn ed25519_signature(key: EdwardsCase, nonce: EdwardsCase, scalar: ScalarCase, seed: [u8; 8]) -> Signed {
-    // There are only two prime-order keys, so that batches contain several signatures of one key.
+    // There are only two prime-order keys, so that batches contain several signatures by the same key.
     let (key, secret) = edwards_point(key, &[seed[0] % 2]);
     let (point, nonce) = edwards_point(nonce, &seed);
     let s = nonce + edwards_hash(&[&point[..], &key, &seed].concat()) * secret;

@@ -26,7 +26,7 @@ fn msp(settings: &FabricMspConfig) -> Msp {
     set_up(settings).unwrap()
 }
 
-/// Reads and validates a certificate that `issuer` makes from `spec` for a fresh key.
+/// Has `issuer` issue a certificate from `spec` for a new key, then parses and validates the certificate.
 fn validate_issued(msp: &Msp, issuer: &Issuer, spec: &Spec) -> Result<(), IdentityError> {
     validate_with_key(msp, issuer, spec, &p256())
 }

@@ -1,5 +1,5 @@
-//! Tests the error messages on both sides of a failed handshake. Operators act on them, so none is the TLS library's
-//! raw text.
+//! Tests the error messages on both sides of a failed handshake. Operators act on these messages, so they must not be
+//! the TLS library's raw text.
 
 use std::io;
 use std::sync::Arc;

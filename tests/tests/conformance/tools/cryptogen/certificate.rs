@@ -14,7 +14,7 @@ use super::{Tree, copies};
 const BACKDATED: Duration = Duration::from_mins(5);
 /// Allows for the rounding of start times to minutes, and for the run time.
 const TOLERANCE: Duration = Duration::from_mins(1);
-/// Columns of a full PEM line.
+/// Number of characters in a full PEM line.
 const PEM_COLUMNS: usize = 64;
 
 /// Checks the certificate at `path`, created between `started_at` and now.

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::super::context::Context;
 
-/// Folders and files by their path below the root, with modes.
+/// Folders and files with their modes, keyed by path relative to the root.
 #[derive(Default)]
 pub(super) struct Tree {
     folders: BTreeMap<String, u32>,
