@@ -35,7 +35,7 @@ const HEAD: &str = "\
 /// Text inserted into a draft that raises the rules version.
 const RAISED: &str = "\
 #
-# This setup raises the rules version (`all modules`). Agents and guards of older versions stop at its first block, and resume once
+# This setup raises the rules version (`all modules`). Agents and guards of older versions stop when it takes effect, and resume once
 # they are upgraded. Upgrade every member before submitting the setup.
 # If members use payment channel apps, list them below, such as `settlement/chess: 1`. Moves in unlisted apps can no longer be
 # forced.

@@ -211,7 +211,7 @@ pub(super) async fn verify(
     let members = orderer.consenters.len();
     if !unverified.is_empty() {
         let what = format!(
-            "cannot verify the identities of {} with their nodes",
+            "cannot verify the identities of {} by querying their nodes",
             unverified.join(", ")
         );
         if members - unverified.len() < quorum(next) {
