@@ -170,7 +170,7 @@ impl Member {
             Action::CheckIfNew => Some(Event::ChannelHasBlocks { is_known: false }),
             Action::CatchUp { .. } => Some(self.caught_up()?),
             Action::Send { message, .. } => {
-                if let ClusterMessage::Consensus { payload, .. } = message {
+                if let ClusterMessage::Consensus { payload, .. } = message.into() {
                     let sent = raftpb::Message::decode(payload).map_err(|error| error.to_string())?;
                     self.sent.push(sent);
                 }
