@@ -176,18 +176,18 @@ pub fn origin(support: &(impl ChannelState + ?Sized)) -> Result<Origin, StateErr
 /// block.
 pub fn note_pulls(channel: &ChannelId, newest: Option<&Block>, log: &dyn Wal) -> Result<(), LogError> {
     let state = log.load(channel)?;
-    let loss = newest.and_then(|newest| loss_before_following(&state, newest));
+    let detected = newest.and_then(|newest| loss_before_following(&state, newest));
     let Some(identity) = state.identity else {
         return Ok(());
     };
     if identity.id == Identity::UNKNOWN_ID {
         return log.remove(channel); // the node is not a member now, and will get a fresh id
     }
-    let is_intact = loss.is_none() && newest.is_some() && state.retired.is_none();
+    let is_intact = detected.is_none() && newest.is_some() && state.retired.is_none();
     if identity.is_copied() && !is_intact {
         return Ok(()); // a loss must remain detectable after `accept-copy`
     }
-    let lost = identity.lost.or(loss);
+    let lost = identity.lost.or(detected);
     let followed = Identity { lost, ..identity }.followed();
     followed.map_or(Ok(()), |identity| write_identity(channel, log, identity))
 }

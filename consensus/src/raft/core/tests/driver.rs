@@ -18,7 +18,7 @@ impl World {
                 Action::Persist { number, write } => node.log_writes.push_back((number, write)),
                 Action::Send { to, kind, message } => self.wire.push_back((id, to.0, kind, message.into())),
                 Action::Forward { to, message } => {
-                    self.wire.push_back((id, to.0, MessageKind::Submit, message))
+                    self.wire.push_back((id, to.0, MessageKind::Submit, message));
                 }
                 Action::Build(job) => node.builds.push_back(job),
                 Action::SetPeers(peers) => node.peers = peers,
