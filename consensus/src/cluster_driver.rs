@@ -1,5 +1,6 @@
-//! The event loop and the shutdown of a driver whose channel has other members and a write-ahead log.
+//! Event loop and shutdown logic for drivers whose channel has other members and a write-ahead log.
 
+use std::borrow::Borrow as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,10 +10,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 
 use crate::backlog::{Backlog, SUBMITTED_AT_ONCE_MAX};
+use crate::backlog_limit::{BacklogLimit, BacklogState};
 use crate::batch_timer::{BatchTimer, halt_requested};
+use crate::builds::Builds;
 use crate::chain::{ChainFailure, Ended, Submission, SubmissionKind};
 use crate::lifecycle::{DriverExit, NO_CONSENTER, OTHER_TYPE};
-use crate::shell::DriverLink;
+use crate::mailbox::MailboxItem;
+use crate::shell::{DriverLink, Protocol};
 use crate::stopwatch::Stopwatch;
 use crate::support::ConsenterSupport;
 use crate::ticket::{TicketError, TicketId};
@@ -23,11 +27,12 @@ use crate::wal::{LogError, LogWrite, SharedWal};
 /// Time to send the last messages before connections are closed.
 const LINGER_TIME: Duration = Duration::from_millis(200);
 
-/// The protocol's part of a driver.
+/// The protocol-specific part of a driver.
 pub(crate) trait ClusterDriver {
-    type Event;
+    type Event: Send + 'static;
+    type Item: MailboxItem;
 
-    fn io(&mut self) -> &mut DriverIo<Self::Event>;
+    fn io(&mut self) -> &mut DriverIo<Self::Event, Self::Item>;
 
     /// Executes the core's first actions. Returns the tick interval.
     fn begin(&mut self) -> Duration;
@@ -35,15 +40,17 @@ pub(crate) trait ClusterDriver {
     /// Waits for the next event and passes it to the core.
     fn next_event(&mut self, ticks: &mut Interval) -> impl Future<Output = ()> + Send;
 
-    /// Whether the core accepts another submission.
+    fn backlog(&self) -> BacklogState;
+
+    /// Whether the core and the backlog limit admit another submission.
     fn accepts(&self) -> bool;
 
-    fn submit(&mut self, ticket: TicketId, submission: Submission);
+    fn submit(&mut self, ticket: TicketId, submission: Self::Item);
 
     /// Publishes changed state for the chain.
     fn publish(&mut self);
 
-    /// The write that saves pending envelopes for the next run.
+    /// Returns the log write that saves pending envelopes for the next run.
     fn last_write(&mut self, ended: &Ended) -> Option<LogWrite>;
 
     /// Logs that `count` envelopes are saved, and `when` they will be ordered.
@@ -56,12 +63,14 @@ pub(crate) trait ClusterDriver {
 }
 
 /// The inputs and outputs of a driver. `E` is the event type of its core.
-pub(crate) struct DriverIo<E> {
+pub(crate) struct DriverIo<E, T = Submission> {
     pub(crate) support: Arc<dyn ConsenterSupport>,
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) backlog: Backlog,
+    pub(crate) backlog: Backlog<T>,
+    pub(crate) backlog_limit: BacklogLimit,
     pub(crate) stopwatch: Stopwatch,
     pub(crate) timer: BatchTimer,
+    pub(crate) builds: Builds<E>,
     /// In-flight block writes.
     pub(crate) writing: FuturesOrdered<BoxFuture<'static, E>>,
     pub(crate) log: ChannelLog,
@@ -78,14 +87,20 @@ pub(crate) struct DriverIo<E> {
     pub(crate) exit: Option<DriverExit>,
 }
 
-impl<E> DriverIo<E> {
-    pub(crate) fn new<P>(support: Arc<dyn ConsenterSupport>, wal: &SharedWal, link: DriverLink<P>) -> Self {
+impl<E: Send + 'static, T: MailboxItem> DriverIo<E, T> {
+    pub(crate) fn new<P: Protocol<Item = T>>(
+        support: Arc<dyn ConsenterSupport>,
+        wal: &SharedWal,
+        link: DriverLink<P>,
+    ) -> Self {
         let meter = support.meter();
         Self {
             transport: support.transport(),
             backlog: Backlog::new(link.mailbox, Arc::clone(&meter)),
+            backlog_limit: BacklogLimit::default(),
             stopwatch: Stopwatch::new(meter),
             timer: BatchTimer::stopped(),
+            builds: Builds::new(),
             writing: FuturesOrdered::new(),
             log: wal.writer.channel(support.channel_id().clone()),
             written: 0,
@@ -154,6 +169,8 @@ pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
         }
         driver.next_event(&mut ticks).await;
         submit_backlog(&mut driver);
+        let backlog = driver.backlog();
+        driver.io().backlog_limit.update(backlog, Instant::now());
     }
 }
 
@@ -167,7 +184,7 @@ fn submit_backlog(driver: &mut impl ClusterDriver) {
         let Some((ticket, submission)) = io.backlog.next(&mut io.stopwatch) else {
             break;
         };
-        match submission.kind {
+        match submission.borrow().kind {
             SubmissionKind::Normal => normal += 1,
             SubmissionKind::Config => config += 1,
         }

@@ -12,14 +12,16 @@
 //! |---|---|
 //! | [`chain`] | [`Chain`], [`Submission`], the errors and states a caller sees |
 //! | [`ticket`] | [`Tickets`], [`Ticket`]: the outcome of submissions; [`Completion`], the sending side |
-//! | [`meter`] | measurements of chains, and their queues |
+//! | [`meter`] | chain metrics and queue sizes |
 //! | [`support`] | [`ConsenterSupport`], [`Revalidate`], [`Keys`]: services that the orderer provides to a chain |
 //! | [`transport`], [`block_source`] | the other orderers: messages to and from them, and their blocks |
 //! | `mailbox`, `open_tickets`, `backlog` | the byte-bounded submission queue, and unresolved tickets |
+//! | `backlog_limit` | limits the backlog by the time needed to order it |
 //! | `stopwatch` | latency measurements of a driver |
 //! | `lifecycle` | [`Lifecycle`]: the observable phase of a chain |
 //! | `shell` | the [`Chain`] of solo, Raft and BFT: start, halt and status |
 //! | `cluster_driver` | the event loop and the shutdown of Raft and BFT |
+//! | `builds` | [`BuildJob`]: hashes and encodes blocks outside the driver's task |
 //! | `batch_timer`, `block_log_limiter` | the batch timer; the rate limit for log lines about blocks |
 //! | [`consenter`] | [`Consenter`], [`MetadataValidator`]: the interface of consensus types |
 //! | [`table`] | [`ConsenterTable`]: the consensus types by name; [`register_consenter`] adds one |
@@ -40,10 +42,12 @@
 //! The ledger, signatures, filters and policies are provided by the support.
 
 mod backlog;
+mod backlog_limit;
 mod batch_timer;
 pub mod bft;
 mod block_log_limiter;
 pub mod block_source;
+mod builds;
 pub mod chain;
 mod cluster_driver;
 pub mod consenter;
@@ -67,6 +71,7 @@ pub mod transport;
 pub mod wal;
 
 pub use block_source::BlockSource;
+pub use builds::BuildJob;
 pub use chain::{Chain, ChainFailure, ChainStatus, ClusterStatus, Ended, EnqueueError, Phase, ReceiveError};
 pub use chain::{Submission, SubmissionKind};
 pub use consenter::{

@@ -23,14 +23,14 @@ pub enum ClusterMessage {
     Consensus {
         /// Protocol-specific payload: `raftpb.Message` for etcdraft.
         payload: Bytes,
-        /// `etcdraft.ClusterMetadata` of a leader; mostly empty.
+        /// The leader's `etcdraft.ClusterMetadata`. Usually empty.
         metadata: Bytes,
     },
     /// `orderer.SubmitRequest`: an envelope for the leader.
     Submit {
         /// The envelope, checked by the sender. A config update is the wrapped CONFIG envelope.
         envelope: Envelope,
-        /// The config sequence that it was checked at.
+        /// The config sequence at which the envelope was validated.
         config_seq: ConfigSeq,
         /// The sender's sequence mark; `None` from nodes that do not number envelopes.
         mark: Option<ForwardMark>,
@@ -52,15 +52,29 @@ impl ClusterMessage {
     }
 }
 
+/// A [`ClusterMessage::Consensus`] whose payload is in several buffers, so that messages can share a block.
+#[derive(Clone, Debug, PartialEq)]
+pub struct VectoredMessage {
+    pub payload: Vec<Bytes>,
+    pub metadata: Bytes,
+}
+
+impl From<VectoredMessage> for ClusterMessage {
+    fn from(VectoredMessage { payload, metadata }: VectoredMessage) -> Self {
+        let payload = payload.concat().into();
+        Self::Consensus { payload, metadata }
+    }
+}
+
 /// A sequence number for the envelopes that one run of a sender's chain forwards to the leader of one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForwardMark {
     /// The leader's term.
     pub term: u64,
-    /// The run of the sender's chain.
+    /// Identifies the current run of the sender's chain.
     pub incarnation: u64,
-    /// Consecutive, starting at 1. With an empty envelope, it means that no more envelopes up to this number will be
-    /// sent.
+    /// The sequence number, counting consecutively from 1. If the envelope is empty, no more envelopes up to this
+    /// number will be sent.
     pub number: u64,
     /// The id that the sender believes it has. Older versions omit it.
     pub sender: Option<ConsenterId>,
@@ -91,6 +105,16 @@ pub trait Transport: Send + Sync {
     /// [`MessageKind::Append`] and [`MessageKind::Heartbeat`] messages, and the core retransmits
     /// [`MessageKind::Submit`] messages.
     fn send(&self, to: ConsenterId, kind: MessageKind, message: ClusterMessage) -> Result<(), SendError>;
+
+    /// Like [`send`](Self::send). The default implementation copies the payload into one buffer.
+    fn send_vectored(
+        &self,
+        to: ConsenterId,
+        kind: MessageKind,
+        message: VectoredMessage,
+    ) -> Result<(), SendError> {
+        self.send(to, kind, message.into())
+    }
 
     /// Discards queued [`MessageKind::Heartbeat`] messages after this node loses leadership. A peer that received them
     /// on reconnecting would treat this node as its leader and wait for it.
@@ -125,7 +149,7 @@ pub enum SendError {
     NotConnected(ConsenterId),
 }
 
-/// The transport of a channel without other consenters.
+/// A transport for a channel that has no other consenters.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoopTransport;
 

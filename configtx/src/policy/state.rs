@@ -11,7 +11,7 @@ use crate::identity::{AnyIdentity, Identity};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PolicyState {
     pub path: String,
-    /// Whether the signers satisfy it.
+    /// Whether the signers satisfy the policy.
     pub satisfied: bool,
     pub requirement: Requirement,
 }
@@ -20,7 +20,7 @@ pub struct PolicyState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Requirement {
     Signatures {
-        /// The rule in words, like `1 of [Org1MSP.admin]`.
+        /// The rule as text, such as `1 of [Org1MSP.admin]`.
         rule: String,
         /// The signers that match one of the principals.
         signed: Vec<SignerName>,

@@ -18,6 +18,7 @@
 //! | [`signature`] | signatures over blocks and view data |
 //! | [`records`] | [`Record`]: an entry in a member's log |
 //! | [`request`] | [`Request`]: a pending envelope and its identity |
+//! | `identified`, `request_map` | computes request ids outside the driver; lookups by id |
 //! | [`validator`], `members` | [`BftValidator`]: the consenter's part of a config, and the members in it |
 //! | [`consenter`] | [`BftConsenter`]: creates the chains of a node |
 //! | [`opening`] | loads the initial state of a chain |
@@ -33,6 +34,7 @@ pub mod consenter;
 pub mod core;
 mod driver;
 mod fields;
+mod identified;
 mod inbox;
 pub mod ledger_only;
 mod members;
@@ -44,6 +46,7 @@ pub mod proposal;
 mod reach;
 pub mod records;
 pub mod request;
+mod request_map;
 pub mod signature;
 #[cfg(test)]
 mod testing;

@@ -3,7 +3,7 @@
 //! ```text
 //! entries ── build ──> Proposal ── check ──> requests, entries
 //!                         │
-//!                         └── into_block (with signatures) ──> Block ── Decision::of_block ──> the same proposal
+//!                         └── into_block (with signatures) ──> Block ── Decision::from_block ──> the same proposal
 //! ```
 //!
 //! Members compare proposals and last decisions byte for byte, so each has one canonical encoding, and other encodings
@@ -48,13 +48,40 @@ pub struct ExpectedBlock {
     pub bytes_max: usize,
 }
 
+impl ExpectedBlock {
+    /// Returns the expected values for the following block, assuming that `proposal` is decided for this block and that
+    /// the view and config stay the same.
+    pub(super) fn successor(mut self, proposal: &Proposal) -> Self {
+        self.number = self.number.next();
+        self.previous_hash = Sha256::digest(&proposal.header);
+        self.metadata.latest_sequence = self.metadata.latest_sequence.saturating_add(1);
+        self.metadata.decisions_in_view = self.metadata.decisions_in_view.saturating_add(1);
+        self
+    }
+}
+
+/// The hashes that identify a proposal and its requests. They are computed outside the core.
+#[derive(Clone, Debug)]
+pub struct ProposalSummary {
+    /// The request ids, in entry order.
+    pub requests: Vec<RequestId>,
+    pub(super) digest: String,
+}
+
+impl ProposalSummary {
+    pub fn new(proposal: &Proposal, requests: Vec<RequestId>) -> Self {
+        let digest = digest(proposal);
+        Self { requests, digest }
+    }
+}
+
 /// A proposal that has passed [`check`].
 #[derive(Clone, Debug)]
 pub struct CheckedProposal {
     /// The request id of each entry, in entry order.
     pub requests: Vec<RequestId>,
     pub entries: Vec<Bytes>,
-    /// Whether its only entry is a config envelope.
+    /// Whether the proposal's only entry is a config envelope.
     pub is_config: bool,
 }
 
@@ -91,14 +118,14 @@ pub enum BadProposal {
     BlockMetadata,
     #[error("cannot decode the identity of request {index}")]
     Request {
-        /// Zero-based.
+        /// Zero-based index of the entry.
         index: usize,
     },
     #[error("proposal contains duplicate request {request}")]
     Twice { request: RequestInfo },
     #[error("config request {index} is not the only request in the block")]
     ConfigAmongOthers {
-        /// Zero-based.
+        /// Zero-based index of the entry.
         index: usize,
     },
     #[error("proposal has {found} requests, which exceeds the limit of {max}")]
@@ -329,7 +356,7 @@ fn is_signed_by_single_orderers(slot: &Metadata) -> bool {
 struct Parts {
     header: BlockHeader,
     data: BlockData,
-    /// Without signatures.
+    /// The block metadata, without signatures.
     metadata: BlockMetadata,
 }
 
@@ -349,7 +376,7 @@ impl Parts {
     }
 }
 
-/// Serialized `BlockData` and `BlockMetadata`.
+/// Splits a payload into its serialized `BlockData` and `BlockMetadata`.
 fn split_payload(payload: &Bytes) -> Result<(Bytes, Bytes), BadProposal> {
     let split = || {
         let mut whole = Reader::new(payload);
@@ -412,7 +439,7 @@ fn unsigned_slots(last_config: BlockNumber, view_metadata: &Bytes) -> BlockMetad
     BlockMetadata { metadata }
 }
 
-/// A metadata slot without signatures.
+/// Encodes a metadata slot without signatures.
 fn encode_slot(value: Bytes) -> Bytes {
     let slot = Metadata {
         value,

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::core::{Intake, OpenError, RaftCore, Start};
 use super::driver::Driver;
 use super::inbox::Inbox;
-use crate::chain::{EnqueueError, ReceiveError};
+use crate::chain::{EnqueueError, ReceiveError, Submission};
 use crate::cluster_driver;
 use crate::consenter::HandleChainError;
 use crate::lifecycle::Lifecycle;
@@ -24,7 +24,7 @@ use crate::wal::SharedWal;
 /// Timing from the channel's config and the node's settings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timing {
-    /// Length of a tick.
+    /// The tick interval.
     pub(super) tick: Duration,
     /// Whether the node's settings override the channel's config.
     pub(super) is_overridden: bool,
@@ -106,6 +106,8 @@ impl RaftProtocol {
 }
 
 impl Protocol for RaftProtocol {
+    type Item = Submission;
+
     async fn admit(
         &self,
         offer: impl Future<Output = Result<Tickets, EnqueueError>> + Send,

@@ -29,7 +29,7 @@ fn seek(words: &[&str]) -> SeekInfo {
     }
 }
 
-/// Steps until it waits or ends.
+/// Advances the cursor until it waits or ends.
 fn run(cursor: &mut Cursor, height: Height) -> String {
     let mut out = Vec::new();
     loop {
@@ -57,7 +57,7 @@ fn execute(request: &str) -> String {
     assert_eq!(
         cursor.step(Height(8)),
         cursor.step(Height(9)),
-        "{request}: goes on"
+        "{request}: continues"
     );
     first
 }

@@ -8,11 +8,11 @@
 //! A server awaits [`first_failure`] together with its stop signal. Permanent tasks also return during a normal
 //! shutdown, but by then the server is no longer waiting for a failure.
 //!
-//! A task that belongs to one channel of an orderer quarantines that channel instead, and does not use this crate.
+//! An orderer's per-channel tasks do not use [`Task`]. When one of them fails, its channel is quarantined instead.
 
 use std::any::Any;
 use std::borrow::Cow;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::LazyLock;
 use std::{io, thread};
 
@@ -41,6 +41,19 @@ pub enum Cause {
 /// Waits until a supervised task of this process has failed.
 pub async fn first_failure() -> TaskFailure {
     FIRST_FAILURE.wait().await.clone()
+}
+
+/// Starts `work` on a blocking thread. The returned future propagates any panic from `work`, and stays pending if the
+/// runtime shuts down.
+pub fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> {
+    let task = tokio::task::spawn_blocking(work);
+    async {
+        match task.await {
+            Ok(result) => result,
+            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+            Err(_) => std::future::pending().await,
+        }
+    }
 }
 
 /// A supervised task or thread that has not started yet. Cancellation is never a failure.
@@ -82,7 +95,8 @@ impl Task {
         tokio::spawn(self.run(work))
     }
 
-    /// Runs `work` on a thread with the task's name. A permanent task that cannot start has failed, too.
+    /// Runs `work` on a thread named after the task. For a permanent task, failure to start the thread also counts as a
+    /// task failure.
     pub fn spawn_thread(self, work: impl FnOnce() + Send + 'static) -> io::Result<thread::JoinHandle<()>> {
         let (task, is_permanent, first_failure) =
             (self.name.to_string(), self.is_permanent, self.first_failure);
@@ -160,6 +174,16 @@ mod tests {
         running.abort();
         assert!(running.await.unwrap_err().is_cancelled());
         assert_eq!(failure(), None);
+    }
+
+    #[test]
+    fn blocking_work_after_shutdown_stays_pending() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        assert_eq!(runtime.block_on(async { run_blocking(|| 1).await }), 1);
+        let handle = runtime.handle().clone();
+        drop(runtime);
+        let _context = handle.enter();
+        assert_eq!(run_blocking(|| 1).now_or_never(), None);
     }
 
     #[test]

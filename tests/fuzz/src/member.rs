@@ -14,7 +14,7 @@ use consensus::raft::core::{self as raft, RaftCore};
 use consensus::raft::first_block_metadata;
 use consensus::ticket::{TicketId, TimerToken};
 use consensus::wal::{Identity, LogState};
-use consensus::{ClusterMessage, Keys, MemberIdentity, Members, Revalidate, RevalidateError};
+use consensus::{BuildJob as _, ClusterMessage, Keys, MemberIdentity, Members, Revalidate, RevalidateError};
 use consensus::{Submission, SubmissionKind};
 use prost::Message;
 use protos::block::header_hash;
@@ -23,7 +23,7 @@ use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
 
 use crate::{accepted, vectors};
 
-/// The variants that select a protocol, modulo 2.
+/// The variant, modulo 2, selects the protocol.
 pub const RAFT: u64 = 1;
 pub const BFT: u64 = 2;
 
@@ -203,9 +203,11 @@ impl Member {
                         self.log.apply(&write);
                         events.push_back(Event::Persisted { number });
                     }
-                    Action::Send { to, message, .. } => self.sent.push((to, message)),
+                    Action::Send { to, message, .. } => self.sent.push((to, message.into())),
+                    Action::Forward { to, message } => self.sent.push((to, message)),
                     Action::WriteBlock { number, .. } => events.push_back(Event::Written { number }),
                     Action::ArmBatchTimer { token, .. } => self.timer = Some(token),
+                    Action::Build(job) => events.push_back(job.run()),
                     Action::CheckIfNew => events.push_back(Event::ChannelIsNew),
                     Action::SetPeers(peers) => {
                         events.extend(peers.iter().map(|peer| Event::SubmitStreamOpened {
@@ -235,12 +237,14 @@ impl Member {
                         events.push_back(Event::Persisted { number });
                     }
                     Action::Send { to, message, .. } => self.sent.push((to, message)),
+                    Action::Build(job) => events.push_back(job.run()),
                     Action::Validate {
                         token,
                         proposal,
                         expected,
                     } => {
-                        let result = proposal::check(&proposal, &expected).map(|checked| checked.requests);
+                        let result = proposal::check(&proposal, &expected)
+                            .map(|checked| proposal::ProposalSummary::new(&proposal, checked.requests));
                         let result = result.map_err(|error| error.to_string());
                         events.push_back(Event::Validated { token, result });
                     }

@@ -32,7 +32,7 @@ async fn three() -> (Cluster, std::sync::Arc<Oracle>) {
     (cluster, oracle)
 }
 
-/// Creates another channel of all three nodes and joins the first two to it.
+/// Creates another channel with all three nodes as members, and joins the first two nodes to it.
 async fn joined_by_two(cluster: &Cluster, channel: &str) -> Block {
     let block = cluster.first_block(channel, 3);
     for node in [0, 1] {
@@ -222,7 +222,10 @@ pub(crate) async fn crash_at_each_join_step_is_recovered() {
             cluster.join_with(NODE, &genesis).await;
         }
         orders_everywhere(&cluster, step, &genesis, &there).await;
-        assert!(!file.exists(), "{step}: the join is done and its file is there");
+        assert!(
+            !file.exists(),
+            "{step}: the join has completed but its file remains"
+        );
     }
     assert_first_channel_progresses(&cluster, &oracle).await;
 }

@@ -75,7 +75,7 @@ impl World {
     }
 }
 
-/// One combination of `docs/spec/dropin.md` §1.2.
+/// One listener combination from `docs/spec/dropin.md` §1.2.
 #[derive(Clone, Copy)]
 struct Combination {
     name: &'static str,
@@ -466,7 +466,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
 
     let junk = "-----BEGIN PRIVATE KEY-----\nbm8ga2V5IGF0IGFsbA==\n-----END PRIVATE KEY-----\n";
     fs::write(world.tls().join("server.key"), junk).expect("written");
-    until("the bad key is told", TIMEOUT, || {
+    until("the bad key is logged", TIMEOUT, || {
         is_logged("TLS files for the general listener could not be reloaded; the old files remain in use")
     })
     .await;
@@ -477,7 +477,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     );
 }
 
-/// Every line of base64 in a key file.
+/// Returns the base64 lines in a key file.
 fn secret_lines(file: &Path) -> Vec<String> {
     let text = fs::read_to_string(file).expect("a key");
     let secret = |line: &&str| !line.starts_with("-----") && line.len() > 10;

@@ -147,7 +147,7 @@ async fn different_chain_replaces_index_but_broken_chain_does_not() {
             Err(FillError::Index(IndexError::BrokenLink { number: 1 }))
         );
         assert!(is_named, "{broken:?}");
-        assert_eq!(index.range().unwrap(), Some((0, 1)), "what links is kept");
+        assert_eq!(index.range().unwrap(), Some((0, 1)), "linked blocks are kept");
     }
 }
 
@@ -208,14 +208,14 @@ async fn index_fills_to_newest_block_and_resumes() {
     let index = Arc::new(open_for(&reader, folder.path()).await.unwrap());
     let broken = fill(&index, &reader, Some(49), |_| {}).await;
     assert!(matches!(broken, Err(FillError::Deliver(_))), "{broken:?}");
-    assert_eq!(index.range().unwrap(), Some((0, 30)), "what came is kept");
+    assert_eq!(index.range().unwrap(), Some((0, 30)), "received blocks are kept");
     let mut progress = Vec::new();
     fill(&index, &reader, Some(49), |next| progress.push(next))
         .await
         .unwrap();
     assert_eq!(progress.last(), Some(&50));
     drop(index);
-    // Another process may have it open.
+    // Another process may have the index open.
     let again = open_for(&reader, folder.path()).await.unwrap();
     let other = tokio::time::timeout(Duration::from_secs(10), open_for(&reader, folder.path())).await;
     assert_eq!(other.unwrap().unwrap().range().unwrap(), again.range().unwrap());
@@ -258,7 +258,7 @@ fn prefix_lookup_needs_exactly_one_match_below_the_height() {
     assert_eq!(find("abcd3", 2), Lookup::Missing);
 }
 
-/// A chain of `height` blocks. All such chains have the same genesis block.
+/// Creates a chain of `height` blocks. All such chains have the same genesis block.
 fn chain(data: &'static str, height: u64) -> Vec<SealedBlock> {
     let seal = |number, previous: &[u8; 32], entries| {
         SealedBlock::seal(&protos::block::next(BlockNumber(number), previous, entries)).unwrap()

@@ -224,14 +224,14 @@ async fn failed_guard_start_is_retried_with_next_state() {
     let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
     events.break_off();
     guarded.begin(None, &[]).await.unwrap_err();
-    events.mend();
+    events.recover();
     let newest = pair.sign(LEDGER_STATE, &pair.state(1, 5, 15));
     guarded.publish_locally(Some(&newest), &[]).await.unwrap();
     let kept = guards.own.kept(&pair.id()).await.unwrap();
     assert_eq!(kept.ledger, Some(newest));
 }
 
-/// The guard may be new in the settings, or the agent may have stopped before the guard received the states.
+/// The guard may be newly configured, or the agent may have stopped before the guard received the states.
 #[tokio::test]
 async fn remote_guard_gets_sub_channel_states_after_restart() {
     let (pair, mut guards) = guarded();

@@ -37,7 +37,7 @@ pub(super) struct Supplier {
     in_flight: AtomicU32,
     is_distrusted: AtomicBool,
     health: Mutex<Health>,
-    /// Time origin of the signing allowance.
+    /// The reference time from which the signing allowance is measured.
     created: Instant,
     /// Wakes requests that are waiting for a backoff to end.
     served: Notify,
@@ -243,7 +243,7 @@ impl Drop for PendingRequest<'_> {
     }
 }
 
-/// Weighted random choice. Entries without a weight are used only if there are no others.
+/// Chooses an entry at random according to its weight. Entries without a weight are used only if there are no others.
 pub(super) fn choose<T>(all: Vec<(Option<f64>, T)>) -> Option<T> {
     let sum: f64 = all.iter().filter_map(|(weight, _)| *weight).sum();
     let mut left = rand::random::<f64>() * sum;
@@ -282,10 +282,10 @@ mod tests {
     fn unreachable_supplier_is_probed_less_often_after_a_relapse() {
         let supplier = Supplier::new(Account([1; 32]));
         assert_eq!(supplier.lose(), Some(PROBE_INTERVAL));
-        assert_eq!(supplier.lose(), None, "somebody looks for it");
+        assert_eq!(supplier.lose(), None, "a lookup is running");
         supplier.accept(); // a request that was already in flight
         assert!(supplier.is_lost());
-        assert_eq!(supplier.lose(), None, "somebody still looks for it");
+        assert_eq!(supplier.lose(), None, "the lookup is still running");
         supplier.find();
         assert!(!supplier.is_lost() && supplier.was_lost());
         assert_eq!(supplier.lose(), Some(PROBE_INTERVAL_MAX));
@@ -320,7 +320,7 @@ mod tests {
         }
         assert_eq!(chosen[1], 0);
         assert!(chosen[0] > 300 && chosen[2] > 2 * chosen[0], "{chosen:?}");
-        assert_eq!(choose(vec![(None, 5)]), Some(5), "better than nobody");
+        assert_eq!(choose(vec![(None, 5)]), Some(5), "used as a last resort");
         assert_eq!(choose::<u8>(Vec::new()), None);
     }
 }

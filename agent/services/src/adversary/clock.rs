@@ -21,7 +21,7 @@ use state::wire::clock::{ClockMessage, Wake, clock_message};
 
 /// Simulation step, in milliseconds.
 const STEP: u64 = 50;
-/// Maximum delay between sending a message and its block.
+/// Maximum delay between sending a message and its inclusion in a block.
 const DELAY: u64 = 300;
 /// Time by which every episode has ended.
 const LAST: u64 = 100_000;
@@ -82,9 +82,9 @@ struct Episode {
     /// Ticks in flight, with their arrival time and sender. The sender is `None` for an impostor.
     sent: Vec<(u64, Option<&'static str>, Bytes)>,
     windows: Vec<Window>,
-    /// The clock was asked to keep running until this beat.
+    /// The beat until which the clock was asked to keep running.
     awake: u64,
-    /// No message is lost and no ticker restarts.
+    /// If true, no messages are lost and no tickers restart.
     is_fault_free: bool,
     is_traced: bool,
 }
@@ -213,7 +213,7 @@ impl Episode {
         }
     }
 
-    /// Orders all arrived messages into one block, in random order.
+    /// Orders all messages that have arrived into one block, in random order.
     fn order_sent(&mut self) -> Result<(), String> {
         let sent = std::mem::take(&mut self.sent).into_iter();
         let (mut arrived, left): (Vec<_>, Vec<_>) = sent.partition(|(at, ..)| *at <= self.now);
@@ -244,7 +244,7 @@ impl Episode {
         let beat = self.chain.beat();
         holds(
             beat == before + u64::from(is_new),
-            "a beat comes from a majority of those who tick",
+            "a beat requires a majority of the tickers",
         )?;
         if is_new {
             holds(
@@ -263,15 +263,15 @@ impl Episode {
             let is_due = beat >= window.due;
             holds(
                 times(&self.chain, window.key) == u64::from(is_due),
-                "what is due runs once, neither early nor late",
+                "each due entry runs once, at its beat",
             )?;
             if is_due && !window.is_over {
                 window.is_over = true;
                 let elapsed = self.now - window.since;
-                holds(elapsed >= window.millis, "a window lasts at least its time")?;
-                // Allow for one interval of a slow clock, plus the delay until the block.
+                holds(elapsed >= window.millis, "a window never ends early")?;
+                // Allow for one interval on a slow clock, plus the ordering delay.
                 let is_short = elapsed <= window.beats * (1020 + DELAY + 2 * STEP);
-                holds(is_short || !self.is_fault_free, "a window ends when it is time")?;
+                holds(is_short || !self.is_fault_free, "a window ends on time")?;
             }
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! Payment channels with sub-channels and hash locks, in which both keys sign arbitrary states.
 //!
-//! These episodes test the channel and the guard; `routes` covers members that negotiate their states. The payout is
-//! compared with the one that the rules prescribe for all states registered in time, and is never based on an older
-//! state than the honest member's guard has.
+//! These episodes test the channel and the guard; `routes` covers members that negotiate their states. The actual
+//! payout is compared with the payout that the rules prescribe for the states registered in time. It must never be
+//! based on a state older than the one held by the honest member's guard.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +97,7 @@ impl Episode {
             self.world.tick();
             let now = self.world.beat();
             self.world
-                .check(now < LAST_BEAT, "every payment channel comes to an end");
+                .check(now < LAST_BEAT, "every payment channel eventually closes");
         }
     }
 
@@ -214,11 +214,11 @@ impl Episode {
         for (account, amount) in expected {
             let has = i128::from(self.world.chain.balance(account));
             self.world
-                .check(has == amount, "what was shown in time is paid, and nothing else");
+                .check(has == amount, "the payout matches the evidence submitted in time");
         }
     }
 
-    /// The beats at which the secrets were revealed, by their hashes.
+    /// Returns the beat at which each secret was revealed, keyed by hash.
     fn revealed(&self) -> BTreeMap<Bytes, u64> {
         let mut revealed = BTreeMap::new();
         for (beat, kind) in &self.world.accepted {
@@ -257,7 +257,7 @@ impl Episode {
             are_won &= in_time || !is_known || !family.is_guaranteed(lock);
         }
         self.world
-            .check(is_new, "nothing older is paid than what the guard has");
+            .check(is_new, "no state older than the guard's is paid out");
         self.world
             .check(are_won, "a lock whose preimage the guard has is won");
         paid

@@ -25,7 +25,7 @@ const REQUESTS: u64 = 9;
 /// How many numbers are tried per tree.
 const NUMBERS_MAX: u64 = 40;
 
-/// Leaves of all requests: signed by the application, and by the supplier itself.
+/// Two sets of leaves for all requests: one signed by the application, and one signed by the supplier itself.
 static SIGNED: LazyLock<[Vec<LeafProof>; 2]> = LazyLock::new(|| {
     [application(), supplier()].map(|key| {
         let leaf = |number| {
@@ -108,7 +108,10 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
         println!("{} signed, {count} claimed, answers: {responses:?}", signed.len());
     }
     let is_full = count == signed.len() as u64 && responses.values().all(|numbers| numbers.len() == 1);
-    holds(is_full || !is_honest, "all leaves of an honest tree can be shown")?;
+    holds(
+        is_full || !is_honest,
+        "all leaves of an honest tree can be proven",
+    )?;
     let is_single = responses.values().all(|numbers| numbers.len() <= 1);
     holds(is_single, "a request answers one number")
 }

@@ -94,7 +94,7 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
         episode.block()?;
     }
     let is_idle = !episode.chain.read(clock::is_needed);
-    holds(is_idle, "the clock rests when nobody can wait for anything")
+    holds(is_idle, "the clock pauses when no deadline is pending")
 }
 
 /// Creates a channel on which the administrators of these organisations vote.
@@ -168,7 +168,7 @@ impl Episode {
         let counted = codes.iter().map(|code| *code == Code::Ok);
         holds(
             counted.take(words.len()).eq(expected),
-            "a word counts once, and only in its term and attempt",
+            "a vote counts once, and only in its term and attempt",
         )?;
         self.old.extend(words);
         self.decide(beat);
@@ -246,7 +246,8 @@ impl Episode {
         });
     }
 
-    /// Generates votes: from all present voters on one poll, from some on random polls, and some replays.
+    /// Generates a mix of votes: all present voters vote on one poll, some voters vote on random polls, and some
+    /// earlier votes are replayed.
     fn words(&mut self) -> Vec<Word> {
         if self.polls.is_empty() || self.random.random_bool(0.15) {
             self.add_poll();
@@ -307,7 +308,7 @@ impl Episode {
         }
     }
 
-    /// Counts votes by the power at the start of the block, then executes the polls that passed.
+    /// Tallies the votes using the voting power at the start of the block, then executes the polls that passed.
     fn decide(&mut self, beat: u64) {
         let seats = self.voters.iter().filter(|(_, voter)| voter.has_vote());
         let seats: BTreeMap<_, _> = seats.map(|(name, voter)| (name.clone(), voter.clone())).collect();
@@ -355,7 +356,7 @@ impl Episode {
             let is_done = self.chain.read(|state| done_in(state, &id)).is_some();
             holds(
                 is_done == poll.is_done,
-                "what has enough votes is done in that block, and nothing else",
+                "a resolution executes exactly when it has enough votes",
             )?;
             let waits = !poll.is_done && poll.number > 0 && beat < poll.next_from;
             holds(
@@ -370,7 +371,7 @@ impl Episode {
         };
         holds(
             self.voters.iter().all(same),
-            "power and terms are what was decided",
+            "voting power and terms match the decisions",
         )
     }
 }

@@ -52,7 +52,7 @@ pub(super) struct World {
     pub(super) chain: Chain,
     /// The source of all random choices in the episode.
     pub(super) random: StdRng,
-    /// Maximum delay between sending a message and its block, in beats.
+    /// Maximum delay between sending a message and its inclusion in a block, in beats.
     pub(super) delay: u64,
     /// Whether the honest side's messages are ordered as late as allowed.
     pub(super) is_slow: bool,
@@ -154,7 +154,7 @@ impl World {
             self.check(is_same, "a refused message changes nothing");
         } else if self.random.random_ratio(1, 8) {
             self.fold(message);
-            self.check(!self.chain.has_changed, "the same message again changes nothing");
+            self.check(!self.chain.has_changed, "a repeated message changes nothing");
         }
         code
     }
@@ -167,7 +167,7 @@ impl World {
             self.order(&impostor.sign("bank", &issue));
         }
         let made = asset::sums(&self.chain.state).map(|sums| sums[EURO].0);
-        self.check(made == Ok(3 * MONEY), "nobody but the bank makes money");
+        self.check(made == Ok(3 * MONEY), "only the bank issues money");
     }
 
     /// Replays an earlier message, either unchanged or with some bytes modified.
@@ -229,12 +229,12 @@ impl World {
     fn check_money(&mut self) {
         if self.chain.has_moved_money && !self.chain.asserts_money {
             let wrong = sums::check(&self.chain.state);
-            self.check(wrong.is_ok_and(|wrong| wrong.is_empty()), "all money is there");
+            self.check(wrong.is_ok_and(|wrong| wrong.is_empty()), "money is conserved");
         }
     }
 }
 
-/// The state without the records that make a rejection final.
+/// Returns the state, excluding the records that make a rejection final.
 fn without_numbers(chain: &Chain) -> Vec<(Vec<u8>, Vec<u8>)> {
     let is_in = |key: &[u8], area: &[u8]| key.starts_with(&state::fold::record_key(asset::NAME, area));
     let mut records: Vec<_> = chain.state.clone().into_iter().collect();

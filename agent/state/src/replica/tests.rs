@@ -43,7 +43,7 @@ fn chain() -> Chain {
     chain
 }
 
-/// Creates an applier with small parts, so that one call writes several.
+/// Creates an applier with a small part size, so that one call writes several parts.
 fn new_applier(store: &Store, rules: Rules) -> BlockApplier {
     let own = signer("bank").creator().clone();
     let mut applier = BlockApplier::open(store.clone(), &MATERIAL.genesis, rules, own).unwrap();
@@ -51,7 +51,7 @@ fn new_applier(store: &Store, rules: Rules) -> BlockApplier {
     applier
 }
 
-/// Applies the missing blocks, `together` at a time.
+/// Applies the missing blocks in batches of `together` blocks.
 async fn fold_on(store: &Store, blocks: &[SealedBlock], together: usize) -> Result<(), ReplicaError> {
     let mut applier = new_applier(store, Rules::default());
     let folded = usize::try_from(applier.position().height).unwrap();
@@ -165,7 +165,7 @@ async fn records_are_independent_of_batching_and_restarts() {
     assert!(found.windows(2).all(|two| two[0] == two[1]));
     let state = found.remove(0).into_iter();
     let state = state.filter(|(key, _)| [b's', b'd'].contains(&key[0]));
-    assert!(state.eq(chain.state), "the state is that of the fold");
+    assert!(state.eq(chain.state), "the state matches the fold");
 }
 
 #[tokio::test]
@@ -224,7 +224,7 @@ async fn reader_leaves_an_orderer_whose_blocks_only_trickle() {
     let start = || FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, vec![MATERIAL.genesis.clone()]);
     let ((slow, first), (fast, second)) = (start().await, start().await);
     let (store, task_group) = (open(&Disk::default()), TaskGroup::default());
-    // Often enough that the stream is never silent.
+    // Add blocks often enough that the stream never goes idle.
     task_group.spawn(async move {
         loop {
             slow.append(Vec::new());

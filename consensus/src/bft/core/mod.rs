@@ -1,7 +1,7 @@
 //! The BFT core: a pure function from events to actions for one member of a channel.
 //!
 //! ```text
-//! Submitted, Forwarded ──> pool ──> leader: propose ──> Judge ──> log ──> Prepare ──> log ──> Commit ──> WriteBlock
+//! Submitted, Forwarded ──> pool ──> leader: Build ─> Validate ──> log ──> Prepare ──> log ──> Commit ──> WriteBlock
 //!                            │                            ^                                                │
 //!                            └── follower: Send           └── PrePrepare <── Received                      │
 //!                                                                                                          │
@@ -10,8 +10,8 @@
 //! CatchUp ──> Pulled, CaughtUp: blocks and views of the others
 //! ```
 //!
-//! Each field of [`BftCore`] is a part with private state in its own module. A part can modify another part only through a
-//! `&mut` parameter. `BftCore` coordinates the parts in four files:
+//! Each field of [`BftCore`] is a component with private state in its own module. A component can modify another
+//! component only through a `&mut` parameter. `BftCore` coordinates the components in four files:
 //!
 //! | module | coordinates |
 //! |---|---|
@@ -60,6 +60,7 @@ mod view_change;
 mod votes;
 
 pub use action::{Action, Notice};
+pub use batcher::{Draft, ProposalJob};
 pub use event::{Event, Start, Tip};
 pub use status::ViewStatus;
 
@@ -209,14 +210,15 @@ impl BftCore {
             Event::Submitted { ticket, request } => {
                 let id = request.id;
                 if self.pool.submit(ticket, request, &self.members, ctx) {
-                    self.forwarder.enqueue([id]);
+                    self.forwarder.hold(id, ctx.now);
                 }
             }
             Event::Forwarded { from, request } => self.receive_request(from, request, ctx),
             Event::Received { from, payload } => self.receive(from, &payload, ctx),
             Event::Persisted { number } => self.log.note_durable(number),
+            Event::Built(draft) => self.batcher.finish_build(draft),
             Event::Validated { token, result } => match (self.verifier.finish(token), result) {
-                (Some(proposal), Ok(requests)) => self.on_valid_proposal(proposal, requests, ctx),
+                (Some(proposal), Ok(summary)) => self.on_valid_proposal(proposal, summary, ctx),
                 (Some(proposal), Err(reason)) => self.on_invalid_proposal(&proposal, reason, ctx),
                 (None, _) => {}
             },
@@ -245,6 +247,7 @@ impl BftCore {
             return;
         }
         let state = self.snapshot();
+        self.pool.tick(self.members.config());
         self.forwarder.tick(state, &mut self.pool, &self.members, ctx);
         self.tick_silence(ctx);
         self.tick_view_change(ctx);
@@ -352,7 +355,7 @@ impl BftCore {
         }
     }
 
-    /// A block of a later view proves that the view has started.
+    /// A block from a later view proves that the view has started.
     fn enter_tip_view(&mut self, ctx: &mut Step<'_>) {
         let view = self.ledger.last().view_id;
         if view > self.views.running() && view >= self.views.current() {
@@ -361,8 +364,8 @@ impl BftCore {
         }
     }
 
-    /// Stops voting if a block proves that the log lacks votes, for example after a join with a new disk. Restarts the
-    /// non-voting period if the block proves that the goal of that period is too low.
+    /// Stops voting if a block proves that votes are missing from the log, for example after a join with a new disk.
+    /// Restarts the non-voting period if the block proves that the period would end too early.
     fn detect_lost_votes(&mut self, block: &Block, ctx: &mut Step<'_>) {
         let silence = self.silence.as_ref();
         let reach = silence.map_or(Some(self.log.reach()), Silence::reach);

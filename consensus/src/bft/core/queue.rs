@@ -6,6 +6,7 @@ use protos::ConsenterId;
 
 use crate::bft::options::BftConfig;
 use crate::bft::request::{Request, RequestId};
+use crate::bft::request_map::RequestMap;
 use crate::chain::SubmissionKind;
 use crate::ticket::TicketId;
 
@@ -18,7 +19,7 @@ type Arrival = u64;
 #[derive(Clone, Debug, Default)]
 pub(super) struct RequestQueue {
     pending: BTreeMap<Arrival, Pending>,
-    by_id: BTreeMap<RequestId, Arrival>,
+    by_id: RequestMap<Arrival>,
     next: Arrival,
     /// Pool usage per member, including this one, so that no member can fill the pool for the others.
     shares: BTreeMap<ConsenterId, Share>,
@@ -139,7 +140,7 @@ impl RequestQueue {
         self.next += 1;
     }
 
-    /// Modifies a request, if it is pending, and updates the shares.
+    /// Modifies a pending request and updates the per-member pool usage. Does nothing if the request is not pending.
     fn update(&mut self, id: &RequestId, change: impl FnOnce(&mut Pending)) {
         if let Some(pending) = self.by_id.get(id).and_then(|at| self.pending.get_mut(at)) {
             self.shares.entry(pending.origin).or_default().subtract(pending);
@@ -154,7 +155,7 @@ impl RequestQueue {
         self.update(id, |pending| pending.tickets.push(ticket));
     }
 
-    /// Moves a forwarded request to this member's share.
+    /// Charges a forwarded request to this member's quota instead of the sender's.
     pub(super) fn adopt(&mut self, id: &RequestId, own: ConsenterId) {
         self.update(id, |pending| pending.origin = own);
     }
@@ -188,18 +189,27 @@ impl RequestQueue {
         self.pending.get_mut(self.by_id.get(id)?).map(Pending::timed)
     }
 
-    /// Whether enough requests are pending to fill a batch.
-    pub(super) fn fills_batch(&self, config: &BftConfig) -> bool {
-        let bytes: usize = self.shares.values().map(|share| share.bytes).sum();
-        self.len() >= config.batch_count_max || bytes >= config.batch_bytes_max
+    /// Whether these are the oldest requests, in order.
+    pub(super) fn starts_with(&self, ids: &[RequestId]) -> bool {
+        self.iter()
+            .map(|pending| &pending.request.id)
+            .take(ids.len())
+            .eq(ids)
     }
 
-    /// Returns the requests for the next block: the oldest ones within the limits, up to the first config request. A
-    /// config request gets its own block.
-    pub(super) fn next_batch(&self, config: &BftConfig) -> Vec<&Request> {
+    /// Whether enough requests are pending to fill a batch, besides the `proposed` requests.
+    pub(super) fn fills_batch(&self, proposed: Share, config: &BftConfig) -> bool {
+        let bytes: usize = self.shares.values().map(|share| share.bytes).sum();
+        self.len().saturating_sub(proposed.count) >= config.batch_count_max
+            || bytes.saturating_sub(proposed.bytes) >= config.batch_bytes_max
+    }
+
+    /// Returns the requests for a block: the oldest ones after the first `skipped`, within the limits and up to the
+    /// first config request. A config request gets its own block.
+    pub(super) fn next_batch(&self, skipped: usize, config: &BftConfig) -> Vec<&Request> {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        for pending in self.iter() {
+        for pending in self.iter().skip(skipped) {
             bytes += pending.size();
             let needs_own_batch = pending.is_config() && !batch.is_empty();
             if needs_own_batch || batch.len() >= config.batch_count_max || bytes > config.batch_bytes_max {

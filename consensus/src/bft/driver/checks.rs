@@ -9,8 +9,8 @@ use protos::wire::smartbftprotos::Proposal;
 use tokio::task::{JoinError, spawn_blocking};
 
 use crate::bft::core::Event;
-use crate::bft::proposal::{self, BadProposal, ExpectedBlock};
-use crate::bft::request::{Request, RequestId};
+use crate::bft::proposal::{self, BadProposal, ExpectedBlock, ProposalSummary};
+use crate::bft::request::Request;
 use crate::chain::SubmissionKind;
 use crate::consenter::Members;
 use crate::support::{ConsenterSupport, RevalidateError};
@@ -23,7 +23,7 @@ const FORWARDED_MAX: usize = 256;
 pub(super) enum CheckError {
     #[error(transparent)]
     Proposal(#[from] BadProposal),
-    /// The error of [`ConsenterSupport::check_entries`].
+    /// The error returned by [`ConsenterSupport::check_entries`].
     #[error("{0}")]
     Entry(String),
     #[error(transparent)]
@@ -35,7 +35,7 @@ pub(super) enum CheckError {
 pub(super) struct Checks {
     support: Arc<dyn ConsenterSupport>,
     proposals: FuturesUnordered<BoxFuture<'static, Event>>,
-    /// In arrival order.
+    /// Pending validations of forwarded envelopes, in arrival order.
     forwarded: FuturesOrdered<BoxFuture<'static, Result<Event, CheckError>>>,
 }
 
@@ -97,10 +97,21 @@ async fn validate(
     proposal: Proposal,
     expected: ExpectedBlock,
     members: Members,
-) -> Result<Vec<RequestId>, CheckError> {
+) -> Result<ProposalSummary, CheckError> {
     // A panic indicates a local bug, and must not lead to a vote.
-    let checked = spawn_blocking(move || proposal::check(&proposal, &expected)).await??;
-    let entries = support.check_entries(checked.entries, members);
-    entries.await.map_err(CheckError::Entry)?;
-    Ok(checked.requests)
+    let (to_check, to_hash) = (proposal.clone(), proposal);
+    let checked = spawn_blocking(move || proposal::check(&to_check, &expected));
+    let digest = spawn_blocking(move || proposal::digest(&to_hash));
+    let requests = async {
+        let checked = checked.await??;
+        let entries = support.check_entries(checked.entries, members);
+        entries.await.map_err(CheckError::Entry)?;
+        Ok::<_, CheckError>(checked.requests)
+    };
+    // Await the digest even for an invalid proposal, so that hashing counts toward the limit on running validations.
+    let (requests, digest) = (requests.await, digest.await?);
+    Ok(ProposalSummary {
+        requests: requests?,
+        digest,
+    })
 }

@@ -4,7 +4,7 @@
 //! mailbox ─ submissions ─┐                       ┌─> log writer ── Persisted ───┐
 //! inbox ── messages ─────┤                       ├─> support (ledger) ─ Written ┤
 //! ticks, batch timer ────┼──> core ── actions ───┼─> transport                  │
-//! answers ───────────────┘      ^                ├─> checks ── Judged ──────────┤
+//! results ───────────────┘      ^                ├─> checks ── Validated ───────┤
 //!                               │                └─> block source ── Pulled ────┤
 //!                               └───────────────────────────────────────────────┘
 //! ```
@@ -35,10 +35,12 @@ use self::forwards::Forwards;
 use self::pull::Pull;
 use super::chain::BftProtocol;
 use super::core::{Action, BftCore, Event, TICK};
+use super::identified::IdentifiedSubmission;
 use super::notices::Notices;
-use super::request::{CreatorCache, Request, RequestId};
+use super::request::RequestId;
+use crate::backlog_limit::BacklogState;
 use crate::batch_timer::halt_requested;
-use crate::chain::{Ended, Submission};
+use crate::chain::Ended;
 use crate::cluster_driver::{ClusterDriver, DriverIo};
 use crate::lifecycle::DriverExit;
 use crate::shell::{DriverLink, SharedState, lock};
@@ -53,13 +55,12 @@ mod forwards;
 mod pull;
 
 pub(super) struct Driver {
-    io: DriverIo<Event>,
+    io: DriverIo<Event, IdentifiedSubmission>,
     core: BftCore,
     notices: Notices,
     shared: Arc<SharedState<BftProtocol>>,
-    /// The request of each unresolved ticket.
+    /// Maps each unresolved ticket to its request.
     requests: BTreeMap<TicketId, RequestId>,
-    creators: CreatorCache,
     /// Written together with the first record.
     new_log: Option<LogWrite>,
     /// When the in-flight proposal was submitted to the log.
@@ -96,7 +97,6 @@ impl Driver {
             core,
             notices,
             requests: BTreeMap::new(),
-            creators: CreatorCache::default(),
             new_log,
             proposed_at: None,
             forwards: Forwards::default(),
@@ -129,11 +129,10 @@ impl Driver {
         if wants_forwarded {
             let members = self.core.members();
             let config_seq = self.io.support.config_seq();
-            for (from, envelope) in self.shared.protocol.inbox.take_envelopes(self.checks.capacity()) {
+            for (from, mut forwarded) in self.shared.protocol.inbox.take_envelopes(self.checks.capacity()) {
                 self.notices.received_request(from);
-                let submission = Submission::forwarded(envelope, config_seq);
-                match Request::with_cache(submission, &mut self.creators) {
-                    // Clients send a request to all members, and each member forwards it.
+                forwarded.submission.config_seq = config_seq; // the sender's value is not trusted
+                match forwarded.into_request() {
                     Ok(request) if self.core.knows(&request.id) => {}
                     Ok(request) => self.checks.check_forwarded(from, request, members.clone()),
                     Err(error) => self.notices.invalid_entry(&error.to_string()),
@@ -181,8 +180,9 @@ impl Driver {
 
 impl ClusterDriver for Driver {
     type Event = Event;
+    type Item = IdentifiedSubmission;
 
-    fn io(&mut self) -> &mut DriverIo<Event> {
+    fn io(&mut self) -> &mut DriverIo<Event, IdentifiedSubmission> {
         &mut self.io
     }
 
@@ -193,7 +193,7 @@ impl ClusterDriver for Driver {
     }
 
     async fn next_event(&mut self, ticks: &mut Interval) {
-        let wants_more = self.core.accepts() && self.io.backlog.is_empty();
+        let wants_more = self.accepts() && self.io.backlog.is_empty();
         // The pool reserves capacity for each member's pending requests.
         let wants_forwarded = self.checks.capacity() > 0;
         let has_received = std::mem::take(&mut self.has_received);
@@ -206,6 +206,7 @@ impl ClusterDriver for Driver {
             progress = self.io.log.progress() => self.log_progress(progress),
             Some(event) = self.io.writing.next(), if !self.io.writing.is_empty() => self.step(event),
             _ = ticks.tick() => self.tick(),
+            event = self.io.builds.next() => self.step(event),
             token = self.io.timer.fired() => self.step(Event::BatchTimerFired { token }),
             event = self.checks.next() => self.checked(event),
             () = self.shared.protocol.inbox.ready(wants_forwarded), if !has_received => self.receive(wants_forwarded),
@@ -217,16 +218,20 @@ impl ClusterDriver for Driver {
                 }
             }
             () = self.shared.protocol.inbox.ready(wants_forwarded), if has_received => self.receive(wants_forwarded),
-            () = yield_now(), if self.core.accepts() && !self.io.backlog.is_empty() => {}
+            () = yield_now(), if self.accepts() && !self.io.backlog.is_empty() => {}
         }
     }
 
-    fn accepts(&self) -> bool {
-        self.core.accepts()
+    fn backlog(&self) -> BacklogState {
+        self.core.backlog()
     }
 
-    fn submit(&mut self, ticket: TicketId, submission: Submission) {
-        match Request::with_cache(submission, &mut self.creators) {
+    fn accepts(&self) -> bool {
+        self.core.accepts() && self.io.backlog_limit.admits(self.backlog())
+    }
+
+    fn submit(&mut self, ticket: TicketId, submission: IdentifiedSubmission) {
+        match submission.into_request() {
             Ok(request) => {
                 self.requests.insert(ticket, request.id);
                 self.step(Event::Submitted { ticket, request });

@@ -7,13 +7,14 @@ use protos::block::Hash;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
+use super::block_queue::BlockJob;
 use super::event::Candidate;
 use crate::chain::Ended;
 use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
 use crate::support::WriteError;
 use crate::ticket::{Outcome, TicketId, TimerToken};
-use crate::transport::{ClusterMessage, MessageKind, Peer};
+use crate::transport::{ClusterMessage, MessageKind, Peer, VectoredMessage};
 use crate::wal::LogWrite;
 
 /// The driver starts actions in order, before it passes the next event. Long-running actions report completion with an
@@ -28,28 +29,35 @@ pub enum Action {
         number: u64,
         write: LogWrite,
     },
-    /// Send a message. Writes that it depends on are durable already.
+    /// Send a Raft message. The writes that it depends on are already durable.
     Send {
         to: ConsenterId,
         kind: MessageKind,
+        message: VectoredMessage,
+    },
+    /// Send an envelope to the leader, as [`MessageKind::Submit`].
+    Forward {
+        to: ConsenterId,
         message: ClusterMessage,
     },
-    /// Replace the list of peers. The first action of a member, and repeated after changes.
+    /// Run the job and report the event that it returns.
+    Build(BlockJob),
+    /// Replace the list of peers. This is a member's first action, and is repeated whenever the peers change.
     SetPeers(Vec<Peer>),
     /// Write this committed block; report [`Event::Written`](super::Event::Written) or
     /// [`Event::WriteFailed`](super::Event::WriteFailed).
     WriteBlock {
         number: BlockNumber,
-        /// Without metadata.
+        /// The block, without metadata.
         block: Block,
-        /// `etcdraft.BlockMetadata`.
+        /// The serialized `etcdraft.BlockMetadata`.
         metadata: ConsenterMetadata,
     },
     /// Write this committed config block; report [`Event::ConfigApplied`](super::Event::ConfigApplied) or
     /// [`Event::WriteFailed`](super::Event::WriteFailed). No other block write is requested until then.
     WriteConfigBlock {
         number: BlockNumber,
-        /// Without metadata.
+        /// The block, without metadata.
         block: Block,
         /// `etcdraft.BlockMetadata` that reflects the new config.
         metadata: ConsenterMetadata,
@@ -97,7 +105,7 @@ pub enum Action {
     },
     DisarmBatchTimer,
     Resolve {
-        /// Sorted.
+        /// The affected tickets, in ascending order.
         tickets: Vec<TicketId>,
         outcome: Outcome,
     },
@@ -105,7 +113,7 @@ pub enum Action {
     Notice(Notice),
     /// A block could not be written. The chain has failed.
     Errored(WriteError),
-    /// An invariant is violated: a bug. The chain has failed.
+    /// An invariant was violated, which indicates a bug. The chain has failed.
     Broken {
         reason: String,
     },
@@ -137,7 +145,7 @@ pub enum Notice {
     VoteRefused(ConsenterId),
     /// `N stepped down to follower since quorum is not active`.
     QuorumLost,
-    /// `No leader is present, cluster size is N`: for one or two members.
+    /// `No leader is present, cluster size is N`: logged for clusters of one or two members.
     NoLeader {
         members: usize,
     },
@@ -174,7 +182,7 @@ pub enum Notice {
     MembersChanged {
         voters: Vec<ConsenterId>,
     },
-    /// Pending envelopes of the previous run are being ordered.
+    /// Envelopes left pending by the previous run are being ordered.
     Restored {
         waiting: usize,
     },
@@ -183,21 +191,22 @@ pub enum Notice {
         /// Time without a leader.
         leaderless: Duration,
     },
-    /// `Detected our own eviction from the channel in block [N]`: the newest config of the others does not list this node.
+    /// `Detected our own eviction from the channel in block [N]`: the other orderers' newest config does not list this
+    /// node.
     Evicted {
-        /// The block of that config.
+        /// Number of the config block.
         number: BlockNumber,
     },
     /// `Pulled all blocks up to eviction block.`
     PulledToEviction,
-    /// The newest config of the others still lists this node.
+    /// The other orderers' newest config still lists this node.
     StillMember {
-        /// The block of that config.
+        /// Number of the config block.
         number: BlockNumber,
     },
-    /// The newest config block of the others cannot be read.
+    /// The other orderers' newest config block cannot be read.
     UnusableConfig {
-        /// The block of that config.
+        /// Number of the config block.
         number: BlockNumber,
         reason: String,
     },

@@ -8,14 +8,14 @@
 //! Written ──> Resolve, checkpoint      ConfigApplied ──> members, limits, checks again
 //! ```
 //!
-//! Each part owns its state in private fields. It reads shared state through a `View`, and any other part that it
-//! modifies is a `&mut` parameter.
+//! Each component owns its state in private fields. It reads shared state through a `View`, and receives any other
+//! component that it modifies as a `&mut` parameter.
 //!
-//! | part | state |
+//! | component | state |
 //! |---|---|
 //! | `pending` | envelopes of this node until they are seen in a block |
 //! | `forwarding` | envelopes forwarded to the leader; saved at shutdown |
-//! | `lead` | the leader's queue, cutter and proposals |
+//! | `lead`, `block_queue` | the leader's queue, cutter and proposals |
 //! | `persist`, `compact` | log writes in flight; checkpoints |
 //! | `apply`, `catch_up` | committed entries that become blocks; fetching blocks from other orderers |
 //! | `member` | consenter ids |
@@ -24,15 +24,16 @@
 //! | `halt`, `eviction` | deadlines of a graceful shutdown, and of a removed member |
 //! | `invariants` | runtime checks of raft's safety rules |
 //!
-//! `RaftCore` coordinates the parts. This file turns [`event`]s into [`action`]s. The other coordinating modules are
-//! `open` (startup), `io` (messages and log writes), `ledger` (blocks and configs), `shutdown` and `status` (read-only
-//! queries).
+//! `RaftCore` coordinates the components. This file turns [`event`]s into [`action`]s. The other coordinating modules
+//! are `open` (startup), `io` (messages and log writes), `ledger` (blocks and configs), `shutdown` and `status`
+//! (read-only queries).
 
 use protos::ChannelId;
 
 pub mod action;
 mod active;
 mod apply;
+mod block_queue;
 mod catch_up;
 mod compact;
 mod config_facts;
@@ -61,6 +62,7 @@ mod tests;
 mod voting;
 
 pub use action::{Action, Notice};
+pub use block_queue::{BlockJob, BuiltBlock};
 pub use event::{ActiveConfig, Candidate, Event, Origin, Start, Tip};
 pub use open::OpenError;
 pub(super) use resume::find_loss;
@@ -116,7 +118,7 @@ pub struct RaftCore {
 }
 
 impl RaftCore {
-    /// Handles an event and appends the resulting actions. `rules` are those of the current config.
+    /// Handles an event and appends the resulting actions. `rules` must reflect the current config.
     pub fn step(&mut self, event: Event, rules: &dyn Revalidate, actions: &mut Vec<Action>) {
         let ctx = &mut StepContext {
             rules: Some(rules),
@@ -159,6 +161,7 @@ impl RaftCore {
             }
             Event::Unsent { to, numbers } => self.forwarding.unsent(view!(self), to, &numbers),
             Event::Unreachable { to } => self.node.unreachable(to),
+            Event::Built(block) => self.leadership.block_built(block),
             Event::BatchTimerFired { token } => self.leadership.timer_fired(token),
             Event::Persisted { number } => self.persisted(number, ctx),
             Event::Written { number } => self.written(number, ctx),
@@ -223,12 +226,12 @@ impl RaftCore {
             // the notice that requests are accepted.
             self.leadership.follow_role(view!(self), ctx);
             self.track_leader(ctx);
-            // Invalid envelopes are dropped before forwarding, and the leader's queue is filled before it cuts.
+            // Invalid envelopes are dropped before forwarding, and the leader's queue is filled before batches are cut.
             self.pending.recheck(view!(self), ctx);
             self.forwarding
                 .forward_to_leader(view!(self), &mut self.pending, &mut self.leadership, ctx);
             self.lead(ctx);
-            // The messages sent below carry the seen members, so these are written first.
+            // The messages sent below carry the list of seen members, so the list is persisted first.
             self.persist_seen_members(ctx);
             if !self.node.has_ready() {
                 // Nothing is in flight, so a pending shutdown can complete.
@@ -239,7 +242,8 @@ impl RaftCore {
             if !self.state.is_active() {
                 break; // nothing that depends on the invalid state may be sent
             }
-            // Last, so that one write covers all steps above. Newly committed entries are applied in the next round.
+            // This runs last, so that one write covers all steps above. Newly committed entries are applied in the next
+            // round.
             self.process_ready(ctx);
         }
         self.report_loss(ctx);
@@ -337,7 +341,7 @@ impl RaftCore {
         }
     }
 
-    /// Updates the transport if the list has changed.
+    /// Updates the transport if the list of peers has changed.
     fn set_peers(&mut self, ctx: &mut StepContext<'_>) {
         if let Some(peers) = self
             .tracker

@@ -4,16 +4,16 @@ use super::RaftCore;
 use super::context::view;
 use super::shutdown::RunState;
 use super::voting::VotingStatus;
+use crate::backlog_limit::BacklogState;
 use crate::chain::ClusterStatus;
 use crate::consenter::Members;
 use crate::meter::ChainLoad;
 
-/// Maximum bytes of pending envelopes, but at least two batches. Sized for high-latency links.
+/// Maximum total size of pending envelopes in bytes. At least two batches are always allowed. Sized for high-latency
+/// links.
 const PENDING_BYTES_MAX: usize = 16 << 20;
 /// The limit for a single member, which waits only for its own disk: one batch is being filled, one synced and one
 /// queued. More would only add latency.
-///
-/// The limit is in bytes rather than time, because slow disks need larger batches.
 const SINGLE_MEMBER_PENDING_BYTES_MAX: usize = 8 << 20;
 
 /// Whether the chain accepts submissions.
@@ -60,6 +60,11 @@ impl RaftCore {
         self.leadership.leads()
     }
 
+    /// The number of batches that are cut and not yet proposed.
+    pub(crate) fn queued_batches(&self) -> usize {
+        self.leadership.queued_batches()
+    }
+
     /// Pending work. Iterates over the queues, so do not call it for each event.
     pub fn load(&self) -> ChainLoad {
         ChainLoad {
@@ -72,6 +77,17 @@ impl RaftCore {
             } else {
                 self.apply.behind()
             },
+        }
+    }
+
+    /// Counts only this node's envelopes, because each node has its own backlog.
+    pub(crate) fn backlog(&self) -> BacklogState {
+        let (count, limits) = (self.pending.len(), self.config.batch.limits);
+        BacklogState {
+            pending: count as u64,
+            ordered: self.pending.end() - count as u64,
+            fills_two_batches: count / 2 >= limits.max_message_count()
+                || self.pending.bytes() / 2 >= limits.preferred_max_bytes(),
         }
     }
 
@@ -124,7 +140,7 @@ impl RaftCore {
         Intake::Paused
     }
 
-    /// Why envelopes of this node would not be ordered although there is a leader.
+    /// Explains why this node's envelopes would not be ordered even though there is a leader.
     fn outsider_reason(&self) -> Option<&'static str> {
         if !self.members.ids().contains(&self.node.id()) {
             return Some("this node is no longer a consenter of the channel");
@@ -134,7 +150,7 @@ impl RaftCore {
         (!has_log).then_some("this member has no log yet")
     }
 
-    /// Why this member cannot vote, or the channel is not ordering.
+    /// Explains why this member cannot vote, or why the channel is not ordering blocks.
     fn problem(&self) -> Option<String> {
         if let RunState::RecordingLoss { reason, .. } = &self.state {
             return Some(reason.clone());

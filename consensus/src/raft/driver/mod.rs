@@ -4,7 +4,7 @@
 //! mailbox ─ submissions ─┐                       ┌─> log writer ── Persisted ──┐
 //! inbox ── messages ─────┤                       ├─> support (ledger) ─ Written┤
 //! ticks, batch timer ────┼──> core ── actions ───┼─> transport                 │
-//! answers ───────────────┘      ^                └─> block source ── CaughtUp ─┤
+//! results ───────────────┘      ^                └─> block source ── CaughtUp ─┤
 //!                               └──────────────────────────────────────────────┘
 //! ```
 //!
@@ -32,6 +32,7 @@ use super::chain::{RaftProtocol, Timing};
 use super::core::{Action, Event, Intake, Notice, RaftCore};
 use super::inbox::InboxMessage;
 use super::notices::Notices;
+use crate::backlog_limit::BacklogState;
 use crate::batch_timer::halt_requested;
 use crate::chain::{Ended, Submission};
 use crate::cluster_driver::{ClusterDriver, DriverIo};
@@ -122,12 +123,18 @@ impl Driver {
         self.is_refused = leader.is_some_and(|leader| self.io.transport.is_refused_by(leader));
     }
 
+    /// Unmarked envelopes join this node's backlog. They are subject to the same limit, because they would otherwise
+    /// starve local clients.
+    fn accepts_unmarked(&self) -> bool {
+        self.core.has_capacity() && self.io.backlog_limit.admits(self.backlog())
+    }
+
     fn receive(&mut self) {
         let mut received = std::mem::take(&mut self.received);
         self.shared
             .protocol
             .inbox
-            .take(&mut received, self.core.has_capacity());
+            .take(&mut received, self.accepts_unmarked());
         received.reverse();
         while self.io.exit.is_none()
             && let Some((from, message)) = received.pop()
@@ -187,7 +194,7 @@ impl Driver {
         self.execute_actions();
     }
 
-    /// Pending work, without the mailbox.
+    /// Returns the pending work, excluding the mailbox.
     fn load(&self) -> ChainLoad {
         let height = self.io.support.height();
         let pulled = self
@@ -203,6 +210,7 @@ impl Driver {
 
 impl ClusterDriver for Driver {
     type Event = Event;
+    type Item = Submission;
 
     fn io(&mut self) -> &mut DriverIo<Event> {
         &mut self.io
@@ -217,7 +225,8 @@ impl ClusterDriver for Driver {
     }
 
     async fn next_event(&mut self, ticks: &mut Interval) {
-        let wants_more = self.core.accepts() && self.io.backlog.is_empty();
+        let wants_more = self.accepts() && self.io.backlog.is_empty();
+        let wants_unmarked = self.accepts_unmarked();
         tokio::select! {
             biased; // durable writes before new input, and ticks before messages
             () = halt_requested(&mut self.io.halt), if !self.io.is_halting => {
@@ -227,8 +236,9 @@ impl ClusterDriver for Driver {
             progress = self.io.log.progress() => self.log_progress(progress),
             Some(event) = self.io.writing.next(), if !self.io.writing.is_empty() => self.step(event),
             _ = ticks.tick() => self.tick(),
+            event = self.io.builds.next() => self.step(event),
             token = self.io.timer.fired() => self.step(Event::BatchTimerFired { token }),
-            () = self.shared.protocol.inbox.ready(self.core.has_capacity()) => self.receive(),
+            () = self.shared.protocol.inbox.ready(wants_unmarked) => self.receive(),
             Ok(()) = self.submit_streams.changed() => self.streams_changed(),
             response = self.queries.next_result() => self.query_done(response),
             () = self.io.backlog.fill(), if wants_more => {
@@ -236,12 +246,16 @@ impl ClusterDriver for Driver {
                     self.step(Event::AllSubmitted);
                 }
             }
-            () = yield_now(), if self.core.accepts() && !self.io.backlog.is_empty() => {}
+            () = yield_now(), if self.accepts() && !self.io.backlog.is_empty() => {}
         }
     }
 
+    fn backlog(&self) -> BacklogState {
+        self.core.backlog()
+    }
+
     fn accepts(&self) -> bool {
-        self.core.accepts()
+        self.core.accepts() && self.io.backlog_limit.admits(self.backlog())
     }
 
     fn submit(&mut self, ticket: TicketId, submission: Submission) {

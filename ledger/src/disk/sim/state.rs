@@ -243,7 +243,7 @@ impl State {
         outcome
     }
 
-    /// How many of the bytes are written, and the result of the call.
+    /// Decides how many bytes a write stores and what the call returns.
     fn plan_write(&mut self, file: Inode, offset: usize, len: usize) -> io::Result<(usize, io::Result<()>)> {
         if self.take_fault(Fault::Write) {
             let error = io::Error::other("injected write error");
@@ -336,7 +336,7 @@ impl State {
         self.boot += 1;
     }
 
-    /// Frees files and folders without a name.
+    /// Frees files and folders that no directory entry refers to.
     fn drop_unreachable(&mut self) {
         let mut reachable = BTreeSet::from([Self::ROOT]);
         let mut to_visit = vec![Self::ROOT];
@@ -407,7 +407,7 @@ fn survivor(file: &FileState, chance: &mut SplitMix64) -> Vec<u8> {
         0 => file.durable.clone(),
         1 => file.content.clone(),
         2 => {
-            // A clean prefix of what was appended.
+            // An intact prefix of the appended data.
             let grown = file.content.len().saturating_sub(file.dirty_from);
             let mut left = file.content.clone();
             left.truncate(file.dirty_from + chance.up_to(grown));

@@ -1,7 +1,7 @@
 //! Limits the rate of each client (`General.Throttling`, `docs/spec/behaviour.md` §1.5).
 //!
 //! ```text
-//! TLS client certificate ─> Client: its key, its authority's key
+//! TLS client certificate ─> Client: its key and its CA's key
 //! stream: batch received ─> Throttle::pace ─> shares of the client, of its organisation ─> sleep ─> the checks
 //! ```
 //!
@@ -32,7 +32,7 @@ use shares::Shares;
 /// Maximum batch size on a throttled stream. The responses to a batch are sent together.
 pub const BATCH_COUNT_MAX: usize = 16;
 
-/// Limits the clients of a node. Clones share it.
+/// Rate-limits a node's clients. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Throttle(Arc<Inner>);
 

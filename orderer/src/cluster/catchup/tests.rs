@@ -37,7 +37,7 @@ async fn blocks_from_byzantine_source_are_not_stored() {
     for honest in [&orderers[0], &orderers[2]] {
         assert!(honest.sent() > 100, "both give blocks: {}", honest.sent());
     }
-    assert!(orderers[1].sent() > 0, "the liar was asked");
+    assert!(orderers[1].sent() > 0, "the faulty source should be queried");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -207,7 +207,7 @@ async fn heights_include_only_responding_sources() {
     assert_eq!(config, chain.genesis().decode().unwrap());
 }
 
-/// A node that uses `pair` for `General.TLS`, and therefore as its client certificate.
+/// Returns a puller that uses `pair` for `General.TLS`, and therefore as its client certificate.
 fn puller_over_tls(files: &Files, pair: &Pair) -> Arc<Puller> {
     let (certificate, key) = (
         files.write("own.crt", &pair.certificate),

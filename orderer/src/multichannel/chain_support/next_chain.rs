@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::ChannelRole;
 use crate::multichannel::health::{Health, HealthCell};
 
-/// Longest wait of a submission. Two election timeouts are ten seconds by default.
+/// Maximum time that a submission waits. Two election timeouts are ten seconds by default.
 const WAIT_MAX: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
 
-    /// Refuses submissions, with its name as the reason.
+    /// A stub chain that rejects submissions and gives its name as the reason.
     struct RefusingChain(&'static str);
 
     impl Chain for RefusingChain {

@@ -17,7 +17,7 @@ use crate::server::archive::{self, Bucket};
 
 const KEY: &str = "FileLedger.Archive";
 
-/// `data` is the folder of the ledgers.
+/// Checks the archive at `location`. `data` is the folder that holds the ledgers.
 pub(super) fn findings(location: &ArchiveLocation, data: &Path, environment: &Environment) -> Vec<Finding> {
     let opened = match archive::open(location, environment) {
         Ok(opened) => opened,
@@ -64,7 +64,7 @@ fn try_folder(folder: &Path) -> Finding {
     unusable.unwrap_or_else(|| resources::folder(KEY, folder))
 }
 
-/// The check never asks a metadata service for credentials: it may run on another machine than the node.
+/// The check never asks a metadata service for credentials: it may run on a different machine from the node.
 fn not_tried(location: &ArchiveLocation, cloud: Cloud, environment: &Environment) -> Finding {
     let text = format!(
         "{KEY}: {location} was not checked because the environment has no credentials; the node will use the \

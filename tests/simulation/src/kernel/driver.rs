@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use consensus::ticket::{Outcome, TicketId, TimerToken};
 use consensus::wal::LogWrite;
-use consensus::{ClusterMessage, MessageKind};
+use consensus::{BuildJob, ClusterMessage, MessageKind};
 
 use super::network::Delivery;
 use super::{Input, Micros, Protocol, Run, SimResult, World};
 use crate::Bug;
+
+/// Rate of slow block builds, per mille.
+const SLOW_BUILDS: u64 = 20;
 
 impl<P: Protocol> World<P> {
     pub fn schedule_start(&mut self, node: usize, delay: Micros) {
@@ -68,6 +71,18 @@ impl<P: Protocol> World<P> {
             }
         }
         Ok(())
+    }
+
+    /// Runs a job requested by the core. Some jobs are slow enough that elections and timeouts occur before they
+    /// finish.
+    pub fn build(&mut self, run: Run, job: impl BuildJob<Event = P::Event>) {
+        let is_slow = self.in_fault_phase && self.rng.chance(SLOW_BUILDS);
+        let delay = if is_slow {
+            self.rng.millis(1, 1_000)
+        } else {
+            Micros(50)
+        };
+        self.schedule_for(run, delay, move |world, run| world.step(run, job.run()));
     }
 
     pub fn arm_batch_timer(&mut self, run: Run, token: TimerToken, delay: Duration) {
@@ -207,7 +222,9 @@ impl<P: Protocol> World<P> {
             self.invariants.acknowledged.run_finished(run);
         }
         self.nodes[run.node].process = None;
-        let delay = self.rng.millis(50, 2_000);
+        // After a fast restart, the leader may still hold the envelopes that the node has saved.
+        let (min, max) = self.rng.pick(&[(1, 20), (50, 2_000)]);
+        let delay = self.rng.millis(min, max);
         self.schedule_start(run.node, delay);
     }
 }

@@ -22,8 +22,8 @@ const EXPIRY_TICKS: u64 = 60_000 / TICK_MILLIS;
 pub(super) type Membership = Vec<(usize, ConsenterId)>;
 
 impl World<Raft> {
-    /// The channel halts if a majority of the logs is lost. The other members must therefore be a majority of complete
-    /// members under each active config, and after each requested change that may still be ordered.
+    /// The channel halts if a majority of the logs is lost. The other members with complete logs and ledgers must
+    /// therefore form a majority under each active config, and after each requested change that may still be ordered.
     pub(super) fn may_lose_log(&self, node: usize) -> bool {
         let memberships = self.active_memberships();
         let has_majority = |members: &Membership, listed: &[usize]| {
@@ -55,8 +55,8 @@ impl World<Raft> {
             && pending.all(|request| has_majority(newest, &request.change.apply(listed(newest))))
     }
 
-    /// For the same reason, an operator changes the members only if a majority of the new set has not lost data. A new
-    /// member counts if it makes the number of members even.
+    /// To keep the channel from halting, an operator changes the members only if a majority of the new set has not lost
+    /// data. A new member counts if it makes the number of members even.
     pub(super) fn may_request(&self, change: Change, members: &[usize]) -> bool {
         let after = change.apply(members.to_vec());
         let is_intact = |node: &&usize| members.contains(node) && !self.nodes[**node].state.has_lost_log;
@@ -77,46 +77,9 @@ impl World<Raft> {
         !self.active_memberships().iter().flatten().any(considers_new) && !(0..NODES).any(is_replaced_leader)
     }
 
-    fn considers_new(&self, node: usize, id: ConsenterId) -> bool {
+    pub(super) fn considers_new(&self, node: usize, id: ConsenterId) -> bool {
         let seen = &self.nodes[node].state.seen;
         id.0 >= seen.known_from && !seen.ids.contains(&id)
-    }
-
-    /// A leader of the previous release does not tell a new member that it is new. After the member has responded, it is
-    /// indistinguishable from a wiped member until it has caught up. Returns whether `nodes` have no leader, and are no
-    /// majority of `members` without such members.
-    pub(super) fn needs_withheld_vote(&self, members: &Membership, nodes: &[usize]) -> bool {
-        let mut voters = self.complete_members(members);
-        voters.retain(|node| nodes.contains(node));
-        let withholds_vote = |(node, id): &(usize, ConsenterId)| {
-            self.protocol.contacted_without_list.contains(id)
-                && self.nodes[*node].state.voter_id != Some(*id)
-                && !self.considers_new(*node, *id)
-                && !voters.iter().any(|voter| self.considers_new(*voter, *id))
-        };
-        let has_leader = |node: &usize| {
-            self.member_of(*node)
-                .is_some_and(|member| member.core.status().leader.is_some())
-        };
-        let present = members.iter().filter(|(node, _)| nodes.contains(node));
-        present.filter(|member| !withholds_vote(member)).count() <= members.len() / 2
-            && !self.even_count_permits_vote(members.len(), &voters)
-            && !nodes.iter().any(has_leader)
-    }
-
-    /// Returns whether a member without a complete log may vote for one of `candidates` because the newest config has an
-    /// even number of members.
-    fn even_count_permits_vote(&self, members: usize, candidates: &[usize]) -> bool {
-        let config = self.newest_config_block();
-        let metadata = self.invariants.no_fork.get(config).and_then(block_metadata);
-        let has_removed_any =
-            metadata.is_some_and(|metadata| metadata.next_consenter_id > members as u64 + 1);
-        let needed = members / 2 + usize::from(members > 2 && has_removed_any);
-        let has_later_block = |node: &usize| self.nodes[*node].state.synced > Height::of_tip(config);
-        members.is_multiple_of(2)
-            && (config == BlockNumber::GENESIS
-                || candidates.iter().any(has_later_block)
-                || candidates.len() >= needed)
     }
 
     /// The channel starts again from scratch if a majority of the genesis consenters has only the genesis block. A node that
@@ -184,7 +147,8 @@ impl World<Raft> {
         }
     }
 
-    /// Such a majority has every entry that was committed under `config`, so it must write the blocks without a source.
+    /// A majority of voting members has every entry that was committed under `config`, so it must be able to write the
+    /// blocks without fetching them.
     fn has_voting_majority(&self, config: BlockNumber, nodes: &[usize]) -> bool {
         let block = self.invariants.no_fork.get(config);
         let members = block
@@ -195,7 +159,8 @@ impl World<Raft> {
         voters.len() > members.len() / 2
     }
 
-    /// An operator intervenes only if a later config exists and no orderer that the node knows, reachable or not, has it.
+    /// An operator intervenes only if a later config exists and none of the orderers known to the node (reachable or
+    /// not) has that config.
     pub(super) fn needs_newest_config_block(&self, node: usize) -> bool {
         let own = self.config_of(node);
         let has_next_config = |source: usize| self.config_of(source) > own;

@@ -1,14 +1,14 @@
 //! Chooses the nodes that the quorum phase heals: a minimal random set that must be able to make progress.
 
-use protos::Height;
+use protos::{ConsenterId, Height};
 
 use super::assumptions::Membership;
 use super::{NODES, Raft};
 use crate::kernel::{SimResult, World};
 
 impl World<Raft> {
-    /// Returns the nodes that the healthy quorum lacks: a majority of each active config or, once it has those, a node
-    /// that a [stranded](Self::stranded) node depends on, or that replaces a [withheld vote](Self::needs_withheld_vote).
+    /// Returns the nodes to add to the healthy quorum: first those needed for a majority of each active config, and
+    /// after that a node that a [stranded](Self::stranded) node depends on.
     pub(super) fn missing_quorum_nodes(&mut self) -> SimResult<Vec<usize>> {
         let mut quorum = self.quorum.clone();
         for members in self.active_memberships() {
@@ -25,19 +25,7 @@ impl World<Raft> {
         if needed.is_none() {
             self.rejoin_stranded_node(&quorum)?;
         }
-        Ok(needed.or_else(|| self.substitute_voter()).into_iter().collect())
-    }
-
-    /// Returns `None` if the quorum already has all members, so a channel that halts permanently remains a violation.
-    fn substitute_voter(&self) -> Option<usize> {
-        let members = self.active_memberships().into_iter().next()?;
-        if !self.needs_withheld_vote(&members, &self.quorum) {
-            return None;
-        }
-        let nodes = members.iter().map(|(node, _)| *node);
-        nodes
-            .filter(|node| !self.quorum.contains(node))
-            .min_by_key(|node| self.nodes[*node].state.has_lost_log)
+        Ok(needed.into_iter().collect())
     }
 
     /// The leader may be outside the quorum, so its faults can delay even the quorum's envelopes for the whole phase.
@@ -68,7 +56,8 @@ impl World<Raft> {
         self.rng.try_pick(&outside)
     }
 
-    /// A rejoin must not leave a majority of the founders without blocks, so an empty founder has to catch up first.
+    /// A rejoin must not leave a majority of the genesis consenters without blocks, so a genesis consenter that has no
+    /// blocks must catch up first.
     fn founder_that_prevents_rejoin(&self, stranded: &[usize]) -> Option<usize> {
         let must_wait = |node: &usize| self.needs_newest_config_block(*node) && !self.may_lose_blocks(*node);
         let is_empty = |node: &usize| self.nodes[*node].state.synced <= Height(1);
@@ -77,18 +66,23 @@ impl World<Raft> {
             .filter(|_| stranded.iter().any(must_wait))
     }
 
-    /// Adds random voters. If the voters are no majority, as on a new channel, adds members that have not lost their log, and
-    /// then any members.
+    /// Adds random voters that have all their blocks. If they do not form a majority, adds other voters and members
+    /// that are known to be new, then members that have not lost their log, and finally any members.
     fn add_majority(&mut self, members: &Membership, quorum: &mut Vec<usize>) {
-        let voters = self.complete_members(members);
+        let mut candidates = self.rng.permutation(NODES);
+        let complete = self.complete_members(members);
+        let may_vote = |&(node, id): &(usize, ConsenterId)| {
+            let is_new = complete.iter().any(|voter| self.considers_new(*voter, id));
+            is_new || self.nodes[node].state.voter_id == Some(id)
+        };
         let rank = |node: &usize| {
             (
-                !voters.contains(node),
+                !complete.contains(node),
+                !members.iter().any(|member| member.0 == *node && may_vote(member)),
                 self.nodes[*node].state.has_lost_log,
                 !quorum.contains(node),
             )
         };
-        let mut candidates = self.rng.permutation(NODES);
         candidates.retain(|node| members.iter().any(|(member, _)| member == node));
         candidates.sort_by_key(rank);
         candidates.truncate(members.len() / 2 + 1);

@@ -14,12 +14,12 @@ const ENVELOPE_TOO_LARGE: &str = "exceeds maximum allowed";
 pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel rejects envelopes larger than its AbsoluteMaxBytes, including config envelopes; send smaller \
      envelopes, or raise the limit with ordain config set-batch --absolute-bytes";
 
-/// Whether this is the reason for an envelope that is too large for the channel.
+/// Whether `reason` indicates that an envelope is too large for the channel.
 pub(crate) fn is_above_absolute_max(reason: &str) -> bool {
     reason.contains(ENVELOPE_TOO_LARGE)
 }
 
-/// Advice for unanswered envelopes after a stream broke with this error.
+/// Advice for in-flight envelopes after a stream broke with this error.
 fn after_break(text: &str) -> &'static str {
     if text.contains(MESSAGE_TOO_LARGE) {
         "the first unacknowledged envelope is too large, so neither it nor any later envelope was ordered. \

@@ -27,7 +27,7 @@ use crate::testing::{
 const GET: &Method = &Method::GET;
 const POST: &Method = &Method::POST;
 
-/// Suppliers with a back end each, and a gateway in front.
+/// A set of suppliers, each with its own back end, behind one gateway.
 struct Market {
     channel: Arc<TestChannel>,
     suppliers: Vec<Shop>,
@@ -353,7 +353,7 @@ async fn request_numbers_continue_after_a_restart() {
         for _ in 0..10 {
             assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));
         }
-        assert_eq!(market.channel.opened(), 1, "run {run} goes on with the session");
+        assert_eq!(market.channel.opened(), 1, "run {run} reuses the session");
         if run == 2 {
             drop(relays); // simulates a crash
         } else {

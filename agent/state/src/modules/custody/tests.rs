@@ -12,7 +12,7 @@ use crate::modules::{Rules, clock};
 use crate::testing::{Chain, EURO, key};
 use crate::wire::resolution::{Outcome, RedemptionsPaid};
 
-/// Number of blocks until a setup takes effect, for tests that need blocks before it.
+/// Number of blocks by which to delay a setup, for tests that need to order blocks before the setup takes effect.
 const LATER: u64 = 10;
 
 /// Builds the next setup without a module, effective from the next block.
@@ -45,7 +45,7 @@ fn one_with_money() -> Chain {
     chain
 }
 
-/// Both voters vote, in this attempt, for a deposit of 10 to the first account.
+/// Casts both voters' votes in the given attempt for a deposit of 10 to the first account.
 fn credit(chain: &mut Chain, attempt: u64) {
     let item = full(resolution::CREDIT_ACCOUNT, &deposit(1, 10), attempt, attempt);
     let votes = ["bank", "north"].map(|by| vote(by, 1, vec![item.clone()]));
@@ -187,7 +187,7 @@ fn deposit_expired_without_resolution_module_is_credited_later() {
     };
     assert_eq!(chain.activate(&back), Code::Ok);
     let open = chain.read(|state| resolution::opened_by(state, "bank"));
-    assert_eq!(open, 0, "what has expired takes no place");
+    assert_eq!(open, 0, "expired entries use no capacity");
     credit(&mut chain, 2);
     let balance = chain.read(|state| asset::balance(state, key(1).account(), ETHER));
     assert_eq!(balance, 10);

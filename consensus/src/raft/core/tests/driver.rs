@@ -7,6 +7,8 @@ use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ConsenterId, Height};
 
 use super::world::*;
+use crate::BuildJob as _;
+use crate::raft::core::event::LastConfig;
 
 impl World {
     pub(super) fn execute(&mut self, id: u64, actions: Vec<Action>) {
@@ -14,7 +16,11 @@ impl World {
             let node = self.nodes.get_mut(&id).unwrap();
             match action {
                 Action::Persist { number, write } => node.log_writes.push_back((number, write)),
-                Action::Send { to, kind, message } => self.wire.push_back((id, to.0, kind, message)),
+                Action::Send { to, kind, message } => self.wire.push_back((id, to.0, kind, message.into())),
+                Action::Forward { to, message } => {
+                    self.wire.push_back((id, to.0, MessageKind::Submit, message));
+                }
+                Action::Build(job) => node.builds.push_back(job),
                 Action::SetPeers(peers) => node.peers = peers,
                 Action::WriteBlock { block, metadata, .. } => {
                     node.writes
@@ -47,6 +53,15 @@ impl World {
                 }
             }
         }
+        self.build(id);
+    }
+
+    /// Completes one build.
+    pub(super) fn build(&mut self, id: u64) -> bool {
+        let node = self.nodes.get_mut(&id).unwrap();
+        let is_due = !node.is_build_slow && node.core.is_some();
+        let job = node.builds.pop_front_if(|_| is_due);
+        job.map(|job| self.step(id, job.run())).is_some()
     }
 
     /// Runs all work that does not require a tick.
@@ -69,6 +84,7 @@ impl World {
             || self.check_if_removed(id)
             || self.fetch_newest_config(id)
             || self.fetch_candidate_height(id)
+            || self.build(id)
             || self.sync(id)
             || self.write(id)
             || self.pull(id)
@@ -161,10 +177,15 @@ impl World {
             return false;
         };
         if self.responds(candidate.id.0, id) {
+            let number = self.last_config(id);
+            let previous = self.nodes[&id].ledger[..usize::try_from(number.0).unwrap()].last();
             let height = Event::CandidateHeight {
                 candidate,
                 height: Height(self.nodes[&candidate.id.0].ledger.len() as u64),
-                last_config: self.last_config(id),
+                last_config: LastConfig {
+                    number,
+                    previous_members: previous.map(|(_, metadata)| metadata.consenter_ids.len()),
+                },
             };
             self.step(id, height);
         }

@@ -496,7 +496,7 @@ fn halting_leader_orders_pending_and_transfers_leadership() {
     assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&leader].ended, Some(Action::End(Ended::Halted)));
     world.crash(leader);
-    assert!(world.leader().is_some(), "at once");
+    assert!(world.leader().is_some(), "a leader should be elected immediately");
 }
 
 #[test]
@@ -623,6 +623,30 @@ fn member_keeps_its_id_after_following() {
         (identity.pulled, identity.lost),
         (0, None),
         "the log is ahead again"
+    );
+}
+
+#[test]
+fn log_truncated_soon_after_following_is_lost() {
+    let mut world = World::running(&[1, 2, 3]);
+    let (leader, away) = (world.leader().unwrap(), world.follower());
+    let identity = world.core(away).voting.retired_identity();
+    world.crash(away);
+    world.nodes.get_mut(&away).unwrap().log.identity = identity;
+    world.start(away).unwrap();
+    world.tick(2);
+    let truncated = world.nodes[&away].log.clone();
+    world.submit(leader, "a");
+    world.tick(2);
+    assert_eq!(world.names(away), [["a"]]);
+    world.crash(away);
+    world.nodes.get_mut(&away).unwrap().log = truncated;
+    world.start(away).unwrap();
+    world.run();
+    let ended = &world.nodes[&away].ended;
+    assert!(
+        matches!(ended, Some(Action::End(Ended::LostLog { .. }))),
+        "{ended:?}"
     );
 }
 

@@ -3,13 +3,13 @@
 use super::*;
 use crate::raft::core::seen_members::SeenMembers;
 
-/// Resets node `id` to the genesis block of the members in `genesis`.
+/// Resets node `id` to a genesis block that lists the members in `genesis`.
 fn wipe(world: &mut World, id: u64, genesis: &[u64]) {
     world.crash(id);
     world.join(id, genesis);
 }
 
-/// Adds member `id` to the cluster of all lower ids, and starts it.
+/// Adds member `id` to a cluster that consists of all lower ids, and starts the member.
 fn grow(world: &mut World, id: u64) {
     let leader = world.elect();
     let members: Vec<_> = (1..=id).collect();
@@ -73,6 +73,28 @@ fn log_of_later_id_survives_catching_up() {
     world.tick(1);
     assert_eq!(world.nodes[&3].ended, Some(Action::End(Ended::NotMember)));
     assert_eq!(world.nodes[&3].log, log);
+}
+
+/// Blocks that are fetched without a record in the log would make that log appear truncated.
+#[test]
+fn evicted_member_with_log_of_later_id_fetches_nothing() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(ELECTION);
+    let mut log = world.nodes[&3].log.clone();
+    log.identity.as_mut().unwrap().id = ConsenterId(9);
+    wipe(&mut world, 3, &[1, 2, 3]);
+    let leader = world.elect();
+    world.submit(leader, "a");
+    world.reconfigure(leader, consenters(&[1, 2]), "remove 3");
+    world.tick(3 * ELECTION);
+    world.nodes.get_mut(&3).unwrap().log = log;
+    world.start(3).unwrap();
+    world.run();
+    world.tick(1);
+    let node = &world.nodes[&3];
+    assert_eq!(node.ended, Some(Action::End(Ended::NotMember)));
+    let identity = node.log.identity.as_ref().unwrap();
+    assert_eq!(find_loss(&node.log, identity, &tip(&node.ledger)), None);
 }
 
 /// Delivers a heartbeat from `from` with the sender id `claimed`.
@@ -187,7 +209,29 @@ fn fourth_member_votes_once_two_others_campaign() {
     world.elect();
 }
 
-/// The candidate has the config block of four members, but still counts votes among three.
+/// Only two of the four members have a log, so there can never be a third candidate.
+#[test]
+fn earlier_removal_does_not_block_election_after_addition() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(ELECTION);
+    world.reconfigure(1, consenters(&[1, 2]), "remove 3");
+    world.tick(3 * ELECTION);
+    world.crash(3);
+    for (members, name) in [(&[1, 2, 4][..], "add 4"), (&[1, 2, 4, 5], "add 5")] {
+        let leader = world.elect();
+        world.reconfigure(leader, consenters(members), name);
+        world.tick(3);
+    }
+    assert_eq!(world.metadata(1).consenter_ids, [1, 2, 4, 5]);
+    restart_without_lists(&mut world, &[1, 2]);
+    for id in [4, 5] {
+        world.join_behind(id, 1);
+        world.start(id).unwrap();
+    }
+    world.elect();
+}
+
+/// The candidate has the config block that lists four members, but still counts votes among three.
 #[test]
 fn wiped_member_refuses_candidate_with_unapplied_member_change() {
     let mut world = World::running(&[1, 2, 3]);
@@ -315,4 +359,21 @@ fn member_with_log_behind_ledger_does_not_campaign() {
     assert!(!may_campaign(world.core(behind)));
     world.tick(3);
     assert!(may_campaign(world.core(behind)));
+}
+
+/// A config block that changes the consenters repeats the raft index of the previous block, which is 0 here.
+#[test]
+fn member_that_fetched_only_config_blocks_does_not_campaign() {
+    let mut world = World::running(&[1, 2, 3]);
+    let (leader, behind) = (world.leader().unwrap(), world.follower());
+    world.cut_off(behind);
+    world.reconfigure(leader, consenters(&[1, 2, 3, 4]), "add 4");
+    world.tick(3 * ELECTION);
+    world.cut.clear();
+    world.report_config(behind, BlockNumber(1));
+    world.run();
+    assert_eq!(world.names(behind), [["config"]]);
+    assert_eq!(world.metadata(behind).raft_index, 0);
+    let core = world.core(behind);
+    assert!(!core.voting.may_campaign(view!(core)));
 }

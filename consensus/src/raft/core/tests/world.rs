@@ -27,7 +27,7 @@ use crate::wal::RetiredLogOrigin;
 use crate::wal::retire;
 pub(super) use crate::wal::{LogState, Participants};
 
-/// Ticks of an election timeout.
+/// The election timeout, in ticks.
 pub(super) const ELECTION: u64 = 10;
 /// Leaderless time after which a member checks whether it was removed.
 const SUSPICION: Duration = Duration::from_mins(10);
@@ -45,12 +45,14 @@ pub(super) struct TestNode {
     /// Writes to the log wait here while the disk is slow.
     pub(super) log_writes: VecDeque<(u64, LogWrite)>,
     pub(super) is_log_slow: bool,
+    pub(super) builds: VecDeque<BlockJob>,
+    pub(super) is_build_slow: bool,
     /// Writes to the ledger that are not durable yet.
     pub(super) writes: VecDeque<(Block, BlockMetadata, bool)>,
     pub(super) is_ledger_slow: bool,
     pub(super) catch_up: Option<BlockNumber>,
     pub(super) new_channel_query: bool,
-    /// Pending query whether the channel with this block 1 still exists.
+    /// A pending check of whether the channel whose block 1 has this hash still exists.
     pub(super) removal_query: Option<Hash>,
     /// Whether a query for the newest config is pending.
     pub(super) config_query: bool,
@@ -154,6 +156,8 @@ impl World {
             timer: None,
             log_writes: VecDeque::new(),
             is_log_slow: false,
+            builds: VecDeque::new(),
+            is_build_slow: false,
             writes: VecDeque::new(),
             is_ledger_slow: false,
             catch_up: None,
@@ -246,6 +250,7 @@ impl World {
         node.timer = None;
         node.log_writes.clear();
         node.writes.clear();
+        node.builds.clear();
         node.catch_up = None;
         self.wire.retain(|(from, to, ..)| *from != id && *to != id);
     }

@@ -22,7 +22,7 @@ fn ids(numbers: &[u64]) -> Vec<ConsenterId> {
     numbers.iter().copied().map(ConsenterId).collect()
 }
 
-/// Returns the facts of a member of a three-node channel.
+/// Returns the facts for one member of a three-node channel.
 pub(in crate::server::operations) fn member(
     leader: Option<u64>,
     active: &[u64],
@@ -148,7 +148,7 @@ fn channel_not_ordered_here_reports_the_reason() {
     };
     let onboarding = info(Relation::Follower, ChannelStatus::Onboarding);
     let stuck = ChannelInfo {
-        reason: Some("nobody has block 7".to_owned()),
+        reason: Some("no node has block 7".to_owned()),
         ..follower()
     };
     for (info, health, expected) in [

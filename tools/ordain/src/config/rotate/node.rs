@@ -41,7 +41,8 @@ impl Channel {
     }
 }
 
-/// Address and admin listener of the `named` nodes, or of all that have one.
+/// Returns the address and admin listener of each `named` node or, by default, of every node that has an admin
+/// listener.
 pub(super) fn admins(file: &ConnectionFile, named: &[String]) -> Result<Vec<(String, AdminClient)>, Failure> {
     let is =
         |node: &OrdererAddresses, name: &String| node.address == *name || node.admin.as_ref() == Some(name);
@@ -121,13 +122,13 @@ impl Node {
     /// Returns the sort key for rotation. A node that is already down comes first, because no other node can be taken
     /// down until it is back. Leaders come last to minimise elections.
     pub(super) fn rotation_order(&self) -> (bool, usize) {
-        let taking_part = || {
+        let participating = || {
             self.channels
                 .iter()
                 .filter_map(|channel| channel.consensus.as_ref())
         };
-        let led = taking_part().filter(|consensus| consensus.leader == consensus.id);
-        (taking_part().count() == self.channels.len(), led.count())
+        let led = participating().filter(|consensus| consensus.leader == consensus.id);
+        (participating().count() == self.channels.len(), led.count())
     }
 
     /// Describes the step that follows the config updates.
@@ -141,8 +142,8 @@ impl Node {
         }
     }
 
-    /// Waits until a quorum of the other members is up, or all of them if they are fewer than a quorum. Checks the
-    /// channels to be updated, or all channels if a restart is needed.
+    /// Waits until enough other members are up to form a quorum, or until all of them are up if there are too few for a
+    /// quorum. Checks the channels to be updated, or all channels if a restart is needed.
     pub(super) async fn wait_until_spared(
         &self,
         to_update: &[&Channel],
@@ -182,7 +183,7 @@ impl Node {
                     channel.id
                 ));
             }
-            self.check(&all, takes_part).await
+            self.check(&all, check_participation).await
         };
         wait_for(
             &format!("{} to participate again", self.address),
@@ -192,7 +193,7 @@ impl Node {
         .await
     }
 
-    /// Whether the node has a config of `channel` with all its keys.
+    /// Whether the node has received a config for `channel` that contains all of the node's keys.
     pub(super) async fn has_update(&self, channel: &Channel) -> bool {
         self.admin
             .keys()
@@ -263,7 +264,7 @@ fn is_spared(info: &ChannelInfo) -> Result<(), String> {
     ))
 }
 
-fn takes_part(info: &ChannelInfo) -> Result<(), String> {
+fn check_participation(info: &ChannelInfo) -> Result<(), String> {
     let Some(consensus) = &info.consensus else {
         let state = format!("the node is {} and {}", info.consensus_relation, info.status);
         return Err(info.reason.clone().unwrap_or(state));
@@ -279,7 +280,7 @@ fn takes_part(info: &ChannelInfo) -> Result<(), String> {
     ))
 }
 
-/// Repeats `check` until it succeeds, and prints the reason if that takes long.
+/// Repeats `check` until it succeeds, and prints the reason for any long delay.
 pub(super) async fn wait_for(
     what: &str,
     time_limit: Duration,
@@ -342,8 +343,8 @@ mod tests {
 
     #[test]
     fn node_is_back_once_leader_reports_it_active() {
-        assert!(takes_part(&info("etcdraft", 3, 0, &[])).is_err());
-        assert!(takes_part(&info("etcdraft", 3, 2, &[2, 3])).is_err());
-        assert_eq!(takes_part(&info("etcdraft", 3, 2, &[1, 2, 3])), Ok(()));
+        assert!(check_participation(&info("etcdraft", 3, 0, &[])).is_err());
+        assert!(check_participation(&info("etcdraft", 3, 2, &[2, 3])).is_err());
+        assert_eq!(check_participation(&info("etcdraft", 3, 2, &[1, 2, 3])), Ok(()));
     }
 }
