@@ -153,6 +153,11 @@ impl Node {
         self.raw.raft.raft_log.committed
     }
 
+    /// Earlier entries were compacted, or replaced by a snapshot.
+    pub(super) fn first_index(&self) -> u64 {
+        self.raw.raft.raft_log.first_index()
+    }
+
     pub(super) fn last_index(&self) -> u64 {
         self.raw.raft.raft_log.last_index()
     }

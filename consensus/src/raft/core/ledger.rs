@@ -49,6 +49,10 @@ impl RaftCore {
 
     /// Applies a committed membership change.
     fn apply_change(&mut self, entry: &LogEntry, ctx: &mut StepContext<'_>) {
+        // Raft adopts a snapshot's voters immediately, while older entries may still be waiting for the ledger.
+        if entry.index < self.node.first_index() {
+            return;
+        }
         let Some(change) = VoterChange::decode(&entry.data) else {
             return;
         };

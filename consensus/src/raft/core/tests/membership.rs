@@ -332,3 +332,30 @@ fn new_majority_continues_without_removed_voter() {
     assert_eq!(world.names(rest[1]), [["config"], ["a"]]);
     assert_eq!(voters(&world, rest[0]), rest, "the log says it now");
 }
+
+#[test]
+fn queued_membership_change_is_not_applied_after_a_snapshot() {
+    let mut world = World::with_members(&[1, 2, 3, 4]);
+    world.snapshot_interval = 1;
+    world.start_all();
+    let leader = world.elect();
+    let others: Vec<_> = (1..=4).filter(|id| *id != leader).collect();
+    let (slow, removed) = (others[0], others[1]);
+    world.nodes.get_mut(&slow).unwrap().is_ledger_slow = true;
+    let remaining: Vec<_> = (1..=4).filter(|id| *id != removed).collect();
+    world.reconfigure(leader, consenters(&remaining), "remove");
+    world.tick(2);
+    world.cut_off(slow);
+    for _ in 0..10 {
+        world.order_large(leader, "large", 1 << 19);
+    }
+    world.cut.clear();
+    world.tick(5);
+    let base = world.core(slow).node.window().base().index;
+    assert!(base > 10, "the member should have received a snapshot");
+    let members = world.nodes[&slow].log.members.clone();
+    world.nodes.get_mut(&slow).unwrap().is_ledger_slow = false;
+    world.tick(2);
+    assert_eq!(world.nodes[&slow].log.members, members);
+    assert_eq!(world.names(slow), world.names(leader));
+}
