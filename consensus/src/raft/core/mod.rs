@@ -384,7 +384,8 @@ impl RaftCore {
         let wait_ticks = if is_last { 0 } else { 2 * self.clock.election };
         let is_stuck =
             self.node.leader().is_none() && self.tracker.leaderless_for(self.clock.now) >= wait_ticks;
-        let may_decide = self.voting.status() == VotingStatus::Voter && view!(self).is_listed();
+        // While a snapshot is pending, raft's voters are newer than the config, so `gone` may be a new member.
+        let may_decide = self.voting.may_campaign(view!(self)) && view!(self).is_listed();
         if is_stuck && may_decide && !self.apply.is_held() {
             self.node.drop_voter(gone);
             self.set_peers(ctx);

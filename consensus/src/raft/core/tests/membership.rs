@@ -359,3 +359,26 @@ fn queued_membership_change_is_not_applied_after_a_snapshot() {
     assert_eq!(world.nodes[&slow].log.members, members);
     assert_eq!(world.names(slow), world.names(leader));
 }
+
+#[test]
+fn voter_added_by_a_pending_snapshot_is_not_dropped() {
+    let mut world = World::with_members(&[1, 2, 3, 4]);
+    world.snapshot_interval = 1;
+    world.start_all();
+    let (leader, slow) = (world.elect(), world.follower());
+    world.nodes.get_mut(&slow).unwrap().is_ledger_slow = true;
+    world.submit(leader, "not written yet");
+    world.tick(2);
+    world.cut_off(slow);
+    world.reconfigure(leader, consenters(&[1, 2, 3, 4, 5]), "add 5");
+    world.tick(2);
+    for _ in 0..10 {
+        world.order_large(leader, "large", 1 << 19);
+    }
+    world.cut.clear();
+    world.tick(5);
+    assert!(world.core(slow).apply.has_snapshot());
+    world.cut_off(slow);
+    world.tick(6 * ELECTION);
+    assert_eq!(voters(&world, slow), [1, 2, 3, 4, 5]);
+}
