@@ -211,8 +211,8 @@ impl RaftCore {
         if self.voting.is_persisted() {
             return self.pull(through, ctx);
         }
-        if self.voting.has_log_of_later_id() {
-            return self.leave(ctx); // a follower records the fetch in that log
+        if self.voting.has_log_of_later_id() || self.voting.status() == VotingStatus::CheckingIfRemoved {
+            return self.leave(ctx); // a follower records the fetch in the retained log
         }
         self.apply.catch_up.start(through, ctx);
     }

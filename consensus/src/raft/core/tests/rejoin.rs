@@ -242,3 +242,23 @@ fn lost_log_stays_lost_after_rejoin() {
     let lost = Action::End(Ended::LostLog { reason });
     assert_eq!(world.nodes[&node].ended, Some(lost));
 }
+
+/// The retained log cannot record a fetch yet, so it would appear to have lost the entries of the fetched blocks.
+#[test]
+fn member_evicted_during_removal_check_leaves_without_fetching() {
+    let mut world = ordered();
+    let node = world.follower();
+    world.cut_off(node);
+    world.rejoin(node);
+    for _ in 0..6_000 + 2 * ELECTION {
+        world.step(node, Event::Tick);
+    }
+    assert_eq!(world.core(node).voting.status(), VotingStatus::CheckingIfRemoved);
+    let newest = Event::NewestConfig {
+        number: BlockNumber(20),
+        lists_this_node: Ok(false),
+    };
+    world.step(node, newest);
+    assert_eq!(world.nodes[&node].catch_up, None);
+    assert_eq!(world.nodes[&node].ended, Some(Action::End(Ended::NotMember)));
+}
