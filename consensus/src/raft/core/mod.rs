@@ -375,10 +375,15 @@ impl RaftCore {
     /// which the next leader proposes first.
     fn drop_removed_voter(&mut self, ctx: &mut StepContext<'_>) {
         let members = self.members.ids();
-        let mut removed = self.node.voters().iter().filter(|id| !members.contains(id));
+        let voters = self.node.voters();
+        let mut removed = voters.iter().filter(|id| !members.contains(id));
         let (Some(gone), None) = (removed.next().copied(), removed.next()) else {
             return;
         };
+        // Majorities overlap only across a single change, but a fetched config can be several changes ahead of the log.
+        if voters.len() != members.len() + 1 || self.node.missing.is_some() {
+            return;
+        }
         // If there are other members, the removed one may still help to elect a leader before it stops itself.
         let is_last = *members == [self.node.id()];
         let wait_ticks = if is_last { 0 } else { 2 * self.clock.election };

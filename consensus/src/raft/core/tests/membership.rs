@@ -382,3 +382,45 @@ fn voter_added_by_a_pending_snapshot_is_not_dropped() {
     world.tick(6 * ELECTION);
     assert_eq!(voters(&world, slow), [1, 2, 3, 4, 5]);
 }
+
+/// A replaced leader may campaign after a fetch, because its uncommitted blocks have the numbers of the fetched blocks.
+#[test]
+fn replaced_leader_does_not_drop_voters_for_several_fetched_configs() {
+    let mut world = World::running(&[1, 2, 3, 4, 5]);
+    world.tick(2);
+    let (old, follower) = (world.leader().unwrap(), world.follower());
+    let rest: Vec<u64> = (1..=5).filter(|id| ![old, follower].contains(id)).collect();
+    world.cut.extend(rest.iter().map(|id| (old, *id)));
+    for count in 0..5 {
+        world.submit(old, &format!("stale {count}"));
+        world.run();
+    }
+    world.crash(old);
+    world.crash(follower);
+    world.cut.clear();
+    let leader = world.elect();
+    let mut members = vec![1, 2, 3, 4, 5, 6];
+    world.reconfigure(leader, consenters(&members), "add 6");
+    world.tick(3);
+    world.join_behind(6, leader);
+    world.start(6).unwrap();
+    world.tick(5);
+    for gone in rest.into_iter().filter(|id| *id != leader) {
+        members.retain(|id| *id != gone);
+        world.reconfigure(leader, consenters(&members), &format!("remove {gone}"));
+        world.tick(3);
+        world.crash(gone);
+    }
+    assert_eq!(world.names(leader).len(), 3);
+    world.crash(leader);
+    world.crash(6);
+    world.start(old).unwrap();
+    for number in [2, 3] {
+        world.report_config(old, BlockNumber(number));
+        world.tick(3 * ELECTION);
+    }
+    world.start(follower).unwrap();
+    world.tick(3 * ELECTION);
+    world.assert_no_fork();
+    assert_eq!(voters(&world, old), [1, 2, 3, 4, 5]);
+}
