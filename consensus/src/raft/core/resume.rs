@@ -68,7 +68,9 @@ pub(super) fn resume(
     }
     let mut state = log.hard_state;
     state.commit = state.commit.max(applied);
-    if is_tip_at(tip, base, &entries) {
+    // A fetched block does not prove that the local entry at its index is committed.
+    let is_tip_from_log = identity.pulled == 0 && status == VotingStatus::Voter;
+    if is_tip_from_log && is_tip_at(tip, base, &entries) {
         state.commit = state.commit.max(tip.metadata.raft_index);
     }
     initial.hard_state = state;

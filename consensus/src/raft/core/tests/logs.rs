@@ -683,3 +683,38 @@ fn first_write_deletes_log_of_former_id() {
     assert!(log.members.voters.is_empty());
     assert!(log.hard_state.commit == 0 || first.hard_state == Some(log.hard_state));
 }
+
+#[test]
+fn fetched_config_block_does_not_commit_stale_entries_at_restart() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(2);
+    let old = world.leader().unwrap();
+    let commit = world.core(old).node.commit();
+    world.cut_off(old);
+    for name in ["stale 1", "stale 2"] {
+        world.submit(old, name);
+        world.run();
+    }
+    world.crash(old);
+    world.cut.clear();
+    let leader = world.elect();
+    world.submit(leader, "a");
+    world.tick(2);
+    for name in ["first", "second"] {
+        world.reconfigure(leader, consenters(&[1, 2, 3]), name);
+        world.tick(2);
+    }
+    assert_eq!(world.metadata(leader).raft_index, commit + 2);
+    world.start(old).unwrap();
+    world.report_config(old, BlockNumber(3));
+    world.run();
+    assert_eq!(world.names(old).len(), 3);
+    world.crash(old);
+    world.start(old).unwrap();
+    world.crash(6 - old - leader);
+    world.tick(6 * ELECTION);
+    let leader = world.elect();
+    let ticket = world.submit(leader, "b");
+    world.tick(3);
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(4))));
+}
