@@ -149,6 +149,14 @@ impl Node {
         self.raw.raft.state == StateRole::Candidate
     }
 
+    /// Unlike `is_candidate`, this includes the pre-vote.
+    pub(super) fn is_campaigning(&self) -> bool {
+        matches!(
+            self.raw.raft.state,
+            StateRole::PreCandidate | StateRole::Candidate
+        )
+    }
+
     pub(super) fn commit(&self) -> u64 {
         self.raw.raft.raft_log.committed
     }
@@ -188,6 +196,10 @@ impl Node {
     /// Returns the voters in ascending order.
     pub(super) fn voters(&self) -> &[ConsenterId] {
         &self.voters
+    }
+
+    pub(super) fn committed_entry(&self) -> (u64, u64) {
+        self.raw.raft.raft_log.commit_info()
     }
 
     /// The voters according to the log, sorted.

@@ -1,5 +1,7 @@
 //! Read-only queries: status for operators, load, and whether submissions are accepted.
 
+use protos::ConsenterId;
+
 use super::RaftCore;
 use super::context::view;
 use super::shutdown::RunState;
@@ -58,6 +60,16 @@ impl RaftCore {
     /// Returns true if this member is the leader.
     pub fn leads(&self) -> bool {
         self.leadership.leads()
+    }
+
+    /// Returns the index and term of the newest entry that this member considers committed.
+    pub fn committed_entry(&self) -> (u64, u64) {
+        self.node.committed_entry()
+    }
+
+    /// Returns the members whose votes count in this member's election, or `None` if it is not campaigning.
+    pub fn election_voters(&self) -> Option<&[ConsenterId]> {
+        self.node.is_campaigning().then(|| self.node.voters())
     }
 
     /// The number of batches that are cut and not yet proposed.

@@ -8,20 +8,24 @@
 //! | [`durable_first`] | persisted >= committed >= written |
 //! | [`one_leader`] | at most one leader per term |
 //! | [`same_voters`] | all members have the same voters after the same entry |
+//! | [`same_commits`] | all members commit the same entries |
+//! | [`election_voters`] | a candidate counts votes among the members of some config |
 //! | [`votes`] | a node that lost its log does not vote |
 //! | [`mod@bft`] | additional invariants of BFT channels |
 //! | [`acknowledged`] | acknowledgements are honoured, and no envelope appears more often than it was sent |
 //!
 //! Each checker describes a violation in a message that begins with its own name. Checkers rely only on the observed
-//! actions of the nodes.
+//! actions and status of the nodes.
 
 pub mod acknowledged;
 pub mod batch_limits;
 pub mod bft;
 pub mod chain;
 pub mod durable_first;
+pub mod election_voters;
 pub mod no_fork;
 pub mod one_leader;
+pub mod same_commits;
 pub mod same_voters;
 pub mod votes;
 

@@ -4,6 +4,7 @@ use super::{LinkEvent, Micros, Protocol, Run, SimResult, World};
 
 /// The range of sync latencies of a healed disk.
 const HEALTHY_SYNC: (Micros, Micros) = (Micros(100), Micros::millis(5));
+const PARTITION_MILLIS_MAX: u64 = 6_000;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Fault<F> {
@@ -14,6 +15,8 @@ pub enum Fault<F> {
     Partition,
     /// A random node is cut off, and the previously isolated node is reconnected.
     Isolate,
+    /// A node receives no messages for long enough to miss several config changes. It can still send messages.
+    BlockInbound,
     /// A process stalls.
     Pause,
     /// A process shuts down gracefully and restarts.
@@ -51,6 +54,7 @@ impl<P: Protocol> World<P> {
             Fault::PowerLoss => self.crash(run.node),
             Fault::Partition => self.partition(),
             Fault::Isolate => self.isolate(),
+            Fault::BlockInbound => self.block_inbound(run.node),
             Fault::Pause => self.pause(run.node),
             Fault::Halt => self.halt(run)?,
             Fault::SlowDisk => self.slow_down_disk(run.node),
@@ -152,7 +156,9 @@ impl<P: Protocol> World<P> {
     fn partition(&mut self) {
         let side: Vec<_> = (0..P::NODES).map(|_| self.rng.chance(400)).collect();
         let is_one_way = self.rng.chance(300);
-        self.cut_temporarily(|from, to| side[from] != side[to] && (!is_one_way || side[from]));
+        self.cut_temporarily(PARTITION_MILLIS_MAX, |from, to| {
+            side[from] != side[to] && (!is_one_way || side[from])
+        });
     }
 
     fn isolate(&mut self) {
@@ -163,15 +169,20 @@ impl<P: Protocol> World<P> {
             .filter(|node| self.member_of(*node).is_some())
             .collect();
         if let Some(node) = self.rng.try_pick(&members) {
-            self.isolation = Some(self.cut_temporarily(|from, to| from == node || to == node));
+            self.isolation =
+                Some(self.cut_temporarily(PARTITION_MILLIS_MAX, |from, to| from == node || to == node));
         }
     }
 
+    fn block_inbound(&mut self, node: usize) {
+        self.cut_temporarily(3 * PARTITION_MILLIS_MAX, |_, to| to == node);
+    }
+
     /// Cuts the selected links for a random time. Returns the partition's number.
-    fn cut_temporarily(&mut self, cuts: impl FnMut(usize, usize) -> bool) -> u64 {
+    fn cut_temporarily(&mut self, millis_max: u64, cuts: impl FnMut(usize, usize) -> bool) -> u64 {
         let (partition, links) = self.network.cut(cuts);
         self.report_links(links, LinkEvent::Cut);
-        let duration = self.rng.millis(100, 6_000);
+        let duration = self.rng.millis(100, millis_max);
         self.schedule(duration, move |world| {
             world.end_partition(partition);
             Ok(())

@@ -216,7 +216,7 @@ impl<P: Protocol> World<P> {
             .collect()
     }
 
-    fn is_paused(&self, node: usize) -> bool {
+    pub fn is_paused(&self, node: usize) -> bool {
         self.nodes[node].paused_until.is_some()
     }
 

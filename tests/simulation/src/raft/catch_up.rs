@@ -19,8 +19,7 @@ use crate::kernel::{Material, Micros, Run, SimResult, World, violation};
 
 pub(super) const PULL_INTERVAL: Micros = Micros::millis(120);
 const BLOCKS_PER_PULL: u64 = 12;
-/// A node that is far behind pulls its lag divided by this value in each round. A fixed rate would be slower than
-/// ordering.
+/// Each round pulls at least `lag / LAG_DIVISOR` blocks, because a fixed rate would be slower than ordering.
 const LAG_DIVISOR: u64 = 8;
 
 /// Verified blocks exactly as they were served, keyed by the hash of their predecessor. Several nodes pull the same
@@ -41,7 +40,7 @@ impl World<Raft> {
             return self.finish_catch_up(run);
         }
         self.schedule_for(run, PULL_INTERVAL, Self::pull);
-        let is_ahead = |other: &usize| self.reaches(run.node, *other) && self.height(*other) > height;
+        let is_ahead = |other: &usize| self.responds(run.node, *other) && self.height(*other) > height;
         let sources: Vec<_> = self.sources(run.node).into_iter().filter(is_ahead).collect();
         let Some(source) = self.rng.try_pick(&sources) else {
             // A follower that has all available blocks may become a consenter.

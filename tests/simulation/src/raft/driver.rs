@@ -35,11 +35,18 @@ impl World<Raft> {
         };
         member.core.step(event, &state.checks, &mut actions);
         let status = member.core.status();
+        let committed = member.core.committed_entry();
+        let voters = member.core.election_voters().map(<[_]>::to_vec);
         self.trace.record((status.term, status.leader.map(|id| id.0)));
         // A single member leads before its term is durable. A crash may lose that term, which no other node has seen.
         let is_binding = status.members.len() != 1 || status.term <= self.nodes[run.node].state.term;
         if let Some(leader) = status.leader.filter(|_| is_binding) {
             self.protocol.one_leader.seen(run.node, status.term, leader)?;
+        }
+        self.protocol.same_commits.record(run.node, committed)?;
+        self.protocol.election_voters.record_config(status.members);
+        if let Some(voters) = voters {
+            self.protocol.election_voters.check(run.node, &voters)?;
         }
         self.anticipate_end(run, &actions);
         Ok(actions)

@@ -53,8 +53,10 @@ use super::kernel::{
 };
 use crate::invariants::acknowledged::Acknowledged;
 use crate::invariants::durable_first::DurableFirst;
+use crate::invariants::election_voters::ElectionVoters;
 use crate::invariants::no_fork::NoFork;
 use crate::invariants::one_leader::OneLeader;
+use crate::invariants::same_commits::SameCommits;
 use crate::invariants::same_voters::SameVoters;
 use crate::invariants::votes::Votes;
 use catch_up::VerifiedBlocks;
@@ -82,6 +84,8 @@ pub struct Raft {
     requested: Vec<Request>,
     one_leader: OneLeader,
     same_voters: SameVoters,
+    same_commits: SameCommits,
+    election_voters: ElectionVoters,
     votes: Votes,
 }
 
@@ -133,6 +137,8 @@ impl Protocol for Raft {
             requested: Vec::new(),
             one_leader: OneLeader::default(),
             same_voters: SameVoters::default(),
+            same_commits: SameCommits::default(),
+            election_voters: ElectionVoters::default(),
             votes: Votes::default(),
         };
         let mut world = World::new(rng, common, &order, nodes, invariants, raft);

@@ -34,6 +34,8 @@ pub(super) struct RaftOptions {
     pub(super) previous_release: u64,
     /// Rate at which pulled blocks are forged or withheld, per mille.
     pub(super) bad_sources: u64,
+    /// Partitions block only Raft messages, so a member's ledger can get far ahead of its log.
+    pub(super) fetches_cross_partitions: bool,
     /// Envelopes and Raft messages reach the size limits.
     pub(super) has_tight_limits: bool,
     pub(super) scenarios: Scenarios,
@@ -111,6 +113,10 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         // Protocol events need a cluster that is mostly able to make progress.
         faults.retain(|(fault, _)| matches!(fault, Fault::Isolate) || rng.chance(250));
     }
+    let fetches_cross_partitions = rng.chance(350);
+    if fetches_cross_partitions {
+        faults.push((Fault::BlockInbound, rng.maybe_interval(800, 2_000, 10_000)));
+    }
     let updates = rng.maybe_interval(600, 500, 4_000);
     let operations = rng.maybe_interval(700, 1_000, 8_000).filter(|_| membership);
     let previous_release = rng.maybe_rate(300, 700);
@@ -141,6 +147,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         operations,
         previous_release,
         bad_sources: rng.maybe_rate(300, 300),
+        fetches_cross_partitions,
         has_tight_limits,
         scenarios,
     };

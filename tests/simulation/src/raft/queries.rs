@@ -106,8 +106,10 @@ impl World<Raft> {
         event.map_or(Ok(()), |event| self.step(run, event))
     }
 
-    fn responds(&self, from: usize, to: usize) -> bool {
-        from != to && self.reaches(from, to) && self.run_of(to).is_some()
+    pub(super) fn responds(&self, from: usize, to: usize) -> bool {
+        let ignores_partitions = self.in_fault_phase && self.protocol.options.fetches_cross_partitions;
+        let is_reachable = self.reaches(from, to) || (ignores_partitions && !self.is_paused(to));
+        from != to && is_reachable && self.run_of(to).is_some()
     }
 
     fn reported_height(&self, from: usize, to: usize) -> Option<Height> {
