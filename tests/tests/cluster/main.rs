@@ -80,7 +80,7 @@ use tests::fixture::candidate::Program;
 use tests::fixture::cases::Suite;
 
 const SUITE: Suite = Suite {
-    at_a_time: 2,
+    at_a_time: 3,
     case_timeout: Duration::from_mins(5),
 };
 
