@@ -87,10 +87,8 @@ impl RecoveryScan<'_> {
         let rest = len.saturating_sub(from);
         let mut bytes = vec![0; usize::try_from(rest).unwrap_or(usize::MAX)];
         let count = file.read_at(from, &mut bytes)?;
-        let is_plausible = |head: &Head| {
-            let records_max = rest / HEAD_BYTES as u64 + 1;
-            head.number.0 <= self.at.number.0.saturating_add(records_max) && head.durable.0 <= head.number.0
-        };
+        let number_max = self.at.number.0.saturating_add(GAP_BLOCKS_MAX);
+        let is_plausible = |head: &Head| head.number.0 <= number_max && head.durable.0 <= head.number.0;
         let heads = bytes[..count].windows(HEAD_BYTES);
         let heads = heads
             .filter_map(|window| Head::decode(window).ok())
