@@ -29,6 +29,15 @@ pub trait BlockSource: Send + Sync {
     /// Fails if the ledger accepts no more blocks. Failures of other nodes are not errors.
     fn catch_up(&self, through: BlockNumber) -> BoxFuture<'static, Result<(), WriteError>>;
 
+    /// Like [`catch_up`](Self::catch_up), but also completes if no orderer serves the next block for several pull
+    /// timeouts. The default implementation never gives up.
+    ///
+    /// # Errors
+    /// Fails if the ledger accepts no more blocks.
+    fn try_catch_up(&self, through: BlockNumber) -> BoxFuture<'static, Result<(), WriteError>> {
+        self.catch_up(through)
+    }
+
     /// Fetches and appends blocks up to the highest validly signed block of any other orderer. Completes when that
     /// block is durable and applied, or when no orderer has served a later block within the pull timeout, regardless of
     /// claimed heights. When `enough` completes, the search stops and only blocks already appended are awaited.

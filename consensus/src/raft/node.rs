@@ -161,11 +161,6 @@ impl Node {
         self.raw.raft.raft_log.committed
     }
 
-    /// Earlier entries were compacted, or replaced by a snapshot.
-    pub(super) fn first_index(&self) -> u64 {
-        self.raw.raft.raft_log.first_index()
-    }
-
     pub(super) fn last_index(&self) -> u64 {
         self.raw.raft.raft_log.last_index()
     }
@@ -314,6 +309,12 @@ impl Node {
     pub(super) fn drop_voter(&mut self, voter: ConsenterId) {
         self.apply_change(VoterChange::Remove(voter));
         self.missing = Some(voter);
+    }
+
+    /// Follows the leader of `term`, which must not be older than this member's term.
+    pub(super) fn follow(&mut self, leader: ConsenterId, term: u64) {
+        self.raw.raft.become_follower(term, leader.0);
+        self.set_timeout();
     }
 
     /// Becomes a follower in the same term.

@@ -23,6 +23,7 @@ use crate::wal::{Identity, LogError, LogState, LogWrite, Wal};
 
 /// Timeout for ordering accepted envelopes during a halt, when other members can continue.
 const HALT_TIMEOUT: Duration = Duration::from_secs(2);
+const RETAINED_LOG_BYTES: usize = 2 << 20;
 
 /// The parts of a chain's initial state that are not stored.
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +70,7 @@ pub fn open(
         tick: settings.tick_override.unwrap_or(config.options.tick_interval),
         eviction_suspicion: settings.eviction_suspicion,
         halt_time: HALT_TIMEOUT,
+        retained_log_bytes: RETAINED_LOG_BYTES,
         seed: settings.seed,
         incarnation: settings.incarnation,
         origin: origin.map_err(unusable)?,

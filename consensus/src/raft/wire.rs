@@ -63,6 +63,11 @@ impl Incoming {
         self.message
     }
 
+    /// Returns the number of the newest block if the message is a snapshot.
+    pub(super) fn snapshot_block(&self) -> Option<BlockNumber> {
+        block_number(&self.message.snapshot.as_ref()?.data).map(BlockNumber)
+    }
+
     /// The sender of a vote request.
     pub(super) fn candidate(&self) -> Candidate {
         Candidate {

@@ -39,6 +39,7 @@ static RAFT_START: LazyLock<raft::Start> = LazyLock::new(|| {
         tick: metadata.options.tick_interval,
         eviction_suspicion: Duration::from_secs(600),
         halt_time: Duration::from_secs(2),
+        retained_log_bytes: 0,
         seed: 0,
         incarnation: 1,
         tip: raft::Tip {

@@ -120,6 +120,7 @@ impl Member {
             tick: Duration::from_millis(500),
             eviction_suspicion: Duration::from_mins(10),
             halt_time: Duration::from_secs(2),
+            retained_log_bytes: 2 << 20,
         })
         .map_err(|error| error.to_string())?;
         let mut member = Self {

@@ -18,7 +18,9 @@ enum PullState {
         number: u64,
         through: BlockNumber,
     },
-    Running,
+    Running {
+        through: BlockNumber,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +48,7 @@ impl CatchUp {
     }
 
     pub(super) fn start(&mut self, through: BlockNumber, ctx: &mut StepContext<'_>) {
-        self.state = PullState::Running;
+        self.state = PullState::Running { through };
         ctx.push(Action::CatchUp { through });
     }
 
@@ -63,12 +65,12 @@ impl CatchUp {
         }
     }
 
-    /// Returns false if no fetch was running.
-    pub(super) fn finish(&mut self) -> bool {
-        let was_running = self.state == PullState::Running;
-        if was_running {
-            self.state = PullState::Idle;
-        }
-        was_running
+    /// Ends the running fetch, if any, and returns the last block that it had requested.
+    pub(super) fn finish(&mut self) -> Option<BlockNumber> {
+        let PullState::Running { through } = self.state else {
+            return None;
+        };
+        self.state = PullState::Idle;
+        Some(through)
     }
 }

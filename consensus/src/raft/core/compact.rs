@@ -1,5 +1,7 @@
 //! Checkpoints and log compaction.
 
+use protos::ConsenterId;
+
 use super::apply::{ApplyState, OpenWrite};
 use super::event::ActiveConfig;
 use crate::raft::node::Node;
@@ -11,18 +13,31 @@ const INTERVAL_DEFAULT: usize = 16 << 20;
 /// Maximum checkpoint interval in bytes. This bounds memory use, because the log since the last checkpoint is held in
 /// memory.
 const INTERVAL_MAX: usize = 64 << 20;
-/// Maximum size and minimum number of entries retained before a checkpoint, so that slightly slow followers need no
-/// snapshot. Fabric's orderer writes a block without consenter metadata if a snapshot is only one block ahead of it.
-const KEPT_BYTES: usize = 2 << 20;
+/// Minimum number of entries retained before a checkpoint. Fabric's orderer writes a block without consenter metadata
+/// if a snapshot is only one block ahead of it.
 const KEPT_ENTRIES: u64 = 4;
+/// A leader retains this many times more bytes while a follower is catching up. Under load, the follower would
+/// otherwise need a new snapshot each time it had fetched the blocks of the previous one.
+const CATCH_UP_FACTOR: usize = 32;
 
-/// Bytes of blocks written since the last checkpoint.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Checkpoints {
+    /// Bytes of blocks written since the last checkpoint.
     bytes: usize,
+    retained_bytes: usize,
+    /// The base that the log would have if no follower were catching up.
+    normal_base: u64,
 }
 
 impl Checkpoints {
+    pub(super) fn new(retained_bytes: usize) -> Self {
+        Self {
+            bytes: 0,
+            retained_bytes,
+            normal_base: 0,
+        }
+    }
+
     /// Counts a durable block, and creates a checkpoint if enough bytes have been written since the last one. Returns
     /// the write that records the checkpoint.
     pub(super) fn count_block(
@@ -31,6 +46,7 @@ impl Checkpoints {
         node: &mut Node,
         apply: &ApplyState,
         config: &ActiveConfig,
+        active: &[ConsenterId],
     ) -> Option<LogWrite> {
         let OpenWrite {
             number,
@@ -44,10 +60,9 @@ impl Checkpoints {
             0 => INTERVAL_DEFAULT,
             interval => interval.min(INTERVAL_MAX),
         };
-        // A member that is catching up creates only one checkpoint, at the newest block. No checkpoint is due if the
-        // log has a newer snapshot from the leader.
+        // A member that is catching up creates only one checkpoint, at the newest block.
         let is_due = self.bytes >= interval && (self.bytes >= INTERVAL_DEFAULT || !apply.has_more_blocks());
-        if !is_due || index <= node.window().base().index {
+        if !is_due {
             return None;
         }
         self.bytes = 0;
@@ -59,7 +74,7 @@ impl Checkpoints {
             block_number: number,
             block,
         };
-        let base = compact(node.window_mut(), index);
+        let base = self.compact(node, index, active);
         Some(LogWrite {
             members: Some(MembersAt { index, voters }),
             checkpoint: Some(checkpoint),
@@ -67,20 +82,32 @@ impl Checkpoints {
             ..LogWrite::default()
         })
     }
+
+    /// Evicts all but the most recent entries before a checkpoint at `index` from memory. Returns the first index that
+    /// the log must keep.
+    fn compact(&mut self, node: &mut Node, index: u64, active: &[ConsenterId]) -> u64 {
+        let previous_base = self.normal_base.max(node.window().base().index);
+        let is_catching_up = |id: &ConsenterId| node.matched(*id) < previous_base;
+        self.normal_base = base_that_retains(node.window(), index, self.retained_bytes);
+        let base = if node.leads() && active.iter().any(is_catching_up) {
+            base_that_retains(node.window(), index, CATCH_UP_FACTOR * self.retained_bytes)
+        } else {
+            self.normal_base
+        };
+        node.window_mut().compact(base);
+        base
+    }
 }
 
-/// Evicts the entries covered by a checkpoint at `index` from memory, keeping only the most recent ones. Returns the
-/// first index that the log must keep.
-fn compact(window: &mut Window, index: u64) -> u64 {
+fn base_that_retains(window: &Window, index: u64, retained_bytes: usize) -> u64 {
     let ahead: usize = (index + 1..=window.last())
         .map(|index| window.bytes_at(index))
         .sum();
     let mut behind = window.bytes() - ahead;
     let mut base = window.base().index;
-    while base + KEPT_ENTRIES < index && behind > KEPT_BYTES {
+    while base + KEPT_ENTRIES < index && behind > retained_bytes {
         base += 1;
         behind -= window.bytes_at(base);
     }
-    window.compact(base);
     base
 }

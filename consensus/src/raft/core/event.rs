@@ -78,7 +78,7 @@ pub enum Event {
         number: BlockNumber,
         kind: String,
     },
-    /// The ledger has at least the blocks that [`Action::CatchUp`](super::Action::CatchUp) requested.
+    /// The ledger has the blocks that [`Action::CatchUp`](super::Action::CatchUp) requested, or the fetch has stalled.
     CaughtUp {
         tip: Tip,
         /// The new config.
@@ -185,6 +185,8 @@ pub struct Start {
     pub eviction_suspicion: Duration,
     /// Time limit for a graceful shutdown.
     pub halt_time: Duration,
+    /// Maximum size of the entries retained before a checkpoint, so that slightly slow followers need no snapshot.
+    pub retained_log_bytes: usize,
     /// Seed for the randomized election timeouts.
     pub seed: u64,
     /// A value that is unique to each core created on this node.

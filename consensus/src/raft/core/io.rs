@@ -85,7 +85,7 @@ impl RaftCore {
                 self.seen
                     .update(view!(self), &self.voting, from, &incoming, taken_part);
                 if self.may_step(&incoming, ctx) {
-                    self.node.step(incoming);
+                    self.step_or_delay(from, incoming);
                 }
             }
             Err(Refusal::Lost { commit, last }) => {
@@ -114,6 +114,8 @@ impl RaftCore {
     /// it.
     fn may_step(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) -> bool {
         match incoming.class {
+            // Raft would reject each append, and the leader would respond with another snapshot.
+            MessageClass::Append | MessageClass::Snapshot if self.delays_snapshot_of(incoming.term) => false,
             MessageClass::Append | MessageClass::Heartbeat | MessageClass::Snapshot => {
                 let has_capacity =
                     incoming.class == MessageClass::Heartbeat || self.apply.backlog() < BACKLOG_MAX;

@@ -49,10 +49,6 @@ impl RaftCore {
 
     /// Applies a committed membership change.
     fn apply_change(&mut self, entry: &LogEntry, ctx: &mut StepContext<'_>) {
-        // Raft adopts a snapshot's voters immediately, while older entries may still be waiting for the ledger.
-        if entry.index < self.node.first_index() {
-            return;
-        }
         let Some(change) = VoterChange::decode(&entry.data) else {
             return;
         };
@@ -115,9 +111,10 @@ impl RaftCore {
         let block = open.number;
         ctx.resolve(std::mem::take(&mut open.tickets), Ok(block));
         self.note_written(ctx);
-        if let Some(write) = self
-            .checkpoints
-            .count_block(open, &mut self.node, &self.apply, &self.config)
+        let active = self.active.members(view!(self), &self.tracker);
+        if let Some(write) =
+            self.checkpoints
+                .count_block(open, &mut self.node, &self.apply, &self.config, &active)
         {
             self.persist(write, ctx);
             ctx.notice(Notice::CheckpointCreated { block });
@@ -148,7 +145,7 @@ impl RaftCore {
         self.set_peers(ctx);
     }
 
-    /// Applies a snapshot: the blocks up to it are fetched into the ledger.
+    /// Applies a snapshot. If it is the log's own checkpoint, the ledger may have lost blocks, which are fetched first.
     fn apply_snapshot(&mut self, snapshot: Checkpoint, ctx: &mut StepContext<'_>) {
         let through = snapshot.block_number;
         if through <= self.apply.tip().number {
@@ -161,6 +158,8 @@ impl RaftCore {
 
     /// Finishes applying a snapshot once the ledger has reached it.
     fn finish_snapshot(&mut self, snapshot: &Checkpoint, ctx: &mut StepContext<'_>) {
+        // Forwarded envelopes missing from these blocks are either in a later block or were never ordered.
+        self.apply.set_seen(snapshot.block_number);
         self.apply.jump_to(snapshot);
         self.node.missing = None;
         self.node.window_mut().set_voters(&snapshot.voters);
@@ -243,8 +242,13 @@ impl RaftCore {
 
     /// Handles the end of fetching.
     pub(super) fn caught_up(&mut self, tip: &Tip, config: &ActiveConfig, ctx: &mut StepContext<'_>) {
-        if !self.apply.catch_up.finish() {
+        let Some(through) = self.apply.catch_up.finish() else {
             return; // no fetch was requested
+        };
+        // Any other stalled fetch ends, because its blocks may exist only in the logs of the remaining members.
+        let is_required = self.eviction.is_evicted() || self.apply.catch_up.snapshot().is_some();
+        if is_required && tip.number < through {
+            return self.apply.catch_up.start(through, ctx);
         }
         if self.eviction.is_evicted() {
             ctx.notice(Notice::PulledToEviction);
@@ -261,8 +265,6 @@ impl RaftCore {
         self.record_end_of_pull(ctx);
         self.adopt(config, ctx);
         if let Some(snapshot) = self.apply.catch_up.take_snapshot() {
-            // Forwarded envelopes missing from these blocks are either in a later block or were never ordered.
-            self.apply.set_seen(tip.number);
             self.finish_snapshot(&snapshot, ctx);
         }
         self.node.applied_to(self.apply.index());

@@ -25,8 +25,8 @@
 //! | `invariants` | runtime checks of raft's safety rules |
 //!
 //! `RaftCore` coordinates the components. This file turns [`event`]s into [`action`]s. The other coordinating modules
-//! are `open` (startup), `io` (messages and log writes), `ledger` (blocks and configs), `shutdown` and `status`
-//! (read-only queries).
+//! are `open` (startup), `io` (messages and log writes), `ledger` (blocks and configs), `snapshot`, `shutdown` and
+//! `status` (read-only queries).
 
 use protos::ChannelId;
 
@@ -56,6 +56,7 @@ mod rejoin;
 mod resume;
 mod seen_members;
 mod shutdown;
+mod snapshot;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -88,6 +89,7 @@ use persist::LogWrites;
 use refusals::Refusals;
 use seen_members::SeenMembers;
 use shutdown::RunState;
+use snapshot::DelayedSnapshot;
 use voting::{VotingState, VotingStatus};
 
 /// A member of one raft channel.
@@ -105,6 +107,7 @@ pub struct RaftCore {
     log: LogWrites,
     checkpoints: Checkpoints,
     apply: ApplyState,
+    delayed_snapshot: Option<DelayedSnapshot>,
     config: ActiveConfig,
     /// Members of `config`.
     members: Membership,
@@ -218,6 +221,7 @@ impl RaftCore {
             if !self.state.is_active() {
                 break;
             }
+            self.advance_delayed_snapshot(ctx);
             // Voters must be up to date before an election.
             self.become_voter(ctx);
             self.drop_removed_voter(ctx);
@@ -360,10 +364,11 @@ impl RaftCore {
 
     /// Becomes a voter once the log has the leader's commit index and an entry of the leader's term. A new leader's
     /// commit index may be too low, but its first entry follows all entries that were committed in earlier terms.
+    /// A member that is known to be new has forgotten nothing, and may be the only one that can win an election.
     fn become_voter(&mut self, ctx: &mut StepContext<'_>) {
         if let VotingStatus::CatchingUp(index) = self.voting.status()
             && self.node.persisted_index() >= index
-            && self.node.has_entry_of_current_term()
+            && (self.node.has_entry_of_current_term() || self.seen.is_new(self.node.id()))
             && !self.log.holds_snapshot()
         {
             self.set_voting_status(VotingStatus::Voter, ctx);
@@ -389,7 +394,7 @@ impl RaftCore {
         let wait_ticks = if is_last { 0 } else { 2 * self.clock.election };
         let is_stuck =
             self.node.leader().is_none() && self.tracker.leaderless_for(self.clock.now) >= wait_ticks;
-        // While a snapshot is pending, raft's voters are newer than the config, so `gone` may be a new member.
+        // Until a checkpoint's blocks are fetched, raft's voters are newer than the config, so `gone` may be a new member.
         let may_decide = self.voting.may_campaign(view!(self)) && view!(self).is_listed();
         if is_stuck && may_decide && !self.apply.is_held() {
             self.node.drop_voter(gone);

@@ -116,7 +116,7 @@ fn fresh(
     Ok(InitialState {
         node: empty(settings, hard_state)?,
         status,
-        identity: identity(start.id),
+        identity: identity(start),
         hard_state,
         applied: LogPosition::default(),
         block: None,
@@ -126,12 +126,18 @@ fn fresh(
     })
 }
 
-fn identity(id: ConsenterId) -> Identity {
+fn identity(start: &Start) -> Identity {
+    // No block of the ledger came from the new log, so all count as fetched.
+    let has_blocks = start.tip.number > BlockNumber::GENESIS;
     Identity {
-        id,
+        id: start.id,
         lost: None,
         votes_from: u64::MAX,
-        pulled: 0,
+        pulled: if has_blocks {
+            start.tip.metadata.raft_index.max(1)
+        } else {
+            0
+        },
     }
 }
 
@@ -173,7 +179,7 @@ impl RaftCore {
             halt: HaltProgress::new(clock.to_ticks(start.halt_time)),
             eviction: Eviction::new(suspicion_after, clock.election),
             seen,
-            checkpoints: Checkpoints::default(),
+            checkpoints: Checkpoints::new(start.retained_log_bytes),
             active: ActiveList::default(),
             refusals: Refusals::default(),
             clock,
@@ -181,6 +187,7 @@ impl RaftCore {
             node: initial.node,
             log: LogWrites::new(initial.hard_state, initial.is_foreign),
             apply,
+            delayed_snapshot: None,
             config: start.config,
             members,
             tracker: PeerTracker::default(),

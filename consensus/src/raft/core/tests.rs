@@ -6,6 +6,7 @@ mod driver;
 mod world;
 
 mod builds;
+mod catch_up;
 mod elections;
 mod eviction;
 mod forks;

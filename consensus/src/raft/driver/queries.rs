@@ -103,7 +103,7 @@ impl PeerQueries {
     }
 
     pub(super) fn catch_up(&mut self, through: BlockNumber) {
-        let caught_up = self.source.catch_up(through);
+        let caught_up = self.source.try_catch_up(through);
         self.blocks = Some(caught_up.map(QueryResult::CaughtUp).boxed());
     }
 

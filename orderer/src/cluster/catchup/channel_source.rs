@@ -23,6 +23,9 @@ use super::puller::Puller;
 use super::{Appender, fork, report};
 use crate::cluster::TlsKey;
 
+/// A fetch has stalled after this many pull timeouts without a block. This leaves time to try several sources.
+const STALL_PULL_TIMEOUTS: u32 = 4;
+
 /// The other orderers of one channel, according to its current config.
 pub struct ChannelSource {
     puller: Arc<Puller>,
@@ -78,6 +81,21 @@ impl Watcher for StopWhen {
     }
 }
 
+/// Stops a fetch that has made no progress for this long.
+struct StopWhenStalled(Duration);
+
+impl Watcher for StopWhenStalled {
+    fn config_applied(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
+        true
+    }
+
+    fn report_error(&mut self, _error: Option<String>) {}
+
+    fn stall_timeout(&self) -> Duration {
+        self.0
+    }
+}
+
 impl BlockSource for ChannelSource {
     fn heights(&self, consenters: Vec<Member>) -> BoxFuture<'static, Heights> {
         let Some(bundle) = self.appender.bundle() else {
@@ -130,6 +148,15 @@ impl BlockSource for ChannelSource {
 
     fn catch_up(&self, through: BlockNumber) -> BoxFuture<'static, Result<(), WriteError>> {
         self.fetch(Goal::Through(through), NoWatcher)
+    }
+
+    fn try_catch_up(&self, through: BlockNumber) -> BoxFuture<'static, Result<(), WriteError>> {
+        let timeout = self
+            .puller
+            .limits()
+            .pull_timeout
+            .saturating_mul(STALL_PULL_TIMEOUTS);
+        self.fetch(Goal::Through(through), StopWhenStalled(timeout))
     }
 
     fn catch_up_to_newest(

@@ -65,6 +65,11 @@ pub trait Watcher: Send {
     fn should_stop(&mut self) -> BoxFuture<'_, ()> {
         futures::future::pending().boxed()
     }
+
+    /// Returns the time without a new block after which the fetch stops.
+    fn stall_timeout(&self) -> Duration {
+        Duration::MAX
+    }
 }
 
 pub struct NoWatcher;
@@ -127,6 +132,8 @@ struct Driver {
     channel: ChannelId,
     block_log: LogLimiter<()>,
     started_at: Instant,
+    /// When the fetch started, or the last block became durable.
+    progress_at: Instant,
     plan: Plan,
     slots: Vec<Slot>,
     steps: FuturesUnordered<Step>,
@@ -151,6 +158,7 @@ impl Driver {
             channel,
             block_log: LogLimiter::new(BLOCK_LOGS_MAX, Duration::from_secs(1)),
             started_at: Instant::now(),
+            progress_at: Instant::now(),
             slots: Vec::new(),
             steps: FuturesUnordered::new(),
             verifier: Some(verifier),
@@ -210,6 +218,8 @@ impl Driver {
                 return Ok(());
             }
             let wake = self.started_at + self.plan.wake(now);
+            let until_stalled = watcher.stall_timeout().saturating_sub(self.progress_at.elapsed());
+            let is_idle = self.verifying.is_none() && self.comparing.is_none() && self.writes.is_empty();
             tokio::select! {
                 Some(step) = self.steps.next() => self.stepped(step),
                 verdict = finished(&mut self.verifying) => self.apply_verdict(verdict),
@@ -224,6 +234,7 @@ impl Driver {
                     }
                 }
                 () = watcher.should_stop() => return self.finish().await,
+                () = tokio::time::sleep(until_stalled), if is_idle => return Ok(()),
                 () = tokio::time::sleep_until(wake) => {}
             }
         }
@@ -377,6 +388,7 @@ impl Driver {
     /// Handles a block that has become durable. Returns false if the watcher stops the fetch.
     fn written(&mut self, written: WrittenBlock, watcher: &mut dyn Watcher) -> Result<bool, WriteError> {
         written.result?;
+        self.progress_at = Instant::now();
         self.plan.durable(written.bytes);
         let Some(config) = written.config else {
             return Ok(true);

@@ -28,6 +28,15 @@ use crate::tls::OwnPairs;
 use crate::tls::testing::{Authority, Files, Pair};
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stalled_fetch_ends_with_the_available_blocks() {
+    let (chain, _orderers) = orderers(10, &[Fault::None]).await;
+    let ledger = MemoryLedger::with_genesis(&chain);
+    let source = ChannelSource::new(puller(testing::orderer()), ledger.clone());
+    in_time(source.try_catch_up(BlockNumber(20))).await.unwrap();
+    assert_eq!(ledger.blocks(), chain.blocks());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn blocks_from_byzantine_source_are_not_stored() {
     let (chain, orderers) = orderers(800, &[Fault::None, Fault::Byzantine, Fault::None]).await;
     let ledger = MemoryLedger::with_genesis(&chain);

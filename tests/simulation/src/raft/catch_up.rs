@@ -18,6 +18,8 @@ use super::config::is_raft;
 use crate::kernel::{Material, Micros, Run, SimResult, World, violation};
 
 pub(super) const PULL_INTERVAL: Micros = Micros::millis(120);
+/// Rate at which a round without a source ends the fetch, per mille.
+const STALL_RATE: u64 = 100;
 const BLOCKS_PER_PULL: u64 = 12;
 /// Each round pulls at least `lag / LAG_DIVISOR` blocks, because a fixed rate would be slower than ordering.
 const LAG_DIVISOR: u64 = 8;
@@ -36,12 +38,14 @@ impl World<Raft> {
             _ => return Ok(()),
         };
         let height = self.height(run.node);
-        if target.is_some_and(|target| height.0 > target.0) {
+        let is_ahead = |other: &usize| self.responds(run.node, *other) && self.height(*other) > height;
+        let sources: Vec<_> = self.sources(run.node).into_iter().filter(is_ahead).collect();
+        if target
+            .is_some_and(|target| height.0 > target.0 || (sources.is_empty() && self.rng.chance(STALL_RATE)))
+        {
             return self.finish_catch_up(run);
         }
         self.schedule_for(run, PULL_INTERVAL, Self::pull);
-        let is_ahead = |other: &usize| self.responds(run.node, *other) && self.height(*other) > height;
-        let sources: Vec<_> = self.sources(run.node).into_iter().filter(is_ahead).collect();
         let Some(source) = self.rng.try_pick(&sources) else {
             // A follower that has all available blocks may become a consenter.
             return if target.is_none() {

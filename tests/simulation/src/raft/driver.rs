@@ -127,6 +127,14 @@ impl World<Raft> {
         if !write.entries.is_empty() || write.checkpoint.is_some() {
             self.protocol.votes.has_log(run.node);
         }
+        if let Some(snapshot) = write.checkpoint.as_ref().filter(|_| write.resets)
+            && snapshot.block_number.0 >= self.height(run.node).0
+        {
+            let (node, number) = (run.node, snapshot.block_number);
+            return Err(format!(
+                "durable_first: node {node} replaces its log with a snapshot, but lacks block {number}"
+            ));
+        }
         if let Some(members) = &write.members {
             if members.index > 0 {
                 self.protocol

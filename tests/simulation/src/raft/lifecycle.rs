@@ -132,9 +132,14 @@ impl World<Raft> {
             },
         };
         let (wal, halt_time) = (self.wal(run.node), self.rng.pick(&HALT_TIMEOUTS));
+        let retained_log_bytes = self.protocol.options.retained_log_bytes;
         let state = self.state(run);
         let start = opening::open(state, &state.consenter_metadata()?, &wal, settings).map_err(violation)?;
-        Ok(Start { halt_time, ..start })
+        Ok(Start {
+            halt_time,
+            retained_log_bytes,
+            ..start
+        })
     }
 
     pub(super) fn wal(&self, node: usize) -> NodeWal {

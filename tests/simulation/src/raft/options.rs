@@ -36,6 +36,8 @@ pub(super) struct RaftOptions {
     pub(super) bad_sources: u64,
     /// Partitions block only Raft messages, so a member's ledger can get far ahead of its log.
     pub(super) fetches_cross_partitions: bool,
+    /// Simulated blocks are small, so a leader sends snapshots only if it retains far less than a real node.
+    pub(super) retained_log_bytes: usize,
     /// Envelopes and Raft messages reach the size limits.
     pub(super) has_tight_limits: bool,
     pub(super) scenarios: Scenarios,
@@ -148,6 +150,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         previous_release,
         bad_sources: rng.maybe_rate(300, 300),
         fetches_cross_partitions,
+        retained_log_bytes: rng.pick(&[0, 20_000, 2 << 20]),
         has_tight_limits,
         scenarios,
     };

@@ -79,6 +79,8 @@ pub(super) struct ApplyState {
     pub(super) catch_up: CatchUp,
     /// A block available from other orderers, to be fetched once no write is in flight.
     behind: Option<BlockNumber>,
+    /// The block of the last snapshot that a leader has sent.
+    snapshot_block: Option<BlockNumber>,
     /// Index and term of the last applied entry.
     index: u64,
     term: u64,
@@ -104,6 +106,7 @@ impl ApplyState {
             awaited: None,
             catch_up: CatchUp::default(),
             behind: None,
+            snapshot_block: None,
             index: 0,
             term: 0,
             tip: Link {
@@ -165,6 +168,7 @@ impl ApplyState {
         let snapshot = self.catch_up.snapshot().map(|checkpoint| checkpoint.block_number);
         let pulled = snapshot
             .max(self.behind)
+            .max(self.snapshot_block)
             .map_or(0, |number| number.0.saturating_sub(self.tip.number.0));
         (queued as u64).max(pulled)
     }
@@ -214,6 +218,10 @@ impl ApplyState {
 
     pub(super) fn queue(&mut self, item: ApplyItem) {
         self.queue.push_back(item);
+    }
+
+    pub(super) fn set_snapshot_block(&mut self, number: BlockNumber) {
+        self.snapshot_block = Some(number);
     }
 
     pub(super) fn set_behind(&mut self, through: BlockNumber) {

@@ -236,7 +236,7 @@ impl World {
     }
 
     /// Fetches blocks from any node that has them.
-    fn pull(&mut self, id: u64) -> bool {
+    pub(super) fn pull(&mut self, id: u64) -> bool {
         let Some(through) = self.nodes[&id].catch_up else {
             return false;
         };
@@ -256,6 +256,12 @@ impl World {
             }
             self.nodes.get_mut(&id).unwrap().ledger.push((block, metadata));
         }
+        self.end_fetch(id);
+        true
+    }
+
+    /// Reports the end of a fetch, whether or not it has reached its goal.
+    pub(super) fn end_fetch(&mut self, id: u64) {
         let first = self
             .core(id)
             .unseen_from()
@@ -268,7 +274,6 @@ impl World {
         node.catch_up = None;
         let (tip, config) = (tip(&node.ledger), node.config.clone());
         self.step(id, Event::CaughtUp { tip, config });
-        true
     }
 
     /// Delivers or drops one message.

@@ -101,8 +101,7 @@ fn late_block_write_does_not_overwrite_leader_snapshot() {
     }
     world.cut.clear();
     world.tick(3);
-    let state = world.nodes[&behind].log.checkpoint.clone();
-    assert!(state.is_some_and(|state| state.block_number > BlockNumber(1)));
+    assert!(world.core(behind).delayed_snapshot.is_some());
     world.nodes.get_mut(&behind).unwrap().is_ledger_slow = false;
     world.tick_without_pulling(behind);
     world.crash(behind);

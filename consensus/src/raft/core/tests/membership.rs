@@ -351,12 +351,10 @@ fn queued_membership_change_is_not_applied_after_a_snapshot() {
     }
     world.cut.clear();
     world.tick(5);
-    let base = world.core(slow).node.window().base().index;
-    assert!(base > 10, "the member should have received a snapshot");
-    let members = world.nodes[&slow].log.members.clone();
+    assert!(world.core(slow).delayed_snapshot.is_some());
     world.nodes.get_mut(&slow).unwrap().is_ledger_slow = false;
     world.tick(2);
-    assert_eq!(world.nodes[&slow].log.members, members);
+    assert_eq!(world.nodes[&slow].log.members, world.nodes[&leader].log.members);
     assert_eq!(world.names(slow), world.names(leader));
 }
 
@@ -377,9 +375,12 @@ fn voter_added_by_a_pending_snapshot_is_not_dropped() {
     }
     world.cut.clear();
     world.tick(5);
-    assert!(world.core(slow).apply.has_snapshot());
+    assert!(world.core(slow).delayed_snapshot.is_some());
     world.cut_off(slow);
     world.tick(6 * ELECTION);
+    world.cut.clear();
+    world.nodes.get_mut(&slow).unwrap().is_ledger_slow = false;
+    world.tick(5);
     assert_eq!(voters(&world, slow), [1, 2, 3, 4, 5]);
 }
 

@@ -230,6 +230,7 @@ impl World {
             tick: Duration::from_millis(100),
             eviction_suspicion: SUSPICION,
             halt_time: Duration::from_secs(2),
+            retained_log_bytes: 2 << 20,
             seed: 7,
             incarnation: id * 1000 + node.runs,
             tip: tip(&node.ledger),
