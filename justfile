@@ -40,10 +40,10 @@ test:
 interop *words:
     tests/interop/run {{words}}
 
-# Linters and tests of packaging; needs PyPI, systemd's tools, and the built `orderer` and `ordain`.
+# Lints and tests the packaging. Needs PyPI, systemd's tools, and the built `orderer` and `ordain`.
 packaging:
     packaging/check
 
-# Starts a node, creates a channel, sends a load and shows the results.
+# Starts a node, creates a channel, runs a load test and shows the results.
 quickstart *flags:
     cargo run --release --bin orderer -- quickstart {{flags}}

@@ -17,7 +17,7 @@ COPY --from=build /source/target/dist/orderer /source/target/dist/ordain /source
 COPY --chmod=0755 packaging/healthcheck /usr/local/bin/orderer-healthcheck
 COPY packaging/orderer.yaml /etc/hyperledger/fabric/orderer.yaml
 COPY packaging/agent.yaml /etc/ordain/agent.yaml
-# Agents call web servers and Ethereum providers.
+# Agents connect to web servers and Ethereum providers.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 # Like Fabric's image, this one runs as root so that it can read mounted keys. Any other user that can read them also works
 # (`user:` in a compose file, `--user`) and can write here. The node's files are accessible only to its user.

@@ -7,10 +7,10 @@
 //! | [`capability`] | the features that each capability enables |
 //! | [`consensus_metadata`] | consenters and options of a consensus type |
 //! | [`tree`] | config groups as a flat map path -> element, and back |
-//! | [`update`] | config updates: delta, versions, policies, the config they lead to |
-//! | [`validator`] | a new config, proposed or found in a committed block |
-//! | [`limits`], [`outline`] | limits on configs and updates; decodes only the needed parts of one |
-//! | [`explain`] | explains an update: what it changes, who must sign, who has |
+//! | [`update`] | config updates: delta, versions, policies, and the resulting config |
+//! | [`validator`] | validates a proposed or committed config |
+//! | [`limits`], [`outline`] | limits on configs and updates; partial decoding |
+//! | [`explain`] | explains an update: its changes, and its required and present signatures |
 //! | [`unknown_field`] | unknown fields in a config or update, which decoding would drop |
 //! | [`unreadable`] | certificates in a config that peers and other orderers cannot read |
 //! | [`severity`] | how strictly configs are checked: at intake or commit |
@@ -20,12 +20,12 @@
 //! | [`block_verify`] | verifies a block against its predecessor and the current config |
 //! | [`chain_verify`] | verifies a chain of blocks in order |
 //! | [`join`] | validates join blocks |
-//! | [`compute_update`] | the update that turns one config into another |
+//! | [`compute_update`] | computes the update between two configs |
 //! | [`genesis`] | profile -> genesis block |
 //! | [`identity`] | keys, certificates and MSPs: identities of signers |
 //! | [`policy`] | policies by path, evaluated over signatures |
-//! | [`policy_rule`] | policies as operators write them |
-//! | [`keys`] | names with a fixed meaning |
+//! | [`policy_rule`] | the text syntax of policies |
+//! | [`keys`] | well-known config keys |
 //! | [`config_block`] | reads the config from a config block |
 //! | [`duration`] | the config's duration format |
 //!

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! chain ── Transport::send(to, kind, message) ──> orderer's cluster client ~~ Cluster/Step ~~> the other node
-//! chain <── Chain::receive(from, message) ─────── its cluster service, which knows `from` by its certificate
+//! chain <── Chain::receive(from, message) ─────── its cluster service, which identifies `from` by its certificate
 //! ```
 //!
 //! Messages may be lost, delayed, duplicated, or reordered across [`MessageKind`]s. Messages of one kind from one run

@@ -15,17 +15,17 @@
 //! |---|---|
 //! | [`disk`] | the disk interface ([`disk::Directory`], [`disk::File`]) with real and simulated implementations |
 //! | [`segment`] | rolling files of checksummed records; recovery after a crash |
-//! | [`store`] | [`BlockStore`]: the one writer of a channel; replaces blocks that cannot be read; prunes the oldest ones |
+//! | [`store`] | [`BlockStore`]: a channel's single writer, which also replaces unreadable blocks and prunes old blocks |
 //! | [`reader`] | [`BlockReader`]: reads from any thread |
-//! | [`archive`] | copies of closed segments elsewhere, from which pruned blocks are read |
+//! | [`archive`] | external copies of closed segments, from which pruned blocks are read |
 //! | [`index`] | number -> location |
-//! | [`cursor`] | a deliver request as steps |
-//! | [`notify`] | watchers of the height, and of blocks that cannot be read |
+//! | [`cursor`] | splits a Deliver request into steps |
+//! | [`notify`] | notifications of height changes and unreadable blocks |
 //! | [`factory`] | [`LedgerFactory`]: the data folder, with all channels |
 //! | [`inspect`] | reads a channel's whole folder, continuing past corruption |
 //! | [`foreign`] | detects Fabric's data folders |
 //! | [`mod@fabric`] | reads Fabric's block files for import |
-//! | [`suite`] | the tests any disk must pass |
+//! | [`suite`] | conformance tests for disk implementations |
 //!
 //! Invariants, which also hold across crashes:
 //!

@@ -1,4 +1,4 @@
-# Every optional part of the chart.
+# Enables every optional part of the chart.
 nodes: 4
 channels: [mychannel, other]
 service: { type: LoadBalancer }

@@ -135,7 +135,7 @@ class DeploymentTools(NetworkTest):
         tls = ("/certs/tls/signcerts/cert.pem", "/certs/tls/keystore/key.pem", "/certs/msp/tlscacerts/cacert-0.pem")
         self.mount_identity("/certs/msp", *tls)
         self.node.volumes = ["/ordererdata"]
-        # The operator generates its file, with keys in camel case and zero for unset durations.
+        # fabric-operator generates orderer.yaml with camelCase keys and writes unset durations as "0s".
         self.node.files["/certs/orderer.yaml"] = json.dumps(
             {
                 "general": {

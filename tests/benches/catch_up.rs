@@ -8,7 +8,7 @@
 //! | variable | default | meaning |
 //! |---|---|---|
 //! | `ORDAIN_BENCH_BLOCKS` | 10000 | blocks to fetch |
-//! | `ORDAIN_BENCH_BLOCK_KIB` | 100 | size of a block, of signed envelopes with 700 bytes of payload each |
+//! | `ORDAIN_BENCH_BLOCK_KIB` | 100 | block size; blocks contain signed envelopes with 700 bytes of payload each |
 //! | `ORDAIN_BENCH_ROUNDS` | 3 | runs with each number of sources |
 
 use std::collections::BTreeMap;

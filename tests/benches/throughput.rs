@@ -1,8 +1,8 @@
 //! Benchmarks a real node under load, on one machine: `cargo bench -p tests --bench throughput`.
 //!
 //! ```text
-//! this process: load ──TLS──> node process: solo, one channel, 500 envelopes a block
-//!       └──────── both read from /proc: who used the cores ────────┘
+//! this process: load ──TLS──> node process: solo, one channel, 500 envelopes per block
+//!       └──────── CPU usage of both is read from /proc ────────────┘
 //! ```
 //!
 //! | variable | default | meaning |

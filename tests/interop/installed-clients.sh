@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The Python wheel and the Node.js tarball, installed into empty folders: they exit cleanly, fail over past a pruned node, pick the
+# Tests clean installs of the Python wheel and the Node.js tarball: they exit cleanly, fail over past a pruned node, pick the
 # matching key from a keystore, and sign with every key type that orderers accept.
 source lib/check.sh
 
@@ -13,7 +13,7 @@ variant() {
     node -p "const file = require('$network/connection.json'); $2; JSON.stringify(file)" >"$network/$1.json"
 }
 
-# identity NAME OPENSSL_OPTION... : a connection file for a new user, whose keystore also has an older key and other files.
+# identity NAME OPENSSL_OPTION... : writes a connection file for a new user, whose keystore also has an older key and other files.
 identity() {
     local name=$1 msp=$network/$1
     shift

@@ -38,7 +38,7 @@ for listener in "${listeners[@]}"; do
     fails "TLS 1.1 on $address" handshake "$address" -CAfile "$ca" -tls1_1 -cipher DEFAULT@SECLEVEL=0
     matches "who refuses TLS 1.1 on $address" "$output" 'alert protocol version|alert handshake failure'
     fails "TLS 1.0 on $address" handshake "$address" -CAfile "$ca" -tls1 -cipher DEFAULT@SECLEVEL=0
-    # A session that is resumed would skip the check of the client's certificate.
+    # A resumed session would skip client certificate verification.
     works "TLS 1.2 on $address, once more" handshake "$address" -CAfile "$ca" -tls1_2 -reconnect
     equal "sessions resumed on $address" "$(grep -c '^Reused' <<<"$output" || true)" 0
 done

@@ -4,7 +4,7 @@
 //! ```text
 //! application ──gRPC──► server ──► services::member, one for each ordering channel ──► orderers, other agents
 //! commands ─────gRPC──►   │
-//!        └── config, key_file, setup_file: files of the agent's machine
+//!        └── config, key_file, setup_file: local files
 //! ```
 //!
 //! | module | contents |

@@ -11,18 +11,18 @@
 //! | [`pair`] | how two members agree on states; no I/O |
 //! | [`link`], [`links`] | connections between agents |
 //! | `member_tls` | agent certificates and their issuers |
-//! | `instances` | two agents with the key of one account |
+//! | `instances` | detection of two agents that use the same account key |
 //! | `task`, `callers` | the task of one payment channel, and the callers that wait for it |
 //! | `received` | the numbered log of received payments |
 //! | `records` | the payment channels of a member, with their records |
 //! | `start` | checks before a member accepts messages |
 //! | `restored` | recovery of payment channels from a backup |
 //! | `resumed` | payments that were in flight when the agent last stopped |
-//! | `gate` | the freshness gate, as payments use it |
-//! | `guards` | guards: agents that also have the newest states |
-//! | `routes` | payments over several members |
+//! | `gate` | use of the freshness gate by payments |
+//! | `guards` | guards (watchtowers): agents that also store the latest states |
+//! | `routes` | multi-hop payments |
 //! | `subs` | sub-channels |
-//! | [`swaps`] | payment channels that hold money of two ordering channels |
+//! | [`swaps`] | payment channels that hold funds on two ordering channels |
 //! | [`Family`] | the contract of a payment channel for the arbitrator |
 //! | `limits` | limits on automatically accepted payment channels |
 //! | `opening`, `closing` | opening and closing on the ordering channel |

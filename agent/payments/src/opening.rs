@@ -241,7 +241,7 @@ impl Payments {
         let params = offer.params.unwrap_or_default();
         let id = channel_id(&params);
         if self.0.accepting.lock().contains_key(&id) {
-            return; // a response is already on its way
+            return; // a response is already in flight
         }
         let body = Bytes::from(params.encode_to_vec());
         let organisation = self.0.links.organisation(from);

@@ -2,8 +2,8 @@
 //!
 //! | | payload | signed |
 //! |---|---|---|
-//! | request | `METHOD path?query`, a line feed, the body | [`Request`], in the header `ordain-relay` |
-//! | response | the status, a line feed, the body | [`Response`], in the trailer `ordain-relay`, or in the header if there is no body |
+//! | request | `METHOD path?query`, a line feed, and the body | [`Request`], in the header `ordain-relay` |
+//! | response | the status, a line feed, and the body | [`Response`], in the trailer `ordain-relay`, or in the header if there is no body |
 //!
 //! Long responses can be delivered in pieces ([`piece`](crate::piece)). The payload of a request for the next piece is
 //! `next NUMBER` and a line feed, where `NUMBER` identifies the previous request. For every piece but the last, the

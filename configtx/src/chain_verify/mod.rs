@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! block ──> ChainVerifier: link, current config,  next config ──> CheckedBlock: content, signatures
-//!           in the order of the chain                             on any thread
+//!           in chain order                                        on any thread
 //! ```
 //!
 //! For blocks from other nodes, [`ChainVerifier::check`] runs all checks and fails at the first invalid block. Tools

@@ -2,8 +2,8 @@
 //! as Fabric (`docs/spec/rules.md` §10.1, §10.2).
 //!
 //! ```text
-//! leaf -> candidates with the issuer's name, roots first -> signed? -> valid at that moment? -> next link
-//!      -> all chains that reach a root -> those whose policies and extended key usage fit
+//! leaf -> candidates with the issuer's name, roots first -> signed? -> valid at that time? -> next link
+//!      -> all chains that reach a root -> filter by policies and extended key usage
 //! ```
 
 use std::sync::Arc;

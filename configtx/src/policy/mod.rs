@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `signature` | n-of trees over principals, each identity used once |
 //! | `implicit` | any, all or the majority of the sub-groups' policies |
-//! | `unsatisfied` | why some signers do not satisfy a policy |
+//! | `unsatisfied` | explains why a set of signers does not satisfy a policy |
 //! | `state` | [`PolicyState`]: which signatures a policy has, and which it lacks |
 //! | `tree` | [`PolicyTree`]: the policies of a configuration by path |
 

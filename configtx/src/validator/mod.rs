@@ -5,8 +5,8 @@
 //! | called by | the processor, before ordering | the block writer, and readers of other nodes' blocks |
 //! | computes the config from the update (`docs/spec/rules.md` §7) | yes | yes, and compares |
 //! | structure and capabilities (§8.1, §8.2) | yes | yes |
-//! | against the config before it (§8.3) | yes | no |
-//! | stricter than Fabric ([`IntakeRefusal`]) | yes | never: it would fork |
+//! | checks against the previous config (§8.3) | yes | no |
+//! | stricter than Fabric ([`IntakeRefusal`]) | yes | no, because that would fork the chain |
 //!
 //! The processor checks the consenter's part of §8.3 and the maintenance step (§8.4), since it has the consenters and
 //! the wrapped envelope. Last of all, and only at intake, it verifies the [`consenters`] against the MSPs.

@@ -27,7 +27,7 @@
 //! | `chain`, `inbox`, `ordered` | the [`Chain`](crate::Chain) handle of a driver, and their shared state |
 //! | `driver` | the task of a channel |
 //! | `fields` | inspects messages before they are decoded |
-//! | `notices` | the chain's process log |
+//! | `notices` | the chain's log messages |
 
 mod chain;
 pub mod consenter;

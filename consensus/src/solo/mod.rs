@@ -13,8 +13,8 @@
 //! | module | contents |
 //! |---|---|
 //! | [`core`] | [`SoloCore`](core::SoloCore): events in, actions out; pure |
-//! | `driver` | the task around the core |
-//! | `writer` | the task that creates blocks and passes them to the support |
+//! | `driver` | the task that runs the core |
+//! | `writer` | the task that creates blocks and passes them to `ConsenterSupport` |
 //! | `chain` | [`SoloConsenter`] |
 
 mod chain;

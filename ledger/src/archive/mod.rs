@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! <channel>/<first>-<last>-<content>.blocks                 the blocks, as `protos::block_file` writes them
-//! <channel>/<first>-<last>-<hash before>-<last hash>.json   the manifest; written once the blocks were read back
+//! <channel>/<first>-<last>-<hash before>-<last hash>.json   the manifest; written after the blocks have been read back
 //! <channel>/archive-<random>.id                             the marker by which a ledger recognises its archive
 //! ```
 //!
@@ -14,7 +14,7 @@
 //! | `manifest` | the format and the names of objects |
 //! | `listing` | which names belong to a chain |
 //! | `record` | the ledger's record of its archive |
-//! | `audit` | whether the archive is the right one, and complete |
+//! | `audit` | checks that the archive belongs to this ledger and is complete |
 //! | `restore` | replaces lost objects |
 
 mod audit;

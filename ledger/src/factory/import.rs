@@ -1,7 +1,7 @@
 //! Imports a chain by writing it to a temporary folder, which then atomically becomes the channel's folder.
 //!
 //! ```text
-//! chains/.import-<channel>/   grows; a crash leaves it, and the next import of the channel deletes it
+//! chains/.import-<channel>/   staging directory; after a crash, the next import of the channel deletes it
 //!          └── rename ──> chains/<channel>/
 //! ```
 //!

@@ -3,10 +3,10 @@
 //! ```text
 //! <location>/ordain.lock                        held while the process runs
 //!            chains/<channel>/                  a channel's segment files
-//!            chains/.import-<channel>/          an import that is not finished
+//!            chains/.import-<channel>/          an unfinished import
 //!            index-v2/                          block locations, one database for all channels
 //!            index/                             the index of earlier versions, kept for downgrades
-//!            pendingops/remove/<channel>.remove a removal that has begun
+//!            pendingops/remove/<channel>.remove a removal in progress
 //! ```
 
 mod error;

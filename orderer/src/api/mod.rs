@@ -1,6 +1,6 @@
 //! The API for clients and operators.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`broadcast`], [`deliver`] | the gRPC calls of clients |
 //! | [`admin`] | channel participation over REST |

@@ -3,7 +3,7 @@
 //! ```text
 //! stream request ──> waiting ──first──> dialling ──ok──> serving: one stream for each lane
 //!                                        ^   │failed             │ broken, or this node's certificate changed
-//!                                        └ pause (shorter if the peer calls) <──────┘
+//!                                        └ delay (shorter if the peer connects) <───┘
 //! ```
 //!
 //! A single task drives the connection, its streams and pings, even with 500 channels.

@@ -9,7 +9,7 @@
 //! listener ─> ingress: the caller's key ─> directory: channel, consenter id ─> Receivers ─> Chain::receive
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`ingress`] | the services: authorise each message and pass it on |
 //! | `refusal` | reasons for closing a stream |

@@ -8,10 +8,10 @@
 //! is a slice of that frame. The size limit is checked against the five-byte prefix before anything is buffered, and a
 //! large message must first reserve memory from the budget.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `messages` | [`MessageStream`]: the messages of a request body |
-//! | `deframe` | [`Deframer`]: splits chunks of bytes into messages, no IO |
+//! | `deframe` | [`Deframer`]: splits chunks of bytes into messages; no I/O |
 //! | [`budget`] | [`ReceiveBudget`]: limits the memory for large messages |
 //!
 //! Compression is never offered, so a compressed message is a client error.

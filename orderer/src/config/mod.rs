@@ -1,7 +1,7 @@
 //! Reads `orderer.yaml` and `ORDERER_*` into one checked [`Config`].
 //!
 //! ```text
-//! locate ──► crate `settings`, by the table in `keys` ──► assemble ──► Config
+//! locate ──► crate `settings`, using the table in `keys` ──► assemble ──► Config
 //! ```
 //!
 //! | module | contents |

@@ -6,7 +6,7 @@
 //!                                   └── ledger ──> ChannelLedger: current config ──> BlockWriter: seals, appends, syncs
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`manager`] | [`Manager`]: opens, joins, finds and removes channels |
 //! | [`chain_support`] | [`ChainSupport`]: one channel with its chain or follower, and its health |
@@ -22,8 +22,8 @@
 //! | [`membership`] | whether a config lists this node as a consenter |
 //! | [`cluster_services`] | the interface to other orderers |
 //! | [`consenters`] | the node's consenters, created from its settings |
-//! | [`refused`] | committed configs that do not follow the current config |
-//! | [`health`], [`error`], `join_block`, `join_files` | |
+//! | [`refused`] | committed configs that are not valid successors of the current config |
+//! | [`health`], [`error`], `join_block`, `join_files` | channel health, errors, join block validation and join files |
 //!
 //! A channel's failure is recorded in its [`Health`] and does not affect other channels.
 

@@ -1,4 +1,5 @@
-//! Committed configs that do not follow the current config, which indicates a fork, a corrupt ledger or a bug.
+//! Handles committed config blocks that fail validation against the current config. Such a failure indicates a fork, a
+//! corrupt ledger or a bug.
 //!
 //! The channel is quarantined, and both configs are written to the report `quarantine/<channel>-block-<number>.txt` in
 //! the data folder.

@@ -10,9 +10,9 @@
 //! All checks are functions of the envelope, one [`Rules`] and the time. The signature is verified last, as a separate
 //! step, so that callers can verify many signatures as one batch. [`process`] checks a single envelope.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`error`] | [`ProcessError`] and the status of each of its cases |
+//! | [`error`] | [`ProcessError`] and the status of each variant |
 //! | [`rules`] | [`Rules`]: a config, and the signers that it allows |
 //! | [`config_update`] | computes the config that results from an update |
 //! | [`filter`] | the individual checks |

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! stream ──┐                              ┌─> thread ─> its share, verified as a batch
-//! stream ──┼─ put ─> queue, in its order ─┤
+//! stream ──┼─ put ─> FIFO queue ──────────┤
 //! stream ──┘                              └─> thread
 //! ```
 //!

@@ -21,12 +21,12 @@
 //! | [`shutdown`] | the shutdown sequence |
 //! | [`operations`] | health, readiness, logging spec, metrics and version over HTTP |
 //! | `reload`, [`tls_files`] | TLS files: reloading, and warnings |
-//! | `key_rotation` | new keys in the files, and the switch to them |
+//! | `key_rotation` | detects new keys in the files and switches to them |
 //! | [`disk_guard`] | stops intake before a disk is full |
-//! | `hsm` | hands leadership over while the HSM fails |
-//! | [`expiry`] | warns of certificates that expire |
+//! | `hsm` | transfers leadership while the HSM is failing |
+//! | [`expiry`] | warns about expiring certificates |
 //! | [`local_msp`], [`foreign`] | this node's identity; rejects the folders of a Fabric orderer |
-//! | [`file_modes`], [`open_files`] | permissions of files, limit of open files |
+//! | [`file_modes`], [`open_files`] | file permissions and the open file limit |
 //!
 //! The binary handles settings, logging and exit codes.
 

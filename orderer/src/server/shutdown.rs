@@ -1,7 +1,7 @@
 //! Stops a node, in this order:
 //!
 //! 1. Intake: every envelope is refused with `SERVICE_UNAVAILABLE`.
-//! 2. Chains: accepted envelopes are ordered and written; leadership goes to another member first.
+//! 2. Chains: accepted envelopes are ordered and written; leadership is transferred to another member first.
 //! 3. Streams: deliver streams send the remaining blocks and close; idle broadcast streams close.
 //! 4. Listeners: connections are closed.
 //!

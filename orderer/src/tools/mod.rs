@@ -1,6 +1,6 @@
 //! Operator tools built into the orderer binary.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`config_check`] | the effective settings, and whether the node would start with them |
 //! | [`doctor`] | diagnoses this node and suggests fixes |

@@ -46,7 +46,7 @@ settings: {}
 #  ORDERER_GENERAL_BROADCAST_ACKNOWLEDGE: committed
 #  AWS_REGION: eu-central-1
 
-# Added to the node's container and pod, in the syntax of Kubernetes: for archive credentials, or an HSM's library and PIN.
+# Added to the node's container and pod, in Kubernetes syntax: for archive credentials, or an HSM's library and PIN.
 extraEnv: []
 envFrom: []
 extraVolumes: []
@@ -92,6 +92,6 @@ metrics:
 nodeSelector: {}
 tolerations: []
 
-# Added to the preference for different machines. The chart fills in `labelSelector`.
+# Applied in addition to the default spread across hosts. The chart fills in `labelSelector`.
 topologySpreadConstraints: []
 #  - { topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: DoNotSchedule }

@@ -1,7 +1,7 @@
 //! Logs to standard error in Fabric's format (`docs/spec/behaviour.md` §10.4).
 //!
 //! ```text
-//! `tracing` event ─► Console: does the spec admit it? ─► number, time ─► Format ─► standard error
+//! `tracing` event ─► Console: filter by the spec ─► number, time ─► Format ─► standard error
 //!
 //! 2026-11-21 01:37:22.702 UTC 0001 INFO [orderer.common.server] server -> Beginning to serve requests
 //! ```
@@ -14,7 +14,7 @@
 //! | `pattern`, `layout` | format strings, and the time layouts in them |
 //! | `structured` | JSON and logfmt |
 //! | `entry` | a log entry |
-//! | [`entries`] | numbers of entries by level |
+//! | [`entries`] | entry counts by level |
 //! | [`console`] | filters, numbers and writes entries |
 //! | [`excerpt`] | truncates and escapes text from clients |
 //! | [`limiter`] | rate limits for messages that repeat |

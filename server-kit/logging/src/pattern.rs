@@ -2,7 +2,7 @@
 //!
 //! | verb | shows | option |
 //! |---|---|---|
-//! | `color` | the level's colour from here on | `bold`; `reset`: no colour from here on |
+//! | `color` | the level's colour for the following text | `bold`, or `reset` to end the colour |
 //! | `id` | the line's number | a Go number format without the percent sign: `04x` |
 //! | `level` | `INFO` | a string format: `.4s`, `-5s` |
 //! | `message` | the message | a string format |

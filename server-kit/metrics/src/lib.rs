@@ -9,7 +9,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`instrument`] | [`Counter`], [`Gauge`], [`Histogram`] |
-//! | [`family`] | instruments of one name, by their labels |
+//! | [`family`] | instruments that share a name, indexed by labels |
 //! | [`registry`] | all families of a process |
 //! | [`grpc`] | metrics of gRPC calls |
 //! | [`process`] | CPU time, memory and open files |

@@ -2,7 +2,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `lines` | the format, and the changes since the last lines; pure |
+//! | `lines` | the format, and the changes since the last flush; pure |
 //! | `connection` | UDP packets, or a TCP connection that is replaced when it breaks |
 //!
 //! Changes that could not be sent are included in the next write, so no count is lost while the server is unavailable.

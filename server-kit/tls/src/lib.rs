@@ -2,12 +2,12 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`authorities`] | verification of certificates, for servers as well |
-//! | [`signature`] | verification of handshake signatures, for servers as well |
+//! | [`authorities`] | verification of certificates, for clients and servers |
+//! | [`signature`] | verification of handshake signatures, for clients and servers |
 //! | [`names`] | server names in certificates |
 //! | [`fault`] | user-facing error messages |
 //! | [`stream`] | a TLS connection to a server |
-//! | [`session`] | keys derived from the session of a connection, for servers as well |
+//! | [`session`] | keys derived from the session of a connection, for clients and servers |
 
 pub mod authorities;
 pub mod fault;

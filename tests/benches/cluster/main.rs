@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `failover` | time from SIGKILL of the leader to the next accepted and the next committed envelope |
 //! | `catch_up` | how fast a new node fetches a chain, from one source and from three |
-//! | `start` | from the start of the process to the first accepted envelope: 10,000 blocks, 500 channels |
+//! | `start` | time from process start to the first accepted envelope: 10,000 blocks, 500 channels |
 //! | `idle` | resident memory, threads, sockets and idle CPU use, with 1 and with 500 channels |
 //! | `throughput` | envelopes per second through the leader and through a follower |
 //! | `lone` | latency of one envelope on an idle channel, with and without `CutWhenIdle` |

@@ -1,8 +1,8 @@
 //! A member with many payment channels, whose agent is a separate process.
 //!
 //! ```text
-//! first run: the agent folds all openings, and guards them ──> it ends ──> a partner registers an old state
-//! second run, measured: from its start until the newest state stands in a block
+//! first run: the agent applies all opens and guards the channels ──> it exits ──> a partner registers an old state
+//! second run, measured: from startup until the latest state is in a block
 //! ```
 
 use std::fs;

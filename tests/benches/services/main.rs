@@ -6,7 +6,7 @@
 //! | `states` | states per second over 100 payment channels, each signed, verified and durable on both sides | 5,000 |
 //! | `publish` | 99th percentile until a published state is durable, for 1,000 payment channels with 10 states per second each | 10 ms |
 //! | `fold` | messages per second from disk, with two signatures each; cost of a message that belongs to no module | 8,000; 5 us |
-//! | `guard` | an agent with 10,000 guarded payment channels: start, memory, cost of a block | 2 s; 300 MB; as with none |
+//! | `guard` | an agent with 10,000 guarded payment channels: start, memory, cost of a block | 2 s; 300 MB; same as with no channels |
 //!
 //! Arguments select parts: `cargo bench -p tests --bench services -- fold guard`. Each part takes tens of seconds.
 //!

@@ -26,7 +26,7 @@ LD_LIBRARY_PATH=$(echo "$tools"/usr/lib/*-linux-gnu) "$tools/usr/bin/protoc" -I 
 cp -r "$tools/usr/share/java" "$result/libraries"
 javac -nowarn -d "$result/classes" -cp "$result/libraries/*" "$tools"/messages/*/*.java ../../examples/java/Hello.java
 
-# Debian's netty speaks HTTP/2 over TLS with OpenSSL only, and looks for the library under this name.
+# Debian's netty supports HTTP/2 over TLS with OpenSSL only, and looks for the library under this name.
 cp "$tools"/usr/lib/*/jni/libnetty-tcnative.so "$result/native/libnetty_tcnative.so"
 cp "$tools"/usr/lib/*/libapr-1.so.0 "$result/native"
 cat >"$result/hello" <<'END'

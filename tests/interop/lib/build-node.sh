@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# build-node.sh TOOLS RESULT : examples/node/hello.js in a new project, which installs the package's tarball and its dependencies.
+# build-node.sh TOOLS RESULT : sets up examples/node/hello.js in a new project with the package's tarball and dependencies.
 set -euo pipefail
 
 tools=$1 result=$2

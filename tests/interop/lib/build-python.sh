@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# build-python.sh TOOLS RESULT : examples/python/hello.py in an empty folder, into which pip installs the package's wheel and its
+# build-python.sh TOOLS RESULT : copies examples/python/hello.py to an empty folder and installs the package's wheel and its
 # dependencies. RESULT/python is an interpreter that sees only these packages.
 set -euo pipefail
 
 tools=$1 result=$2
 pip=("$PYTHON" -m pip --quiet --disable-pip-version-check)
-# pip builds it in place, and leaves files there.
+# Build from a copy, because pip leaves build files in the source directory.
 cp -r ../../examples/python "$tools/source"
 "${pip[@]}" wheel --no-deps --no-build-isolation --wheel-dir "$tools" "$tools/source"
 # The dependencies get the versions that build.sh installed for $PYTHON.

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# Checks that every program in `examples` must pass. Source this file after check.sh.
+# Common checks for all programs in `examples`. Source this file after check.sh.
 
-output='' # what the last command printed, as `works` sets it
+output='' # output of the last command, set by `works`
 crypto=$INTEROP_CRYPTO
 orderers=$crypto/ordererOrganizations/example.com
 operator=$orderers/users/Admin@example.com/tls

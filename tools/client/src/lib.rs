@@ -7,7 +7,7 @@
 //!        └──> envelope (signs) ──┴──> deliver         blocks out
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`crypto`] | identities: organisations with CAs, nodes and users, as folders of files |
 //! | [`msp_folder`] | an MSP folder as channel config or as signing identity |
@@ -18,13 +18,13 @@
 //! | [`administrators`] | the administrators' identities that belong to a connection file |
 //! | [`envelope`] | building and signing envelopes |
 //! | [`broadcast`] | submitting envelopes, with many in flight |
-//! | [`deliver`] | fetching and following blocks, resuming after breaks |
+//! | [`deliver`] | fetching and following blocks, resuming after disconnects |
 //! | [`backup`] | an incrementally updated copy of a channel's blocks in a file |
 //! | [`load`] | a load generator that checks the delivery of every acknowledged envelope |
 //! | [`verify`] | a chain's links, data hashes and signatures, checked block by block |
-//! | [`json`] | messages as JSON, and back |
+//! | [`json`] | conversion of messages to and from JSON |
 //! | [`yaml`] | YAML trees with line numbers |
-//! | [`config_edit`] | changes to a channel's config, each a function |
+//! | [`config_edit`] | functions that edit a channel's config |
 //! | [`config_change`] | human-readable descriptions of config changes |
 //! | [`config_update`] | creating, signing, submitting and awaiting config updates |
 //! | [`consenters`] | consenter entries, verified against the MSPs and the running nodes |

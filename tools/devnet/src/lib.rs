@@ -12,8 +12,8 @@
 //! | [`members`] | a multi-member channel, with the files for each member's applications |
 //! | [`settings`] | the `orderer.yaml` of a node |
 //! | [`node`] | `orderer` as a child process |
-//! | [`supervisor`] | several nodes, which are restarted |
-//! | [`process`], [`log`] | any child process, and its log in a file |
+//! | [`supervisor`] | runs several nodes and restarts them |
+//! | [`process`], [`log`] | generic child processes and their log files |
 //! | [`program`], [`shell`] | locations and command lines of the other binaries |
 //! | [`quickstart`] | `orderer quickstart` |
 //!

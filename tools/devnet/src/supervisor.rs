@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! Control: kill, restart ──> Supervisor::run ──> the first unexpected exit       without an observer
-//!                                   └──> restart after a delay                   with one
-//!                                          └──> given up after repeated failed starts
+//!                                   └──> restart after a delay                   with an observer
+//!                                          └──> give up after repeated failed starts
 //! ```
 
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! The `webhook` listener, through which the member's other applications report events over HTTP.
 //!
 //! ```text
-//! POST /events ─► rate, capacity ─► signature ─► key: new? ─► broadcast, durable ─► key stored ─► 200
+//! POST /events ─► rate, capacity ─► signature ─► duplicate check ─► durable broadcast ─► key stored ─► 200
 //! ```
 //!
 //! | module | contents |

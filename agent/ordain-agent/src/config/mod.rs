@@ -1,7 +1,7 @@
 //! Parses `agent.yaml` and `ORDAIN_AGENT_*` into a validated [`Config`].
 //!
 //! ```text
-//! locate ──► crate `settings`, by the table in `keys` ──► Config
+//! locate ──► crate `settings`, using the table in `keys` ──► Config
 //! ```
 //!
 //! Commands read the same settings to find the agent's address and files.

@@ -22,9 +22,9 @@
 //! | `voting` | listeners and votes |
 //! | `listener` | the API listener |
 //! | `operations`, `metrics` | probes and monitoring |
-//! | `clock` | how long a beat has been due |
+//! | `clock` | how long the next beat is overdue |
 //! | `sums` | checks that all balances add up |
-//! | `signals` | stopping, and reloading TLS files |
+//! | `signals` | shutdown and TLS reload |
 
 pub(crate) mod channels;
 mod checks;

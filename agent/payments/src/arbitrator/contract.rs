@@ -5,10 +5,10 @@
 //! |---|---|---|
 //! | `CommitSweep` | submits Conclude after the window | the balances are paid |
 //! | `Breach` | registers the latest states unless the guard has | they are registered |
-//! | `IncomingContest` | waits for the preimage | learnt: becomes `IncomingSuccess`; expired |
-//! | `IncomingSuccess` | Reveal in time, then Conclude | paid |
-//! | `OutgoingContest` | waits for preimage or expiry | revealed, and settled upstream; expired: becomes `OutgoingTimeout` |
-//! | `OutgoingTimeout` | Conclude after the expiry | paid back, and cancelled upstream |
+//! | `IncomingContest` | waits for the preimage | the preimage is known (becomes `IncomingSuccess`), or the lock expires |
+//! | `IncomingSuccess` | submits Reveal before the expiry, then Conclude | the lock is paid |
+//! | `OutgoingContest` | waits for preimage or expiry | the preimage is revealed and settled upstream, or the lock expires (becomes `OutgoingTimeout`) |
+//! | `OutgoingTimeout` | submits Conclude after the expiry | the lock is refunded and cancelled upstream |
 
 use std::collections::BTreeSet;
 

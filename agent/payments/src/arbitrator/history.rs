@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `history/totals` | [`CloseTotals`] |
 //! | `history/at/{number}` | [`ClosedChannel`] |
-//! | `history/id/{payment channel}` | its number |
+//! | `history/id/{payment channel}` | the channel's record number |
 //!
 //! An updated record moves to the next number. A listing therefore contains each payment channel once, and a reader
 //! that resumes after its last number sees every change.

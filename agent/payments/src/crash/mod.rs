@@ -271,7 +271,7 @@ impl Line {
             }
             if sub.is_empty() {
                 state = if requests.is_empty() {
-                    state // a void
+                    state // a void state
                 } else {
                     next_state(&state, requests).expect("the requests should be applicable")
                 };

@@ -118,7 +118,7 @@ impl<M: GuardedMember> Informer<M> {
                 .filter(|(id, shown)| sent.subs.get(*id) != Some(*shown))
             {
                 let Some(state) = shown.state.clone() else {
-                    continue; // version 0 needs no publishing
+                    continue; // version 0 does not need to be published
                 };
                 if !subs.contains_key(id) {
                     subs.insert(id.clone(), start(guard, first(shown.sub.clone())).await?);

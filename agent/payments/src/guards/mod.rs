@@ -280,7 +280,7 @@ impl GuardedChannel {
     pub(super) async fn confirmed(&self) {
         let mut statuses = self.statuses.subscribe();
         while !self.is_confirmed() {
-            let _ = statuses.changed().await; // `self` keeps the sender
+            let _ = statuses.changed().await; // `self` keeps the sender alive
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! | change | requested by | effect |
 //! |---|---|---|
-//! | pay | payer | moves money |
+//! | pay | payer | transfers funds |
 //! | add, settle, cancel a lock | payer; recipient; recipient | locks funds under a hash, or releases them to one party |
 //! | open, settle a sub-channel | either | moves funds into the sub-channel, or returns its latest balances |
 //! | finish | either | makes the state final, with nothing locked |

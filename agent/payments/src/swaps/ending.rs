@@ -28,7 +28,7 @@ impl Swaps {
             let arbitrator = started.borrow_and_update().upgrade();
             match arbitrator {
                 Some(arbitrator) => break arbitrator,
-                None => drop(started.changed().await), // `self` keeps the sender
+                None => drop(started.changed().await), // `self` keeps the sender alive
             }
         };
         let half = Half {

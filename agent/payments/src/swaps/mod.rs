@@ -17,7 +17,7 @@
 //! | `ending` | swap channels for the [arbitrator](crate::arbitrator), which closes them and records how they ended |
 //! | `guard` | swap channels guarded for others |
 //! | `applications` | multi-ledger channels of applications, behind the [`Watcher`](crate::watch::Watcher) trait |
-//! | `confirm` | whether a state can be defended on both ledgers |
+//! | `confirm` | checks that a state can be enforced on both ledgers |
 //! | `records` | persistence |
 //!
 //! Specified in `docs/spec/services.md` §2.9.

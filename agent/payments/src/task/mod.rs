@@ -3,8 +3,8 @@
 //!
 //! ```text
 //! commands ──> act: the pair decides ──> keep: disk, then guard ──> follow_up: the partner, callers
-//!               ^──── locks: facts about the hashes
-//!               ^──── admission: the gate, and the comparison with the guards
+//!               ^──── locks: the status of each hash lock
+//!               ^──── admission: the freshness gate, and the comparison with the guards
 //! ```
 
 mod admission;

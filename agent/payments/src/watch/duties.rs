@@ -3,7 +3,7 @@
 //! | when | duty |
 //! |---|---|
 //! | a dispute has a state older than the guard's | one Register with all of the guard's latest states |
-//! | an incoming lock nears its expiry, and nobody has revealed it | Reveal |
+//! | an incoming lock nears its expiry, and its preimage has not been revealed | Reveal |
 //! | the window is over, or a remaining lock is decided | Conclude |
 //!
 //! The ordering channel does not know about signed but unopened payment channels, or about locks in open ones, so the

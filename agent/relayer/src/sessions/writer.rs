@@ -64,7 +64,7 @@ impl Shared {
         let mut active = self.active.lock().await;
         let mut added: BTreeMap<SessionId, u64> = BTreeMap::new();
         for mined in group {
-            consume_budget().await; // yield, because a slow sync can leave a batch of thousands of relays, and requests are waiting for this thread
+            consume_budget().await; // yield to requests: a batch can have thousands of relays after a slow sync
             match self.add(&mut active, &mined).await {
                 Ok(Some(id)) => *added.entry(id).or_default() += 1,
                 Ok(None) => {}

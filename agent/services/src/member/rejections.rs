@@ -2,8 +2,8 @@
 //! modules.
 //!
 //! ```text
-//! try it on the replica ──rejected──> not sent
-//!        └──> record its number ──> send ──rejected──> use the number up with an order that changes nothing
+//! dry run on the replica ──rejected──> not sent
+//!        └──> record its number ──> send ──rejected──> consume the number with a no-op order
 //! ```
 
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The fold: a deterministic function that applies blocks to the state.
 //!
 //! ```text
-//! block ──> messages in order ──> modules: a code each, writes ──> clock ──> due entries ──> Folded
+//! block ──> messages in order ──> modules: result codes, writes ──> clock ──> due entries ──> Folded
 //! ```
 //!
 //! This module does not access a clock, a disk or the network. The caller provides the state as a [`Source`] and stores

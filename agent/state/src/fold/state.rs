@@ -1,7 +1,7 @@
 //! The channel state as modules see it. A module can read all records, but write only its own.
 //!
 //! ```text
-//! Source, as the last block left it <── writes of this block <── writes of one message, kept if its code is OK
+//! Source: state after the last block <── writes of this block <── writes of one message, kept if its code is OK
 //! ```
 
 use std::cell::RefCell;

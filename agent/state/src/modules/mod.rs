@@ -12,7 +12,7 @@
 //! | [`custody`] | shared rule: a setup must not strand funds |
 //! | [`escrow`] | shared rule: constraints on contracts that hold funds on other chains |
 //! | [`voter_delay`] | the delay of a change to an escrow's voters |
-//! | `rejections` | a rejected order is never executed later |
+//! | `rejections` | ensures that a rejected order is never executed later |
 //! | `quota` | limits on records that cost nothing to create |
 //! | [`principal`] | which identities act for an organisation |
 //! | [`sums`] | helper: checks that all funds add up |

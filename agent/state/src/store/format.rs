@@ -1,7 +1,7 @@
 //! The file format version. A binary refuses to open a file with an unknown version, because it would drop any new
 //! fields from the records.
 //!
-//! | format | |
+//! | format | description |
 //! |---|---|
 //! | 1 | the first release, which stores no version |
 //! | 2 | records may contain fields added in [rules version](crate::modules::version) 2 |

@@ -1,8 +1,8 @@
 //! Reliable submission: a message reaches a block despite crashes of this agent or an orderer.
 //!
 //! ```text
-//! submit ──> on disk ──> an orderer ──> seen in a block by the replica ──> its code
-//!                ^            └── not seen for two intervals: the same envelope, another orderer
+//! submit ──> on disk ──> an orderer ──> seen in a block by the replica ──> result code
+//!                ^            └── not seen for two intervals: resent to another orderer
 //!                └── a restart resumes here
 //! ```
 //!

@@ -3,7 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `error` | error types |
-//! | `setup` | from settings to a checked [`Msp`] (`docs/spec/rules.md` §10.1) |
+//! | `setup` | builds a validated [`Msp`] from settings (`docs/spec/rules.md` §10.1) |
 //! | `units` | organizational units that an identity must have |
 //! | `validity` | validates identities, and finds their roles (`docs/spec/rules.md` §10.2) |
 

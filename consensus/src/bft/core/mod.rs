@@ -7,7 +7,7 @@
 //!                                                                                                          │
 //! Written ──> Resolve, the next sequence  <────────────────────────────────────────────────────────────────┘
 //! Tick ──> heartbeats, complaints ──> ViewChange ──> ViewData ──> NewView ──> the next view
-//! CatchUp ──> Pulled, CaughtUp: blocks and views of the others
+//! CatchUp ──> Pulled, CaughtUp: blocks and views of the other members
 //! ```
 //!
 //! Each field of [`BftCore`] is a component with private state in its own module. A component can modify another

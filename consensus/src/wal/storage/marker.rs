@@ -1,7 +1,7 @@
 //! Detects whether the log directory is a copy.
 //!
 //! ```text
-//! create `marker-<n>`, durably ──> name it in the log, durably ──> remove the others
+//! create `marker-<n>`, durably ──> record it in the log, durably ──> remove the others
 //! ```
 //! The log stores attributes of the marker file that copying does not preserve: its creation time and inode change
 //! time, or its inode number if the file system has no creation times. These survive restarts, remounts and renames.

@@ -1,8 +1,8 @@
 //! `EngineLog`: the logs of all channels of a node, in one raft-engine.
 //!
 //! ```text
-//! <WALDir>/.raft-engine/   the engine: files of 32 MiB, written one after the other, one sync for many channels
-//! <WALDir>/<channel>/      empty; operators may remove it after they removed the channel
+//! <WALDir>/.raft-engine/   the engine: 32 MiB files, written sequentially, one sync for many channels
+//! <WALDir>/<channel>/      empty; operators may remove it after removing the channel
 //! <SnapDir>/<channel>/     the newest checkpoints as files, for tools (`snap_dir`)
 //! ```
 //!
@@ -11,7 +11,7 @@
 //! | `batch` | combines [`LogWrite`]s into one engine batch |
 //! | `error` | classifies failures of the engine and the file system |
 //! | `lost` | handles unreadable logs |
-//! | `marker` | whether the folder is the original or a copy |
+//! | `marker` | detects whether the folder is the original or a copy |
 //! | `rewrite` | recovery after a failed sync |
 //! | `read` | reads and validates the engine's contents |
 //! | `records` | binary encoding of the small records |
@@ -290,7 +290,7 @@ impl Wal for EngineLog {
         }
         let (mut batch, changes) = batch.finish();
         state.commit(&self.engine, &self.folder, &mut batch)?;
-        state.spare = batch; // empty again
+        state.spare = batch; // reuse the emptied batch
         state.apply(changes);
         drop(state);
         self.publish(writes);

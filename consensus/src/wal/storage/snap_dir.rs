@@ -52,7 +52,7 @@ impl SnapDir {
     /// Creates the file of a new checkpoint, and removes old ones.
     pub(super) fn publish(&self, channel: &ChannelId, checkpoint: &Checkpoint) -> io::Result<()> {
         let folder = self.folder(channel);
-        std::fs::create_dir_all(&folder)?; // it may have been removed by hand
+        std::fs::create_dir_all(&folder)?; // it may have been removed manually
         let (bytes, path) = (checkpoint_bytes(checkpoint), folder.join(file_name(checkpoint)));
         let unfinished = self.unfinished.lock().unwrap_or_else(PoisonError::into_inner);
         std::fs::write(&*unfinished, &bytes)?;

@@ -3,19 +3,19 @@
 //! ```text
 //! TLS Incoming ─► http_server::http1 (a task for each connection) ─► routes ─► Registrar (the Manager, or a fake)
 //!                                                               │  form: one file part of a multipart body
-//!                                                               └─ reply: JSON as Go writes it, headers, errors
+//!                                                               └─ reply: Go-compatible JSON, headers, errors
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`registrar`] | the interface to the channels |
 //! | [`participation`] | [`Participation`]: implements that interface with the Manager |
 //! | [`routes`] | paths, methods, the order of checks |
-//! | [`keys`] | the node's new keys, and the switch to them |
+//! | [`keys`] | rotation of the node's keys |
 //! | [`form`] | the multipart body of a join or an update |
 //! | `prune` | prune requests and responses |
 //! | `archive` | the response when an operator accepts an archive |
-//! | [`reply`] | statuses, headers and JSON texts |
+//! | [`reply`] | statuses, headers and JSON bodies |
 //!
 //! Unlike in Fabric, an invalid block ID gets a single response, and block ID `-1` is rejected.
 //!

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //!          up to 128 per batch           checks, on the pool       chain accepts       durable, if `committed`
-//! client ───────────────────────> read ───────────────────> enqueue ───────────> answer ─────────────────────> client
+//! client ───────────────────────> read ───────────────────> enqueue ───────────> respond ────────────────────> client
 //! ```
 //!
 //! The three stages of a stream run concurrently, so a pipelining client never waits for a round trip. A stream with a
 //! single envelope needs no task, and its whole response is sent in one piece. The first non-SUCCESS response closes
 //! the stream with gRPC status OK; later envelopes are not ordered (`docs/spec/behaviour.md` §1.1).
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`acknowledge`] | when SUCCESS is sent: setting and request metadata |
 //! | [`refusals`] | rate-limited logging of rejections |

@@ -1,8 +1,8 @@
 //! Limits the memory used by blocks being sent to readers, however slow the readers are.
 //!
 //! ```text
-//! block read ──> hold: within the reader's share? ─┬─ yes ─> the whole block, in flight until the connection has it
-//!                                                  └─ no ──> part: a copy of its beginning; the rest is read again
+//! block read ──> hold: within the reader's share? ─┬─ yes ─> the whole block, in flight until the connection takes it
+//!                                                  └─ no ──> part: a copied prefix; the rest is read again later
 //! ```
 //!
 //! A reader may have an eighth of the free memory in flight, and always at least [`PART_BYTES_MIN`]. Readers therefore

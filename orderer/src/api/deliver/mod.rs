@@ -8,15 +8,15 @@
 //! SUCCESS keeps the stream open for the next request; any other status closes it with gRPC status OK
 //! (`docs/spec/behaviour.md` §2). Pipelined requests wait in the stream.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`request`] | a request's headers and the checks on them; pure |
-//! | [`access`] | checks whether a client may read, again when the config changes; pure |
-//! | [`message`] | responses: blocks as they are stored, headers alone, statuses |
-//! | `seek` | one seek request from start to status |
+//! | [`access`] | checks whether a client may read, and rechecks when the config changes; pure |
+//! | [`message`] | responses: stored blocks, header-only blocks and statuses |
+//! | `seek` | serves one seek request |
 //! | [`memory_budget`] | limits the memory for blocks that are sent to readers |
 //! | `chunk` | blocks that are sent, whole or in parts |
-//! | [`source`], `channel_source` | the channels, as the streams read them |
+//! | [`source`], `channel_source` | read access to channels for the streams |
 //!
 //! Seek positions are handled in `ledger::cursor`, and policies in `configtx`.
 

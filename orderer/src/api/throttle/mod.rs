@@ -11,7 +11,7 @@
 //!
 //! Fabric refills a share once per second; Ordain refills it continuously. Both allow a burst of one second.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`shares`] | equal shares of a rate; pure |
 //! | [`client`] | identifies clients and their organisations |

@@ -8,7 +8,7 @@
 //!                                             └──> Appender: the channel's ledger
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`plan`] | assigns block ranges to sources, with backoff; pure |
 //! | [`verifier`] | verifies a block against the chain so far; pure |

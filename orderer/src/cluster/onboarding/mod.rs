@@ -1,12 +1,12 @@
 //! Follows channels in which this node is not a consenter, by fetching their blocks from other orderers.
 //!
 //! ```text
-//! join block J ──> blocks 0 to J from those that J lists; at J the header must be J's ──> follow the channel
+//! join block J ──> blocks 0 to J from J's orderers; header J must match ────────────────> follow the channel
 //! no join block ────────────────────────────────────────────────────────────────────────┘   │
 //!                        Host::config_applied, at J and at each config block above it <─────┘
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`follower`] | [`Follower`]: replicates blocks until stopped |
 //! | [`host`] | the interface to the channel |

@@ -37,7 +37,7 @@ impl ChannelLedger {
     /// Returns whether this block has already been accepted.
     fn has_taken(&self, block: &Block) -> Result<bool, WriteError> {
         let Some(header) = &block.header else {
-            return Ok(false); // refused when it is written
+            return Ok(false); // the write will reject this block
         };
         let (number, tip) = (BlockNumber(header.number), *self.tip.lock());
         if number >= tip.next() {

@@ -3,16 +3,16 @@
 //! ```text
 //! broadcast ── Intake::check ──> pool ── Manager::check_all: signatures of many streams together ─┐
 //!     │                                                                                           v
-//!     └─────── Intake::enqueue, in the order of the stream ──────────> Chain <── enqueue ── Intake::submit: both for
+//!     └─────── Intake::enqueue, in stream order ─────────────────────> Chain <── enqueue ── Intake::submit: both for
 //! admin ────── Manager::update, one config update ───────────────────────^                  one envelope, on one thread
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `pool` | [`Intake`]: the threads that check the envelopes of all streams |
 //! | `check` | the Manager's checks of several batches at once |
 //! | `submission` | builds the submission for a valid envelope |
-//! | `ordered_config` | config updates that are in a block already |
+//! | `ordered_config` | config updates that have already been ordered |
 //! | `enqueue` | enqueues and counts valid envelopes |
 //! | `traced` | traced envelopes |
 //! | `config_update` | config updates over REST |

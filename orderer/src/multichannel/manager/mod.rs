@@ -1,6 +1,6 @@
 //! The Manager: all channels of this node, by name.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `start` | opening the data folder, and every channel in it |
 //! | `ledgers` | opening ledgers, including partly corrupt or missing ones |

@@ -1,8 +1,8 @@
 //! Removes a channel and its blocks from this node (`docs/spec/behaviour.md` §4.5).
 //!
 //! ```text
-//! intake closes ─> chain or follower halts ─> marker ─> consenter's log, join file ─> index, files ─> marker gone ─> 204
-//!                   Raft state is retained     from here on, a crash only delays it
+//! intake closes ─> chain or follower halts ─> marker ─> consenter's log, join file ─> index, files ─> marker deleted ─> 204
+//!                   Raft state is retained     after this, a crash only delays the removal
 //! ```
 //!
 //! A failed removal leaves the channel partially removed and records the reason. Another request or the next restart

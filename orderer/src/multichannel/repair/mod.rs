@@ -7,7 +7,7 @@
 //!
 //! A single thread repairs all channels of a node, one file at a time, which keeps the overhead low.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `check` | slowly scans all blocks to detect corruption early |
 //! | `filler` | the ledger view used to fetch a gap |

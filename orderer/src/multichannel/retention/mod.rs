@@ -5,13 +5,13 @@
 //! Deliver, repair ──> ChannelRetention::read ──> archive
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `plan` | decides which segments may be pruned; pure |
-//! | `pruning` | one turn of work on one channel |
-//! | `archiving` | the part of a turn that checks the archive, writes to it and restores it |
-//! | `scan` | reads all archived objects slowly |
-//! | `task` | the thread that schedules the channels' turns |
+//! | `pruning` | one retention pass over a channel |
+//! | `archiving` | the part of a pass that checks the archive, writes to it and restores it |
+//! | `scan` | a slow background scan of all archived objects |
+//! | `task` | the thread that schedules the channels' passes |
 //!
 //! Decision: `docs/adr/028-block-archive.md`.
 

@@ -1,6 +1,6 @@
 //! The individual checks, each a pure function.
 //!
-//! | module | refuses |
+//! | module | rejects |
 //! |---|---|
 //! | [`maintenance`] | normal messages while the channel is in maintenance |
 //! | [`empty`] | an empty payload |

@@ -3,7 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `variables` | validates the environment variables, and builds the clients |
-//! | `bucket` | requests, and which setting their errors point to |
+//! | `bucket` | bucket requests, and the mapping of their errors to settings |
 
 mod bucket;
 #[cfg(test)]

@@ -4,9 +4,9 @@
 //! | module | contents |
 //! |---|---|
 //! | `readyz` | the query and response of `/readyz` |
-//! | [`readiness`] | evaluates the facts; pure |
-//! | `facts` | gathers the facts: folders, certificates and channels |
-//! | `lags` | how long channels have lacked blocks |
+//! | [`readiness`] | evaluates readiness; pure |
+//! | `facts` | collects the status of folders, certificates and channels |
+//! | `lags` | how long each channel has been lagging |
 //! | `reply` | the JSON response |
 //! | [`version`] | version and commit of this binary |
 //!

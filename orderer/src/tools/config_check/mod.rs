@@ -2,11 +2,11 @@
 //! them.
 //!
 //! ```text
-//! places searched ─> Config (reports all problems) ─> settings with their origins ─┐
+//! search paths ────> Config (reports all problems) ─> settings with their origins ─┐
 //!                                  └─> checks: files, keys, folders, addresses ────┴─> Report ─> text, JSON
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`report`] | the result, as text and JSON |
 //! | [`dry_run`] | dry run of the startup steps |

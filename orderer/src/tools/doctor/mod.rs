@@ -9,7 +9,7 @@
 //!     └─> diagnostics::channel: the other consenters ─────┘
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `ports` | the process that listens on a port |
 //! | `running` | channel status reported by the running node |

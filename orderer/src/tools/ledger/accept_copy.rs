@@ -47,7 +47,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = folder.settings("accept-copy")?;
     foreign::refuse(config).map_err(Failure::new)?;
     folder.check()?;
-    let usage = folder.try_lock()?; // keeps the node from starting meanwhile
+    let usage = folder.try_lock()?; // prevents the node from starting
     if usage.is_running() {
         let what = format!("a node is running on {}", folder.location.display());
         return Err(Failure::new(what).hint("stop the node, then run the command again"));

@@ -3,7 +3,7 @@
 //! ```text
 //! chains/<channel>/blockfile_* ──> FabricBlocks ──> verified ──> a channel here
 //!                                                          └─ this node is a consenter, all members stopped ──> a raft log
-//! pendingops/join/<channel>.join ─ no block of it yet ──> reported; must be joined again
+//! pendingops/join/<channel>.join ─ no blocks yet ──> reported; must be joined again
 //! chains/<system channel>/ ─ skipped and reported
 //! ```
 

@@ -3,11 +3,11 @@
 //! ```text
 //! folder ──> Inspection (ledger) ──> Sequence: links, configs ──> pipeline: data hashes, signatures ──> verify: problems
 //!    └─────> index, raft log, markers ────────────────────────────────────────────────────────────────────┘
-//! folder ──> Inspection ──> export: a row of records ──> import ──> Sequence, pipeline ──> a new channel of a folder
+//! folder ──> Inspection ──> export: record sequence ───> import ──> Sequence, pipeline ──> a new channel of a folder
 //! block files of a Fabric orderer ───────> import --fabric ────────┘        └── all members stopped: a new raft log
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `folder` | locates the data folder and detects a running node |
 //! | `durable_reader` | reads a channel's folder; only durable blocks while a node is writing |
@@ -16,10 +16,10 @@
 //! | `verify`, `witnesses` | `orderer ledger verify`; cross-checks with the index and the raft log |
 //! | `problem` | findings, as text and JSON |
 //! | `records` | reads a portable copy |
-//! | `overlap` | skips blocks that several copies have |
-//! | `export`, `import` | the commands of these names |
+//! | `overlap` | skips blocks that are duplicated across copies |
+//! | `export`, `import` | the `export` and `import` commands |
 //! | `staging` | stages a chain during import |
-//! | `members` | this node among a channel's members, and the raft log it begins with |
+//! | `members` | this node's membership in a channel, and its initial Raft log |
 //! | `fabric` | `import --fabric`: channels of a Fabric orderer |
 //! | `accept_copy` | accepts a data folder that was moved or restored, or has lost BFT logs |
 //!

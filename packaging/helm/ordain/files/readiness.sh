@@ -24,7 +24,7 @@ upgrade() {
     for address in "${@:1:$#-1}"; do
         ready "$address" || return 1
     done
-    # Kubernetes replaces the last pod first and waits until it is ready. So that pod may be down, which lets a rollback
+    # Kubernetes replaces the last pod first and waits until it is ready. That pod may therefore be down, which lets a rollback
     # repair a failed upgrade.
     ready "${!#}" || return 0
     # Channels can have members outside this release.

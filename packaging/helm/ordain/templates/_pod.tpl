@@ -33,7 +33,7 @@ tolerations: {{- toYaml . | nindent 2 }}
 {{- with .Values.serviceAccount }}{{ .name | default (.create | default false | ternary $.Release.Name "") }}{{ end -}}
 {{- end -}}
 
-{{- /* Further fields of a pod that has a node's volume. */ -}}
+{{- /* Additional fields for pods that mount a node's volume. */ -}}
 {{- define "ordain.nodePod" -}}
 {{- with include "ordain.serviceAccountName" . }}
 serviceAccountName: {{ quote . }}

@@ -11,7 +11,7 @@ metadata:
 spec:
   {{- include "ordain.pod" $ | nindent 2 }}
   {{- include "ordain.nodePod" $ | nindent 2 }}
-  # As process 1, sleep ignores SIGTERM.
+  # As PID 1, sleep ignores SIGTERM.
   terminationGracePeriodSeconds: 1
   containers:
     - name: orderer

@@ -14,7 +14,7 @@ spec:
   activeDeadlineSeconds: 240
   template:
     metadata:
-      # Not the nodes' labels: the disruption budget and the Services must not select this pod.
+      # These labels differ from the nodes' labels, because the disruption budget and the Services must not select this pod.
       labels:
         app.kubernetes.io/name: ordain-upgrade-check
         app.kubernetes.io/instance: {{ $name }}

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! bytes in ──> frames ──> pings: too many? ──────┐
-//!                 └─────> headers: complete? ────┴─> GOAWAY, then the end of the connection
+//!                 └─────> headers: complete? ────┴─> GOAWAY, then the connection is closed
 //! bytes out ─> frames ──> responses reset the ping count
 //! ```
 //!

@@ -260,7 +260,7 @@ async fn handshake(
     match acceptor.accept(stream).await {
         Ok(mut connection) => {
             connection.hold_slot(slot);
-            let _ = ready.send(connection).await; // fails only when the server is gone
+            let _ = ready.send(connection).await; // fails only when the server has stopped
         }
         Err(HandshakeError::Failed(error)) if is_hang_up(&error) => {
             tracing::debug!("TLS handshake: client hung up remoteaddress={remote}");

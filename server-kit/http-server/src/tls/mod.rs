@@ -5,7 +5,7 @@
 //!                                  │ reads
 //!                              Acceptor: replaceable rustls configuration
 //!                                  ├── OwnPair: own certificate ──────────┬─ `reload()` from the files
-//!                                  └── Roots: authorities for clients ────┴─ `set_channel_roots()` from channel configs
+//!                                  └── Roots: client CAs ─────────────────┴─ `set_channel_roots()` from channel configs
 //! ```
 //!
 //! | module | contents |

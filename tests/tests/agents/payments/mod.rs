@@ -7,7 +7,7 @@
 //! | `rejections` | rejected orders that the rules do not make final |
 //! | `paying` | the life cycle of payment channels |
 //! | `closing` | closing while a member is offline |
-//! | `agents` | equal and different states |
+//! | `agents` | agreement and divergence of the agents' states |
 //! | `freshness` | a slow orderer, on Raft and BFT |
 //! | `orderers` | Byzantine orderers |
 

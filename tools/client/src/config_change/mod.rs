@@ -3,14 +3,14 @@
 //! ```text
 //! Config, Config ──> changes() ──> [Change] ──> Tree (Display) | JSON
 //!                       │
-//!                       └── facts: a value's message as labelled texts
+//!                       └── facts: a value's message as labelled strings
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`facts`] | a value's content, by its path |
-//! | [`policy_text`] | policies in the syntax that operators write |
-//! | [`certificate`] | certificates and revocation lists in one line |
+//! | [`policy_text`] | policies in their text syntax |
+//! | [`certificate`] | one-line summaries of certificates and revocation lists |
 //! | [`tree`] | changes as an indented tree, with or without colours |
 //!
 //! Control characters are removed from all texts.

@@ -7,7 +7,7 @@
 //!
 //! | module | changes |
 //! |---|---|
-//! | [`batch`] | limits and timeout of blocks |
+//! | [`batch`] | batch size and batch timeout |
 //! | [`organisation`] | organisations, their endpoints and anchor peers |
 //! | [`msp`] | an organisation's CAs and revocation lists |
 //! | [`consenter`], [`bft_consenter`] | the consenters of a raft channel, and of a BFT channel |

@@ -5,7 +5,7 @@
 //!                                                      └──seal──> Broadcast | REST PUT ──> wait_until_ordered
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`envelope`] | the file that signers exchange |
 //! | [`explain`] | an update's changes and required signatures |

@@ -4,10 +4,10 @@
 //! find ──> yaml::read ──> Setting (environment) ──> sections (keys, types) ──> convert (files) ──> Profile
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `find` | finding the file |
-//! | `setting` | a value of the file or the environment, with its position |
+//! | `setting` | a value from the file or the environment, with its position |
 //! | `scalar`, `read` | numbers, sizes, durations, bools, strings, lists; the macro for sections |
 //! | `sections` | the keys of every section |
 //! | `convert` | sections as types of [`configtx::genesis`], with the files they name |

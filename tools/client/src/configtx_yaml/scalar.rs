@@ -133,7 +133,8 @@ fn underscores_separate(text: &str) -> bool {
     underscores.all(|index| digit(index.checked_sub(1)) && digit(Some(index + 1)))
 }
 
-/// Whether `text` is made of digits with at most one dot, and a decimal exponent: no `inf`, no `nan`.
+/// Returns whether `text` contains only the characters of a decimal float with an optional sign and exponent. This
+/// excludes `inf` and `nan`.
 fn is_decimal_float(text: &str) -> bool {
     let only = |text: &str, more: &[char]| text.chars().all(|c| c.is_ascii_digit() || more.contains(&c));
     let unsigned = text.trim_start_matches(['+', '-']);

@@ -137,7 +137,8 @@ codes! {
     SignerRejected => "set General.LocalMSPID and LocalMSPDir to an orderer organisation of the channel; add a new \
          organisation to the channel first: ordain config add-org orderer",
     /// This node's cluster client certificate cannot be loaded.
-    ClientCertificateUnusable => "correct General.Cluster.ClientCertificate and ClientPrivateKey, or General.TLS, first",
+    ClientCertificateUnusable => "set General.Cluster.ClientCertificate and ClientPrivateKey to a valid certificate and key; \
+         if they are unset, check General.TLS.Certificate and PrivateKey",
     /// A consenter refuses the client certificate.
     ClientCertificateRejected => "use a certificate issued by a CA of the channel's orderer organisations, and check that the node's \
          General.Cluster.RootCAs still lists those CAs",

@@ -6,13 +6,13 @@
 //!        └─> dial (each consenter, as a peer would)
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `code` | the stable codes of findings, and the advice for each |
 //! | `finding` | findings, and their text |
 //! | [`nodes`] | problems that nodes report, with advice |
 //! | [`channel`] | the consenters of a config, and their certificates |
-//! | `history` | channels that no node serves from their first block on |
+//! | `history` | channels whose full history is not available from any node |
 //! | [`policies`] | policies that name unknown organisations, and a size limit that blocks updates |
 //! | [`dial`] | a TLS handshake that reports an invalid certificate instead of failing |
 //!

@@ -6,16 +6,16 @@
 //!                           └── sent, acknowledged ──> tally <── delivered ──┘
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `spec` | the settings of a run, and the memory it needs |
 //! | `prepare` | signing |
 //! | `send`, `leg` | the broadcast streams, in a closed loop or at a given rate, with failover |
 //! | `singles` | one stream for each envelope |
 //! | `follow` | the deliver streams, with failover |
-//! | `tally` | the times of each envelope |
+//! | `tally` | the timestamps of each envelope |
 //! | `count` | counting the envelopes in a ledger |
-//! | `report` | the verdict and the numbers |
+//! | `report` | the result and its statistics |
 //! | `read` | measuring reads of an existing chain |
 //! | `progress` | progress, and ending a run early |
 //! | `cpu` | CPU time of the node |

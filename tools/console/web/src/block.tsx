@@ -48,7 +48,7 @@ function Neighbours({ at, height }: { at: number; height: number }) {
     return () => removeEventListener('keydown', follow);
   }, [before, after, route]);
   return (
-    <nav aria-label="Neighbouring blocks">
+    <nav aria-label="Block navigation">
       {before && <a href={before}>← {count(at - 1)}</a>}
       {after && <a href={after}>{count(at + 1)} →</a>}
     </nav>

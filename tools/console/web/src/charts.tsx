@@ -20,8 +20,8 @@ export function Charts() {
   const sizes = value.blocks.map(block => ({ label: `block ${count(block.number)}`, value: block.bytes }));
   return (
     <div class="charts">
-      <Chart title="Envelopes per second" note="by the senders' clocks" bars={rates(value.blocks)} format={rate} />
-      <Chart title="Block size" note={`newest ${count(sizes.length)} indexed`} bars={sizes} format={size} />
+      <Chart title="Envelopes per second" note="based on client timestamps" bars={rates(value.blocks)} format={rate} />
+      <Chart title="Block size" note={`last ${count(sizes.length)} indexed`} bars={sizes} format={size} />
     </div>
   );
 }
@@ -67,7 +67,7 @@ function Chart({ title, note, bars, format }: ChartProps) {
           <small>{format(highest)}</small>
           <svg
             role="img"
-            aria-label={`${title}, at most ${format(highest)}`}
+            aria-label={`${title}, maximum ${format(highest)}`}
             viewBox={`0 0 ${slots} 1`}
             preserveAspectRatio="none"
           >

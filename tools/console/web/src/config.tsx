@@ -50,7 +50,7 @@ const Config = ({ config }: { config: ConfigView }) => (
     <h2>Organisations</h2>
     <Table
       label="Organisations"
-      columns={['MSP id', 'Type', 'Root CA', 'Endpoints']}
+      columns={['MSP ID', 'Type', 'Root CA', 'Endpoints']}
       rows={config.organizations.map(organization => [
         <b key="id">{organization.mspId}</b>,
         organization.group,
@@ -67,7 +67,7 @@ const Config = ({ config }: { config: ConfigView }) => (
     </p>
     <Table
       label="Consenters"
-      columns={['Address', 'MSP id', 'Certificate']}
+      columns={['Address', 'MSP ID', 'Certificate']}
       rows={config.consenters.map(({ address, mspId, daysLeft }) => [
         <b key="address">{address}</b>,
         mspId ?? '–',

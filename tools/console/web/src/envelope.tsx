@@ -25,7 +25,7 @@ export function EnvelopePage({ number, index }: { number: string; index: string 
           <div>
             {envelope.type === 'config' && (
               <p class="call">
-                This is the whole new config. <a href={block}>See what changed</a>.
+                This envelope contains the full config. <a href={block}>See what changed</a>.
               </p>
             )}
             {envelope.transaction && <Transaction transaction={envelope.transaction} />}
@@ -57,14 +57,14 @@ const EnvelopeFacts = ({ envelope, path }: { envelope: Envelope; path: string })
     </Fact>
     <Fact name="Type">{envelope.type}</Fact>
     {envelope.txId && (
-      <Fact name="Transaction id">
-        <Copied name="transaction id" text={envelope.txId} />
+      <Fact name="Transaction ID">
+        <Copied name="transaction ID" text={envelope.txId} />
       </Fact>
     )}
     {envelope.headerTxId && (
-      <Fact name="Transaction id in the header">
+      <Fact name="Transaction ID in the header">
         <code>{envelope.headerTxId}</code>
-        <small>It is not the hash of the nonce and the creator.</small>
+        <small>This ID does not match the hash of the nonce and the creator.</small>
       </Fact>
     )}
     <Fact name="Created by">

@@ -107,7 +107,7 @@ function Find() {
           ref={input}
           type="search"
           aria-label="Find a block or transaction"
-          placeholder="Block number, hash or transaction id"
+          placeholder="Block number, hash or transaction ID"
           onInput={() => setProblem(undefined)}
           onBlur={() => setProblem(undefined)}
         />

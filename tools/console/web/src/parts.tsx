@@ -26,7 +26,7 @@ export const Time = ({ utc }: { utc: string | null }) =>
       {time(utc)}
     </time>
   ) : (
-    <span class="quiet">no time</span>
+    <span class="quiet">no timestamp</span>
   );
 
 export const Mark = ({ ok }: { ok: boolean }) => (
@@ -76,7 +76,7 @@ export function Copied({ name, text }: { name: string; text: string }) {
   return (
     <span class="copied">
       <code>{text}</code>
-      <button type="button" aria-label={done ? undefined : `Copy the ${name}`} onClick={copy}>
+      <button type="button" aria-label={done ? undefined : `Copy ${name}`} onClick={copy}>
         {done ? 'Copied' : 'Copy'}
       </button>
     </span>

@@ -36,7 +36,7 @@ export function PayloadViews({ payload, url, open }: { payload: Payload; url: st
           <small>
             {payload.message
               ? `Decoded from ${payload.message}, without unknown fields. Raw and Hex show the signed bytes.`
-              : 'Indented, otherwise exactly as signed.'}
+              : 'Only whitespace differs from the signed payload.'}
           </small>
         </>
       )}

@@ -27,7 +27,7 @@ export function SearchPage({ live }: { live: Live }) {
     <section class="page">
       <header class="title">
         <h1>Search payloads</h1>
-        <span class="quiet">Ignores the case of A to Z. Start with 0x to search for bytes.</span>
+        <span class="quiet">Case-insensitive (ASCII). Use the prefix 0x to search for bytes.</span>
       </header>
       <form key={url} class="search-form" onSubmit={submit}>
         <label>
@@ -86,7 +86,7 @@ function Results({ text, from, to }: { text: string; from: number; to: number })
         <span role="status">
           {next === null ? 'Finished' : isRunning ? 'Searching' : 'Stopped'}: {counted(hits.length, 'result')} in{' '}
           {count(searched)} of {counted(total, 'block')}.
-          {missing > 0 && <span class="warn"> Skipped {counted(missing, 'block')} that no node has.</span>}
+          {missing > 0 && <span class="warn"> Skipped {counted(missing, 'unavailable block')}.</span>}
         </span>
         {next && (
           <button type="button" onClick={isRunning ? () => setLimit(0) : resume}>

@@ -4,7 +4,7 @@ import { Escaped, Fact, Facts, Table, Value } from './parts';
 
 const NotShown = ({ parts }: { parts: string[] }) =>
   parts.length > 0 ? (
-    <p class="note warn">Not shown: {parts.join(', ')}. The payload's Raw and Hex views have everything.</p>
+    <p class="note warn">Not shown: {parts.join(', ')}. See the Raw or Hex view for the full payload.</p>
   ) : null;
 
 export const AgentTransaction = ({ message }: { message: AgentMessage }) => (
@@ -75,7 +75,7 @@ export function Transaction({ transaction }: { transaction: FabricTransaction })
             <KeyText text={query.start} /> <small>{query.namespace}</small>
           </>,
           <KeyText key="end" text={query.end} />,
-          query.exhausted ? 'to the end' : 'in part',
+          query.exhausted ? 'fully' : 'partially',
         ])}
       />
       <Section label="Range query results" columns={['Key', 'Version']} rows={transaction.rangeReads.map(readRow)} />

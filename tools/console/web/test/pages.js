@@ -177,7 +177,7 @@ test('fast key presses and focus survive row loading', () =>
 test('hashes are copied in full', () =>
   withPage({ window: { permissions: ['clipboard-read', 'clipboard-write'] } }, async ({ page }) => {
     await page.goto('/blocks/4710');
-    await page.getByRole('button', { name: 'Copy the hash' }).click();
+    await page.getByRole('button', { name: 'Copy hash' }).click();
     await page.getByRole('button', { name: 'Copied' }).waitFor();
     assert.equal(await page.evaluate(() => navigator.clipboard.readText()), data.summary(4710).hash);
   }));
@@ -346,8 +346,8 @@ test('cluster page shows version, disk, expiry and charts', () =>
   withPage({}, async ({ page }) => {
     await page.goto('/cluster');
     await page.getByRole('row', { name: /orderer1.*0\.2\.0 81 GB free of 250 GB.*expires in 12 days/ }).waitFor();
-    await page.getByRole('img', { name: /^Envelopes per second, at most \d/ }).waitFor();
-    await page.getByRole('img', { name: 'Block size, at most 4.64 MB' }).waitFor();
+    await page.getByRole('img', { name: /^Envelopes per second, maximum \d/ }).waitFor();
+    await page.getByRole('img', { name: 'Block size, maximum 4.64 MB' }).waitFor();
   }));
 
 test('links and requests keep the path prefix and the chosen channel', () =>

@@ -4,7 +4,7 @@
 //! FOLDER/
 //!   crypto/            identities of all organisations, in the layout of `ordain crypto`
 //!   genesis.block
-//!   connection.json    written last, so a folder that has it is complete
+//!   connection.json    written last, to mark the folder as complete
 //!   orderer1/          one folder for each node; a single node may use FOLDER itself
 //!     orderer.yaml
 //!     msp/, tls/       keys and certificates; crypto/ has links to them

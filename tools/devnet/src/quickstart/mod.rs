@@ -12,10 +12,10 @@
 //! | `channel` | joining and verifying the channel |
 //! | `status` | the status of each node |
 //! | `load` | the load test |
-//! | `failover` | the leader is killed during the load |
-//! | `console` | the page that shows the channel |
+//! | `failover` | kills the leader during the load test |
+//! | `console` | the web console for the channel |
 //! | `ledgers` | comparing the ledgers of all nodes |
-//! | `run` | the steps in their order |
+//! | `run` | runs the steps in order |
 //! | `report`, `table`, `summary` | output text |
 //! | `terminal` | output |
 //! | `error` | errors and their advice |

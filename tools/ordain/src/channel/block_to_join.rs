@@ -116,7 +116,7 @@ fn raft_consenters(block: &SealedBlock) -> Option<(ChannelId, Addresses)> {
     let config = Bundle::from_block(&block.decode().ok()?).ok()?;
     let consenters = match consenters_of(config.orderer()).ok()? {
         Consenters::Raft(consenters) => consenters,
-        Consenters::Solo => Vec::new(), // the channel may have migrated to Raft since
+        Consenters::Solo => Vec::new(), // the channel may have migrated to Raft in the meantime
         Consenters::Bft(_) => return None,
     };
     let addresses = consenters

@@ -1,17 +1,17 @@
 //! `ordain config`: changing a channel's configuration.
 //!
 //! ```text
-//! fetch ─▶ edit ─▶ compute ─▶ show ─▶ sign ─▶ confirm ─▶ submit ─▶ wait       a task command does all of it
+//! fetch ─▶ edit ─▶ compute ─▶ show ─▶ sign ─▶ confirm ─▶ submit ─▶ wait       a task command runs all steps
 //!   │                │         │        │                   │
 //! fetch            diff     explain    sign               submit               single steps
 //! ```
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
 //! | `edits` | the arguments of each task, and its edit |
 //! | `task` | the steps that all tasks share |
-//! | `migrate` | several updates in a row, to another consensus type |
-//! | `new_node` | a new node that becomes a consenter |
+//! | `migrate` | the sequence of updates that changes the consensus type |
+//! | `new_node` | adds a new node as a consenter |
 //! | `rotate` | rotation of node keys in all their channels |
 //! | `session` | a connection to a node, with the channel's config and an identity |
 //! | `signers` | `--sign-as` |

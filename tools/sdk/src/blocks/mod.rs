@@ -183,7 +183,7 @@ fn trust_expiry(trust: &Trust) -> Option<Instant> {
 /// Finds another orderer that has the next block, if that block is overdue after a quorum has acknowledged an envelope.
 async fn other_source(channel: &Arc<Channel>, own: usize, next: BlockNumber) -> usize {
     let mut acknowledged = channel.acknowledged.subscribe();
-    let _ = acknowledged.changed().await; // the channel keeps the sender
+    let _ = acknowledged.changed().await; // the channel keeps the sender alive
     let count = channel.targets.len();
     let has_next = |node| {
         let channel = Arc::clone(channel);

@@ -1,7 +1,7 @@
 //! Submits envelopes, with many in flight and responses in order (`docs/spec/behaviour.md` §1).
 //!
 //! ```text
-//! BroadcastSender ──envelopes──> orderer ──one answer each, in order──> BroadcastAnswers
+//! BroadcastSender ──envelopes──> orderer ──one response each, in order> BroadcastAnswers
 //!        └──────────── waits while `in_flight_max` are pending ────────────────┘
 //! ```
 //!

@@ -8,7 +8,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `config` | [`Pkcs11Config`], read from a node's settings or from an MSP folder |
-//! | `library` | the vendor's library, loaded once in a process |
+//! | `library` | the vendor's library, loaded once per process |
 //! | `token` | opens sessions, logs in, finds the key |
 //! | `pool` | the signing threads; detects token failure and recovery |
 //!

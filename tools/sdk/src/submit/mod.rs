@@ -2,7 +2,7 @@
 //! still be committed.
 //!
 //! ```text
-//! submit ──> Link: a shared stream to an orderer ──> answer ─┬─> not accepted: the next orderer
+//! submit ──> Link: a shared stream to an orderer ─> response ┬─> not accepted: the next orderer
 //!    └─────> Watch: all new blocks ──> found: the receipt    └─> lost: sent again once it cannot be committed
 //! ```
 //!

@@ -1,8 +1,8 @@
 //! Reports deposits to the channel exactly once, despite reorganisations and restarts.
 //!
 //! ```text
-//! chain ─► Reader ─► kept ─► broadcast ─► cursor
-//!             └──── reorganised: one group of blocks back; events that do not reappear are retracted
+//! chain ─► Reader ─► stored ─► broadcast ─► cursor
+//!             └──── reorganisation: roll back one group of blocks; events that do not reappear are retracted
 //! ```
 //!
 //! | key | record of this listener |

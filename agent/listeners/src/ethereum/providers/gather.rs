@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! query ────────────── settled ──────────────────────── end: missing responses do not count
-//!     │                   └─ wait as long again, at least GRACE; no wait for providers that were late before
+//!     │                   └─ double the wait, adding at least GRACE; skip providers that were late before
 //!     └─ not settled: wait for all providers, up to QUERY_TIMEOUT
 //! ```
 

@@ -1,7 +1,7 @@
 //! Decides which blocks to read next, and evaluates the providers' responses, without I/O.
 //!
 //! ```text
-//!                 heads ─► next(): blocks first to last ─► answers ─► evaluate()
+//!                 heads ─► next(): blocks first to last ─► results ─► evaluate()
 //! ┌─ Read: the blocks extend the chain; report events, then add()     │
 //! ├─ TakeBack: the chain was reorganised; take_back() the last group ◄┤
 //! ├─ Again: too many blocks for the providers; fewer next time       ◄┤

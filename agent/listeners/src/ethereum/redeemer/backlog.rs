@@ -1,7 +1,7 @@
 //! Redemptions that the contract has not paid.
 //!
 //! ```text
-//! numbers, in their order ─► take(): each is signed once ─► add() ─► largest(): paid first
+//! numbers, in order ─► take(): each is signed once ─► add() ─► largest(): paid first
 //! ```
 //!
 //! This way, many small redemptions delay neither the signing nor the payment of later ones.

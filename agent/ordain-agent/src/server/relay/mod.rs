@@ -16,7 +16,7 @@
 //! | [`miner`] | the relay miner |
 //! | [`gateways`] | gateways, one for each service |
 //! | [`session`] | sessions with their stage and deadline |
-//! | [`findings`] | problems |
+//! | [`findings`] | diagnostics |
 //! | `challenger` | challenges in other accounts' sessions |
 //! | [`metrics`] | metrics |
 //! | [`service`] | the API handlers |

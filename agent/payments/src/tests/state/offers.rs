@@ -129,7 +129,7 @@ async fn no_payment_is_received_while_replica_is_stuck() {
     let member = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
     member.payments.ready().await;
 
-    let known = orderer.blocks().len(); // with the probe
+    let known = orderer.blocks().len(); // includes the probe
     let mut setup = chain.setup();
     setup.from_block = known as u64 + 1;
     setup.sequence += 1;

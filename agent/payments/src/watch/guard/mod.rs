@@ -4,7 +4,7 @@
 //! a block, a beat ──┐
 //! a publish ────────┼──> Agenda: due channels ─────> duties ──> Submitter
 //! a start ──────────┘                ^──────────────────┘ time of next check      ^
-//! ahead: old states in blocks that the state does not have yet ────────────────────┘
+//! ahead: old states in blocks that have not been applied yet ──────────────────────┘
 //! ```
 //!
 //! The loop uses the current state instead of individual events, so restarts, missed events and additional guards need

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! orderers ──> Replica: the fold, a few thousand messages per second
-//!        └───> here: the same blocks, newest first, and only each Register ──> Guard: an early refutation
+//!        └───> this module: only the Register messages, newest block first ──> Guard: an early refutation
 //! ```
 
 use std::ops::Range;

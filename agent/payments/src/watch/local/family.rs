@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a newer complete state | replaces the stored state |
 //! | an event with an older state | one Register with all latest states, repeated only if newer states arrive |
-//! | a stop of a sub-channel that its parent still locks | its latest state is archived |
+//! | a request to stop watching a sub-channel that its parent still locks | its latest state is archived |
 
 use std::cmp::Ordering;
 

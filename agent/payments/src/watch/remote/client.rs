@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! ask ──> queue ──> sent ──> waits ──> answered, in order
-//!                     ^────────┘ the connection breaks: sent again on the next one
+//!                     ^────────┘ connection lost: resent after reconnecting
 //! ```
 //!
 //! A request may arrive twice; the reply indicates whether it was resent.

@@ -7,7 +7,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | here | the adversary's actions, and the final check |
+//! | this file | the adversary's actions, and the final check |
 //! | `member` | the honest member's actions |
 //! | `line` | a payment channel |
 //! | `plots` | how the adversary exploits each fault |

@@ -5,7 +5,7 @@
 //! | `credit_account` | credits an account for a deposit in an asset's external contract, once per deposit |
 //! | `validator_join`, `validator_remove` | change the voters |
 //! | `kv_set` | sets a publicly readable value |
-//! | `redemptions_paid` | records up to which number an external contract has paid; since rules version 2 |
+//! | `redemptions_paid` | records the redemption number up to which an external contract has paid; since rules version 2 |
 //!
 //! A resolution is executed only once, so the types that change voters and values carry a number: the count of previous
 //! changes to the voter or key, plus 1. With any other number they complete without effect. Failure texts are part of

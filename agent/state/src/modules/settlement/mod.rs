@@ -11,7 +11,7 @@
 //!
 //! ```text
 //!            Register: a request to close, or a final state           end of the window: Conclude
-//! Open ──> open ──────────────> dispute: newer states replace older ──────────> paid ──> locks decided ──> gone
+//! Open ──> open ──────────────> dispute: newer states replace older ──────────> paid ──> locks decided ──> deleted
 //!                                        └── a final state pays immediately ─────^
 //! ```
 //!

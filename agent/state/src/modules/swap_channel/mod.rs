@@ -6,8 +6,8 @@
 //!
 //! ```text
 //! Register      W                      4 W                              8 W
-//!    ├─ anybody ─┼─ with the leader's ──┼─ with the permit, where the ───┼─> paid out
-//!                        permit                 leader gains here
+//!    ├─ anybody ─┼─ with the leader's ──┼─ with the permit, if the ──────┼─> paid out
+//!                        permit                 leader gains on this ledger
 //! ```
 //!
 //! | key | record |

@@ -4,7 +4,7 @@
 //! "ordain snapshot\n"  format(1)  scope(1)  channel tag(32)
 //! key length(4)  value length(4)  key  value        for each record, in key order
 //! 0(4)  0(4)
-//! SHA-256 of all that(32)  account(32)  its signature over the hash(64)
+//! SHA-256 of the preceding bytes(32)  account(32)  signature over the hash(64)
 //! ```
 //!
 //! Lengths are big-endian.

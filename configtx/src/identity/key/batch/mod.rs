@@ -1,10 +1,10 @@
 //! Batch signature verification.
 //!
-//! | signatures | are verified |
+//! | signatures | verification |
 //! |---|---|
-//! | Ed25519 | together; singly if that fails |
-//! | ECDSA on P-256, by a key that signs often | with a table of the key's multiples |
-//! | all others | singly |
+//! | Ed25519 | in a batch, then individually if the batch fails |
+//! | ECDSA on P-256, from a frequently used key | with a precomputed table of the key's multiples |
+//! | all others | individually |
 
 use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering};

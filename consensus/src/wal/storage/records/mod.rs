@@ -2,7 +2,7 @@
 //!
 //! Each record begins with the version byte 1. Integers are fixed-width and little-endian.
 //!
-//! | record | after the version |
+//! | record | fields after the version |
 //! |---|---|
 //! | number of a channel | `u64` |
 //! | marker | number, inode number, times of creation and of the last change in nanoseconds: `u64` each |

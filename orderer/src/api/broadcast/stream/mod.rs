@@ -1,6 +1,6 @@
 //! One Broadcast stream: concurrent read, enqueue and respond stages, with a fast path for a single envelope.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `read` | the first stage: reads batches and submits them for validation |
 //! | `respond` | the last stage: responds to each envelope until one is rejected |

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! envelope ─> checked, and enqueued by the same thread ─> response, with the rest of the reply
-//!                                             └─ more envelopes ─> the three stages, behind it
+//!                                             └─ more envelopes ─> the three-stage pipeline
 //! ```
 //!
 //! This path uses no separate task and no queues. If an envelope is available when the call starts, the response

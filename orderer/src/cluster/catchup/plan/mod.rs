@@ -5,7 +5,7 @@
 //! height, block, failed, verified, durable ──> Plan ──> poll: Probe, Open, Read, Close, Redial, Verify, Report
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`source`] | the state of one source |
 //! | `newest` | termination of the search for the newest block |

@@ -7,10 +7,10 @@
 //! The join block must be one of these config blocks. The cost grows with the number of config blocks, not with the
 //! length of the chain.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `history` | the blocks from one orderer, each verified under the config before it |
-//! | `newest` | on a BFT channel, also the blocks by which a member recognises duplicates |
+//! | `history` | the blocks from one orderer, each verified under the preceding config |
+//! | `newest` | the additional blocks that a BFT member needs to detect duplicates |
 //! | `proof` | proves that the tip belongs to the channel, even if it has a single signature |
 
 mod history;

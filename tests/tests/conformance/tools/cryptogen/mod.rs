@@ -1,6 +1,6 @@
 //! Identities from crypto-config.yaml.
 //!
-//! | module | |
+//! | module | contents |
 //! |---|---|
 //! | [`tree`] | the generated folders and files, and their modes |
 //! | [`certificate`] | a certificate, in the format of the vectors |

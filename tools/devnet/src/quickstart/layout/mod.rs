@@ -4,7 +4,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `files` | paths |
-//! | `make` | the network in a new folder |
+//! | `make` | creates the network in a new folder |
 
 mod files;
 mod make;

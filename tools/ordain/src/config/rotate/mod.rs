@@ -1,8 +1,8 @@
 //! `ordain config rotate`
 //!
 //! ```text
-//! ask all nodes ─▶ check all updates ─▶ confirm ─▶ for each node:
-//!                                        its channels can spare it ─▶ update each ─▶ it switches keys ─▶ it resumes ordering
+//! query all nodes ─▶ check all updates ─▶ confirm ─▶ for each node:
+//!                                        check quorum without it ─▶ update its channels ─▶ switch keys ─▶ resume ordering
 //! ```
 //!
 //! Each step is derived from the nodes' current state, so the command is stateless and can be repeated.

@@ -3,7 +3,7 @@
 //! ```text
 //! BroadcastSender ──> Backlog ──┬──> Member: a stream to one orderer ──┬──> Tally ──> BroadcastAnswers
 //!                               ├──> Member ───────────────────────────┤   accepted once a quorum
-//!                               └──> Member ───────────────────────────┘   has it
+//!                               └──> Member ───────────────────────────┘   has accepted it
 //! ```
 //!
 //! Members do not wait for each other, so a slow, crashed or Byzantine orderer does not block the others.

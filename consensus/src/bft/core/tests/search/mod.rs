@@ -13,7 +13,7 @@
 //! # Reductions
 //! - The network is the set of all sent messages. Any of them can be delivered to any member, at any time and repeatedly, which
 //!   includes all loss, reordering and duplication.
-//! - A `ViewChange` of any member for any view can always be delivered, and members report their state unasked. This only adds
+//! - A `ViewChange` of any member for any view can always be delivered, and members report their state without a request. This only adds
 //!   behaviours.
 //! - A state is dropped if another has the same local states and a superset of its messages. More messages disable no
 //!   transition and hide no violation.
