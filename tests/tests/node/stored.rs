@@ -7,7 +7,7 @@ use protos::{ChannelId, SealedBlock};
 use tests::fixture::cluster::Cluster;
 use tests::oracle::Oracle;
 
-/// The first released version.
+/// The first build with stable storage formats. It predates the first release.
 const FIRST: &str = "7f6f75e";
 
 /// Node 0 orders two channels alone, one solo and one Raft, and a third channel together with the other nodes.
