@@ -102,7 +102,7 @@ fn thread_time() -> Duration {
 fn budget(row: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/architecture.md");
     let text = std::fs::read_to_string(path).expect("docs/architecture.md");
-    let (_, section) = text.split_once("## Budget").expect("a budget");
+    let (_, section) = text.split_once("## CPU budget").expect("a budget");
     let cell = section.lines().find_map(|line| {
         let (stage, cost) = line.strip_prefix("| ")?.split_once(" | ")?;
         stage

@@ -133,7 +133,7 @@ impl DamagedBlocks {
         let is_stuck = state.last_error.is_some() && !state.blocks.is_empty();
         is_stuck.then_some(
             "start the other nodes of the channel; if none of them has the block, restore it from a backup: \
-             docs/operating/recover.md#damaged-blocks",
+             docs/operating/recover.md#corrupt-blocks",
         )
     }
 

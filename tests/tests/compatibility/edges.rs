@@ -1,4 +1,4 @@
-//! Compares the "Crate edges" table of `docs/architecture.md` with the output of `cargo metadata`.
+//! Compares the "Crate dependencies" table of `docs/architecture.md` with the output of `cargo metadata`.
 //!
 //! Both undocumented edges and documented edges that no longer exist are errors. Dev-dependencies and
 //! build-dependencies are ignored.
@@ -38,7 +38,7 @@ fn crate_edges_match_the_architecture_document() {
 fn orderer_modules_use_only_documented_lower_modules() {
     let metadata = workspace();
     let source = metadata.workspace_root.join("orderer/src");
-    let rows = rows_under("\n### Folders of `orderer`\n", &document(&metadata));
+    let rows = rows_under("\n### Modules of `orderer`\n", &document(&metadata));
     let folders = folders_in(source.as_std_path());
     assert_eq!(
         folders,
@@ -186,7 +186,7 @@ fn edges_in(rows: &BTreeMap<String, Row>) -> Edges {
 }
 
 fn table(document: &str) -> BTreeMap<String, Row> {
-    rows_under("\n## Crate edges\n", document)
+    rows_under("\n## Crate dependencies\n", document)
 }
 
 /// Parses the first table under `heading`. Each row has a name, a level and a list of dependencies.

@@ -131,7 +131,7 @@ fn root() -> PathBuf {
 fn rows() -> Vec<String> {
     let spec = fs::read_to_string(root().join("docs/spec/dropin.md")).expect("the specification");
     let (_, section) = spec
-        .split_once("## 2. Log texts that are searched")
+        .split_once("## 2. Log messages that tools search for")
         .expect("section 2");
     let (section, _) = section.split_once("### 2.1").expect("its end");
     let rows = section.lines().filter_map(|line| line.strip_prefix("| "));

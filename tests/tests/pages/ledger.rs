@@ -42,9 +42,9 @@ fn repair_corrupt_blocks(book: &mut Runbook) {
     book.run("until ordain status --once > status.log; do sleep 0.2; done; order --orderer $NODE");
     book.run("systemctl stop orderer");
     book.run(inject);
-    book.follow_failing("Damaged blocks", 1, 2);
-    book.follow("Damaged blocks", 2);
-    book.verify("Damaged blocks", 3);
+    book.follow_failing("Corrupt blocks", 1, 2);
+    book.follow("Corrupt blocks", 2);
+    book.verify("Corrupt blocks", 3);
 
     book.run("await_info 'active: [1-3] [1-3] [1-3]'; order --orderer $NODE; ordain backup -o $BACKUP --orderer $NODE");
     book.run(inject);
@@ -63,9 +63,9 @@ fn repair_corrupt_blocks(book: &mut Runbook) {
 fn replace_corrupt_raft_log(book: &mut Runbook) {
     book.run("systemctl stop orderer; corrupt $DATA/etcdraft/wal/.raft-engine/*1.raftlog");
     book.run("systemctl start orderer; await_info log");
-    book.follow("A lost raft log", 2);
-    book.follow("A lost raft log", 3);
-    book.verify("A lost raft log", 4);
+    book.follow("A lost Raft log", 2);
+    book.follow("A lost Raft log", 3);
+    book.verify("A lost Raft log", 4);
     book.run("await_info 'raft member 4'");
 }
 
@@ -81,24 +81,24 @@ fn replace_lost_disk(book: &mut Runbook) {
 }
 
 fn move_all_members(book: &mut Runbook) {
-    book.follow_on(&ALL, "Moved folders", 1);
+    book.follow_on(&ALL, "Moving a data directory", 1);
     book.run("for data in orderer?/data; do cp -a $data copy; rm -r $data; mv copy $data; done");
-    book.follow_on(&ALL, "Moved folders", 3);
-    book.verify("Moved folders", 4);
+    book.follow_on(&ALL, "Moving a data directory", 3);
+    book.verify("Moving a data directory", 4);
 }
 
 fn restore_all_members(book: &mut Runbook) {
     book.run("ordain backup -o $BACKUP");
     book.run("for node in 1 2 3; do on_node $node; systemctl stop orderer; rm -r $DATA; done; on_node 1");
-    let checked = book.follow("Everything is lost", 2);
+    let checked = book.follow("Restoring all members from a backup", 2);
     assert!(
         checked.contains("raft member 1 of [1, 2, 5], next id 6"),
         "{checked}"
     );
     let (_, stopped_at) = checked.rsplit_once("--all-stopped-at ").expect("the option");
     book.run(&format!("STOPPED_AT={stopped_at}"));
-    book.follow_on(&ALL, "Everything is lost", 3);
-    book.verify("Everything is lost", 4);
+    book.follow_on(&ALL, "Restoring all members from a backup", 3);
+    book.verify("Restoring all members from a backup", 4);
     book.run("await_info 'active: [1-5] [1-5] [1-5]'");
     book.run("for node in 1 2 3; do on_node $node; systemctl stop orderer; done");
 }
@@ -106,9 +106,9 @@ fn restore_all_members(book: &mut Runbook) {
 fn recover_sole_member(book: &mut Runbook) {
     book.run("start_network; order; systemctl stop orderer; rm -r $DATA/etcdraft");
     book.run("systemctl start orderer; await_info accept-copy");
-    book.follow("The only member of a channel", 1);
-    book.follow("The only member of a channel", 2);
-    book.verify("The only member of a channel", 3);
+    book.follow("Single-member channels", 1);
+    book.follow("Single-member channels", 2);
+    book.verify("Single-member channels", 3);
 }
 
 #[test]

@@ -105,7 +105,7 @@ impl Manager {
         if self.ledgers.config_copy(channel).is_some() {
             let reason = format!(
                 "the channel's blocks are missing from this node's disk, and no other node has \
-                 them{NEXT}restore them from a backup: docs/operating/recover.md#damaged-blocks"
+                 them{NEXT}restore them from a backup: docs/operating/recover.md#corrupt-blocks"
             );
             return Some(ChainSupport::quarantined(channel.clone(), &self.node, &reason));
         }

@@ -128,7 +128,7 @@ fn next_step(code: &str) -> &'static str {
         }
         "damaged_block" => {
             "if other nodes in the channel are running, wait for this node to fetch the block from them. If \
-             no node has the block, see docs/operating/recover.md#damaged-blocks"
+             no node has the block, see docs/operating/recover.md#corrupt-blocks"
         }
         "retention_stalled" => "docs/operating/retention.md#when-the-archive-fails",
         "removing" => "if the removal does not finish, run ordain channel remove again to resume it",

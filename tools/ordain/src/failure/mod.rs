@@ -32,7 +32,7 @@ const DISTRUST: &str =
     "do not trust this node: compare the block with another node's, and with your genesis block";
 
 /// Advice for a block that a node cannot read.
-const DAMAGED: &str = "run ordain doctor to identify the corrupt block, and see docs/operating/recover.md#damaged-blocks to replace it";
+const DAMAGED: &str = "run ordain doctor to identify the corrupt block, and see docs/operating/recover.md#corrupt-blocks to replace it";
 
 const MSP_FOLDER: &str =
     "an MSP folder must contain the user's certificate in signcerts and the private key in keystore";
