@@ -27,7 +27,7 @@ General:
     ClientAuthRequired: false
     # CAs of client certificates, in addition to the TLS CAs in the channel configs.
     ClientRootCAs: []
-    # Validates certificates as of this long ago, to regain access after they have expired.
+    # Validates certificates with the clock shifted back by this duration, to regain access after they have expired.
     TLSHandshakeTimeShift: 0s
 
   # Keepalive pings on idle connections.
@@ -142,7 +142,7 @@ General:
     ReplicationPolicy: consensus
     # How long before a certificate expires the node starts to log warnings.
     CertExpirationWarningThreshold: 168h
-    # Validates the certificates of other orderers as of this long ago.
+    # Validates the certificates of other orderers with the clock shifted back by this duration.
     TLSHandshakeTimeShift: 0s
 
   # Channels are joined through the admin listener, so only "none" is supported.
@@ -241,10 +241,10 @@ Operations:
     ClientAuthRequired: false
     # CAs of the client certificates.
     ClientRootCAs: []
-    # Validates certificates as of this long ago.
+    # Validates certificates with the clock shifted back by this duration.
     TLSHandshakeTimeShift: 0s
 
-# The export of metrics.
+# Metrics export.
 Metrics:
   # "prometheus" serves /metrics, "statsd" sends to Statsd.Address, and "disabled" exports nothing.
   Provider: disabled
@@ -276,7 +276,7 @@ Admin:
     ClientAuthRequired: true
     # CAs of the client certificates.
     ClientRootCAs: []
-    # Validates certificates as of this long ago.
+    # Validates certificates with the clock shifted back by this duration.
     TLSHandshakeTimeShift: 0s
 
 ChannelParticipation:
