@@ -16,7 +16,7 @@ const OFFERS_TAKEN_MAX: usize = 64;
 
 /// Maximum number of submissions passed to a core before yielding to other events and tasks. This matters after a
 /// config change, when each submission is revalidated.
-pub(crate) const SUBMITTED_AT_ONCE_MAX: usize = 256;
+pub(crate) const SUBMIT_BATCH_MAX: usize = 256;
 
 /// Submissions in order of arrival.
 pub(crate) struct Backlog<T = Submission> {

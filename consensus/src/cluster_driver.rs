@@ -9,7 +9,7 @@ use futures::stream::{FuturesOrdered, StreamExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 
-use crate::backlog::{Backlog, SUBMITTED_AT_ONCE_MAX};
+use crate::backlog::{Backlog, SUBMIT_BATCH_MAX};
 use crate::backlog_limit::{BacklogLimit, BacklogState};
 use crate::batch_timer::{BatchTimer, halt_requested};
 use crate::builds::Builds;
@@ -176,7 +176,7 @@ pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
 
 fn submit_backlog(driver: &mut impl ClusterDriver) {
     let (mut normal, mut config) = (0, 0);
-    for _ in 0..SUBMITTED_AT_ONCE_MAX {
+    for _ in 0..SUBMIT_BATCH_MAX {
         if driver.io().exit.is_some() || !driver.accepts() {
             break;
         }

@@ -126,7 +126,7 @@ fn fold(genesis: &SealedBlock, blocks: &[SealedBlock]) -> String {
 }
 
 #[test]
-fn chains_of_the_first_release_fold_to_its_codes_and_digests() {
+fn first_release_chains_reproduce_recorded_codes_and_digests() {
     let folder = stored();
     let chains = folder.path().join("chains");
     let genesis = fs::read(chains.join("genesis.block")).unwrap();

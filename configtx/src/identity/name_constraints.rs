@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn the_host_of_a_uri_is_a_name() {
+    fn uri_host_returns_only_dns_names() {
         assert_eq!(
             uri_host("spiffe://user@node.example.com:80/path?q#f"),
             Some("node.example.com")

@@ -9,7 +9,7 @@ use tokio::task::{JoinHandle, yield_now};
 use super::chain::SoloProtocol;
 use super::core::{Action, Event, SoloCore};
 use super::writer::{Job, Writer};
-use crate::backlog::{Backlog, SUBMITTED_AT_ONCE_MAX};
+use crate::backlog::{Backlog, SUBMIT_BATCH_MAX};
 use crate::batch_timer::{BatchTimer, halt_requested};
 use crate::chain::{ChainFailure, Ended};
 use crate::lifecycle::{DriverExit, panic, panicked};
@@ -89,7 +89,7 @@ impl Driver {
 
     /// Passes submissions from the mailbox to the core while the core accepts them.
     fn submit(&mut self) {
-        for _ in 0..SUBMITTED_AT_ONCE_MAX {
+        for _ in 0..SUBMIT_BATCH_MAX {
             if !self.core.accepts() {
                 return;
             }

@@ -67,7 +67,7 @@ fn idemix_member_writes_only_with_its_proven_pseudonym() {
 }
 
 #[test]
-fn every_envelope_of_the_vectors_gets_its_status() {
+fn envelope_vectors_return_the_expected_status() {
     for set in ["ed25519", "ecdsa"] {
         let folder = testing::vectors().join("..").join(set);
         assert_eq!(differences(&folder), Vec::<String>::new(), "{set}");

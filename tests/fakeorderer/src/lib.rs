@@ -321,9 +321,9 @@ impl tonic::server::StreamingService<Bytes> for Broadcast {
         let responses = responses.flat_map(move |response| stream::iter(vec![response; copies]));
         let mut over = false;
         let responses = responses.take_while(move |response| {
-            let go_on = !over;
+            let should_continue = !over;
             over |= matches!(response, Ok(Some(response)) if response.status != 200);
-            std::future::ready(go_on)
+            std::future::ready(should_continue)
         });
         let messages = responses.map(|response| {
             response?

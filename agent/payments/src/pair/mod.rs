@@ -200,11 +200,11 @@ impl Pair {
         for id in ids {
             let outside = self.sub_context(&id);
             if let Some(series) = self.usable(&id) {
-                steps.subs.insert(id, series.go_on(&outside));
+                steps.subs.insert(id, series.process_requests(&outside));
             }
         }
         let outside = self.with_subs(outside);
-        steps.ledger = self.ledger.go_on(&outside);
+        steps.ledger = self.ledger.process_requests(&outside);
         steps
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Clients usually send a request to all members, so the leader does not need a copy from each follower. A follower therefore
 //! forwards one request immediately, as a *probe*, and holds later requests back until the probe is ordered. It forwards the
-//! held requests early if a proposal has free capacity but omits them, and at the latest after [`HOLD_TIME_MAX`].
+//! held requests early if a proposal has free capacity but omits them, and at the latest after [`HOLD_TIMEOUT`].
 //!
 //! A request is forwarded again after each forward timeout. After the complain timeout it is also sent to the other members,
 //! because a single complaint does not replace the leader.
@@ -23,7 +23,7 @@ use crate::transport::{ClusterMessage, MessageKind};
 
 /// Maximum time for which a request is held back. This is longer than a request waits in an overloaded leader's
 /// backlog, and is capped at a quarter of the complain timeout.
-const HOLD_TIME_MAX: Duration = Duration::from_secs(2);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Forwarder {
@@ -74,7 +74,7 @@ impl Forwarder {
     }
 
     fn release_expired(&mut self, config: &BftConfig, now: u64) {
-        let hold_ticks = ticks(HOLD_TIME_MAX.min(config.complain_timeout / 4));
+        let hold_ticks = ticks(HOLD_TIMEOUT.min(config.complain_timeout / 4));
         while let Some((id, _)) = self.held.pop_front_if(|(_, since)| now - *since >= hold_ticks) {
             self.unsent.extend((!self.is_lagging).then_some(id));
         }

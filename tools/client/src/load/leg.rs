@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::send::Work;
+use super::send::StreamWorkload;
 use super::tally::Tally;
 use crate::broadcast::{BroadcastAnswers, BroadcastError, BroadcastSender, StreamEnded};
 
@@ -36,7 +36,7 @@ impl LegError {
 /// The part of a stream that uses one orderer. Positions are indexes into the stream's envelopes, and this part starts
 /// at `begin`.
 pub(super) struct Leg<'a> {
-    work: &'a Work,
+    work: &'a StreamWorkload,
     begin: usize,
     /// Target rate for the whole run, in envelopes per second.
     rate: Option<u32>,
@@ -48,7 +48,7 @@ pub(super) struct Leg<'a> {
 }
 
 impl<'a> Leg<'a> {
-    pub(super) fn new(work: &'a Work, begin: usize, rate: Option<u32>, timeout: Duration) -> Self {
+    pub(super) fn new(work: &'a StreamWorkload, begin: usize, rate: Option<u32>, timeout: Duration) -> Self {
         Self {
             work,
             begin,

@@ -109,7 +109,7 @@ pub(super) async fn all(
     let targets: Arc<[Target]> = spec.targets.clone().into();
     let streams = lines.into_iter().enumerate().map(|(number, line)| {
         let stream = Stream {
-            work: Work {
+            work: StreamWorkload {
                 first: number,
                 step: spec.streams,
                 tally: tally.clone(),
@@ -143,14 +143,14 @@ pub(super) async fn all(
 }
 
 /// The envelopes assigned to one stream.
-pub(super) struct Work {
+pub(super) struct StreamWorkload {
     first: usize,
     step: usize,
     pub(super) tally: Arc<Tally>,
     selection: Selection,
 }
 
-impl Work {
+impl StreamWorkload {
     /// Returns the envelope at `position`, or `None` if the position is past the end.
     pub(super) fn at(&self, position: usize) -> Option<usize> {
         let index = self.first + position * self.step;
@@ -162,7 +162,7 @@ impl Work {
 }
 
 struct Stream {
-    work: Work,
+    work: StreamWorkload,
     targets: Arc<[Target]>,
     group: Option<Group>,
     options: BroadcastOptions,

@@ -8,13 +8,13 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::leg::{LegError, due, wait_until};
-use super::send::{Group, Work, open};
+use super::send::{Group, StreamWorkload, open};
 use crate::broadcast::BroadcastOptions;
 use crate::connection::Connection;
 
 /// The envelopes for one connection.
 pub(super) struct SingleShotLoad {
-    pub(super) work: Work,
+    pub(super) work: StreamWorkload,
     pub(super) group: Option<Group>,
     /// Number of concurrent streams, and the acknowledgement level.
     pub(super) options: BroadcastOptions,

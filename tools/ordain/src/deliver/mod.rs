@@ -52,7 +52,7 @@ pub(super) struct Args {
         default_value = "newest",
         conflicts_with = "follow"
     )]
-    to: To,
+    to: EndBlock,
     /// Keep waiting for new blocks.
     #[arg(short, long)]
     follow: bool,
@@ -101,12 +101,12 @@ impl FromStr for From {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum To {
+enum EndBlock {
     Newest,
     Number(u64),
 }
 
-impl FromStr for To {
+impl FromStr for EndBlock {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -176,7 +176,7 @@ impl Args {
     /// Rejects a reversed range. A node would return `NOT_FOUND`, which does not explain the mistake.
     fn check_order(&self) -> Result<(), Failure> {
         match (self.from, self.to) {
-            (From::Number(from), To::Number(to)) if from > to => Err(Failure::usage(format!(
+            (From::Number(from), EndBlock::Number(to)) if from > to => Err(Failure::usage(format!(
                 "invalid block range: --from {from} is greater than --to {to}"
             ))),
             _ => Ok(()),
@@ -232,10 +232,10 @@ impl Node {
     async fn range(
         &self,
         from: From,
-        to: To,
+        to: EndBlock,
         follow: bool,
     ) -> Result<(BlockNumber, Option<BlockNumber>), DeliverError> {
-        let is_relative = matches!(from, From::Newest | From::Next) || (to == To::Newest && !follow);
+        let is_relative = matches!(from, From::Newest | From::Next) || (to == EndBlock::Newest && !follow);
         let newest = if is_relative {
             self.one(Position::Newest).await?.number()
         } else {
@@ -249,9 +249,9 @@ impl Node {
         };
         let last = match to {
             _ if follow => None,
-            To::Newest if from == From::Next => Some(first),
-            To::Newest => Some(newest),
-            To::Number(number) => Some(BlockNumber(number)),
+            EndBlock::Newest if from == From::Next => Some(first),
+            EndBlock::Newest => Some(newest),
+            EndBlock::Number(number) => Some(BlockNumber(number)),
         };
         Ok((first, last))
     }
@@ -277,9 +277,9 @@ mod tests {
     fn positions_parse_as_names_or_numbers() {
         assert_eq!("oldest".parse(), Ok(From::Oldest));
         assert_eq!("12".parse(), Ok(From::Number(12)));
-        assert_eq!("newest".parse(), Ok(To::Newest));
+        assert_eq!("newest".parse(), Ok(EndBlock::Newest));
         assert!("latest".parse::<From>().is_err());
-        assert!("next".parse::<To>().is_err());
+        assert!("next".parse::<EndBlock>().is_err());
         assert!("-1".parse::<From>().is_err());
     }
 }

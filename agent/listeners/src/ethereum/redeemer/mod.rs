@@ -296,7 +296,7 @@ impl Redeemer {
         Ok(())
     }
 
-    /// Returns the fully signed calls for which it is this agent's turn, and marks them as tried.
+    /// Returns the fully signed calls for which it is this agent's turn, and schedules their retries.
     fn due(&mut self, released: &RangeSet, contract: &Contract) -> Result<Vec<Call>, StoreError> {
         // A new list changes which signatures are valid, so it is sent alone.
         let calls: Vec<Call> = if let Some(call) = self.new_voters(contract) {
@@ -319,7 +319,7 @@ impl Redeemer {
         let mut due = Vec::new();
         for (job, data) in calls {
             if due.len() < BATCH_MAX && self.schedule.is_due(job, index, count, now) {
-                self.schedule.tried(job, now);
+                self.schedule.schedule_retry(job, now);
                 due.push((job, data));
             }
         }

@@ -50,7 +50,7 @@ impl Schedule {
     }
 
     /// Schedules a retry, in case the job stays open.
-    pub(super) fn tried(&mut self, job: Job, now: Instant) {
+    pub(super) fn schedule_retry(&mut self, job: Job, now: Instant) {
         self.due.insert(job, now + self.length);
     }
 
@@ -90,7 +90,7 @@ mod tests {
         let (mut schedule, now) = (Schedule::new(LENGTH), Instant::now());
         let job = Job::Voters(4);
         assert!(schedule.is_due(job, Some(0), 4, now));
-        schedule.tried(job, now);
+        schedule.schedule_retry(job, now);
         assert!(!schedule.is_due(job, Some(0), 4, now));
         assert!(schedule.is_due(job, Some(0), 4, now + LENGTH));
         schedule.retain(|job| job == Job::Release(4));

@@ -140,7 +140,7 @@ impl Series {
 
     /// Processes as many pending requests as possible. The leader proposes them, and the follower sends them to the
     /// leader.
-    pub(super) fn go_on(&mut self, outside: &PairContext) -> Step {
+    pub(super) fn process_requests(&mut self, outside: &PairContext) -> Step {
         if self.is_over() {
             return Step::default();
         }

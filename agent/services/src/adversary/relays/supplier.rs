@@ -175,7 +175,7 @@ impl Supplier {
                     return;
                 }
             }
-            file.go_on(&self.key, world, fault);
+            file.submit_claim_or_proofs(&self.key, world, fault);
         }
         self.last_check = now;
     }
@@ -212,7 +212,7 @@ impl File {
     }
 
     /// Submits the claim or the requested proofs, and resends them until they are ordered.
-    fn go_on(&self, key: &AccountKey, world: &mut World, fault: Fault) {
+    fn submit_claim_or_proofs(&self, key: &AccountKey, world: &mut World, fault: Fault) {
         let (id, account) = (&self.header.id, key.account());
         let Some(tree) = &self.tree else {
             return;

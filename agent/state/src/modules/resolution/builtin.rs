@@ -177,6 +177,7 @@ fn seat(state: &mut StateTx<'_>, join: &ValidatorJoin, block: &BlockCtx<'_>) -> 
     }
     voters::write(state, principal.organisation, &voter);
     if block.rules > RulesVersion::V1 && !escrow::voter_list_fits(state, block.setup) {
+        // This text is stored in the replicated state, so it may change only with a new rules version.
         return Err("the outside contract cannot be told of so many voters".into());
     }
     Ok(())
