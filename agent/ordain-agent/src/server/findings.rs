@@ -147,7 +147,7 @@ impl Snapshot {
         );
         findings.extend(self.wrong_sums.iter().map(|sum| wrong_sum(&location, sum)));
         findings.extend(self.missing_feature.as_ref().map(|missing| {
-            let next = "upgrade the agent before the channel reaches this block; until then the agent works normally";
+            let next = "upgrade the agent; this version cannot process that block or any later block";
             Finding::warning(&location, missing, next)
         }));
         findings.extend(self.setup(&location));
@@ -341,7 +341,9 @@ fn restored(location: &str, partner: &str) -> Finding {
     let next = format!(
         "start the partner's agent or a guard, and check their addresses in the settings; if the latest \
          state is lost, run ordain-agent payment close {partner} --from-backup to close the payment channel \
-         with the state from the backup, which forfeits any payments received since the backup"
+         with the state from the backup, which forfeits any payments received since the backup. If you \
+         have several payment channels with {partner}, pass the ID from ordain-agent payment list instead \
+         of the name"
     );
     Finding::warning(location, what, next)
 }

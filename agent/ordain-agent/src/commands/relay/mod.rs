@@ -146,7 +146,8 @@ async fn offer(
     let offered = api.offer(request).await.map_err(Failure::from);
     offered.map_err(|failure| {
         failure.hint(
-            "stake the service's bond first; run ordain-agent relay service list to see the services and their bonds",
+            "if the service is unknown or your stake does not cover its bond, run ordain-agent relay service list \
+             to see the services and their bonds",
         )
     })?;
     output::result(message, &result)
