@@ -12,7 +12,7 @@ const FIRST: &str = "7f6f75e";
 
 /// Node 0 orders two channels alone, one solo and one Raft, and a third channel together with the other nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_resume_from_data_stored_by_first_release() {
+async fn nodes_resume_from_data_stored_by_pre_release_build() {
     let mut cluster = Cluster::stored(FIRST);
     let all = cluster.all();
     cluster.launch(&all);
