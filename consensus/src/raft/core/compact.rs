@@ -16,7 +16,7 @@ const INTERVAL_MAX: usize = 64 << 20;
 /// Minimum number of entries retained before a checkpoint. Fabric's orderer writes a block without consenter metadata
 /// if a snapshot is only one block ahead of it.
 const KEPT_ENTRIES: u64 = 4;
-/// A leader retains this many times more bytes while a follower is catching up. Under load, the follower would
+/// A leader retains up to this many times more bytes for an active follower. Under load, the follower would
 /// otherwise need a new snapshot each time it had fetched the blocks of the previous one.
 const CATCH_UP_FACTOR: usize = 32;
 
@@ -25,8 +25,6 @@ pub(super) struct Checkpoints {
     /// Bytes of blocks written since the last checkpoint.
     bytes: usize,
     retained_bytes: usize,
-    /// The base that the log would have if no follower were catching up.
-    normal_base: u64,
 }
 
 impl Checkpoints {
@@ -34,7 +32,6 @@ impl Checkpoints {
         Self {
             bytes: 0,
             retained_bytes,
-            normal_base: 0,
         }
     }
 
@@ -85,15 +82,15 @@ impl Checkpoints {
 
     /// Evicts all but the most recent entries before a checkpoint at `index` from memory. Returns the first index that
     /// the log must keep.
-    fn compact(&mut self, node: &mut Node, index: u64, active: &[ConsenterId]) -> u64 {
-        let previous_base = self.normal_base.max(node.window().base().index);
-        let is_catching_up = |id: &ConsenterId| node.matched(*id) < previous_base;
-        self.normal_base = base_that_retains(node.window(), index, self.retained_bytes);
-        let base = if node.leads() && active.iter().any(is_catching_up) {
-            base_that_retains(node.window(), index, CATCH_UP_FACTOR * self.retained_bytes)
-        } else {
-            self.normal_base
-        };
+    fn compact(&self, node: &mut Node, index: u64, active: &[ConsenterId]) -> u64 {
+        let lowest = base_that_retains(node.window(), index, CATCH_UP_FACTOR * self.retained_bytes);
+        let highest = base_that_retains(node.window(), index, self.retained_bytes);
+        let slowest = active
+            .iter()
+            .map(|id| node.matched(*id))
+            .min()
+            .filter(|_| node.leads());
+        let base = slowest.map_or(highest, |matched| matched.clamp(lowest, highest));
         node.window_mut().compact(base);
         base
     }

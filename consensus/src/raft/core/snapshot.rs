@@ -20,7 +20,7 @@ pub(super) struct DelayedSnapshot {
 impl RaftCore {
     /// Passes a message to raft, unless it is a snapshot that may replace the log.
     pub(super) fn step_or_delay(&mut self, from: ConsenterId, message: Incoming) {
-        let is_newer = message.term >= self.node.term() && message.commit > self.node.commit();
+        let is_newer = message.term >= self.node.term() && message.commit >= self.node.commit();
         let Some(block) = message.snapshot_block().filter(|_| is_newer) else {
             return self.node.step(message);
         };

@@ -38,7 +38,8 @@
 //! Each file is 32 MiB. Every 10 s, old files are purged if the total exceeds 256 MiB. Their live data is rewritten to
 //! separate files, which are compacted in turn once they reach at least 32 MiB. Up to 12 purged files are recycled,
 //! since a file that does not grow syncs faster. The directory therefore uses up to 700 MB in addition to the channels'
-//! data, which is about twice `SnapshotIntervalSize` each. Nothing is compressed.
+//! data, which is about twice `SnapshotIntervalSize` each, and up to 64 MiB more for a follower that is behind. Nothing
+//! is compressed.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -57,6 +57,7 @@ fn fetching_snapshot() -> (World, u64, u64) {
     world.start_all();
     let (leader, slow) = (world.elect(), world.follower());
     world.cut_off(slow);
+    world.tick(ELECTION);
     for _ in 0..10 {
         world.order_large(leader, "large", 1 << 19);
     }

@@ -346,6 +346,7 @@ fn queued_membership_change_is_not_applied_after_a_snapshot() {
     world.reconfigure(leader, consenters(&remaining), "remove");
     world.tick(2);
     world.cut_off(slow);
+    world.tick(ELECTION);
     for _ in 0..10 {
         world.order_large(leader, "large", 1 << 19);
     }
