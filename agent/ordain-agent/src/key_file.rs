@@ -63,7 +63,7 @@ pub(crate) fn create(path: &Path) -> Result<AccountKey, KeyFileError> {
             .take(2)
             .try_for_each(sdk::atomic_file::sync_parent)
             .or_else(|error| match error.kind() {
-                // An unreadable folder already existed, so its entry needs no sync.
+                // This process did not create an unreadable directory, so it does not need to sync it.
                 io::ErrorKind::PermissionDenied => Ok(()),
                 _ => Err(error),
             })

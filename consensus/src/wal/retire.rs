@@ -1,4 +1,4 @@
-//! Reduces the log of a channel that is removed from this node alone.
+//! Compacts the log of a channel that is removed from this node alone.
 //!
 //! The ledger is deleted, but the term, vote and acknowledged entries must be kept. A checkpoint replaces older
 //! entries, so a rejoining member behaves like a member whose ledger lags its checkpoint (ADR 019). The newest entries
@@ -16,7 +16,7 @@ use crate::wal::{
 /// Maximum bytes of committed entries to keep; far more than members lag in a healthy cluster.
 const KEPT_BYTES: usize = 2 << 20;
 
-/// Returns the write that reduces `log`, or `None` if this node has never participated or the log is already reduced.
+/// Returns the write that retires `log`, or `None` if this node has never participated or the log is already retired.
 pub fn retire(log: &LogState, retired: RetiredLogOrigin) -> Option<LogWrite> {
     if log.identity.is_none() || log.retired.is_some() {
         return None;

@@ -14,7 +14,7 @@ const { Block, Message, Status, statusName } = require('./messages.js');
 const CONNECT = 5_000;
 /** Response timeout. */
 const SILENCE = 10_000;
-/** How long an unacknowledged envelope may still be ordered. Orderers retry for 60 seconds. */
+/** Period during which an unacknowledged envelope may still be ordered. Orderers retry for 60 seconds. */
 const SETTLE = 65_000;
 /** Replaces SETTLE if the orderer's process has exited: one election and one block, with default settings. */
 const SETTLE_WHEN_ENDED = 10_000;

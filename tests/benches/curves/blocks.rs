@@ -50,7 +50,7 @@ pub(crate) async fn run(options: &Options) {
     );
 }
 
-/// Measures one chain length on a new node.
+/// Benchmarks a new node with a chain of the given length.
 async fn measure(options: &Options, blocks: u32) -> Figures {
     let mut network = Network::new(&NetworkSpec {
         key: options.terms.key,

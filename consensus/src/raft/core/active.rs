@@ -43,7 +43,8 @@ impl ActiveList {
         };
     }
 
-    /// Logs the next list even if it is unchanged: tools wait for it after a membership change.
+    /// Forces the next list to be logged even if it is unchanged, because tools wait for that line after a membership
+    /// change.
     pub(super) fn repeat_notice(&mut self) {
         self.repeats_notice = true;
     }

@@ -55,7 +55,7 @@ impl HaltProgress {
         is_first
     }
 
-    /// Returns true for the first leadership transfer after everything was ordered.
+    /// Records that the final leadership transfer has started. Returns false if it had already started.
     pub(super) fn begin_transfer(&mut self) -> bool {
         !std::mem::replace(&mut self.has_transferred, true)
     }

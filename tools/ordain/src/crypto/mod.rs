@@ -104,7 +104,7 @@ struct Generate {
 /// To add a node to a network in one step, use ordain network add-node.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
-  Raise a Count in crypto-config.yaml, or add an organisation; then
+  Increase a Count value or add an organisation in crypto-config.yaml, then run:
     ordain crypto extend --config crypto-config.yaml --input crypto-config")]
 struct Extend {
     /// Path to a crypto-config.yaml that lists both the existing and the new identities.

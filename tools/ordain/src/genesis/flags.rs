@@ -197,7 +197,7 @@ impl FlagArgs {
                 .hint(format!("the nodes are: {}", all_nodes(manifest).join(", "))));
         }
         let nodes = orderer_nodes(manifest);
-        // A single --node selects that node.
+        // If --node is given once, use the default consensus type for a single node.
         let consensus = self.consensus(if self.node.len() == 1 { 1 } else { nodes.len() });
         let address_of = |node: &str| self.address_of(node);
         let mut spec = GenesisSpec::of_tree_with(consensus.into(), channel, root, manifest, address_of)?;

@@ -169,7 +169,7 @@ impl Providers {
         majority(&balances).copied()
     }
 
-    /// Returns whether the contract existed after a block, if more than half of all providers agree.
+    /// Returns whether the contract existed as of a block, or `None` if no majority of all providers agrees.
     pub(crate) async fn has_code(&self, block: u64) -> Option<bool> {
         let question = json!([self.contract, U64::from(block)]);
         let ask = |provider| has_code(provider, question.clone());

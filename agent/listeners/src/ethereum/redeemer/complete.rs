@@ -6,7 +6,8 @@ use alloy_primitives::Bytes;
 use services::modules::resolution::release::{Address, Digest, signer};
 use services::wire::resolution::Signatures;
 
-/// Returns the signatures in the contract's order, if they represent two thirds of the power in its voter list.
+/// Returns the signatures in the order that the contract requires, or `None` if the signers hold less than two thirds of
+/// the voting power.
 pub(super) fn complete(
     digest: &Digest,
     signatures: &Signatures,

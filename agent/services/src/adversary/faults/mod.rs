@@ -177,7 +177,7 @@ pub(super) enum Fault {
     BuysWithBonds,
     /// A supplier serves requests whose leaves are too long to be proved.
     ServesLong,
-    /// A supplier serves for less than its price.
+    /// A supplier serves requests for less than its minimum price.
     ServesCheap,
     /// A supplier claims requests that are not on its disk.
     ClaimsUnsynced,

@@ -130,8 +130,8 @@ fn pre_vote_response_keeps_member_new() {
     assert_orders_soon(&mut world, 4);
 }
 
-/// With a lower index, the member's log would appear to have lost blocks that were in the ledger before the log
-/// existed.
+/// A new member must catch up to the Raft index in its ledger, even if the leader reports a lower commit index.
+/// Otherwise its log would appear to have lost the blocks that were stored before the log existed.
 #[test]
 fn new_member_uses_ledger_index_above_leader_commit() {
     let mut world = World::running(&[1, 2]);

@@ -53,7 +53,8 @@ struct Votes {
     digests: BTreeMap<(Kind, u64, u64), String>,
     /// The digest and the view of each block signature.
     signatures: BTreeMap<Bytes, (String, u64)>,
-    /// For each loss, the member's value of `left` at that time and the last sequence to which that value applies.
+    /// One entry per log loss: the lowest view in which the member could still vote, and the last sequence to which that
+    /// bound applies.
     left_before_loss: Vec<(u64, u64)>,
 }
 
