@@ -21,7 +21,7 @@ pub enum LimitsError {
     #[error("preferred max bytes is 0")]
     NoPreferredBytes,
     /// The preferred size is above the absolute one.
-    #[error("preferred max bytes {preferred_max_bytes} is above absolute max bytes {absolute_max_bytes}")]
+    #[error("preferred max bytes {preferred_max_bytes} exceeds absolute max bytes {absolute_max_bytes}")]
     PreferredAboveAbsolute {
         preferred_max_bytes: u32,
         absolute_max_bytes: u32,
@@ -85,7 +85,7 @@ mod tests {
         let error = BatchLimits::new(1, 10, 11).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "preferred max bytes 11 is above absolute max bytes 10"
+            "preferred max bytes 11 exceeds absolute max bytes 10"
         );
         assert!(BatchLimits::new(1, 1, 1).is_ok());
     }

@@ -31,7 +31,7 @@ pub enum StructureError {
     #[error("unknown hashing algorithm {name:?}")]
     HashingAlgorithm { name: String },
     /// A block data hashing width other than 4294967295.
-    #[error("block data hashing width is {width}, only {} is supported", u32::MAX)]
+    #[error("block data hashing width is {width}, but only {} is supported", u32::MAX)]
     HashingWidth { width: u32 },
     /// There is no channel-wide address, but the capabilities require one.
     #[error("no orderer addresses are set for the channel")]

@@ -98,7 +98,7 @@ Settings are in agent.yaml, and each has an environment variable: Channel.Connec
 FABRIC_LOGGING_SPEC and FABRIC_LOGGING_FORMAT configure logging, as for the orderer.
 
 Help and examples for a command: ordain-agent COMMAND --help
-Exit status: 0 done, or asked to stop; 1 refused or failed; 2 invalid command line; 3 (doctor) problems were found"
+Exit status: 0 success or requested shutdown; 1 refused or failed; 2 invalid command line; 3 (doctor) problems were found"
 )]
 struct Cli {
     #[command(flatten)]

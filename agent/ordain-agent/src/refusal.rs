@@ -51,7 +51,7 @@ pub(crate) fn refuse_because(code: Code, reason: Option<&str>) -> Status {
         Code::OldNumber => (Grpc::Aborted, "the message has an unexpected sequence number"),
         Code::NoRequest => (
             Grpc::FailedPrecondition,
-            "no authorized party has requested to close the payment channel",
+            "no authorized party has requested that the payment channel be closed",
         ),
         Code::NoMoves => (
             Grpc::FailedPrecondition,

@@ -44,7 +44,7 @@ const ASSET_KEYS: [&str; 6] = [
     "smallest_redemption",
 ];
 const RELAY_KEYS: [&str; 5] = ["session", "grace", "claim", "challenge", "proof"];
-const MODULES_MISSING: &str = "modules is missing, and only the first setup has a default; next: copy the modules from the output of \
+const MODULES_MISSING: &str = "the modules key is missing, and only the first setup has a default; next: copy the modules from the output of \
      ordain-agent setup make";
 
 pub(crate) fn parse(file: &Path, text: &str) -> Result<SignedSetup, YamlError> {
@@ -490,7 +490,7 @@ resolution:
         let setup = Setup::decode(signed.body).unwrap();
         assert_eq!(payments(&setup), (7_200_000, payments(&defaults).1));
         let error = read("sequence: 2\n").unwrap_err().to_string();
-        assert!(error.contains("modules is missing"), "{error}");
+        assert!(error.contains("the modules key is missing"), "{error}");
     }
 
     #[test]

@@ -163,8 +163,8 @@ impl fmt::Display for Verdict {
             Self::Full => {
                 "the payment channel has reached its limit of pending payments or sub-channels; try again later"
             }
-            Self::Used => "this invoice is already paid, or its payment is in progress",
-            Self::Late => "the payment would expire too soon, or later than the maximum of 7 days",
+            Self::Used => "this invoice has already been paid, or its payment is in progress",
+            Self::Late => "the payment would expire too soon, or more than 7 days from now",
             Self::Unknown => "the payment or sub-channel is already settled",
             Self::Unsafe => "the change could cause a member to lose money",
         })

@@ -108,7 +108,9 @@ impl Payments {
                 Err(error) if logged.as_ref() == Some(&error) => {}
                 Err(error) => {
                     let name = guard.name();
-                    tracing::warn!("cannot fetch the newest states from the guard {name}, retrying: {error}");
+                    tracing::warn!(
+                        "cannot fetch the newest states from the guard {name} (retrying): {error}"
+                    );
                     logged = Some(error);
                 }
             }

@@ -28,7 +28,7 @@ impl Payments {
             let window = beat.saturating_mul(u32::try_from(params.window).unwrap_or(u32::MAX));
             let [window, shortest, longest] = [window, bounds[0], bounds[1]].map(GoDuration::from_std);
             return Err(PaymentError::Window(format!(
-                "the dispute window is {window}, but the channel allows {shortest} to {longest}"
+                "the dispute window is {window}, but the channel allows only windows from {shortest} to {longest}"
             )));
         }
         Ok(())

@@ -40,7 +40,7 @@ pub enum PolicyRuleError {
     Type { found: String },
     /// The rule is not two words separated by one space.
     #[error(
-        "implicit rule {rule:?} should be two words with one blank between them, such as \"ANY Readers\""
+        "implicit rule {rule:?} should be two words separated by a single space, such as \"ANY Readers\""
     )]
     ImplicitWords { rule: String },
     /// The first word of an implicit rule is not ANY, ALL or MAJORITY.

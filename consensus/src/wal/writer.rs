@@ -181,7 +181,7 @@ fn report_disk_full(jobs: &[Job], error: &LogError) {
     let unaware = jobs.iter().filter(|job| job.progress.borrow().error.is_none());
     let unaware: Vec<_> = unaware.collect();
     if !unaware.is_empty() {
-        tracing::warn!(%error, "the raft log disk is full, waiting for free space");
+        tracing::warn!(%error, "the raft log disk is full; waiting for free space");
     }
     for job in unaware {
         report(&job.progress, Err(error.clone()));

@@ -158,7 +158,7 @@ impl TransferRate {
         if wanted && arrived < PACE_BYTES_MIN {
             return Err(Status::resource_exhausted(format!(
                 "message of {bytes} bytes is arriving too slowly while other requests are waiting for \
-                 memory: received {arrived} bytes within {:?}, at least {PACE_BYTES_MIN} are required",
+                 memory: received {arrived} bytes within {:?}, but at least {PACE_BYTES_MIN} are required",
                 self.window
             )));
         }

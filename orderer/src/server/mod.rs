@@ -188,10 +188,10 @@ async fn prepare_with_retries(
     loop {
         match Node::prepare(config, Arc::clone(metrics)).await {
             Err(error) if error.is_hsm_outage() && started_at.elapsed() < HSM_WAIT_TIMEOUT => {
-                tracing::warn!(target: LOGGER, "waiting for the HSM, next attempt in {delay:?}: {error}");
+                tracing::warn!(target: LOGGER, "waiting for the HSM (next attempt in {delay:?}): {error}");
             }
             Err(error @ RunError::LogDiskFull(_)) => {
-                tracing::warn!(target: LOGGER, "waiting for free disk space, next attempt in {delay:?}: {error}");
+                tracing::warn!(target: LOGGER, "waiting for free disk space (next attempt in {delay:?}): {error}");
                 started_at = Instant::now();
             }
             prepared => return prepared.map(Some),

@@ -107,7 +107,7 @@ impl Writer {
     fn log_failure(&mut self, error: &str) {
         if !std::mem::replace(&mut self.has_failed, true) {
             let address = &self.settings.address;
-            tracing::warn!("cannot send metrics to the statsd server {address}, will retry: {error}");
+            tracing::warn!("cannot send metrics to the statsd server {address} (will retry): {error}");
         }
     }
 

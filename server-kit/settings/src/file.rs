@@ -84,7 +84,7 @@ fn walk(prefix: &str, map: &Map, depth: usize, found: &mut Vec<Setting>) {
             format!("{prefix}.{key}")
         };
         let raw = if depth == DEPTH_MAX {
-            Raw::Odd("nested too deeply")
+            Raw::Odd("the settings are nested too deeply")
         } else {
             raw(&value.value)
         };

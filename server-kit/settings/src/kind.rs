@@ -34,9 +34,9 @@ pub(crate) fn parse(kind: Kind, text: &str) -> Result<Value, String> {
         Kind::Port => port(text).map(Value::Number),
         Kind::Count => count(text).map(Value::Number),
         Kind::Size => size(text).map(Value::Number),
-        Kind::DiskSize => bytes(text)
-            .map(Value::Number)
-            .ok_or_else(|| format!("'{text}' is not a valid number of bytes, such as 100 MB or 2 GB")),
+        Kind::DiskSize => bytes(text).map(Value::Number).ok_or_else(|| {
+            format!("'{text}' is not a valid number of bytes; expected a value such as 100 MB or 2 GB")
+        }),
         Kind::Decimal => decimal(text).map(Value::Decimal),
         Kind::Duration => duration(text).map(Value::Duration),
         Kind::Paths(_) | Kind::Texts => Ok(Value::List(list(text))),
@@ -166,7 +166,8 @@ const UNITS: [(&str, u64); 8] = [
 
 /// Parses a Go duration such as `5s`, `1m0s`, `2h45m`, `1.5s` or `642ms`. `0` needs no unit.
 fn duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("'{text}' is not a valid duration, such as 5s, 642ms, 1m30s or 2h");
+    let wrong =
+        || format!("'{text}' is not a valid duration; expected a value such as 5s, 642ms, 1m30s or 2h");
     if text == "0" {
         return Ok(Duration::ZERO);
     }

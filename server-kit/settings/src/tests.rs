@@ -55,7 +55,7 @@ fn mistyped_key_error_includes_suggestion() {
         error.unwrap_err().to_string(),
         "/etc/agent.yaml:2: unknown key Listen.Adress; did you mean Listen.Address?\n\
          /etc/agent.yaml:4: Follow.Slowly is no longer supported: delete the key\n\
-         /etc/agent.yaml:5: Follow.Patience: '5' is not a valid duration, such as 5s, 642ms, 1m30s or 2h"
+         /etc/agent.yaml:5: Follow.Patience: '5' is not a valid duration; expected a value such as 5s, 642ms, 1m30s or 2h"
     );
     let variables = [
         ("ORDAIN_AGENT_FOLLOW_PATIENSE", "1m"),
@@ -90,7 +90,7 @@ fn bad_default_or_shared_variable_is_table_fault() {
     assert_eq!(
         FAULTY.faults(),
         [
-            "environment variable AGENT_FOLLOW_PATIENCE: Follow.Patience: '5' is not a valid duration, such as 5s, 642ms, \
+            "environment variable AGENT_FOLLOW_PATIENCE: Follow.Patience: '5' is not a valid duration; expected a value such as 5s, 642ms, \
              1m30s or 2h",
             "Follow.Time_Max: environment variable AGENT_FOLLOW_TIME_MAX is already used by another key",
         ]

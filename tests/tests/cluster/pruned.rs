@@ -285,7 +285,7 @@ pub(crate) async fn new_node_catches_up_from_the_unpruned_member() {
         .expect("the config block");
     assert_has(
         &ended_with(2, &cluster.ledger_tool(0, &["verify"])),
-        "pruning must keep",
+        "retained during pruning",
     );
 }
 

@@ -193,7 +193,7 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
         signed(&cluster, &short_timeout),
         1,
         &[
-            "for the channels to refresh their active members",
+            "for the channels to refresh their lists of active members",
             "would lose its quorum",
             "run this command again",
         ],

@@ -267,7 +267,10 @@ fn edited_bft_config_is_completed_or_refused_immediately() {
 
     let add = format!("ordain config add-consenter $NODE4 --tls-cert orderer4/tls/server.crt {as_admin}");
     let wrong = format!("{add} --identity OrdererMSP:$(ls $ORDERERS/signcerts/*)");
-    network.assert_fails(&wrong, "a different enrolment key than the node");
+    network.assert_fails(
+        &wrong,
+        "a different enrolment key from the one that the node uses",
+    );
     network.run(&format!("{add} --identity OrdererMSP:{}", certificate(4)));
     network.assert_orders_with_bft();
 }
@@ -330,7 +333,10 @@ fn routine_tasks_need_no_identity_flags() {
     network.assert_prints("ordain channel info --channel third", "BFT member");
     let remove = "ordain config remove-consenter $NODE4 --channel third --yes";
     let printed = network.run(remove);
-    for expected in ["fault tolerance drops", "third is running with 3 consenters"] {
+    for expected in [
+        "fault tolerance will decrease",
+        "third is running with 3 consenters",
+    ] {
         assert!(printed.contains(expected), "{printed}");
     }
 }

@@ -16,7 +16,7 @@ use super::files::{self, Input, Output};
   jq '.channel_group.values.Capabilities.value.capabilities.V3_0 = {}' config.json |
     ordain encode common.Config --output edited.pb
 
-  The envelope around a config update that ordain diff made:
+  Wrap a config update from ordain diff in an envelope:
     ordain decode common.ConfigUpdate --input update.pb |
       jq '{payload: {header: {channel_header: {channel_id: .channel_id, type: 2}}, data: {config_update: .}}}' |
       ordain encode common.Envelope --output update-envelope.pb")]

@@ -25,7 +25,7 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
   ordain find 3f2a9c51b0e84d7766a1f0c2d95e7b3810c4a6de52f79b08c3d1e6f7a8b90124 -c connection.json
   ordain find $TXID -c connection.json --json | jq .block
 
-Exit status: 0 found; 1 not found, or the node refuses.")]
+Exit status: 0 found; 1 not found, or the node rejected the request.")]
 pub(super) struct Args {
     /// Transaction id or block hash, or a unique prefix of at least 4 digits.
     #[arg(value_name = "TXID")]

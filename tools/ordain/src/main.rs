@@ -60,11 +60,11 @@ use cli::{Failure, convention, output, prompt, table};
 A network of your own:
   ordain network init my-network
 
-Without -c, commands use the connection file that ORDAIN_CONNECTION names, or ./connection.json.
+Without -c, commands use the connection file set in ORDAIN_CONNECTION, or ./connection.json.
 
 Help and examples for a command: ordain COMMAND --help
-Exit codes: 0 done, 1 refused or failed, 2 invalid command line, 3 (status, doctor) problems were found, 130 ended by
-Ctrl-C"
+Exit codes: 0 done, 1 refused or failed, 2 invalid command line, 3 (status, doctor) problems were found, 130 interrupted
+by Ctrl-C"
 )]
 struct Cli {
     #[command(subcommand)]

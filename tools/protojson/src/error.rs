@@ -110,7 +110,7 @@ pub enum SyntaxError {
     #[error("control characters must be escaped")]
     Control,
     /// Lists and objects are nested deeper than any message requires.
-    #[error("nested deeper than {TEXT_DEPTH_MAX}")]
+    #[error("nested more than {TEXT_DEPTH_MAX} levels deep")]
     TooDeep,
 }
 
@@ -126,7 +126,7 @@ pub enum Reason {
         source: prost::DecodeError,
     },
     /// Messages are nested too deeply.
-    #[error("messages are nested deeper than {DEPTH_MAX}")]
+    #[error("messages are nested more than {DEPTH_MAX} levels deep")]
     TooDeep,
     /// The header specifies a type for which no message type is known.
     #[error("unknown message type for data with header type {0}")]
@@ -147,7 +147,7 @@ pub enum Reason {
     #[error("unsupported principal classification {0}")]
     PrincipalClass(String),
     /// A read-write set has an unknown data model.
-    #[error("data model {0} is not known")]
+    #[error("unknown data model {0}")]
     DataModel(i32),
     /// A config value is unknown in its group.
     #[error("unknown config value for this group")]

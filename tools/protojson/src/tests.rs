@@ -283,7 +283,7 @@ fn depth_is_bounded_in_both_directions() {
         .unwrap_err()
         .to_string();
     assert!(
-        refused.ends_with("messages are nested deeper than 200"),
+        refused.ends_with("messages are nested more than 200 levels deep"),
         "{refused}"
     );
     let lenient = decode("common.Envelope", &deeper, LENIENT).unwrap();

@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
             if self.take(b'}') {
                 return Ok(Json::Object(members));
             }
-            self.wanted(b',', "a comma or }")?;
+            self.wanted(b',', "',' or '}'")?;
             self.at += 1;
         }
     }
@@ -125,7 +125,7 @@ impl<'a> Reader<'a> {
             if self.take(b']') {
                 return Ok(Json::List(items));
             }
-            self.wanted(b',', "a comma or ]")?;
+            self.wanted(b',', "',' or ']'")?;
             self.at += 1;
         }
     }
@@ -433,7 +433,7 @@ mod tests {
             refusal("{1:2}"),
             "line 1, column 2: expected a key in double quotes"
         );
-        assert_eq!(refusal("[1 2]"), "line 1, column 4: expected a comma or ]");
+        assert_eq!(refusal("[1 2]"), "line 1, column 4: expected ',' or ']'");
     }
 
     #[test]

@@ -115,7 +115,7 @@ pub enum ConnectionFileError {
         source: io::Error,
     },
     /// The file is not valid JSON, or has unexpected fields.
-    #[error("{} does not parse: {source}", path.display())]
+    #[error("{} cannot be parsed: {source}", path.display())]
     Parse {
         /// The file.
         path: PathBuf,

@@ -171,7 +171,7 @@ impl Args {
                      agrees; run ordain-agent payment list to check whether the channel is closing, or close it \
                      unilaterally with ordain-agent payment close";
                 let response = waiting.work(finishing, outcome_hint).await?;
-                Receipts::read(&response).print("finished; both parties are paid out", json!({"id": id}))
+                Receipts::read(&response).print("finished; both parties have been paid", json!({"id": id}))
             }
             Action::Close {
                 with,

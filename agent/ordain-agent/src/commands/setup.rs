@@ -325,7 +325,7 @@ async fn submit(agent: &AgentArgs, file: &Path) -> Result<(), Failure> {
         .map(Duration::from_secs);
     let text = match (delay, from_block) {
         (Some(delay), _) => format!(
-            "the setup is pending: it affects an escrow contract, so it waits for the voter delay of {}",
+            "the setup is pending: it affects an escrow contract, so it takes effect only after the voter delay of {}",
             format::duration(delay.as_secs().saturating_mul(1000))
         ),
         (None, 0) => "the setup takes effect at the next block".to_owned(),
@@ -369,7 +369,7 @@ fn explain(status: &Status) -> Failure {
              administrators sign again"
         }
         Some("LATE") => {
-            "from_block has passed: choose a later block, delete the signatures key and have all \
+            "the channel is already past from_block: choose a later block, delete the signatures key and have all \
              administrators sign again"
         }
         Some("EARLY") => {

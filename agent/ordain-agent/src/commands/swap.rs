@@ -255,7 +255,7 @@ async fn wait<T>(
     let mut channels = channels.into_iter().flatten();
     let blocked = channels.find(|channel| is_named(channel, with) && !channel.trouble.is_empty());
     let why = blocked.map_or_else(
-        || "the agent is waiting for the ordering channels".to_owned(),
+        || "the agent is waiting for confirmation from the ordering channels".to_owned(),
         |channel| channel.trouble,
     );
     let time = format::duration(millis(limit.timeout));

@@ -231,7 +231,7 @@ impl SwapDemo {
         accepted.map_err(Failure::new)?;
         let [euros, dollars] = [0, 1].map(|index| money(index, EXCHANGED));
         self.print(&format!(
-            "the customer offers {dollars} for {euros}, and the shop accepts: one state update, no block"
+            "the customer offers {dollars} for {euros}, and the shop accepts: the exchange takes one state update and needs no block"
         ));
         Ok(())
     }

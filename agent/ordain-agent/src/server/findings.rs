@@ -234,7 +234,7 @@ impl Snapshot {
         let open: Vec<_> = self.rules.leaves_open().collect();
         let (rules, newest) = (self.rules as u32, RulesVersion::NEWEST as u32);
         let what = format!(
-            "the channel uses rules version {rules}, which has weaknesses that version {newest} fixes: {}",
+            "the channel uses rules version {rules}, which has weaknesses that are fixed in version {newest}: {}",
             open.join("; ")
         );
         let next = "once every member runs an agent of this version, have the administrators sign the output of \

@@ -193,7 +193,7 @@ async fn set_health(health: &HealthReporter, status: ServingStatus) {
 
 fn read_again(acceptor: &Acceptor) {
     if let Err(error) = acceptor.reload() {
-        tracing::error!("cannot reload the TLS files, keeping the previous ones: {error}");
+        tracing::error!("cannot reload the TLS files, so the previous ones remain in use: {error}");
     }
 }
 

@@ -91,7 +91,7 @@ impl Agent for Service {
         let channel = self.channels.get(&request.channel)?;
         let setup = request
             .setup
-            .ok_or_else(|| Status::invalid_argument("setup is missing"))?;
+            .ok_or_else(|| Status::invalid_argument("the setup field is missing"))?;
         checks::setup(&channel.member, &setup)?;
         let next = Setup::decode(setup.body.clone()).unwrap_or_default();
         let delay = channel

@@ -228,7 +228,7 @@ fn check_seat(member: &Member) -> Result<(), Status> {
 /// Returns the resolution with this id or id prefix.
 fn find(member: &Member, id: &str) -> Result<ResolutionInfo, Status> {
     if id.is_empty() {
-        return Err(Status::invalid_argument("id is missing"));
+        return Err(Status::invalid_argument("the id field is missing"));
     }
     let mut found = member.listeners().find(id, 2).map_err(failed)?.into_iter();
     match (found.next(), found.next()) {

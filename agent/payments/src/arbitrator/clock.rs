@@ -112,7 +112,7 @@ impl BeatStream {
             let beat = position.borrow_and_update().beat;
             added.mark_unchanged();
             if let Err(error) = self.dispatch_events(&replica, &mut next) {
-                tracing::warn!("cannot read payment channel events, retrying at the next block: {error}");
+                tracing::warn!("cannot read payment channel events (retrying at the next block): {error}");
             }
             self.notify_preimages();
             self.0.queue.lock().notify_beat(beat);

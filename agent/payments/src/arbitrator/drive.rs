@@ -29,7 +29,7 @@ pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, exten
             Ok(Ok((key, next))) => {
                 // Retry until the write succeeds, so that the old resolver never runs again.
                 while let Err(error) = note(&kit, &key, next.as_deref()).await {
-                    tracing::warn!("payment channel {id}: cannot store a contract, retrying: {error}");
+                    tracing::warn!("payment channel {id}: cannot store a contract (retrying): {error}");
                     backoff.wait().await;
                 }
                 let Some(next) = next else {
@@ -40,7 +40,7 @@ pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, exten
             }
             Ok(Err(ResolverError::Cancelled)) => return,
             Ok(Err(error)) => {
-                tracing::warn!("payment channel {id}: cannot resolve a contract, retrying: {error}");
+                tracing::warn!("payment channel {id}: cannot resolve a contract (retrying): {error}");
                 backoff.wait().await;
             }
             Err(_) => {

@@ -124,7 +124,7 @@ impl Payments {
     /// Removes old entries at each beat.
     pub(crate) async fn run_cleanup(self) {
         if let Err(error) = self.index_old_receipts().await {
-            tracing::warn!("cannot index old receipts, retrying at the next start: {error}");
+            tracing::warn!("cannot index old receipts (retrying at the next start): {error}");
         }
         let mut position = self.0.replica.position();
         let mut now = 0;
@@ -136,7 +136,7 @@ impl Payments {
             now = next;
             if let Err(error) = self.forget_until(now).await {
                 tracing::warn!(
-                    "cannot remove old preimages and invoices, retrying at the next beat: {error}"
+                    "cannot remove old preimages and invoices (retrying at the next beat): {error}"
                 );
             }
         }

@@ -42,7 +42,7 @@ impl Payments {
             let is_new = last_beat.replace(beat) != Some(beat);
             let hashes = self.0.locks.take_changed(is_new);
             if let Err(error) = self.check_all(hashes, &mut next_event) {
-                tracing::warn!("cannot process routed payments, retrying at the next block: {error}");
+                tracing::warn!("cannot process routed payments (retrying at the next block): {error}");
                 last_beat = None; // forces a check of all locks next time
             }
             tokio::select! {

@@ -15,7 +15,7 @@ pub(crate) enum Undefended {
     NotFollowed,
     #[error("this agent cannot rely on channel {channel}: {source}")]
     Closed { channel: String, source: Closed },
-    #[error("the deposits are not recorded on channel {channel} yet; try again once they are")]
+    #[error("the deposits have not been recorded on channel {channel} yet; try again later")]
     NotOpen { channel: String },
     #[error(
         "channel {channel} has paid out the funds, or its dispute window has ended or is about to end; do \

@@ -63,7 +63,7 @@ impl Swaps {
             }
         }
         for (key, (store, stored)) in newest {
-            let unreadable = || store.unreadable(&key, &"not a swap channel of this account");
+            let unreadable = || store.unreadable(&key, &"the swap channel does not belong to this account");
             self.resume(stored).ok_or_else(unreadable)?;
         }
         Ok(())

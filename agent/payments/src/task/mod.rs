@@ -486,7 +486,7 @@ impl ChannelTask {
         self.handle.guarded.settled(&settled).await;
         let records = settled.iter().map(|sub| (sub_key(&self.id, sub), None));
         if let Err(error) = self.payments.0.store.write(records.collect()).await {
-            tracing::warn!("cannot delete a settled sub-channel, retrying at the next start: {error}");
+            tracing::warn!("cannot delete a settled sub-channel (retrying at the next start): {error}");
         }
         for sub in settled {
             if let Some(mut callers) = self.sub_callers.remove(&sub) {

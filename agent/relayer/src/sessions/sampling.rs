@@ -40,7 +40,7 @@ impl Shared {
         loop {
             let height = self.channel.now().height;
             if let Err(error) = self.commit_all().await {
-                tracing::warn!("cannot submit the commitment for a sampled session, will retry: {error}");
+                tracing::warn!("cannot submit the commitment for a sampled session (will retry): {error}");
                 sleep(self.settings.pause).await;
             }
             self.channel.beyond(height).await;

@@ -310,7 +310,7 @@ impl Shared {
             () = self.after(quarter) => {}
         }
         tracing::warn!(
-            "a {what} is still not in a block although a quarter of its submission window has elapsed; next: \
+            "a {what} is still not in a block, even though a quarter of its submission window has elapsed; next: \
              check the orderers (`ordain-agent doctor`)"
         );
         Ok(sending.await?)

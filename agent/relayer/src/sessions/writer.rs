@@ -164,7 +164,7 @@ impl Shared {
                 match synced {
                     Ok(()) => self.meter.written(&id, added.remove(&id).unwrap_or_default()),
                     Err(error) => {
-                        tracing::error!("cannot write served requests to disk, will retry: {error}");
+                        tracing::error!("cannot write served requests to disk (will retry): {error}");
                     }
                 }
             }

@@ -126,7 +126,7 @@ pub enum MemberError {
     Open(String),
     /// An earlier order has been pending for a long time.
     #[error(
-        "nothing was sent, because an earlier order of this account is still pending: {0}; run `statement` \
+        "nothing was sent, because an earlier order from this account is still pending: {0}; run `statement` \
          to see pending orders"
     )]
     Behind(String),

@@ -49,7 +49,7 @@ pub async fn run(replica: Replica, retention: Retention) {
     loop {
         sleep(INTERVAL).await;
         if let Err(error) = replica.prune(retention).await {
-            tracing::warn!("cannot prune old events, will retry: {error}");
+            tracing::warn!("cannot prune old events (will retry): {error}");
         }
     }
 }

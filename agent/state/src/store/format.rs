@@ -23,8 +23,8 @@ pub(super) fn check(store: &Store) -> Result<(), StoreError> {
     let format = stored_version(store)?;
     if format > NEWEST {
         return Err(store.error(format!(
-            "the file has format {format}, but this version supports formats up to {NEWEST}; the file was \
-             not modified; run the version that wrote it, or a newer one"
+            "the file uses format version {format}, but this agent supports only versions up to {NEWEST}; \
+             the file was not modified; run the agent version that wrote it, or a newer one"
         )));
     }
     Ok(())
@@ -81,11 +81,11 @@ mod tests {
         set(&store, NEWEST + 1).await.unwrap();
         let error_text = check(&store).unwrap_err().to_string();
         assert!(
-            error_text.contains("own.redb: the file has format 4"),
+            error_text.contains("own.redb: the file uses format version 4"),
             "{error_text}"
         );
         assert!(
-            error_text.contains("run the version that wrote it"),
+            error_text.contains("run the agent version that wrote it"),
             "{error_text}"
         );
     }

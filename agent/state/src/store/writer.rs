@@ -107,7 +107,7 @@ impl Writer {
         let shared = &self.shared;
         if shared.write_error.lock().replace(reason.to_owned()).is_none() {
             let path = shared.path.display();
-            tracing::error!("cannot write to {path}, retrying pending writes: {reason}");
+            tracing::error!("cannot write to {path} (pending writes will be retried): {reason}");
         }
         let failed = shared.database.write().take();
         drop(failed); // otherwise the file would still be in use

@@ -251,7 +251,7 @@ impl ClusterDriver for Driver {
         let mut status = self.core.status();
         if let Some(reason) = &self.io.log_error {
             status.trouble = Some(format!(
-                "the disk of the consenter's log is full, waiting for space: {reason}"
+                "the disk that holds the consenter's log is full; waiting for free space: {reason}"
             ));
         }
         if std::mem::replace(&mut self.leader, status.leader) != status.leader {

@@ -296,7 +296,7 @@ impl ClusterDriver for Driver {
         }
         if let Some(reason) = &self.io.log_error {
             status.trouble = Some(format!(
-                "the raft log disk is full, waiting for free space: {reason}"
+                "the raft log disk is full; waiting for free space: {reason}"
             ));
         }
         let load = self.load();

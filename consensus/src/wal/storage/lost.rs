@@ -44,7 +44,7 @@ impl EngineLog {
             return Err(error);
         }
         state.apply(changes);
-        tracing::error!(%channel, "cannot read the channel's raft log, marking it as lost: {why}");
+        tracing::error!(%channel, "cannot read the channel's raft log, so it is being marked as lost: {why}");
         Ok(left)
     }
 

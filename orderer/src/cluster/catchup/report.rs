@@ -48,7 +48,7 @@ pub(crate) fn log(channel: &ChannelId, source: &Address, error: Option<&SourceEr
         ),
         Some(other) => tracing::info!(
             target: LOGGER, %channel,
-            "Cannot pull blocks from {source}, trying other orderers: {other}"
+            "Cannot pull blocks from {source} (trying other orderers): {other}"
         ),
     }
 }

@@ -110,7 +110,7 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     let endpoint = parsed.filter(|uri| uri.scheme_str() == Some("http") && uri.host().is_some());
     let Some(endpoint) = endpoint else {
         let what = format!(
-            "General.Tracing.Endpoint is '{text}', expected a collector URL of the form http://HOST:PORT or \
+            "General.Tracing.Endpoint is '{text}', but must be a collector URL of the form http://HOST:PORT or \
              http://HOST:PORT/PATH (TLS is not supported: use a local collector to forward the traces)"
         );
         assembly.problem("General.Tracing.Endpoint", what);

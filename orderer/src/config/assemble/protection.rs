@@ -38,7 +38,7 @@ pub(super) fn disk_guard(assembly: &mut Assembly<'_>) -> Option<DiskGuard> {
     };
     if resume_free_bytes < min_free_bytes {
         let what = format!(
-            "General.DiskGuard.ResumeFree is {}, but must not be less than General.DiskGuard.MinFree, {}",
+            "General.DiskGuard.ResumeFree is {}, but must not be less than General.DiskGuard.MinFree ({})",
             shown_bytes(resume_free_bytes),
             shown_bytes(min_free_bytes)
         );

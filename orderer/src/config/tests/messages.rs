@@ -162,7 +162,7 @@ fn relations_between_keys_are_checked() {
         ),
         (
             "General: {DiskGuard: {MinFree: 2 GB, ResumeFree: 1 GB}}",
-            "ResumeFree is 1 GB, but must not be less than General.DiskGuard.MinFree, 2 GB",
+            "ResumeFree is 1 GB, but must not be less than General.DiskGuard.MinFree (2 GB)",
         ),
         (
             "General: {Limits: {StreamsPerConnection: 5000000000}}",

@@ -165,12 +165,14 @@ pub(super) fn describe(
     let (table, metadata) = (consenters(None), sequence.consenter_metadata());
     let Ok(members) = table.members(bundle, metadata) else {
         print_line(format!(
-            "  consensus type {kind}: this node will serve its blocks, but not order it"
+            "  consensus type {kind}: this node will serve its blocks, but will not order its transactions"
         ));
         return Ok(());
     };
     let Some(members) = members else {
-        print_line(format!("  consensus type {kind}: this node will order it alone"));
+        print_line(format!(
+            "  consensus type {kind}: this node will be the channel's only orderer"
+        ));
         return Ok(());
     };
     match (own.find_in(&members), table.membership(bundle)) {

@@ -396,7 +396,8 @@ impl<'a> Check<'a> {
         let indexed = self.witnesses.indexed(self.channel);
         let end = self.sequence.newest().map_or(Height::EMPTY, SealedBlock::height);
         if indexed > end && self.first_missing.is_none() {
-            let what = format!("the index records {indexed} durable blocks, but the files end after {end}");
+            let what =
+                format!("the index records {indexed} durable blocks, but the files contain only {end}");
             let last = BlockNumber(indexed.0.saturating_sub(1));
             self.first_missing = Some(BlockNumber(end.0));
             self.add(
@@ -404,7 +405,7 @@ impl<'a> Check<'a> {
             );
         }
         if let (count, Some(first)) = self.misplaced {
-            let what = format!("the index has wrong positions for {count} blocks");
+            let what = format!("the index has incorrect positions for {count} blocks");
             self.add(Problem::new("index", what, witnesses::NEXT_INDEX).blocks(first, first));
         }
     }
@@ -438,7 +439,9 @@ impl<'a> Check<'a> {
         }
         if let Some((first, last)) = self.sequence.unchecked() {
             if first < begins && self.report.problems.is_empty() {
-                let what = format!("a block that pruning must keep is missing before block {first}");
+                let what = format!(
+                    "a block that should have been retained during pruning is missing before block {first}"
+                );
                 self.add(Problem::new("missing-blocks", what, NEXT_KEPT).blocks(first, first));
             }
             self.report.notes.push(format!(

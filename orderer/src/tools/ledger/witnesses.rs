@@ -27,7 +27,7 @@ pub(super) const NEXT_INDEX: &str = "no data is lost: stop the node and delete t
      at the next startup. Then check the disk for other corruption";
 const NEXT_RAFT_LOG: &str = "this member must not vote and runs as a follower: remove it from the channel's consenters and add it again; \
      a sole member starts a new log at startup (docs/operating/recover.md)";
-const NEXT_BFT_LOG: &str = "start the node: it votes again once the other consenters have ordered more blocks; if they have no quorum \
+const NEXT_BFT_LOG: &str = "start the node: it will vote again once the other consenters have ordered more blocks; if they have no quorum \
      without it, see docs/operating/recover.md#bft-members";
 const NEXT_MARKER: &str =
     "delete the file, or replace it with a config block of the channel, before starting the node";

@@ -76,7 +76,7 @@ pub struct Mismatch {
 fn describe(certificate: &str, owner: Option<&str>) -> String {
     match owner {
         Some(owner) => format!("the {certificate} certificate of the node at {owner}"),
-        None => format!("a different {certificate} key than the node"),
+        None => format!("a different {certificate} key from the one that the node uses"),
     }
 }
 

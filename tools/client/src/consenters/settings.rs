@@ -48,7 +48,7 @@ pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
     let (before, after) = (tolerated_faults(old), tolerated_faults(new));
     if after < before {
         warnings.push(format!(
-            "fault tolerance drops: the channel will tolerate the failure of {after} of {} consenters, down \
+            "fault tolerance will decrease: the channel will tolerate the failure of {after} of {} consenters, down \
              from {before} of {}",
             entries(new).len(),
             entries(old).len()

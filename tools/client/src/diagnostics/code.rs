@@ -77,7 +77,7 @@ codes! {
     /// A process already listens on a port of the node.
     PortInUse => "stop that process, or configure the node to use another port",
     /// The command lacks threads or file descriptors.
-    ResourceLimit => "check the limits of this user: ulimit -a",
+    ResourceLimit => "check this user's resource limits: ulimit -a",
     /// A node does not respond.
     NodeUnreachable => "check that the process is running. If it is not, check its log, and run orderer \
         doctor on that machine. \
@@ -159,7 +159,7 @@ codes! {
     /// The agent's connection file is invalid or incomplete.
     InvalidConnectionFile => "correct the file; docs/services/settings.md explains each key",
     /// The connection file lists only one orderer.
-    SingleOrderer => "list all orderers of the channel under \"orderers\"; a channel that holds real money needs several",
+    SingleOrderer => "list all orderers of the channel under \"orderers\"; a channel that holds real money needs several orderers",
     /// An orderer delivers no blocks to the agent.
     OrdererUnreachable,
     /// The orderers have pruned blocks that the agent needs.
@@ -176,5 +176,5 @@ codes! {
     UnknownVoter => "run ordain-agent resolutions voters to list the voters",
     /// Without the leaving voters, escrow contracts cannot pay out.
     EscrowAtRisk => "remove these organisations from the voters first, and keep them in the channel with their agents \
-         running until ordain-agent escrow show ASSET no longer shows any list",
+         running until ordain-agent escrow show ASSET no longer shows a pending list",
 }

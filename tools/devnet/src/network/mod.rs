@@ -86,7 +86,7 @@ pub struct NodeSpec {
 /// The network could not be created. Its files have been removed.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
-    #[error("{} already exists and is not replaced", path.display())]
+    #[error("{} already exists and will not be overwritten", path.display())]
     Exists { path: PathBuf },
     #[error("cannot create the network: its first organisation has no users")]
     NoUser,

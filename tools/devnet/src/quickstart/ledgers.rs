@@ -18,7 +18,7 @@ pub(super) enum LedgersError {
     Deliver { name: String, source: DeliverError },
     #[error("the ledger of {name} ends before block {number}")]
     Short { name: String, number: BlockNumber },
-    #[error("block {number} of {name} does not verify: {source}")]
+    #[error("block {number} of {name} failed verification: {source}")]
     Verify {
         name: String,
         number: BlockNumber,

@@ -287,7 +287,7 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
         ));
     }
     let failure = Failure::new(format!(
-        "{} acknowledged envelopes are missing, {} were delivered twice",
+        "{} acknowledged envelopes are missing, and {} were delivered twice",
         report.missing, report.duplicated
     ));
     if report.acknowledge == Acknowledge::Committed.as_str() {

@@ -23,9 +23,9 @@ fn unsatisfiable(element: &ChangedElement) -> Option<String> {
         GoverningPolicy::Missing(path) => Some(format!(
             "{STEP}{path}, which does not exist: {key} cannot be changed"
         )),
-        _ if element.change == ElementChange::Lost => {
-            Some(format!("{STEP}warning: {key} is in no group and would be lost"))
-        }
+        _ if element.change == ElementChange::Lost => Some(format!(
+            "{STEP}warning: {key} does not belong to any group and would be lost"
+        )),
         GoverningPolicy::None | GoverningPolicy::Known(_) => None,
     }
 }

@@ -147,7 +147,7 @@ async fn submit_with_retries(
             return Err(refusal.failure);
         };
         if !std::mem::replace(&mut is_reported, true) {
-            eprintln!("the node cannot accept the update yet, retrying for up to {timeout:?}: {reason}");
+            eprintln!("the node cannot accept the update yet (retrying for up to {timeout:?}): {reason}");
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }

@@ -49,7 +49,7 @@ impl Args {
         consenters::check(&current, &update, Some(&session.file)).await?;
         report.require_signatures("ordain config sign, and submit the update again")?;
         if !self.yes {
-            send::confirm(&format!("submit this to channel {}", update.channel()))?;
+            send::confirm(&format!("submit this update to channel {}", update.channel()))?;
         }
         report.submitted = true;
         report.ordered = self.send.send(&session, current.sequence(), &update).await?;

@@ -104,7 +104,7 @@ impl ChangeArgs {
         } else if self.submits() {
             report.refuse_incomplete()?;
             if !self.yes {
-                send::confirm(&format!("submit this to channel {}", current.channel_id()))?;
+                send::confirm(&format!("submit this update to channel {}", current.channel_id()))?;
             }
             report.submitted = true;
             report.ordered = self.send.send(session, current.sequence(), &update).await?;

@@ -41,7 +41,7 @@ const FLAGS_TREE: &str = "crypto";
   Another host name for the nodes' TLS certificates:
     ordain crypto --san orderer.internal --orderer-org OrdererMSP:example.com
 
-  From a file, and later what was added to the file:
+  Generate from a config file, then extend the output after adding to the file:
     ordain crypto template > crypto-config.yaml
     ordain crypto generate --config crypto-config.yaml --output crypto-config
     ordain crypto extend --config crypto-config.yaml --input crypto-config
@@ -76,7 +76,7 @@ enum Action {
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto generate --config crypto-config.yaml --output crypto-config
-  ordain crypto generate                    # what ordain crypto template prints
+  ordain crypto generate                    # uses the default template
   ordain crypto generate --orderer-org OrdererMSP:example.com --org Org1MSP:org1.example.com
 
 Create them again, keeping the old ones as crypto-config/.../DOMAIN.old:

@@ -37,7 +37,7 @@ pub(super) use check::read_block;
 #[command(after_long_help = "Examples:
   ordain deliver -c ordain-quickstart/connection.json                    all existing blocks
   ordain deliver -c connection.json --from newest --follow               the newest block, and all new ones
-  ordain deliver -c connection.json --format blocks | less               one line a block
+  ordain deliver -c connection.json --format blocks | less               one line per block
   ordain deliver -c connection.json --from 5 --to 9 --json | jq .entries[].tx_id
   ordain deliver -c connection.json --from 5 --to 5 --save block-5.block")]
 pub(super) struct Args {

@@ -84,7 +84,7 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
                 .hint("the envelope may still be ordered; look it up with ordain find before resending it")
         }
         BroadcastError::Refused { status: 503, .. } => failure
-            .hint("this node cannot order the channel at the moment: try another node, or retry shortly"),
+            .hint("this node cannot order transactions on the channel at the moment: try another node, or retry shortly"),
         BroadcastError::Refused { info, .. } if is_above_absolute_max(info) => {
             failure.hint(ABOVE_ABSOLUTE_MAX)
         }

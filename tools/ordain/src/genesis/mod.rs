@@ -28,9 +28,9 @@ use from_file::FileArgs;
 /// one, use ordain channel create.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "configtx.yaml:
-  Without --config and --config-path the file is searched in the folder FABRIC_CFG_PATH, in the current folder, and in
-  /etc/hyperledger/fabric. Paths in it are relative to its folder. Environment variables override keys that the file
-  has: CONFIGTX_PROFILES_TWOORGS_ORDERER_BATCHTIMEOUT=500ms.
+  Without --config and --config-path the file is looked up in the folder FABRIC_CFG_PATH, in the current folder, and in
+  /etc/hyperledger/fabric. Paths in it are relative to its folder. Environment variables override keys that are in
+  the file: CONFIGTX_PROFILES_TWOORGS_ORDERER_BATCHTIMEOUT=500ms.
 
 Examples:
   A channel for one node on this machine:

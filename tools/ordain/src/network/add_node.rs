@@ -162,7 +162,7 @@ fn next_steps(folder: &Path, node: &NodeSpec, only_files: bool) -> String {
     let then = if only_files {
         "Then add it to the channel"
     } else {
-        "The node is added to the channel once it has caught up. If you stop this command earlier, resume with"
+        "The node will be added to the channel once it has caught up. If you stop this command earlier, resume with"
     };
     format!(
         "{}: created for {}\n\n{start}\n{then}:\n  ordain network add-node {} --address {}\n",

@@ -263,7 +263,7 @@ fn first_payment(folder: &Path, spec: &NetworkSpec) -> String {
     format!(
         "{}: channel {}, with an agent for each organisation
 
-Start everything, and pay:
+Start the network and make a payment:
   cd {}
   ./start
   ordain-agent asset issue eur 100000
@@ -316,7 +316,7 @@ fn next_steps(folder: &Path, spec: &NetworkSpec) -> String {
     let _ = write!(
         text,
         "
-In another terminal, let them join the channel, and use it:
+In another terminal, join the nodes to the channel and try it out:
   cd {shown}
   ordain channel join
   echo hello | ordain broadcast --acknowledge committed

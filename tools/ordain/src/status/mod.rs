@@ -36,8 +36,8 @@ const DAYS_FEW: i64 = 30;
   ordain status -c connection.json --json | jq -r .verdict
   ordain status --operations node1:8443 --operations node2:8443 --ca tlsca.pem --client-cert a.crt --client-key a.key
 
-Exit status: 0 all channels are ready and have all their members; 1 a node does not answer; 2 invalid command line; 3 all
-answer, but a node or a channel is not ready, a member is missing, or the connection file's channel is on no node.")]
+Exit status: 0 all channels are ready and have all their members; 1 a node does not respond; 2 invalid command line; 3 all
+respond, but a node or a channel is not ready, a member is missing, or no node has the connection file's channel.")]
 pub(super) struct Args {
     #[command(flatten)]
     nodes: NodesArgs,

@@ -264,7 +264,7 @@ fn invalid(why: String) -> Status {
 /// Builds the gateway config from a request, and rejects non-loopback listen addresses.
 fn gateway(request: &RunGatewayRequest) -> Result<GatewayConfig, Status> {
     if request.service.is_empty() {
-        return Err(invalid("service is missing".to_owned()));
+        return Err(invalid("the service field is missing".to_owned()));
     }
     let text = match request.listen.as_str() {
         "" => FREE_PORT,

@@ -79,8 +79,9 @@ impl VotingStatus {
 }
 
 fn any_amount(location: &str, asset: &str) -> Finding {
-    let what =
-        format!("any amount of {asset} can be redeemed, even less than the members' cost of paying it out");
+    let what = format!(
+        "any amount of {asset} can be redeemed, even an amount smaller than the fee that members incur to pay it out"
+    );
     let next = "set smallest_redemption for this asset in the next setup";
     Finding::warning(location, what, next)
 }

@@ -90,7 +90,7 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
     reading.spawn(supervisor::Task::scoped("guard read-ahead").run(read_ahead));
     loop {
         if let Err(error) = guard.check_due() {
-            tracing::warn!("cannot check payment channels, retrying at the next block: {error}");
+            tracing::warn!("cannot check payment channels (retrying at the next block): {error}");
         }
         tokio::select! {
             changed = position.changed() => {

@@ -40,7 +40,7 @@ pub(super) async fn follow(
         };
         if backoff.failures() == 0 {
             let id = hex::encode(&id);
-            tracing::warn!("cannot follow payment channel {id}, retrying: {reason}");
+            tracing::warn!("cannot follow payment channel {id} (retrying): {reason}");
         }
         backoff.wait().await;
     }
@@ -65,7 +65,7 @@ async fn refute(shared: &Shared, at: &FamilyId, event: &AdjudicatorEvent) {
             Err(error) => error.to_string(),
         };
         tracing::warn!(
-            "{event}: cannot register the newer stored state, retrying until it is included in a block: {reason}"
+            "{event}: cannot register the newer stored state (retrying until it is included in a block): {reason}"
         );
         backoff.wait().await;
         states = newest(shared, at);

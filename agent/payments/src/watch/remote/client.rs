@@ -154,7 +154,7 @@ where
             return;
         };
         if backoff.failures() == 0 {
-            tracing::warn!("cannot reach guard {name}, retrying: {error}");
+            tracing::warn!("cannot reach guard {name} (retrying): {error}");
         }
         if !open.is_empty() {
             *last_error.lock() = Some(format!("the guard cannot be reached: {error}"));

@@ -173,7 +173,8 @@ async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watch
     client.adopt(&kind).await?;
     match kind {
         Kind::Start(watched) | Kind::Add(watched) if !client.is_party_to(&watched) => {
-            let text = "the guard accepts only payment channels of the requesting agent's own account";
+            let text =
+                "the guard accepts only payment channels that belong to the requesting agent's own account";
             return Err(Refusal::failed(text));
         }
         Kind::Start(watched) => start(client, watched, parent).await?,

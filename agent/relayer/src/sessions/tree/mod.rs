@@ -124,7 +124,7 @@ impl SessionTrees for LoggedTrees {
         if path.exists() {
             let aside = path.with_extension("old");
             tracing::warn!(
-                "{} already exists, and is renamed to {}",
+                "{} already exists, so it is being renamed to {}",
                 path.display(),
                 aside.display()
             );

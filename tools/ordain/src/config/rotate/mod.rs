@@ -188,7 +188,7 @@ impl Rotation {
         if let Some(lag) = longest {
             eprintln!(
                 "the admin listener of {silent} is not responding; waiting {lag:?} for the channels to \
-                 refresh their active members"
+                 refresh their lists of active members"
             );
             tokio::time::sleep(lag).await;
         }

@@ -179,11 +179,11 @@ impl Tally {
         let info = if votes.may_be_ordered() {
             let accepted = votes.accepted;
             format!(
-                "{OUTCOME_UNKNOWN}: {accepted} of {orderers} orderers have accepted the envelope, and \
+                "{OUTCOME_UNKNOWN}: {accepted} of {orderers} orderers have accepted the envelope, but \
                  {needed} must accept it: {reason}"
             )
         } else {
-            format!("{TOO_FEW}, {needed} of {orderers} must be reachable: {reason}")
+            format!("{TOO_FEW}; {needed} of {orderers} must be reachable: {reason}")
         };
         BroadcastResponse {
             status: Status::ServiceUnavailable as i32,
