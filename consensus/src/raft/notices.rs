@@ -12,7 +12,7 @@ use super::core::Notice;
 use crate::block_log_limiter::BlockLogLimiter;
 use crate::consenter::ConsenterMetadata;
 
-/// Logs for one channel.
+/// Writes log messages for the Raft events of one channel.
 #[derive(Clone, Debug)]
 pub(super) struct Notices {
     channel: ChannelId,

@@ -181,7 +181,8 @@ impl Identity {
 /// new and has not forgotten a vote (ADR 017).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Participants {
-    /// The term of the hard state at the time of writing. Versions without this record do not update it.
+    /// The hard state's term when this record was written. Older versions advance the term without updating the record,
+    /// so a mismatch means that the record is stale.
     pub term: u64,
     /// `ids` is complete from this id on.
     pub known_from: u64,
