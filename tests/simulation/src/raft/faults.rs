@@ -121,7 +121,8 @@ impl World<Raft> {
         let stored = backup
             .as_ref()
             .and_then(|disk| SimLog::open(&disk.copy().root(), None).ok());
-        let keeps_id = stored.and_then(|(_, stored)| stored.identity).map(|own| own.id) == id;
+        let stored_id = stored.and_then(|(_, stored)| stored.identity).map(|own| own.id);
+        let keeps_id = stored_id == id;
         let id =
             id.filter(|id| self.may_lose_blocks(node) && (keeps_id || self.may_forget_identity(node, *id)));
         let (Some(backup), Some(id)) = (backup, id) else {
@@ -136,6 +137,9 @@ impl World<Raft> {
         } else {
             self.protocol.votes.lost_all(node, id);
         }
+        // After a rejoin with the genesis block, the node may be using an older id than the backup.
+        let state = &mut self.nodes[node].state;
+        state.lost_id = state.lost_id.max(stored_id);
         self.nodes[node].disk = backup;
         self.nodes[node].disk_generation += 1;
     }
