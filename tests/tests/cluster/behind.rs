@@ -8,6 +8,7 @@ use client::deliver::{DeliverStream, Position, Resume, Seek};
 use client::genesis::BatchSpec;
 use client::participation::ChannelInfo;
 use protos::wire::common::Status;
+use tests::fixture::candidate::Program;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
@@ -62,6 +63,44 @@ pub(crate) async fn a_late_joiner_10_000_blocks_behind_catches_up() {
     cluster.members[leader].node.start();
     let chain = cluster.assert_converged(&all, &oracle).await;
     assert!(chain.len() > BLOCKS);
+}
+
+/// The third member joins after the log has been compacted, and the quorum needs it immediately. The members in
+/// `fabric` run Fabric's orderer.
+async fn snapshot_restores_quorum(fabric: &[usize]) {
+    let mut spec = ClusterSpec::with_members(3).for_fabric();
+    spec.key = client::crypto::KeyType::P256;
+    spec.batch.max_message_count = 1;
+    spec.options.snapshot_interval_size = 1 << 20;
+    let mut cluster = Cluster::new(&spec);
+    for node in fabric {
+        let program = Program::other().expect("ORDAIN_OTHER should be set to Fabric's orderer");
+        cluster.members[*node].node.set_program(program.path);
+    }
+    let oracle = oracle();
+    cluster.launch(&cluster.all());
+    cluster.join(&[0, 1]).await;
+    cluster
+        .grow_by(cluster.leader().await, 20, 1 << 18, &oracle)
+        .await;
+    cluster.until_height(0, 21).await;
+    cluster.until_height(1, 21).await;
+    let leader = cluster.leader().await;
+    cluster.join(&[2]).await;
+    cluster.until_height(2, 2).await;
+    cluster.members[1 - leader].node.kill();
+    cluster.orders(&[leader, 2], &oracle).await;
+    cluster.until_height(2, 23).await;
+    cluster.agree(&[leader, 2], &oracle).await;
+}
+
+pub(crate) async fn member_restores_quorum_after_a_snapshot() {
+    snapshot_restores_quorum(&[]).await;
+}
+
+pub(crate) async fn snapshots_are_exchanged_with_fabric() {
+    snapshot_restores_quorum(&[0, 1]).await;
+    snapshot_restores_quorum(&[2]).await;
 }
 
 pub(crate) async fn node_added_later_joins_with_config_block_and_votes() {

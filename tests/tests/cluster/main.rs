@@ -94,6 +94,7 @@ fn main() -> ExitCode {
         bft_fabric::mixed_cluster_rotates_leader_as_each_is_killed,
         bft_fabric::mixed_cluster_removes_and_readds_members_under_load,
         bft_fabric::mixed_cluster_migrates_from_raft_to_bft,
+        behind::snapshots_are_exchanged_with_fabric,
         pruned::fabrics_orderer_catches_up_past_pruned_members,
         bft_fabric::stopped_fabric_channel_resumes_on_ordain_nodes,
     ];
@@ -188,6 +189,7 @@ fn main() -> ExitCode {
         behind::node_added_later_joins_with_config_block_and_votes,
         behind::first_start_of_member_restores_quorum_of_three,
         behind::first_start_of_member_restores_quorum_of_four,
+        behind::member_restores_quorum_after_a_snapshot,
         behind::non_member_follows_and_rejects_clients,
         recent::recent_joiner_follows_then_orders_once_added,
         recent::recent_join_without_majority_requires_operator_hash,
