@@ -201,6 +201,12 @@ impl Network {
         is_intact(one, other) && is_intact(other, one)
     }
 
+    /// Whether both directions work and lose no messages.
+    pub fn is_reliable(&self, one: usize, other: usize) -> bool {
+        let loss = |from: usize, to: usize| self.links[from * self.nodes + to].quality.loss;
+        self.connects(one, other) && loss(one, other) + loss(other, one) == 0
+    }
+
     /// Cuts the intact links that `cuts` selects. Returns the new partition and the links that were cut.
     pub(super) fn cut(&mut self, mut cuts: impl FnMut(usize, usize) -> bool) -> (u64, Vec<(usize, usize)>) {
         self.partitions += 1;

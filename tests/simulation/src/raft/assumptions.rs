@@ -178,8 +178,8 @@ impl World<Raft> {
         }
     }
 
-    /// An envelope may reach its timeout if the quorum phase leaves the leader with a slow disk or cut off from the node, or if
-    /// the node has not had the usual time to make progress since then.
+    /// An envelope may reach its timeout if the quorum phase leaves the leader with a slow disk or without a reliable link to
+    /// the node, or if the node has not had the usual time to make progress since then.
     pub(super) fn may_expire(&self, run: Run, ticket: TicketId) -> bool {
         let node = &self.nodes[run.node];
         let accepted_at = self

@@ -41,7 +41,7 @@ impl World<Raft> {
             return;
         };
         for node in 0..NODES {
-            if self.has_slow_disk(leader) || (node != leader && !self.network.connects(node, leader)) {
+            if self.has_slow_disk(leader) || (node != leader && !self.network.is_reliable(node, leader)) {
                 self.nodes[node].state.delayed_at = Some(self.now);
             }
         }
