@@ -47,7 +47,7 @@ export class Orderer {
     block(request: Buffer, timeMax: number): Promise<Block>;
     #private;
 }
-/** How long an unacknowledged envelope may still be ordered. Orderers retry for 60 seconds. */
+/** Period during which an unacknowledged envelope may still be ordered. Orderers retry for 60 seconds. */
 export const SETTLE: 65000;
 /** Response timeout. */
 export const SILENCE: 10000;
