@@ -14,7 +14,7 @@ const identity = network.p256();
 const orderer = new Orderer(network.nodes.open.grpc);
 
 check.run(async () => {
-  const channel = create(network.nodes.open, 'chain-verify', '--batch-max-count', '3');
+  const channel = create(network.nodes.open, 'chain-verify', '--batch-max-count', '3', '--batch-timeout', '60s');
   const stream = orderer.broadcast('committed');
   for (let i = 0; i < BLOCKS * 3; i += 1) await stream.send(envelope({ channel, identity, data: `${i}` }));
   for (let i = 0; i < BLOCKS * 3; i += 1) check.equal((await stream.answer()).status, 'SUCCESS', 'answer');
