@@ -1,7 +1,7 @@
 //! Finds a block's record. The locations of the newest blocks are in memory. For an older block, the scan starts at the
 //! nearest preceding record among:
 //!
-//! * the entries of the [`Index`], the nearest of which is fewer than [`STRIDE_BLOCKS`](crate::index::STRIDE_BLOCKS)
+//! * the entries of the [`Index`], the nearest of which is fewer than [`STRIDE_BLOCKS`]
 //!   blocks earlier;
 //! * the recently read blocks, so that sequential reads skip nothing; and
 //! * the beginning of its segment file, which exists even if the index fails.
@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use protos::{BlockNumber, ChannelId};
 
-use crate::index::Index;
+use crate::index::{Index, STRIDE_BLOCKS};
 use crate::segment::{RecordLocation, RecordStart};
 
 /// Number of locations that are batched into one index update.
@@ -153,6 +153,23 @@ impl RecordLocator {
         let indexed = indexed.map(|(number, location)| RecordStart::at(number, &location));
         let indexed = indexed.filter(is_usable_start);
         last(read.into_iter().chain(indexed)).unwrap_or(segment_start)
+    }
+
+    /// Returns records at known locations after block `number`, in ascending order, up to the first record of the next
+    /// file or the newest record.
+    pub(crate) fn starts_after(&self, number: BlockNumber) -> impl Iterator<Item = RecordStart> {
+        let mut asked = number;
+        let starts = std::iter::from_fn(move || {
+            let end = self.newest.read().unwrap_or_else(PoisonError::into_inner).end();
+            let last = self
+                .segments_around(number)
+                .1
+                .map_or(end.0.checked_sub(1)?, |next| next.0);
+            let previous = asked;
+            asked = BlockNumber(asked.next().0.checked_next_multiple_of(STRIDE_BLOCKS)?.min(last));
+            (asked > previous).then(|| Some(self.find(asked)).filter(|start| start.number > previous))
+        });
+        starts.flatten()
     }
 
     /// Remembers where the next record begins, to speed up sequential reads.

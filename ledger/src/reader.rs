@@ -14,7 +14,7 @@ use crate::locator::RecordLocator;
 use crate::notify::{CorruptionWatcher, HeightWatcher, UnreadableBlock, Watchers};
 use crate::segment::record::Head;
 use crate::segment::recover::{CorruptRecord, ReadFault, read_record};
-use crate::segment::search::{SearchFault, find_record};
+use crate::segment::search::{RecordSearch, SearchFault};
 use crate::segment::{RecordLocation, RecordStart, file_name};
 use crate::{kept, spare};
 
@@ -202,7 +202,11 @@ impl Shared {
     ) -> Result<(Arc<dyn File>, RecordStart, Head), SearchFault> {
         let file = self.files.get(start.segment);
         let file = file.map_err(|error| (start, error.into()))?;
-        let (start, head) = find_record(&*file, start, number)?;
+        let search = RecordSearch {
+            folder: &*self.files.folder,
+            file: &*file,
+        };
+        let (start, head) = search.find(start, number, self.locator.starts_after(number))?;
         Ok((file, start, head))
     }
 

@@ -2,7 +2,7 @@
 //! seen survive every crash, and the stored blocks are always a prefix of one unbroken chain.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use ledger::disk::{Fault, SimDisk};
@@ -42,12 +42,45 @@ fn channel() -> ChannelId {
     ChannelId::parse("one").unwrap()
 }
 
-/// Builds the chain that a run writes. The seed determines the block sizes.
-fn chain(chance: &mut Chance) -> Vec<SealedBlock> {
+/// The records that the ledger writes for another chain, one for each block.
+static RECORDS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
+    let disk = SimDisk::new(0);
+    let options = LedgerOptions {
+        segment_bytes_max: 1,
+        ..LedgerOptions::at("")
+    };
+    let factory = LedgerFactory::open_on(&disk.root(), Arc::<MemoryIndex>::default(), options).unwrap();
+    let mut store = factory.open_channel(&channel()).unwrap();
+    for block in chain(|_| vec![7; 20]) {
+        store.append(&block).unwrap();
+        store.sync().unwrap();
+    }
+    let folder = disk.root().folder("chains").unwrap().folder("one").unwrap();
+    let read = |name: &str| {
+        let mut bytes = vec![0; 1000];
+        let count = folder.open(name).unwrap().read_at(0, &mut bytes).unwrap();
+        bytes[..count].to_vec()
+    };
+    folder
+        .list()
+        .unwrap()
+        .iter()
+        .map(|file| read(&file.name))
+        .collect()
+});
+
+/// Returns an entry of random size for block `number`, which consists of records of the following blocks.
+fn entry(chance: &mut Chance, number: usize) -> Vec<u8> {
+    let len = usize::try_from(chance.below(900)).unwrap();
+    let mut entry = RECORDS[number + 1..CHAIN_BLOCKS_MAX.min(number + 8)].concat();
+    entry.resize(len, 7);
+    entry
+}
+
+fn chain(mut entry: impl FnMut(usize) -> Vec<u8>) -> Vec<SealedBlock> {
     let mut previous = [0; 32];
     let mut next = |number: usize| {
-        let len = usize::try_from(chance.below(900)).unwrap();
-        let entry = Bytes::from(vec![u8::try_from(number).unwrap(); len]);
+        let entry = Bytes::from(entry(number));
         let block = protos::block::next(BlockNumber(number as u64), &previous, vec![entry]);
         let sealed = SealedBlock::seal(&block).unwrap();
         previous = *sealed.hash();
@@ -63,7 +96,7 @@ impl World {
             seed,
             disk: SimDisk::new(seed),
             index: Arc::default(),
-            chain: chain(&mut chance),
+            chain: chain(|number| entry(&mut chance, number)),
             chance,
             seen: Height::EMPTY,
         }

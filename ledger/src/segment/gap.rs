@@ -1,12 +1,11 @@
 //! Lets recovery continue past unreadable durable blocks if intact ones follow.
 
-use std::io;
-
 use protos::{BlockNumber, Height};
 
-use super::record::{HEAD_BYTES, Head, RecordFault};
+use super::RecordStart;
+use super::record::RecordFault;
 use super::recover::{CorruptRecord, RecoverError, RecoveryScan};
-use super::search::{next_head, search_start};
+use super::search::{RecordSearch, following, head_at};
 use crate::disk::File;
 
 /// Maximum number of consecutive missing blocks: the content of ten full segment files of tiny blocks.
@@ -24,9 +23,8 @@ impl RecoveryScan<'_> {
         fault: RecordFault,
         next_file: BlockNumber,
     ) -> Result<(), RecoverError> {
-        // On a read error, treat the rest of the file as missing.
-        let next = next_head(file, self.at.offset, len, self.at.number).unwrap_or_default();
-        let next = next.map(|(offset, head)| (offset, head.number));
+        let next = self.resume_after_fault(file, Some(RecordStart::segment_start(next_file)));
+        let next = next.map(|next| (next.offset, next.number));
         let next = next.filter(|(_, number)| *number < next_file);
         let (offset, number) = next.unwrap_or((len, next_file));
         if number == self.at.number {
@@ -41,16 +39,23 @@ impl RecoveryScan<'_> {
     pub(super) fn skip_in_last_file(
         &mut self,
         file: &dyn File,
-        len: u64,
         fault: RecordFault,
     ) -> Result<(), RecoverError> {
-        let next = next_head(file, self.at.offset, len, self.at.number);
-        match next.map_err(|source| self.disk(source))? {
-            Some((offset, head)) if head.number.0 <= self.known_durable.0 => {
-                self.skip_to(head.number, offset, fault)
+        match self.resume_after_fault(file, None) {
+            Some(next) if next.number.0 <= self.known_durable.0 => {
+                self.skip_to(next.number, next.offset, fault)
             }
             _ => Err(self.damaged(fault)),
         }
+    }
+
+    fn resume_after_fault(&self, file: &dyn File, next_file: Option<RecordStart>) -> Option<RecordStart> {
+        let indexed = self.indexed_tip.filter(|tip| tip.segment == self.at.segment);
+        let search = RecordSearch {
+            folder: self.folder,
+            file,
+        };
+        search.resume_after(self.at.start(), indexed.into_iter().chain(next_file))
     }
 
     /// Resumes with block `number` at `offset`. The skipped blocks are not indexed, so the cost does not depend on their
@@ -81,19 +86,11 @@ impl RecoveryScan<'_> {
         }
     }
 
-    /// Returns the highest durable height stored in the records after a fault.
-    pub(super) fn known_by_later_records(&self, file: &dyn File, len: u64) -> io::Result<Height> {
-        let from = search_start(file, self.at.offset, self.at.number);
-        let rest = len.saturating_sub(from);
-        let mut bytes = vec![0; usize::try_from(rest).unwrap_or(usize::MAX)];
-        let count = file.read_at(from, &mut bytes)?;
-        let number_max = self.at.number.0.saturating_add(GAP_BLOCKS_MAX);
-        let is_plausible = |head: &Head| head.number.0 <= number_max && head.durable.0 <= head.number.0;
-        let heads = bytes[..count].windows(HEAD_BYTES);
-        let heads = heads
-            .filter_map(|window| Head::decode(window).ok())
-            .filter(is_plausible);
-        Ok(heads.map(|head| head.durable).max().unwrap_or(Height::EMPTY))
+    /// Returns the highest durable height stored in the reachable records after a fault.
+    pub(super) fn known_by_later_records(&self, file: &dyn File) -> Height {
+        let heads = following(file, self.at.start()).filter_map(|start| head_at(file, start).ok());
+        let heads = heads.filter(|head| head.durable.0 <= head.number.0);
+        heads.map(|head| head.durable).max().unwrap_or(Height::EMPTY)
     }
 
     fn corruption(&self, fault: RecordFault) -> CorruptRecord {

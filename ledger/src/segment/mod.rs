@@ -16,6 +16,7 @@ pub(crate) mod gap;
 pub(crate) mod record;
 pub(crate) mod recover;
 pub(crate) mod search;
+mod tail;
 
 use std::collections::BTreeSet;
 use std::io;

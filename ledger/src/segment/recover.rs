@@ -6,7 +6,7 @@
 //! follows. A record counts as damage if:
 //!
 //! * the file is not the last one, since a file is synced before the next one begins;
-//! * a later record in the file shows that the block was durable; or
+//! * a later record that can be reached from it (`search.rs`) shows that the block was durable; or
 //! * the index has the block, since blocks are indexed only after their sync.
 //!
 //! Any other record belongs to the last group written before the process ended. The intact records of that group are
@@ -22,7 +22,7 @@ use protos::block::Hash;
 use protos::{BlockNumber, Height, SealedBlock};
 
 use super::record::{HEAD_BYTES, Head, RECORD_BYTES_MAX, RecordFault};
-use super::{RecordLocation, file_name};
+use super::{RecordLocation, RecordStart, file_name, tail};
 use crate::disk::{Directory, File, read_exact_at};
 use crate::index::Entry;
 use crate::{kept, spare};
@@ -140,6 +140,14 @@ impl ScanPosition {
         }
     }
 
+    pub(super) fn start(&self) -> RecordStart {
+        RecordStart {
+            number: self.number,
+            segment: self.segment,
+            offset: self.offset,
+        }
+    }
+
     /// The position after `block`, whose record is at `location`.
     pub(crate) fn after(block: &SealedBlock, location: &RecordLocation) -> Self {
         Self {
@@ -186,25 +194,28 @@ pub(crate) struct RecoveredFiles {
     pub(crate) last: Option<Arc<dyn File>>,
     /// The torn tail that was truncated.
     pub(crate) torn: Option<TornTail>,
+    pub(crate) saved_tail: Option<PathBuf>,
     /// The first [`CORRUPTIONS_MAX`](super::gap::CORRUPTIONS_MAX) locations of unreadable durable blocks.
     pub(crate) damaged: Vec<CorruptRecord>,
 }
 
 /// Reads all records starting at `from`, truncates a torn tail, and makes the rest durable.
 ///
-/// `segments` lists all files of the folder in ascending order. `known_durable` is the durable height according to the
+/// `segments` lists all files of the folder in ascending order. `indexed_tip` is the newest record in the
 /// index. Each intact block is passed to `found` in order, once it is durable.
 pub(crate) fn recover(
     folder: &dyn Directory,
     segments: &[BlockNumber],
     from: ScanPosition,
-    known_durable: Height,
+    indexed_tip: Option<RecordStart>,
     found: &mut dyn FnMut(Entry),
 ) -> Result<RecoveredFiles, RecoverError> {
     let mut scan = RecoveryScan {
         folder,
         at: from,
-        known_durable,
+        indexed_tip,
+        known_durable: indexed_tip.map_or(Height::EMPTY, |tip| Height::of_tip(tip.number)),
+        saved_tail: None,
         corruptions: Vec::new(),
     };
     let ahead: Vec<BlockNumber> = segments
@@ -222,7 +233,9 @@ pub(crate) fn recover(
 }
 
 pub(super) struct RecoveryScan<'a> {
-    folder: &'a dyn Directory,
+    pub(super) folder: &'a dyn Directory,
+    pub(super) indexed_tip: Option<RecordStart>,
+    saved_tail: Option<PathBuf>,
     pub(super) at: ScanPosition,
     /// All blocks below this height are durable, according to the index or a record read so far.
     pub(super) known_durable: Height,
@@ -235,6 +248,7 @@ impl RecoveryScan<'_> {
             end: self.at,
             last,
             torn,
+            saved_tail: self.saved_tail,
             damaged: self.corruptions,
         }
     }
@@ -266,14 +280,13 @@ impl RecoveryScan<'_> {
             entries.push(entry);
         })? {
             if self.at.number.0 >= self.known_durable.0 {
-                let known = self.known_by_later_records(&*file, len);
-                self.known_durable = self.known_durable.max(known.map_err(|source| self.disk(source))?);
+                self.known_durable = self.known_durable.max(self.known_by_later_records(&*file));
             }
             if self.at.number.0 >= self.known_durable.0 {
                 is_torn = true;
                 break;
             }
-            self.skip_in_last_file(&*file, len, fault)?;
+            self.skip_in_last_file(&*file, fault)?;
         }
         if self.at.number.0 < self.known_durable.0 {
             return Err(self.damaged(RecordFault::Short));
@@ -369,9 +382,9 @@ impl RecoveryScan<'_> {
     }
 
     /// Truncates the file where the scan stopped. Nothing after that offset is known to be durable.
-    fn cut_torn_tail(&self, file: &dyn File, len: u64) -> Result<TornTail, RecoverError> {
-        file.truncate(self.at.offset)
-            .map_err(|source| self.disk(source))?;
+    fn cut_torn_tail(&mut self, file: &dyn File, len: u64) -> Result<TornTail, RecoverError> {
+        let saved = tail::cut(self.folder, file, self.at.start(), len);
+        self.saved_tail = saved.map_err(|source| self.disk(source))?;
         Ok(TornTail {
             file: self.path(),
             offset: self.at.offset,

@@ -1,149 +1,163 @@
-//! Finds a record by scanning from an earlier one in the same file, skipping unreadable records.
+//! Finds records in a segment file, also after an unreadable one.
+//!
+//! An envelope can contain bytes that look like a record, so a valid checksum proves nothing. A record counts only if it
+//! is reached from a *trusted* one, which is the first record of a file or an indexed record:
+//!
+//! * forwards, through the length in a head;
+//! * forwards, through the encoding of a block whose head is corrupt, if the next block links to that block; or
+//! * backwards, through the previous hash of a block.
+//!
+//! An envelope cannot imitate either link, because it would have to contain the hash of its own block.
 
-use std::io;
-
+use bytes::Bytes;
+use prost::Message;
 use protos::BlockNumber;
+use protos::block::header_hash;
+use protos::wire::common::BlockHeader;
 
-use super::RecordStart;
 use super::record::{HEAD_BYTES, Head, RecordFault};
 use super::recover::{ReadFault, read_head};
-use crate::disk::File;
+use super::{RecordStart, file_name};
+use crate::disk::{Directory, File, read_exact_at};
 
-/// The initial window size for searching a corrupt file. It is small because a file can have many short corrupt
-/// regions.
-const SEARCH_BYTES_MIN: usize = 4 << 10;
-/// The window doubles up to this size.
-const SEARCH_BYTES_MAX: usize = 1 << 20;
+/// The Protobuf tags of a block's header, data and metadata, in stored order.
+const BLOCK_TAGS: [u8; 3] = [0x0a, 0x12, 0x1a];
+/// Enough for a tag, a length and a block header, which has a number and two hashes.
+const FIELD_PREFIX_BYTES: usize = 128;
+/// The size of each read of a backward search.
+const WINDOW_BYTES: u64 = 64 << 10;
 
 /// Where reading stopped, and why.
 pub(crate) type SearchFault = (RecordStart, ReadFault);
 
-/// Scans record heads from `start` to block `number`.
-pub(crate) fn find_record(
-    file: &dyn File,
-    mut start: RecordStart,
-    number: BlockNumber,
-) -> Result<(RecordStart, Head), SearchFault> {
-    loop {
-        let fault = match read_head(file, start.offset) {
-            Ok(head) if head.number != start.number => RecordFault::WrongNumber { found: head.number }.into(),
-            Ok(head) if start.number == number => return Ok((start, head)),
-            Ok(head) => {
-                start = start.next(head.record_bytes());
-                continue;
+/// A segment file, and the folder that contains the next one.
+#[derive(Clone, Copy)]
+pub(crate) struct RecordSearch<'a> {
+    pub(crate) folder: &'a dyn Directory,
+    pub(crate) file: &'a dyn File,
+}
+
+impl RecordSearch<'_> {
+    /// Scans record heads from `start` to block `number`. `trusted` yields later records, nearest first.
+    pub(crate) fn find(
+        self,
+        mut start: RecordStart,
+        number: BlockNumber,
+        mut trusted: impl Iterator<Item = RecordStart>,
+    ) -> Result<(RecordStart, Head), SearchFault> {
+        loop {
+            start = match head_at(self.file, start) {
+                Ok(head) if start.number == number => return Ok((start, head)),
+                Ok(head) => start.next(head.record_bytes()),
+                Err(fault) if start.number == number => return Err((start, fault)),
+                Err(fault) => {
+                    let next = self.resume_after(start, &mut trusted);
+                    next.filter(|next| next.number <= number).ok_or((start, fault))?
+                }
+            };
+        }
+    }
+
+    /// Returns the first reachable record with an intact head after the `unreadable` one, in the same file. `trusted`
+    /// yields records of this file in ascending order, and then the first record of the next file.
+    pub(crate) fn resume_after(
+        self,
+        unreadable: RecordStart,
+        trusted: impl IntoIterator<Item = RecordStart>,
+    ) -> Option<RecordStart> {
+        let forwards = following(self.file, unreadable).find(|start| head_at(self.file, *start).is_ok());
+        forwards.or_else(|| {
+            let mut later = trusted
+                .into_iter()
+                .filter(|start| start.number > unreadable.number);
+            later.find_map(|trusted| self.link_back(unreadable, trusted))
+        })
+    }
+
+    /// Follows previous hashes from `trusted` towards `unreadable`, and returns the earliest record in this file.
+    fn link_back(self, unreadable: RecordStart, trusted: RecordStart) -> Option<RecordStart> {
+        let trusted_file = self.folder.open(&file_name(trusted.segment)).ok()?;
+        head_at(&*trusted_file, trusted).ok()?;
+        let mut wanted = block_header(&*trusted_file, trusted)?.previous_hash;
+        let mut earliest = (trusted.segment == unreadable.segment).then_some(trusted);
+        let mut end = earliest.map_or(self.file.len().ok()?, |start| start.offset);
+        for (offset, head) in heads_backwards(self.file, unreadable.offset, end) {
+            let start = RecordStart {
+                number: head.number,
+                offset,
+                ..unreadable
+            };
+            if offset + head.record_bytes() == end
+                && start.number > unreadable.number
+                && let Some(header) = block_header(self.file, start)
+                && wanted == header_hash(&header)[..]
+            {
+                (earliest, end, wanted) = (Some(start), offset, header.previous_hash);
             }
-            Err(fault) => fault,
-        };
-        start = next_intact(file, start, number).ok_or((start, fault))?;
+        }
+        earliest
     }
 }
 
-/// Returns the next intact record, unless it is after block `number`.
-fn next_intact(file: &dyn File, start: RecordStart, number: BlockNumber) -> Option<RecordStart> {
-    if start.number == number {
-        return None;
+/// Reads a head, and checks that it belongs to the expected block.
+pub(crate) fn head_at(file: &dyn File, start: RecordStart) -> Result<Head, ReadFault> {
+    let head = read_head(file, start.offset)?;
+    if head.number != start.number {
+        return Err(RecordFault::WrongNumber { found: head.number }.into());
     }
-    let (offset, head) = next_head(file, start.offset, file.len().ok()?, start.number).ok()??;
-    (head.number <= number).then_some(RecordStart {
-        number: head.number,
-        offset,
-        ..start
-    })
+    Ok(head)
 }
 
-/// Returns the offset at which to search for the next record when block `due` at offset `at` is unreadable. If the head
-/// is intact, its whole record is skipped, because clients control a block's content and could embed bytes that look
-/// like records.
-pub(crate) fn search_start(file: &dyn File, at: u64, due: BlockNumber) -> u64 {
-    match read_head(file, at) {
-        Ok(head) if head.number == due => at.saturating_add(head.record_bytes()),
-        _ => at.saturating_add(1),
-    }
+/// Returns the record boundaries that can be reached forwards from `start`. The last one has no readable head, and may
+/// be past the end of the file.
+pub(crate) fn following(file: &dyn File, start: RecordStart) -> impl Iterator<Item = RecordStart> {
+    let next = |start: &RecordStart| match head_at(file, *start) {
+        Ok(head) => Some(start.next(head.record_bytes())),
+        Err(_) => skip_block(file, *start),
+    };
+    std::iter::successors(Some(start), next).skip(1)
 }
 
-/// Searches a file of `len` bytes for the next intact head of a block after `due`. The unreadable record of block `due`
-/// is at offset `at`.
-pub(crate) fn next_head(
-    file: &dyn File,
-    at: u64,
-    len: u64,
-    due: BlockNumber,
-) -> io::Result<Option<(u64, Head)>> {
-    let mut from = search_start(file, at, due);
-    let mut window = vec![0; SEARCH_BYTES_MIN];
-    while from.saturating_add(HEAD_BYTES as u64) <= len {
-        let count = file.read_at(from, &mut window)?;
-        let heads = window[..count].windows(HEAD_BYTES).enumerate();
-        let mut heads =
-            heads.filter_map(|(skipped, bytes)| Some((from + skipped as u64, Head::decode(bytes).ok()?)));
-        let is_plausible = |offset: u64, head: &Head| {
-            let records_max = (offset - at) / HEAD_BYTES as u64 + 1;
-            head.number > due
-                && head.number.0 <= due.0.saturating_add(records_max)
-                && head.durable.0 <= head.number.0
-                && offset.saturating_add(head.record_bytes()) <= len
-        };
-        if let Some(found) = heads.find(|(offset, head)| is_plausible(*offset, head)) {
-            return Ok(Some(found));
+/// Skips a record without using its head.
+fn skip_block(file: &dyn File, start: RecordStart) -> Option<RecordStart> {
+    let hash = header_hash(&block_header(file, start)?);
+    let mut next = start.next(HEAD_BYTES as u64);
+    for tag in BLOCK_TAGS {
+        if let Some(prefix) = field_prefix(file, next.offset, tag) {
+            let len = prost::decode_length_delimiter(prefix).ok()?;
+            let framing = 1 + prost::length_delimiter_len(len);
+            next.offset = next.offset.checked_add(len.checked_add(framing)? as u64)?;
         }
-        // Overlap the windows, since a head may span their boundary.
-        from += (count.max(HEAD_BYTES) - HEAD_BYTES + 1) as u64;
-        window.resize((2 * window.len()).min(SEARCH_BYTES_MAX), 0);
     }
-    Ok(None)
+    (block_header(file, next)?.previous_hash == hash[..]).then_some(next)
 }
 
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicUsize, Ordering};
+/// Reads only the header of a record's block.
+fn block_header(file: &dyn File, start: RecordStart) -> Option<BlockHeader> {
+    let prefix = field_prefix(file, start.offset.checked_add(HEAD_BYTES as u64)?, BLOCK_TAGS[0])?;
+    let header = BlockHeader::decode_length_delimited(prefix).ok()?;
+    (header.number == start.number.0).then_some(header)
+}
 
-    use protos::Height;
+/// Returns the bytes that follow `tag`, if it is at `offset`.
+fn field_prefix(file: &dyn File, offset: u64, tag: u8) -> Option<Bytes> {
+    let mut bytes = [0; FIELD_PREFIX_BYTES];
+    let count = file.read_at(offset, &mut bytes).ok()?;
+    bytes[..count].strip_prefix(&[tag]).map(Bytes::copy_from_slice)
+}
 
-    use super::*;
-    use crate::disk::SimDisk;
-
-    /// A file that counts the bytes that are read from it.
-    #[derive(Debug)]
-    struct CountingFile(Arc<dyn File>, AtomicUsize);
-
-    impl File for CountingFile {
-        fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-            let count = self.0.read_at(offset, buffer)?;
-            self.1.fetch_add(count, Ordering::Relaxed);
-            Ok(count)
-        }
-
-        fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
-            self.0.write_at(offset, parts)
-        }
-
-        fn sync(&self) -> io::Result<()> {
-            self.0.sync()
-        }
-
-        fn truncate(&self, len: u64) -> io::Result<()> {
-            self.0.truncate(len)
-        }
-
-        fn len(&self) -> io::Result<u64> {
-            self.0.len()
-        }
-    }
-
-    #[test]
-    fn search_reads_in_proportion_to_the_corrupt_region() {
-        let head = Head::for_block(BlockNumber(1), Height(1), &[]).unwrap();
-        // Includes every position at which the head spans the end of the first window.
-        for corrupt in (4_060..4_100).chain([30, 50_000]) {
-            let file = SimDisk::new(1).root().create("segment").unwrap();
-            file.write_at(0, &[&vec![0; corrupt], &head.encode(), &vec![0; 200_000]])
-                .unwrap();
-            let file = CountingFile(file, AtomicUsize::new(0));
-            let found = next_head(&file, 0, file.len().unwrap(), BlockNumber(0)).unwrap();
-            assert_eq!(found, Some((corrupt as u64, head)));
-            let read = file.1.into_inner();
-            assert!(read <= 2 * corrupt + 5_000, "read {read} bytes to skip {corrupt}");
-        }
-    }
+/// Returns everything between `from` and `end` that looks like a head, last first, up to the first read error.
+fn heads_backwards(file: &dyn File, from: u64, end: u64) -> impl Iterator<Item = (u64, Head)> {
+    let windows = (0..end.saturating_sub(from).div_ceil(WINDOW_BYTES)).rev();
+    let windows = windows.map_while(move |index| {
+        let first = from + index * WINDOW_BYTES;
+        // The windows overlap, since a head may span their boundary.
+        let len = (end - first).min(WINDOW_BYTES + HEAD_BYTES as u64 - 1);
+        let mut bytes = vec![0; usize::try_from(len).ok()?];
+        read_exact_at(file, first, &mut bytes).ok()?;
+        let heads = (first..).zip(bytes.windows(HEAD_BYTES));
+        let heads = heads.filter_map(|(offset, bytes)| Some((offset, Head::decode(bytes).ok()?)));
+        Some(heads.collect::<Vec<_>>())
+    });
+    windows.flat_map(|heads| heads.into_iter().rev())
 }

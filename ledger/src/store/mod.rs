@@ -6,6 +6,7 @@ mod recovery_start;
 mod repair;
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use protos::block::Hash;
@@ -30,6 +31,8 @@ pub use repair::{Gap, RepairError, SegmentRepair};
 pub struct Recovery {
     /// A torn write that was truncated.
     pub torn: Option<TornTail>,
+    /// A copy of the truncated bytes, if they may include durable blocks behind a corrupt sector.
+    pub saved_tail: Option<PathBuf>,
     /// Number of blocks that were reread because the index lacked them.
     pub reindexed: u64,
     /// The first 64 locations of unreadable durable blocks. The chain continues after each.
@@ -81,7 +84,7 @@ impl BlockStore {
             &*folder,
             segments,
             start.from,
-            start.known_durable,
+            start.indexed_tip,
             &mut |(number, location)| {
                 locator.skip_to(number);
                 locator.add(&[location]);
@@ -127,6 +130,7 @@ impl BlockStore {
             poisoned: None,
             recovery: Recovery {
                 torn: found.torn,
+                saved_tail: found.saved_tail,
                 reindexed: 0,
                 damaged: found.damaged,
             },

@@ -6,13 +6,13 @@ use crate::disk::Directory;
 use crate::index::Index;
 use crate::kept;
 use crate::segment::recover::{ScanPosition, read_record};
-use crate::segment::{Listing, RecordLocation, file_name};
+use crate::segment::{Listing, RecordLocation, RecordStart, file_name};
 
 pub(super) struct RecoveryStart {
     /// The position at which the scan starts.
     pub(super) from: ScanPosition,
-    /// All blocks below this height were durable at some point.
-    pub(super) known_durable: Height,
+    /// The newest indexed record. All blocks up to it were durable at some point.
+    pub(super) indexed_tip: Option<RecordStart>,
 }
 
 impl RecoveryStart {
@@ -22,13 +22,15 @@ impl RecoveryStart {
         index: &dyn Index,
         listing: &Listing,
     ) -> Self {
-        let known_durable = index.height(channel).unwrap_or(Height::EMPTY);
-        let chain_start = |known_durable| {
+        let indexed_tip = index.nearest(channel, BlockNumber(u64::MAX)).ok().flatten();
+        let indexed_tip = indexed_tip.map(|(number, location)| RecordStart::at(number, &location));
+        let known_durable = indexed_tip.map_or(Height::EMPTY, |tip| Height::of_tip(tip.number));
+        let chain_start = |indexed_tip| {
             let before = listing.first.0.checked_sub(1).map(BlockNumber);
             let before = before.and_then(|number| kept::read(folder, number).ok());
             Self {
                 from: ScanPosition::chain_start(listing.first, before.map(|block| *block.hash())),
-                known_durable,
+                indexed_tip,
             }
         };
         if listing.segments.is_empty() {
@@ -36,14 +38,14 @@ impl RecoveryStart {
             if known_durable > Height::EMPTY {
                 let _ = index.forget(channel);
             }
-            return chain_start(Height::EMPTY);
+            return chain_start(None);
         }
         if let Some(from) = position_from_index(channel, folder, index, listing, known_durable) {
-            return Self { from, known_durable };
+            return Self { from, indexed_tip };
         }
         // The index still shows which blocks were durable. The scan overwrites the entries of intact blocks. Those of
         // unreadable blocks remain until a repair, which is safe because readers verify each record.
-        chain_start(known_durable)
+        chain_start(indexed_tip)
     }
 }
 

@@ -18,8 +18,8 @@ use super::{BlockStore, WriteError};
 use crate::disk::{Directory, File, clear};
 use crate::segment::record::Head;
 use crate::segment::recover::{read_head, read_record};
-use crate::segment::search::next_head;
-use crate::segment::{RecordLocation, file_name};
+use crate::segment::search::RecordSearch;
+use crate::segment::{RecordLocation, RecordStart, file_name};
 
 /// The temporary name of the segment file being rewritten.
 const UNFINISHED: &str = "repair.tmp";
@@ -60,8 +60,10 @@ pub struct SegmentRepair {
     segment: BlockNumber,
     /// The first block of the next file.
     end: BlockNumber,
-    /// The old file and its length, or `None` if the file is missing.
-    old: Option<(Arc<dyn File>, u64)>,
+    /// The old file, or `None` if it is missing.
+    old: Option<Arc<dyn File>>,
+    /// Records at known locations, from which those after a corrupt region can be reached.
+    trusted: Vec<RecordStart>,
     /// The read offset in the old file.
     offset: u64,
     new: Arc<dyn File>,
@@ -82,7 +84,13 @@ impl BlockStore {
             self.writer.end_file();
             self.height().next_number()
         });
-        Ok(SegmentRepair::begin(Arc::clone(&self.folder), segment, end)?)
+        let trusted = self.shared.locator.starts_after(segment).collect();
+        Ok(SegmentRepair::begin(
+            Arc::clone(&self.folder),
+            segment,
+            end,
+            trusted,
+        )?)
     }
 
     /// Durably replaces the old file with a complete repair, which readers use from then on.
@@ -102,9 +110,14 @@ impl BlockStore {
 
 impl SegmentRepair {
     /// Starts repairing the file that contains blocks `segment..end`. The file must no longer be written to.
-    fn begin(folder: Arc<dyn Directory>, segment: BlockNumber, end: BlockNumber) -> io::Result<Self> {
+    fn begin(
+        folder: Arc<dyn Directory>,
+        segment: BlockNumber,
+        end: BlockNumber,
+        trusted: Vec<RecordStart>,
+    ) -> io::Result<Self> {
         let old = match folder.open(&file_name(segment)) {
-            Ok(file) => Some((file.len()?, file)),
+            Ok(file) => Some(file),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
@@ -114,7 +127,8 @@ impl SegmentRepair {
             folder,
             segment,
             end,
-            old: old.map(|(len, file)| (file, len)),
+            old,
+            trusted,
             offset: 0,
             new,
             locations: Vec::new(),
@@ -181,7 +195,7 @@ impl SegmentRepair {
 
     /// Returns block `number` if its record is at `offset` and is intact.
     fn read(&self, offset: u64, number: BlockNumber) -> Option<(Head, SealedBlock)> {
-        let (file, _) = self.old.as_ref()?;
+        let file = self.old.as_ref()?;
         let head = read_head(&**file, offset).ok()?;
         let block = read_record(&**file, offset, head.record_bytes(), number).ok()?;
         Some((head, block))
@@ -203,12 +217,19 @@ impl SegmentRepair {
         self.end
     }
 
-    /// Finds the next record with an intact head. Returns `None` on a read error, so that the rest of the file is
-    /// replaced.
+    /// Finds the next record with an intact head. If none can be reached, the rest of the file is replaced.
     fn following(&self, due: BlockNumber) -> Option<(u64, BlockNumber)> {
-        let (file, len) = self.old.as_ref()?;
-        let (offset, head) = next_head(&**file, self.offset, *len, due).ok()??;
-        Some((offset, head.number))
+        let search = RecordSearch {
+            folder: &*self.folder,
+            file: &**self.old.as_ref()?,
+        };
+        let unreadable = RecordStart {
+            number: due,
+            segment: self.segment,
+            offset: self.offset,
+        };
+        let next = search.resume_after(unreadable, self.trusted.iter().copied())?;
+        Some((next.offset, next.number))
     }
 }
 

@@ -188,6 +188,14 @@ fn log_recovery(channel: &ChannelId, recovery: &Recovery) {
             "channel {channel}: removed {bytes} bytes of an incomplete write from {file}, starting at byte {offset}"
         );
     }
+    if let Some(copy) = &recovery.saved_tail {
+        tracing::warn!(
+            target: LOGGER,
+            "channel {channel}: saved the removed bytes as {}. This is expected after a power failure. Otherwise the disk is \
+             corrupt and the file may contain committed blocks; compare the channel's height with other nodes and peers",
+            copy.display()
+        );
+    }
     if recovery.reindexed > 0 {
         let count = recovery.reindexed;
         tracing::info!(target: LOGGER, "channel {channel}: added {count} blocks to the index");

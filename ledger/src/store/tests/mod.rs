@@ -1,4 +1,5 @@
-use std::path::PathBuf;
+mod embedded_records;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
@@ -570,20 +571,4 @@ fn chain_opens_again_after_stray_segment_file_is_removed() {
     let stray = segment::file_name(BlockNumber(10_000));
     folder.remove_file(&stray).unwrap();
     assert_eq!(read_all(&try_open(&disk, &index).unwrap()), chain(3));
-}
-
-/// If the decision depended on the length of the file, the ledger could accept blocks and then fail to open again.
-#[test]
-fn misplaced_record_proves_durability_however_short_the_file_is() {
-    let (disk, blocks) = (SimDisk::new(1), chain(41));
-    let content = [0, 2, 40].map(|number| record_of(&blocks[number]));
-    let content = [&content[0][..], &[0; 40], &content[2], &content[1]].concat();
-    let folder = disk.root().folder("one").unwrap();
-    let file = folder.create(&segment::file_name(BlockNumber(0))).unwrap();
-    file.write_at(0, &[&content]).unwrap();
-    assert!(matches!(
-        try_open(&disk, &Arc::default()),
-        Err(StoreError::Damaged(_))
-    ));
-    assert_eq!(file.len().unwrap(), content.len() as u64);
 }

@@ -4,6 +4,8 @@
 //! Each record is either returned intact, as far as its own bytes can prove, or reported as damaged, in which case
 //! reading resumes at the next intact head. The caller checks links, data hashes and signatures.
 
+mod guess;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
@@ -14,10 +16,11 @@ use protos::{BlockNumber, Height, SealedBlock};
 use crate::disk::{Directory, File};
 use crate::kept;
 use crate::reader::ReadError;
-use crate::segment::record::RecordFault;
+use crate::segment::record::{Head, RecordFault};
 use crate::segment::recover::{CorruptRecord, ReadFault, read_head, read_record};
-use crate::segment::search::next_head;
-use crate::segment::{self, FolderFault, RecordLocation, file_name};
+use crate::segment::search::{RecordSearch, following, head_at};
+use crate::segment::{self, FolderFault, RecordLocation, RecordStart, file_name};
+use guess::guess_next_head;
 
 /// An item found in a channel's folder.
 #[derive(Debug)]
@@ -206,7 +209,7 @@ impl Inspection {
             block: self.expected,
             fault,
         };
-        let next = match next_head(&*current.file, current.offset, current.len, self.expected) {
+        let next = match self.next_head(&current) {
             Ok(next) => next,
             Err(source) => return Err(self.disk(&current, source)),
         };
@@ -221,6 +224,32 @@ impl Inspection {
         let in_file = next.map(|(_, head)| head.number);
         let resumes_at = in_file.or_else(|| self.skip_to_next_file());
         Ok(self.damaged(corruption, bytes, resumes_at))
+    }
+
+    /// Finds the next intact head after an unreadable record.
+    fn next_head(&self, current: &OpenSegment) -> io::Result<Option<(u64, Head)>> {
+        let file = &*current.file;
+        let unreadable = RecordStart {
+            number: self.expected,
+            segment: current.segment,
+            offset: current.offset,
+        };
+        let next_file = self
+            .segments
+            .get(self.entered)
+            .copied()
+            .map(RecordStart::segment_start);
+        let search = RecordSearch {
+            folder: &*self.folder,
+            file,
+        };
+        if let Some(next) = search.resume_after(unreadable, next_file) {
+            let head = head_at(file, next).ok().filter(|_| next.offset < current.len);
+            return Ok(head.map(|head| (next.offset, head)));
+        }
+        // Without the index, the newest file has no trusted record after a lost sector.
+        let lost = following(file, unreadable).last().unwrap_or(unreadable);
+        guess_next_head(file, lost.offset, current.len, lost.number)
     }
 
     /// An unreadable region at the end of a file extends to the first block of the next file.
@@ -291,7 +320,6 @@ mod tests {
     use super::*;
     use crate::disk::SimDisk;
     use crate::segment::SegmentWriter;
-    use crate::segment::record::Head;
     use crate::store::tests::chain;
 
     const FILE: &str = "blocks-00000000000000000000.v1";
