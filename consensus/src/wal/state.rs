@@ -256,9 +256,9 @@ pub struct SavedEnvelope {
 pub enum EnvelopeState {
     /// The envelope is not in any of the searched blocks.
     Pending,
-    /// The envelope is in a block, and is saved only to preserve its forwarding number.
+    /// The envelope is in a block. Only versions up to 0.2.0 save such envelopes.
     Ordered,
-    /// The envelope was abandoned, and is saved only to preserve its forwarding number.
+    /// The envelope was abandoned. Only versions up to 0.2.0 save such envelopes.
     GivenUp,
 }
 

@@ -27,8 +27,11 @@ use crate::ticket::TimerToken;
 use crate::transport::ForwardMark;
 use crate::wal::VoterChange;
 
-/// Maximum number of runs tracked per sender and term.
-const RUNS_MAX: usize = 64;
+/// Maximum number of follower runs tracked in one term, which take a few MiB. A leader that forgot a run could order its
+/// envelopes twice, so it ends its term instead.
+const RUNS_MAX: usize = 1 << 16;
+/// The config sequence that marks an empty envelope as a placeholder for a single forwarding number.
+pub(super) const PLACEHOLDER_SEQ: ConfigSeq = ConfigSeq(u64::MAX);
 /// Maximum number of envelopes revalidated per event.
 const CHECKS_MAX: usize = 256;
 /// Maximum number of leadership transfers per config, after which the envelope that requires them is dropped. Otherwise
@@ -106,23 +109,21 @@ impl LeaderState {
         }
     }
 
-    /// Accepts each sequence number once, in order. An empty envelope skips all numbers up to and including its own. A
-    /// sender with an outdated id was removed and re-added; it retransmits after catching up.
-    fn accept_mark(&mut self, from: ConsenterId, mark: ForwardMark, is_empty: bool) -> bool {
-        let key = (from, mark.incarnation);
-        let runs = self.last_accepted.range((from, 0)..=(from, u64::MAX)).count();
-        let is_outdated = mark.term != self.term || mark.sender.is_some_and(|id| id != from);
-        if is_outdated || (runs >= RUNS_MAX && !self.last_accepted.contains_key(&key)) {
+    /// Accepts each sequence number once, in order. An empty envelope that is not a placeholder skips all numbers up to
+    /// and including its own. A sender with an outdated id was removed and re-added; it retransmits after catching up.
+    fn accept_mark(&mut self, from: ConsenterId, mark: ForwardMark, submission: &Submission) -> bool {
+        if mark.term != self.term || mark.sender.is_some_and(|id| id != from) {
             return false;
         }
-        let last = self.last_accepted.entry(key).or_default();
-        if is_empty {
+        let last = self.last_accepted.entry((from, mark.incarnation)).or_default();
+        let is_empty = submission.envelope.entry().is_empty();
+        if is_empty && submission.config_seq != PLACEHOLDER_SEQ {
             *last = mark.number.max(*last);
             return false;
         }
-        let is_next = mark.number == *last + 1;
+        let is_next = last.checked_add(1) == Some(mark.number);
         *last += u64::from(is_next);
-        is_next
+        is_next && !is_empty
     }
 }
 
@@ -191,6 +192,14 @@ impl Leadership {
         }
     }
 
+    /// Removes the local envelopes that were reported as expired or dropped. `positions` is sorted.
+    pub(super) fn discard(&mut self, positions: &[Arrival]) {
+        if let Some(leading) = self.leading.as_mut().filter(|_| !positions.is_empty()) {
+            let is_kept = |own| positions.binary_search(&own).is_err();
+            leading.queue.retain(|queued| queued.own.is_none_or(is_kept));
+        }
+    }
+
     /// Queues a numbered envelope from another member, unless it is a duplicate or out of order.
     pub(super) fn forwarded(
         &mut self,
@@ -202,7 +211,7 @@ impl Leadership {
         let Some(leading) = &mut self.leading else {
             return;
         };
-        if leading.accept_mark(from, mark, submission.envelope.entry().is_empty()) {
+        if leading.accept_mark(from, mark, &submission) {
             let position = if view.members.ids().contains(&from) {
                 leading.queue.len()
             } else {
@@ -271,7 +280,9 @@ impl Proposer<'_> {
         let Some(mut leading) = self.leadership.leading.take() else {
             return;
         };
-        if leading.is_ready {
+        if leading.last_accepted.len() > RUNS_MAX {
+            self.node.step_down();
+        } else if leading.is_ready {
             self.follow_progress(&mut leading);
             self.propose(&mut leading);
             self.change_members(&mut leading, ctx);

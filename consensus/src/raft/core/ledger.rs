@@ -36,13 +36,10 @@ impl RaftCore {
             self.apply_change(entry, ctx);
         } else if entry.data.is_empty() {
             self.apply.pass(entry.index, entry.term);
-        } else if let Err(error) = self.apply.apply_block(
-            &mut self.members,
-            &mut self.pending,
-            &mut self.forwarding,
-            entry,
-            ctx,
-        ) {
+        } else if let Err(error) = self
+            .apply
+            .apply_block(&mut self.members, &mut self.pending, entry, ctx)
+        {
             self.fail(error, ctx);
         }
     }
@@ -227,16 +224,11 @@ impl RaftCore {
     /// Searches a fetched block for this node's envelopes.
     pub(super) fn match_pulled(&mut self, block: &Block, ctx: &mut StepContext<'_>) {
         let number = BlockNumber(block.header.as_ref().map_or(0, |header| header.number));
-        self.forwarding
-            .give_up_unsearched(view!(self), &mut self.pending, number, ctx);
+        self.pending.give_up_unsearched(view!(self), number, ctx);
         let facts = config_facts(block);
-        let tickets = self.apply.match_block(
-            &mut self.pending,
-            &mut self.forwarding,
-            block,
-            number,
-            facts.as_ref(),
-        );
+        let tickets = self
+            .apply
+            .match_block(&mut self.pending, block, number, facts.as_ref());
         ctx.resolve(tickets, Ok(number));
     }
 

@@ -78,7 +78,7 @@ use apply::ApplyState;
 use compact::Checkpoints;
 use context::{Clock, StepContext, view};
 use eviction::Eviction;
-use forwarding::ForwardQueue;
+use forwarding::Forwarder;
 use halt::HaltProgress;
 use invariants::{Invariants, ObservedState};
 use lead::{Leadership, Proposer};
@@ -115,7 +115,7 @@ pub struct RaftCore {
     active: ActiveList,
     refusals: Refusals,
     pending: PendingQueue,
-    forwarding: ForwardQueue,
+    forwarding: Forwarder,
     leadership: Leadership,
     invariants: Invariants,
 }
@@ -160,9 +160,9 @@ impl RaftCore {
             Event::Received { from, message } => self.received(from, message, ctx),
             Event::SubmitStreamOpened { to, supports_marks } => {
                 self.forwarding
-                    .stream_opened(view!(self), &self.pending, to, supports_marks, ctx);
+                    .stream_opened(view!(self), &mut self.pending, to, supports_marks, ctx);
             }
-            Event::Unsent { to, numbers } => self.forwarding.unsent(view!(self), to, &numbers),
+            Event::Unsent { to, numbers } => self.pending.mark_unsent(view!(self), to, &numbers),
             Event::Unreachable { to } => self.node.unreachable(to),
             Event::Built(block) => self.leadership.block_built(block),
             Event::BatchTimerFired { token } => self.leadership.timer_fired(token),
@@ -231,7 +231,7 @@ impl RaftCore {
             self.leadership.follow_role(view!(self), ctx);
             self.track_leader(ctx);
             // Invalid envelopes are dropped before forwarding, and the leader's queue is filled before batches are cut.
-            self.pending.recheck(view!(self), ctx);
+            self.leadership.discard(&self.pending.recheck(view!(self), ctx));
             self.forwarding
                 .forward_to_leader(view!(self), &mut self.pending, &mut self.leadership, ctx);
             self.lead(ctx);
@@ -279,9 +279,9 @@ impl RaftCore {
         }
         self.active.tick(view!(self), &mut self.seen, &self.tracker, ctx);
         self.forwarding
-            .forward_again_if_late(view!(self), &self.pending, ctx);
+            .retransmit_if_late(view!(self), &mut self.pending, ctx);
         self.tracker.compare_while_leaderless(view!(self), ctx);
-        self.pending.expire(view!(self), ctx);
+        self.leadership.discard(&self.pending.expire(view!(self), ctx));
     }
 
     /// Returns whether to campaign before the election timeout. The first leader of a new channel campaigns every two

@@ -16,10 +16,10 @@ use protos::{BlockNumber, ConsenterId};
 use super::active::ActiveList;
 use super::apply::{ApplyItem, ApplyState};
 use super::compact::Checkpoints;
-use super::context::{Clock, StepContext, view};
+use super::context::{Clock, StepContext};
 use super::event::Start;
 use super::eviction::Eviction;
-use super::forwarding::ForwardQueue;
+use super::forwarding::Forwarder;
 use super::halt::HaltProgress;
 use super::invariants::Invariants;
 use super::lead::Leadership;
@@ -192,7 +192,7 @@ impl RaftCore {
             members,
             tracker: PeerTracker::default(),
             pending: PendingQueue::new(start.seed),
-            forwarding: ForwardQueue::new(start.incarnation),
+            forwarding: Forwarder::new(start.incarnation),
             leadership: Leadership::default(),
             invariants: Invariants::default(),
         };
@@ -362,7 +362,7 @@ impl RaftCore {
         }
         ctx.notice(Notice::Restored { waiting });
         let seen = left.seen;
-        self.forwarding.restore(view!(self), &mut self.pending, left);
+        self.forwarding.restore(&mut self.pending, left);
         let tip = self.apply.tip().number;
         if self.pending.has_forwarded() {
             self.apply.was_seen(seen);

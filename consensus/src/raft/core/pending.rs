@@ -11,13 +11,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use protos::{BlockNumber, ConfigSeq, Envelope};
+use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
 
 use super::Notice;
 use super::config_facts::ConfigFacts;
 use super::context::{StepContext, View};
+use crate::block_source::MAYBE_PRUNED;
 use crate::chain::{Submission, SubmissionKind};
 use crate::ticket::{TicketError, TicketId};
+use crate::wal::SavedEnvelope;
 
 /// Pending envelopes expire after this time.
 const PENDING_TIMEOUT: Duration = Duration::from_mins(1);
@@ -40,7 +42,34 @@ pub(super) struct PendingEnvelope {
     /// The newest block at the time the envelope was first passed to a leader. Only later blocks can contain the
     /// envelope.
     pub(super) forwarded_at: Option<BlockNumber>,
+    /// The forwarding number in the last term in which the envelope was forwarded, unless this node was the leader.
+    pub(super) number: Option<u64>,
+    /// The envelope is known not to have been transmitted under that number.
+    pub(super) is_unsent: bool,
     key: EnvelopeKey,
+}
+
+impl PendingEnvelope {
+    fn new(envelope: Envelope, kind: SubmissionKind, config_seq: ConfigSeq) -> Self {
+        let update = match kind {
+            SubmissionKind::Normal => None,
+            SubmissionKind::Config => {
+                let facts = ConfigFacts::read(envelope.entry());
+                Some(facts.map_or_else(|| envelope.entry().clone(), |facts| facts.update))
+            }
+        };
+        Self {
+            ticket: None,
+            envelope,
+            kind,
+            config_seq,
+            since: None,
+            forwarded_at: None,
+            number: None,
+            is_unsent: false,
+            key: EnvelopeKey { hash: None, update },
+        }
+    }
 }
 
 /// Key for matching an envelope against block entries.
@@ -56,6 +85,8 @@ struct EnvelopeKey {
 pub(super) struct PendingQueue {
     slots: VecDeque<Option<PendingEnvelope>>,
     first: Arrival,
+    /// The position after the last envelope that was found in a block while it was the oldest.
+    ordered_end: Arrival,
     by_hash: BTreeSet<(u64, Arrival)>,
     /// Envelopes from this position on are not in `by_hash`.
     unindexed_from: Arrival,
@@ -73,6 +104,7 @@ impl PendingQueue {
         Self {
             slots: VecDeque::new(),
             first: 0,
+            ordered_end: 0,
             by_hash: BTreeSet::new(),
             unindexed_from: 0,
             count: 0,
@@ -115,40 +147,39 @@ impl PendingQueue {
         slots.filter_map(|(position, slot)| Some((position, slot.as_ref()?)))
     }
 
-    /// Adds an envelope from an earlier run. Blocks up to `forwarded_at` have already been searched for it.
-    pub(super) fn add_left(
-        &mut self,
-        checked: (Envelope, SubmissionKind, ConfigSeq),
-        forwarded_at: Option<BlockNumber>,
-    ) {
-        self.push(None, checked, None, forwarded_at);
+    pub(super) fn ordered_end(&self) -> Arrival {
+        self.ordered_end
     }
 
-    fn push(
-        &mut self,
-        ticket: Option<TicketId>,
-        (envelope, kind, config_seq): (Envelope, SubmissionKind, ConfigSeq),
-        since: Option<u64>,
-        forwarded_at: Option<BlockNumber>,
-    ) {
-        let update = match kind {
-            SubmissionKind::Normal => None,
-            SubmissionKind::Config => {
-                let facts = ConfigFacts::read(envelope.entry());
-                Some(facts.map_or_else(|| envelope.entry().clone(), |facts| facts.update))
+    /// Returns the envelopes that have a forwarding number, in ascending order.
+    pub(super) fn numbered(&mut self) -> impl Iterator<Item = (u64, &mut PendingEnvelope)> {
+        let envelopes = self.slots.iter_mut().flatten();
+        envelopes.filter_map(|waiting| Some((waiting.number?, waiting)))
+    }
+
+    /// Marks envelopes that were not transmitted.
+    pub(super) fn mark_unsent(&mut self, view: View<'_>, to: ConsenterId, numbers: &[u64]) {
+        if view.node.leader() == Some(to) {
+            for (number, waiting) in self.numbered() {
+                waiting.is_unsent |= numbers.binary_search(&number).is_ok();
             }
-        };
+        }
+    }
+
+    /// Adds an envelope from an earlier run.
+    pub(super) fn restore(&mut self, saved: SavedEnvelope) {
+        self.push(PendingEnvelope {
+            forwarded_at: saved.forwarded_at,
+            number: saved.number,
+            is_unsent: true, // if it was ordered, it is found in a block first
+            ..PendingEnvelope::new(saved.envelope, saved.kind, saved.config_seq)
+        });
+    }
+
+    fn push(&mut self, waiting: PendingEnvelope) {
         self.count += 1;
-        self.bytes += envelope.entry().len();
-        self.slots.push_back(Some(PendingEnvelope {
-            ticket,
-            envelope,
-            kind,
-            config_seq,
-            since,
-            forwarded_at,
-            key: EnvelopeKey { hash: None, update },
-        }));
+        self.bytes += waiting.envelope.entry().len();
+        self.slots.push_back(Some(waiting));
     }
 
     /// Starts the expiry and revalidation of restored envelopes.
@@ -168,19 +199,16 @@ impl PendingQueue {
     }
 
     /// Records that the envelope is passed to a leader while `tip` is the newest block.
-    pub(super) fn mark_forwarded(&mut self, position: Arrival, tip: BlockNumber) -> Option<&PendingEnvelope> {
+    pub(super) fn mark_forwarded(
+        &mut self,
+        position: Arrival,
+        tip: BlockNumber,
+        number: Option<u64>,
+    ) -> Option<&PendingEnvelope> {
         let waiting = self.get_mut(position)?;
         waiting.forwarded_at.get_or_insert(tip);
+        (waiting.number, waiting.is_unsent) = (number, false);
         Some(waiting)
-    }
-
-    /// Leaves the next position empty.
-    pub(super) fn skip(&mut self) {
-        if self.slots.is_empty() {
-            self.first += 1;
-        } else {
-            self.slots.push_back(None);
-        }
     }
 
     pub(super) fn get(&self, position: Arrival) -> Option<&PendingEnvelope> {
@@ -212,22 +240,14 @@ impl PendingQueue {
     }
 
     /// Removes the oldest normal envelope that equals this block entry.
-    pub(super) fn take_normal(
-        &mut self,
-        entry: &Bytes,
-        number: BlockNumber,
-    ) -> Option<(Arrival, PendingEnvelope)> {
+    pub(super) fn take_normal(&mut self, entry: &Bytes, number: BlockNumber) -> Option<PendingEnvelope> {
         self.take(entry, number, |waiting| {
             waiting.key.update.is_none() && waiting.envelope.entry() == entry
         })
     }
 
     /// Removes the oldest config envelope that contains this update.
-    pub(super) fn take_config(
-        &mut self,
-        update: &Bytes,
-        number: BlockNumber,
-    ) -> Option<(Arrival, PendingEnvelope)> {
+    pub(super) fn take_config(&mut self, update: &Bytes, number: BlockNumber) -> Option<PendingEnvelope> {
         self.take(update, number, |waiting| {
             waiting.key.update.as_ref() == Some(update)
         })
@@ -238,11 +258,12 @@ impl PendingQueue {
         key: &Bytes,
         number: BlockNumber,
         is_equal: impl Fn(&PendingEnvelope) -> bool,
-    ) -> Option<(Arrival, PendingEnvelope)> {
+    ) -> Option<PendingEnvelope> {
         let matches = |waiting: &PendingEnvelope| {
             waiting.forwarded_at.is_some_and(|at| at < number) && is_equal(waiting)
         };
         let position = if matches(self.get(self.first)?) {
+            self.ordered_end = self.first + 1;
             self.first
         } else {
             self.update_index();
@@ -251,7 +272,7 @@ impl PendingQueue {
             let mut positions = candidates.map(|(_, position)| *position);
             positions.find(|position| self.get(*position).is_some_and(matches))?
         };
-        self.remove(position).map(|waiting| (position, waiting))
+        self.remove(position)
     }
 
     fn update_index(&mut self) {
@@ -266,19 +287,20 @@ impl PendingQueue {
         self.unindexed_from = self.end();
     }
 
-    /// Removes envelopes older than `bound` ticks. Returns two lists of tickets: one for the envelopes that were
-    /// forwarded, and one for the rest.
-    fn take_late(&mut self, now: u64, bound: u64) -> [Vec<Option<TicketId>>; 2] {
+    /// Returns the positions of the envelopes that are older than `bound` ticks.
+    fn late(&self, now: u64, bound: u64) -> Vec<Arrival> {
         let is_late = |waiting: &PendingEnvelope| waiting.since.is_some_and(|since| now - since > bound);
         // The queue is sorted by age, except for restored envelopes.
         let is_old = |(_, waiting): &(Arrival, &PendingEnvelope)| waiting.since.is_none() || is_late(waiting);
         let old = self.iter().take_while(is_old);
-        let late: Vec<_> = old
-            .filter(|(_, waiting)| is_late(waiting))
-            .map(|(position, _)| position)
-            .collect();
+        let late = old.filter(|(_, waiting)| is_late(waiting));
+        late.map(|(position, _)| position).collect()
+    }
+
+    /// Removes envelopes. Returns two lists of tickets: one for the envelopes that were forwarded, and one for the rest.
+    fn take_tickets(&mut self, positions: &[Arrival]) -> [Vec<Option<TicketId>>; 2] {
         let (mut forwarded, mut others) = (Vec::new(), Vec::new());
-        for waiting in late.into_iter().filter_map(|position| self.remove(position)) {
+        for waiting in positions.iter().filter_map(|position| self.remove(*position)) {
             let list = if waiting.forwarded_at.is_some() {
                 &mut forwarded
             } else {
@@ -321,10 +343,11 @@ impl PendingQueue {
             config_seq,
         } = submission;
         match view.still_valid(&envelope, kind, config_seq, ctx) {
-            Ok(envelope) => {
-                let checked = (envelope, kind, config_seq.max(view.config.sequence));
-                self.push(ticket, checked, Some(view.clock.now), None);
-            }
+            Ok(envelope) => self.push(PendingEnvelope {
+                ticket,
+                since: Some(view.clock.now),
+                ..PendingEnvelope::new(envelope, kind, config_seq.max(view.config.sequence))
+            }),
             Err(error) => self.drop_all(&[ticket], error.reason, ctx),
         }
     }
@@ -343,17 +366,21 @@ impl PendingQueue {
     }
 
     /// Revalidates local envelopes in batches after a config change. The leader drops invalid envelopes silently, so
-    /// their owner must notify the clients.
-    pub(super) fn recheck(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
+    /// their owner must notify the clients. Returns the positions of the dropped envelopes.
+    pub(super) fn recheck(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> Vec<Arrival> {
         let Some(mut position) = self.recheck_from.map(|position| position.max(self.first())) else {
-            return;
+            return Vec::new();
         };
-        let mut checks = 0;
-        while checks < RECHECKS_MAX && position < self.end() {
-            checks += usize::from(self.recheck_one(view, position, ctx));
+        let mut checked = Vec::new();
+        while checked.len() < RECHECKS_MAX && position < self.end() {
+            if self.recheck_one(view, position, ctx) {
+                checked.push(position);
+            }
             position += 1;
         }
         self.recheck_from = (position < self.end()).then_some(position);
+        checked.retain(|position| self.get(*position).is_none());
+        checked
     }
 
     /// Returns whether a check was made.
@@ -373,10 +400,11 @@ impl PendingQueue {
         true
     }
 
-    /// Called each tick: drops expired envelopes.
-    pub(super) fn expire(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
+    /// Called each tick: drops expired envelopes, and returns their positions.
+    pub(super) fn expire(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> Vec<Arrival> {
         let bound = view.clock.to_ticks(PENDING_TIMEOUT).max(4 * view.clock.election);
-        let [forwarded, others] = self.take_late(view.clock.now, bound);
+        let late = self.late(view.clock.now, bound);
+        let [forwarded, others] = self.take_tickets(&late);
         let reason = format!(
             "the envelope was not seen in a block within {} seconds",
             PENDING_TIMEOUT.as_secs()
@@ -388,6 +416,27 @@ impl PendingQueue {
             PENDING_TIMEOUT.as_secs()
         );
         self.drop_all(&others, reason, ctx);
+        late
+    }
+
+    /// Abandons forwarded envelopes if blocks preceding the fetched block `number` were pruned before they could be
+    /// searched.
+    pub(super) fn give_up_unsearched(
+        &mut self,
+        view: View<'_>,
+        number: BlockNumber,
+        ctx: &mut StepContext<'_>,
+    ) {
+        if number <= view.apply.seen().next() {
+            return;
+        }
+        let unknown = self
+            .iter()
+            .filter(|(_, waiting)| waiting.forwarded_at.is_some_and(|at| at.next() < number));
+        let positions: Vec<_> = unknown.map(|(position, _)| position).collect();
+        let [forwarded, _] = self.take_tickets(&positions);
+        ctx.notice_given_up(forwarded.len(), MAYBE_PRUNED);
+        ctx.unknown(forwarded.into_iter().flatten().collect(), MAYBE_PRUNED);
     }
 
     /// Resolves all pending envelopes when the chain stops.

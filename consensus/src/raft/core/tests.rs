@@ -10,6 +10,7 @@ mod catch_up;
 mod elections;
 mod eviction;
 mod forks;
+mod forwarding;
 mod invariants;
 mod logs;
 mod membership;

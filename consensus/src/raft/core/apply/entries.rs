@@ -10,7 +10,6 @@ use super::{ApplyState, Link, OpenWrite};
 use crate::raft::core::Action;
 use crate::raft::core::config_facts::ConfigFacts;
 use crate::raft::core::context::StepContext;
-use crate::raft::core::forwarding::ForwardQueue;
 use crate::raft::core::member::Membership;
 use crate::raft::core::pending::PendingQueue;
 use crate::raft::node::Node;
@@ -40,7 +39,6 @@ impl ApplyState {
         &mut self,
         members: &mut Membership,
         pending: &mut PendingQueue,
-        forwarding: &mut ForwardQueue,
         entry: &LogEntry,
         ctx: &mut StepContext<'_>,
     ) -> Result<(), WriteError> {
@@ -57,7 +55,7 @@ impl ApplyState {
         let (number, hash) = (BlockNumber(header.number), header_hash(&header));
         let link = Link { number, hash };
         let facts = config_facts(&block);
-        let tickets = self.match_block(pending, forwarding, &block, number, facts.as_ref());
+        let tickets = self.match_block(pending, &block, number, facts.as_ref());
         if number <= self.tip.number {
             check_passed(self.passed, self.tip, &header, hash).map_err(|reason| failed(number.0, reason))?;
             self.passed = Some(link);
@@ -122,7 +120,6 @@ impl ApplyState {
     pub(in crate::raft::core) fn match_block(
         &mut self,
         pending: &mut PendingQueue,
-        forwarding: &mut ForwardQueue,
         block: &Block,
         number: BlockNumber,
         facts: Option<&ConfigFacts>,
@@ -139,13 +136,7 @@ impl ApplyState {
             let found = entries.filter_map(|entry| pending.take_normal(entry, number));
             found.collect()
         };
-        for (position, _) in &found {
-            forwarding.note_seen(*position);
-        }
-        let mut tickets: Vec<_> = found
-            .into_iter()
-            .filter_map(|(_, waiting)| waiting.ticket)
-            .collect();
+        let mut tickets: Vec<_> = found.into_iter().filter_map(|waiting| waiting.ticket).collect();
         tickets.sort_unstable();
         tickets
     }

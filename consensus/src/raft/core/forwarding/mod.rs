@@ -6,25 +6,23 @@
 //! the leader can deduplicate them. Other implementations ignore the number, so each envelope is sent to them only once
 //! per term (ADR 016).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use protos::{ConfigSeq, ConsenterId, Envelope};
 
 use super::Action;
 use super::context::{StepContext, View};
-use super::lead::{Leadership, QueuedEnvelope};
+use super::lead::{Leadership, PLACEHOLDER_SEQ, QueuedEnvelope};
 use super::pending::{Arrival, PendingQueue};
 use crate::transport::{ClusterMessage, ForwardMark};
 
 mod saved;
 
-/// Maximum bytes kept for retransmission. At the limit, forwarding pauses until some envelopes are seen in a block.
-const SENT_BYTES_MAX: usize = 32 << 20;
-
-/// Envelopes forwarded in one term.
+/// The progress of forwarding in one term. The envelopes and their numbers are only in the [`PendingQueue`], so an
+/// envelope that has left that queue cannot be sent again.
 #[derive(Debug, Default)]
-pub(super) struct ForwardQueue {
+pub(super) struct Forwarder {
     /// Unique for each run of the chain.
     incarnation: u64,
     /// Number of the write that removes the previous run's saved envelopes from the log. `None` once there is a leader
@@ -33,147 +31,49 @@ pub(super) struct ForwardQueue {
     term: u64,
     /// The next envelope to forward.
     next: Arrival,
-    numbers: u64,
-    /// Forwarded envelopes, starting at the first that has not been seen in a block.
-    sent: VecDeque<ForwardedEnvelope>,
-    sent_bytes: usize,
-    /// Number of envelopes in `sent` that were seen in a block.
-    seen: usize,
-    /// Ticks since the last progress or retransmission, and the number of ticks after which the next retransmission is
-    /// due.
-    waited: u64,
-    resend_ticks: u64,
+    last_number: u64,
+    timer: ResendTimer,
     /// Peers running other implementations, which do not deduplicate.
     plain: BTreeSet<ConsenterId>,
 }
 
-#[derive(Debug)]
-struct ForwardedEnvelope {
-    number: u64,
-    position: Arrival,
-    envelope: Envelope,
-    config_seq: ConfigSeq,
-    is_seen: bool,
-    /// The envelope is known not to have been transmitted.
-    is_unsent: bool,
+/// Schedules retransmissions, with exponential backoff while the oldest pending envelope stays the same.
+#[derive(Debug, Default)]
+struct ResendTimer {
+    /// The oldest pending envelope at the previous tick.
+    oldest: Arrival,
+    /// Ticks since the last progress or retransmission.
+    waited: u64,
+    /// The current interval in ticks, or `None` before the first retransmission.
+    backoff: Option<u64>,
 }
 
-impl ForwardQueue {
+impl ResendTimer {
+    /// Returns whether a retransmission is due.
+    fn tick(&mut self, view: View<'_>, pending: &PendingQueue) -> bool {
+        // Expiry is not progress: under a steady load, it would postpone the retransmission forever.
+        if pending.is_empty() || pending.ordered_end() > self.oldest {
+            self.waited = 0;
+        }
+        if pending.first() != self.oldest {
+            (self.oldest, self.backoff) = (pending.first(), None);
+        }
+        self.waited += u64::from(!pending.is_empty());
+        let interval = self.backoff.unwrap_or(view.resend_ticks());
+        let is_due = self.waited >= interval;
+        if is_due {
+            self.backoff = Some((2 * interval).min(64 * view.clock.election));
+        }
+        is_due
+    }
+}
+
+impl Forwarder {
     pub(super) fn new(incarnation: u64) -> Self {
         Self {
             incarnation,
             ..Self::default()
         }
-    }
-
-    fn begin(&mut self, term: u64, first: Arrival, resend_ticks: u64) {
-        *self = Self {
-            term,
-            next: first,
-            resend_ticks,
-            removal_write: self.removal_write,
-            plain: std::mem::take(&mut self.plain),
-            ..Self::new(self.incarnation)
-        };
-    }
-
-    fn push(&mut self, sent: ForwardedEnvelope) {
-        self.seen += usize::from(sent.is_seen);
-        self.sent_bytes += sent.envelope.entry().len();
-        self.sent.push_back(sent);
-    }
-
-    /// Marks an envelope as seen in a block.
-    pub(super) fn note_seen(&mut self, position: Arrival) {
-        if let Ok(at) = self.sent.binary_search_by_key(&position, |sent| sent.position) {
-            self.sent[at].is_seen = true;
-            self.seen += 1;
-        }
-    }
-
-    fn pop(&mut self) {
-        let Some(popped) = self.sent.pop_front() else {
-            return;
-        };
-        self.sent_bytes -= popped.envelope.entry().len();
-        self.seen -= usize::from(popped.is_seen);
-    }
-
-    /// Builds the message that forwards an envelope to the leader.
-    fn submit(&self, own: ConsenterId, leader: ConsenterId, sent: &ForwardedEnvelope) -> Action {
-        let mark = ForwardMark {
-            term: self.term,
-            incarnation: self.incarnation,
-            number: sent.number,
-            sender: Some(own),
-        };
-        let message = ClusterMessage::Submit {
-            envelope: sent.envelope.clone(),
-            config_seq: sent.config_seq,
-            mark: Some(mark),
-        };
-        Action::Forward { to: leader, message }
-    }
-
-    /// Retransmits envelopes that the leader may lack. Other implementations get only those that were never
-    /// transmitted.
-    fn submit_again(&mut self, own: ConsenterId, leader: ConsenterId) -> Vec<Action> {
-        self.waited = 0;
-        let takes_marks = !self.plain.contains(&leader);
-        let mut actions: Vec<_> = self
-            .skip_seen(own, leader)
-            .filter(|_| takes_marks)
-            .into_iter()
-            .collect();
-        let mut sent = std::mem::take(&mut self.sent);
-        for sent in &mut sent {
-            if std::mem::take(&mut sent.is_unsent) || takes_marks {
-                actions.push(self.submit(own, leader, sent));
-            }
-        }
-        self.sent = sent;
-        actions
-    }
-
-    /// Builds a message that makes the leader skip the numbers of envelopes seen in a block, since the match may have
-    /// been an identical envelope from another node.
-    fn skip_seen(&self, own: ConsenterId, leader: ConsenterId) -> Option<Action> {
-        let first = self.sent.front()?;
-        let number = first.number.checked_sub(1).filter(|number| *number > 0)?;
-        let skipped = ForwardedEnvelope {
-            number,
-            position: 0,
-            envelope: Envelope::from_received(Bytes::new()).ok()?,
-            config_seq: first.config_seq,
-            is_seen: true,
-            is_unsent: false,
-        };
-        Some(self.submit(own, leader, &skipped))
-    }
-
-    /// Drops envelopes that the leader must have received: envelopes seen in a block and, since the leader accepts them
-    /// in order, earlier expired envelopes. The rest keep their numbers, since a gap would block all later envelopes.
-    fn forget_seen(&mut self, pending: &PendingQueue, resend_ticks: u64) {
-        let is_given_up = |all: &Self, sent: &ForwardedEnvelope| {
-            pending.get(sent.position).is_none() || all.sent_bytes >= SENT_BYTES_MAX
-        };
-        while let Some(sent) = self.sent.front()
-            && (sent.is_seen || (self.seen > 0 && is_given_up(self, sent)))
-        {
-            self.pop();
-            self.waited = 0;
-            self.resend_ticks = resend_ticks;
-        }
-    }
-
-    /// Called on each tick. Returns whether a retransmission is due. The interval doubles up to `most` ticks.
-    fn is_resend_due(&mut self, most: u64) -> bool {
-        self.waited += 1;
-        let is_resend_due = self.waited >= self.resend_ticks;
-        if is_resend_due {
-            self.resend_ticks = (self.resend_ticks * 2).min(most);
-        }
-        is_resend_due
     }
 
     pub(super) fn incarnation(&self) -> u64 {
@@ -206,66 +106,66 @@ impl ForwardQueue {
         leadership: &mut Leadership,
         ctx: &mut StepContext<'_>,
     ) {
-        self.forget_seen(pending, view.resend_ticks());
         let Some(leader) = self.target(view) else {
             return;
         };
         if self.removal_write.take().is_some() {
             pending.start_restored(view.clock.now);
-            self.forward_again(view, pending, leader, ctx);
+            self.retransmit(view, pending, leader, ctx);
         }
         if self.term != view.node.term() {
-            let (term, first, resend_ticks) = (view.node.term(), pending.first(), view.resend_ticks());
-            self.begin(term, first, resend_ticks);
+            (self.term, self.next, self.last_number) = (view.node.term(), pending.first(), 0);
+            self.timer = ResendTimer::default();
         }
         let tip = view.apply.tip().number;
-        while self.next < pending.end() && self.sent_bytes < SENT_BYTES_MAX {
-            let position = self.next;
-            self.next += 1;
-            if let Some(waiting) = pending.mark_forwarded(position, tip) {
-                let (envelope, config_seq) = (waiting.envelope.clone(), waiting.config_seq);
-                let kind = waiting.kind;
-                if leader == view.node.id() {
-                    leadership.queue(QueuedEnvelope {
-                        envelope,
-                        kind,
-                        config_seq,
-                        own: Some(position),
-                    });
-                } else {
-                    self.forward(view, leader, position, envelope, config_seq, ctx);
-                }
+        for position in std::mem::replace(&mut self.next, pending.end())..pending.end() {
+            let number = (leader != view.node.id()).then_some(self.last_number + 1);
+            let Some(waiting) = pending.mark_forwarded(position, tip, number) else {
+                continue;
+            };
+            let (envelope, config_seq) = (waiting.envelope.clone(), waiting.config_seq);
+            if let Some(number) = number {
+                self.last_number = number;
+                ctx.push(self.submit(view, leader, number, envelope, config_seq));
+            } else {
+                leadership.queue(QueuedEnvelope {
+                    envelope,
+                    kind: waiting.kind,
+                    config_seq,
+                    own: Some(position),
+                });
             }
         }
     }
 
-    fn forward(
-        &mut self,
+    /// Builds the message that forwards an envelope to the leader.
+    fn submit(
+        &self,
         view: View<'_>,
         leader: ConsenterId,
-        position: Arrival,
+        number: u64,
         envelope: Envelope,
         config_seq: ConfigSeq,
-        ctx: &mut StepContext<'_>,
-    ) {
-        self.numbers += 1;
-        let sent = ForwardedEnvelope {
-            number: self.numbers,
-            position,
+    ) -> Action {
+        let mark = ForwardMark {
+            term: self.term,
+            incarnation: self.incarnation,
+            number,
+            sender: Some(view.node.id()),
+        };
+        let message = ClusterMessage::Submit {
             envelope,
             config_seq,
-            is_seen: false,
-            is_unsent: false,
+            mark: Some(mark),
         };
-        ctx.push(self.submit(view.node.id(), leader, &sent));
-        self.push(sent);
+        Action::Forward { to: leader, message }
     }
 
     /// Retransmits after a stream to a peer is opened.
     pub(super) fn stream_opened(
         &mut self,
         view: View<'_>,
-        pending: &PendingQueue,
+        pending: &mut PendingQueue,
         to: ConsenterId,
         takes_marks: bool,
         ctx: &mut StepContext<'_>,
@@ -275,45 +175,66 @@ impl ForwardQueue {
         } else {
             self.plain.insert(to);
         }
-        self.forward_again(view, pending, to, ctx);
+        self.retransmit(view, pending, to, ctx);
     }
 
-    /// Marks envelopes that were not transmitted.
-    pub(super) fn unsent(&mut self, view: View<'_>, to: ConsenterId, numbers: &[u64]) {
-        if view.node.leader() != Some(to) {
-            return;
-        }
-        for sent in &mut self.sent {
-            sent.is_unsent |= numbers.binary_search(&sent.number).is_ok();
-        }
-    }
-
-    fn forward_again(
+    /// Called on each tick.
+    pub(super) fn retransmit_if_late(
         &mut self,
         view: View<'_>,
-        pending: &PendingQueue,
+        pending: &mut PendingQueue,
+        ctx: &mut StepContext<'_>,
+    ) {
+        if let Some(leader) = self.target(view)
+            && self.timer.tick(view, pending)
+        {
+            self.retransmit(view, pending, leader, ctx);
+        }
+    }
+
+    /// Retransmits the envelopes that the leader may lack. Other implementations get only those that were never
+    /// transmitted.
+    fn retransmit(
+        &mut self,
+        view: View<'_>,
+        pending: &mut PendingQueue,
         to: ConsenterId,
         ctx: &mut StepContext<'_>,
     ) {
-        self.forget_seen(pending, view.resend_ticks());
-        if self.target(view) == Some(to) && self.term == view.node.term() {
-            let again = self.submit_again(view.node.id(), to);
-            ctx.actions.extend(again);
+        if self.target(view) != Some(to) || self.term != view.node.term() {
+            return;
+        }
+        self.timer.waited = 0;
+        let takes_marks = !self.plain.contains(&to);
+        let mut previous = None;
+        for (number, waiting) in pending.numbered() {
+            if takes_marks {
+                self.close_gap(view, to, previous.replace(number), number, ctx);
+            }
+            if std::mem::take(&mut waiting.is_unsent) || takes_marks {
+                ctx.push(self.submit(view, to, number, waiting.envelope.clone(), waiting.config_seq));
+            }
         }
     }
 
-    /// Called each tick: retransmits with exponential backoff.
-    pub(super) fn forward_again_if_late(
-        &mut self,
+    /// Sends empty envelopes for the numbers between the pending envelopes `previous` and `next`. One message skips all
+    /// numbers before the oldest envelope. Later gaps need placeholders, because `previous` may be lost again.
+    fn close_gap(
+        &self,
         view: View<'_>,
-        pending: &PendingQueue,
+        leader: ConsenterId,
+        previous: Option<u64>,
+        next: u64,
         ctx: &mut StepContext<'_>,
     ) {
-        let Some(leader) = self.target(view).filter(|_| !self.sent.is_empty()) else {
-            return;
+        let (first, config_seq) = match previous {
+            None => (next.saturating_sub(1).max(1), view.config.sequence),
+            Some(previous) => (previous + 1, PLACEHOLDER_SEQ),
         };
-        if self.is_resend_due(64 * view.clock.election) {
-            self.forward_again(view, pending, leader, ctx);
+        for number in first..next {
+            if let Ok(empty) = Envelope::from_received(Bytes::new()) {
+                ctx.push(self.submit(view, leader, number, empty, config_seq));
+            }
         }
     }
 }

@@ -388,3 +388,40 @@ fn single_member_with_slow_ledger_applies_backpressure() {
     }
     assert_eq!(count, 16 + 8, "committed, and on their way to that");
 }
+
+#[test]
+fn expired_envelope_is_not_retransmitted() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(2);
+    let (leader, follower) = (world.leader().unwrap(), world.follower());
+    world.cut_off(follower);
+    let first = world.submit(follower, "payment");
+    world.tick(700);
+    assert!(matches!(world.ticket_outcome(follower, first), Some(Err(_))));
+    world.submit(leader, "payment");
+    world.tick(2);
+    assert_eq!(world.names(leader), [["payment"]]);
+    world.cut.clear();
+    world.tick(700);
+    assert_eq!(world.names(leader), [["payment"]], "ordered twice");
+}
+
+/// `Dropped` promises that the envelope is in no block.
+#[test]
+fn dropped_envelope_is_not_retransmitted() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(2);
+    let (leader, follower) = (world.leader().unwrap(), world.follower());
+    world.cut.insert((follower, leader));
+    let ticket = world.submit(follower, "invalid under config 1");
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "enter maintenance");
+    world.tick(3);
+    let outcome = world.ticket_outcome(follower, ticket);
+    assert!(matches!(outcome, Some(Err(TicketError::Dropped { .. }))));
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "leave maintenance");
+    world.tick(3);
+    world.cut.clear();
+    world.tick(10 * ELECTION);
+    let blocks = world.names(leader);
+    assert_eq!(blocks, [["config"], ["config"]], "ordered after it was dropped");
+}

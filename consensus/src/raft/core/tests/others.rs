@@ -114,3 +114,22 @@ fn envelopes_sent_to_foreign_leader_are_resent_to_successor() {
     world.fire(next);
     assert_eq!(world.ticket_outcome(follower, ticket), Some(Ok(BlockNumber(1))));
 }
+
+#[test]
+fn leader_accepts_envelopes_after_64_restarts_of_a_follower() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(2);
+    let follower = world.follower();
+    for run in 1..=65 {
+        world.crash(follower);
+        world.start(follower).unwrap();
+        world.tick(3);
+        let ticket = world.submit(follower, &format!("run {run}"));
+        world.tick(3);
+        if world.ticket_outcome(follower, ticket).is_none() {
+            world.tick(610);
+        }
+        let outcome = world.ticket_outcome(follower, ticket);
+        assert!(matches!(outcome, Some(Ok(_))), "run {run}: {outcome:?}");
+    }
+}

@@ -255,3 +255,26 @@ fn removed_channel_keeps_no_saved_envelopes() {
     world.remove(follower);
     assert_eq!(world.nodes[&follower].log.saved, SavedEnvelopes::default());
 }
+
+#[test]
+fn forwarding_resumes_after_32_mib_have_expired() {
+    let mut world = World::running(&[1, 2, 3]);
+    world.tick(2);
+    let (leader, follower) = (world.leader().unwrap(), world.follower());
+    world.cut.insert((follower, leader));
+    for minute in 0..2 {
+        for number in 0..32 {
+            let name = format!("{minute} {number}");
+            world.submit_as(follower, crate::testing::normal(&name, 1 << 19, 0));
+        }
+        world.tick(610);
+    }
+    world.cut.clear();
+    world.open_stream(follower, leader, true);
+    world.tick(1000);
+    assert_eq!(world.leader(), Some(leader));
+    let ticket = world.submit(follower, "100 seconds after the link was repaired");
+    world.tick(610);
+    let outcome = world.ticket_outcome(follower, ticket);
+    assert!(matches!(outcome, Some(Ok(_))), "{outcome:?}");
+}

@@ -89,7 +89,7 @@ impl Revalidate for Rules {
 
     fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError> {
         let name = testing::name(envelope.entry());
-        if name.starts_with("bad") {
+        if name.starts_with("bad") || name == format!("invalid under config {}", self.0.0) {
             let reason = format!("{name} is refused");
             return Err(RevalidateError { reason });
         }
