@@ -27,6 +27,12 @@ pub trait Consenter: Send + Sync {
         metadata: ConsenterMetadata,
     ) -> Result<Arc<dyn Chain>, HandleChainError>;
 
+    /// Returns whether this node must run a chain although the current config no longer lists it, because the other
+    /// members may need it to complete its removal. Performs blocking I/O.
+    fn runs_after_removal(&self, _support: &dyn ConsenterSupport) -> bool {
+        false
+    }
+
     /// Notifies the consenter that blocks from other orderers will be appended to the ledger of `channel` without a
     /// chain. State stored outside the ledger will fall behind, which must not be treated as data loss. Call only while
     /// the channel has no running chain. Performs blocking I/O.

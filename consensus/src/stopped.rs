@@ -26,6 +26,12 @@ pub trait StoppedLog {
     fn accept_loss(&self, _end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
         Ok(false)
     }
+
+    /// Durably lets a member vote although it may have forgotten votes and entries. The operator vouches that the other
+    /// members have every committed entry. Returns false if the member needs no permission.
+    fn allow_vote(&self, _end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
+        Ok(false)
+    }
 }
 
 /// Why the log of a stopped node was not changed.

@@ -69,6 +69,10 @@ impl Consenter for RaftConsenter {
         Ok(Arc::new(chain::open(support, start, &self.node.wal, timing)?))
     }
 
+    fn runs_after_removal(&self, support: &dyn ConsenterSupport) -> bool {
+        opening::removed_voter(support, &*self.node.wal.log).is_some()
+    }
+
     fn before_following(&self, channel: &ChannelId) -> Result<(), String> {
         opening::note_pulls(channel, None, &*self.node.wal.log).map_err(|error| error.to_string())
     }

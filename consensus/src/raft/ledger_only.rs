@@ -20,9 +20,12 @@ use protos::{BlockNumber, ChannelId, ConsenterId};
 use super::core::{Tip, find_loss};
 use super::error::StateError;
 use super::members::block_metadata;
+use super::node::window::block_number;
 use super::opening::tip_of;
 use crate::stopped::{LedgerEnd, LogCheck, RepairError, StoppedLog, open_log};
-use crate::wal::{Checkpoint, HardState, Identity, LogState, LogWrite, MembersAt, StoppedWal, Wal};
+use crate::wal::{
+    Checkpoint, EntryKind, HardState, Identity, LogState, LogWrite, MembersAt, StoppedWal, Wal,
+};
 
 /// Offset of a new log's first index from the newest block's raft index.
 pub const GAP: u64 = 1 << 20;
@@ -86,6 +89,62 @@ impl StoppedLog for StoppedRaft {
         let metadata = block_metadata(end.metadata, end.members.len()).map_err(unusable_ledger)?;
         reset_log(log, end.channel, own.id, end.newest, &metadata)
     }
+
+    fn allow_vote(&self, end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
+        let log = open_log(&self.0, LOG_NAME)?;
+        let own = end.own.ok_or(RepairError::NotMember)?;
+        let metadata = block_metadata(end.metadata, end.members.len()).map_err(unusable_ledger)?;
+        let tip = tip_at(end.newest.clone(), metadata).map_err(unusable_ledger)?;
+        let Some(write) = allow_vote(&log.load(end.channel)?, own.id, &tip) else {
+            return Ok(false);
+        };
+        log.write(&[(end.channel.clone(), write)])?;
+        Ok(true)
+    }
+}
+
+/// Returns the write that lets member `id` vote until a leader sends it entries, or `None` if the member needs no
+/// permission. The term, the vote and usable entries are kept, because they can only prevent a wrong vote.
+pub(super) fn allow_vote(log: &LogState, id: ConsenterId, tip: &Tip) -> Option<LogWrite> {
+    if tip.metadata.consenter_ids == [id.0] {
+        return waits_for_removed_peer(log, id, tip).then(|| new_log(id, tip));
+    }
+    // An outdated ledger may assign an older id than the log has.
+    let own = log.identity.as_ref().filter(|own| own.id >= id);
+    if own.is_some_and(|own| own.votes_from == 0) && loss(log, tip).is_none() {
+        return None;
+    }
+    let identity = Identity {
+        votes_from: Identity::VOTE_ALLOWED,
+        pulled: u64::MAX,
+        ..Identity::new(own.map_or(id, |own| own.id))
+    };
+    let resets = own.is_none() || find_loss(log, &identity, tip).is_some();
+    Some(LogWrite {
+        identity: Some(identity),
+        resets,
+        hard_state: resets.then_some(HardState {
+            commit: 0,
+            ..log.hard_state
+        }),
+        members: resets.then(MembersAt::default),
+        // Both records may be outdated.
+        saved: Some(Box::default()),
+        participants: Some(Box::default()),
+        ..LogWrite::default()
+    })
+}
+
+/// Whether the only consenter has an intact log that still lists a second voter, and no block that the ledger lacks.
+fn waits_for_removed_peer(log: &LogState, id: ConsenterId, tip: &Tip) -> bool {
+    let blocks = log.entries.iter().filter(|entry| entry.kind == EntryKind::Normal);
+    let checkpoint = log.checkpoint.iter().map(|checkpoint| checkpoint.block_number.0);
+    let newest = blocks
+        .filter_map(|entry| block_number(&entry.data))
+        .chain(checkpoint)
+        .max();
+    let voters = &log.members.voters;
+    voters.len() == 2 && voters.contains(&id) && newest == Some(tip.number.0) && loss(log, tip).is_none()
 }
 
 fn unusable_ledger(error: StateError) -> RepairError {

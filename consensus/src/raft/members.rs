@@ -60,7 +60,7 @@ impl Membership for RaftValidator {
     }
 }
 
-fn members(config: &Bundle, metadata: &ConsenterMetadata) -> Result<Vec<Member>, StateError> {
+pub(super) fn members(config: &Bundle, metadata: &ConsenterMetadata) -> Result<Vec<Member>, StateError> {
     let consenters = consenters(config)?;
     let ids = consenter_ids(&block_metadata(metadata, consenters.len())?, consenters.len())?;
     let members = ids.into_iter().zip(&consenters);

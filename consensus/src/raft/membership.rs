@@ -145,6 +145,12 @@ impl MemberChange {
     }
 }
 
+/// Whether a removal lowers the quorum. If it does not, a majority of the `remaining` members is also a majority of the
+/// previous voters, and completes the removal without the removed member.
+pub(super) fn needs_removed_member(remaining: usize) -> bool {
+    !remaining.is_multiple_of(2)
+}
+
 /// Returns the address that identifies a consenter in error messages.
 pub(super) fn address(consenter: &Consenter) -> String {
     host_port(&consenter.host, consenter.port)

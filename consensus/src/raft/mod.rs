@@ -19,6 +19,7 @@
 //! | `chain`, `inbox` | the [`Chain`](crate::Chain) in front of a driver, and its incoming messages |
 //! | `driver` | the task that runs the core |
 //! | `error` | [`StateError`]: unusable config, ledger or log |
+//! | `limits` | [`Limits`]: the fixed sizes and counts of a core |
 //! | `notices` | log lines for operators and tools |
 //! | `members` | consenters in the form shared by all consensus types |
 //! | [`membership`] | differences between two consenter sets |
@@ -33,6 +34,7 @@ mod driver;
 mod error;
 mod inbox;
 pub mod ledger_only;
+mod limits;
 mod members;
 pub mod membership;
 mod node;
@@ -49,5 +51,6 @@ pub use block_metadata::{first_block_metadata, read_block_metadata};
 pub use channel_state::ChannelState;
 pub use config::{RaftConsenter, RaftNode};
 pub use error::StateError;
+pub use limits::Limits;
 pub use membership::{MemberChange, MembershipError};
 pub use validator::{RaftMetadataError, RaftValidator};

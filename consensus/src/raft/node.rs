@@ -17,15 +17,13 @@ use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message, Messa
 use raft::{Config, RawNode, SnapshotStatus, StateRole};
 use slog::{Discard, Logger, o};
 
+use super::Limits;
 use super::wire::{Incoming, MessageClass, Outgoing, encode};
 use crate::wal::{Checkpoint, EntryKind, HardState, LogEntry, VoterChange};
 
 pub(super) mod window;
 
 pub(super) use window::Window;
-
-/// Maximum bytes of committed entries in one `Ready`.
-const COMMITTED_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
@@ -38,6 +36,7 @@ pub(super) struct Settings {
     pub(super) append_bytes_max: u64,
     /// Maximum number of unacknowledged appends per follower.
     pub(super) appends_max: usize,
+    pub(super) limits: Limits,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,8 +71,6 @@ pub(super) struct Node {
     raw: RawNode<Window>,
     /// The voters, in ascending order.
     voters: Vec<ConsenterId>,
-    /// A voter that was dropped although the log still lists it.
-    pub(super) missing: Option<ConsenterId>,
     seed: u64,
     election_ticks: usize,
 }
@@ -104,14 +101,13 @@ impl Node {
             max_inflight_msgs: settings.appends_max,
             check_quorum: true,
             pre_vote: true,
-            max_committed_size_per_ready: COMMITTED_BYTES_MAX,
+            max_committed_size_per_ready: settings.limits.committed_bytes as u64,
             ..Config::default()
         };
         let raw = RawNode::new(&config, window, &Logger::root(Discard, o!()));
         let mut node = Self {
             raw: raw?,
             voters: Vec::new(),
-            missing: None,
             seed: settings.seed,
             election_ticks: settings.election_ticks,
         };
@@ -195,13 +191,6 @@ impl Node {
 
     pub(super) fn committed_entry(&self) -> (u64, u64) {
         self.raw.raft.raft_log.commit_info()
-    }
-
-    /// The voters according to the log, sorted.
-    pub(super) fn logged_voters(&self) -> Vec<ConsenterId> {
-        let mut voters: Vec<_> = self.voters.iter().copied().chain(self.missing).collect();
-        voters.sort_unstable();
-        voters
     }
 
     fn read_voters(&self) -> Vec<ConsenterId> {
@@ -296,7 +285,6 @@ impl Node {
     pub(super) fn apply_change(&mut self, change: VoterChange) -> &[ConsenterId] {
         let _ = self.raw.apply_conf_change(&conf_change(change));
         self.voters = self.read_voters();
-        self.missing = self.missing.filter(|id| change != VoterChange::Remove(*id));
         if self.leads() && !self.is_voter(self.id()) {
             // raft-rs would stay leader, and panic without its own `Progress`.
             self.step_down();
@@ -305,10 +293,45 @@ impl Node {
         self.voters()
     }
 
-    /// Drops a voter that the log still lists.
-    pub(super) fn drop_voter(&mut self, voter: ConsenterId) {
-        self.apply_change(VoterChange::Remove(voter));
-        self.missing = Some(voter);
+    /// Returns the first membership entry that is not applied yet, whether or not it is committed.
+    fn unapplied_change(&self) -> Option<(u64, VoterChange)> {
+        let mut unapplied = self.raw.raft.raft_log.applied + 1..=self.window().last();
+        unapplied.find_map(|index| Some((index, self.window().change(index)?)))
+    }
+
+    /// Whether this candidate's election is safe even if `voter` has forgotten its log: majorities of an even number
+    /// of voters share two members (ADR 017).
+    pub(super) fn has_spare_vote(&self, voter: ConsenterId) -> bool {
+        let count = self.voters.len();
+        count.is_multiple_of(2)
+            && self.unapplied_change().is_none()
+            && (count == 2 || self.excludes_from_earlier_majorities(voter))
+    }
+
+    /// Until a block is committed after a membership entry, another member may still count among the previous voters.
+    fn excludes_from_earlier_majorities(&self, voter: ConsenterId) -> bool {
+        let window = self.window();
+        let newest = (window.base().index + 1..=self.commit()).rfind(|index| window.bytes_at(*index) > 0);
+        newest
+            .and_then(|index| window.position(index))
+            .is_some_and(|entry| {
+                let is_initial = entry.term == 1;
+                let change = window.change(entry.index);
+                is_initial || change.is_none_or(|change| change == VoterChange::Add(voter))
+            })
+    }
+
+    /// Commits the entry that removes the other of two voters, which may have applied it and left. No leader can
+    /// overwrite that entry, because every election needs this member's vote.
+    pub(super) fn commit_removal_of_last_peer(&mut self) {
+        if self.voters.len() == 2
+            && self.is_voter(self.id())
+            && self.is_all_persisted()
+            && let Some((index, VoterChange::Remove(removed))) = self.unapplied_change()
+            && removed != self.id()
+        {
+            self.raw.raft.raft_log.commit_to(index);
+        }
     }
 
     /// Follows the leader of `term`, which must not be older than this member's term.

@@ -60,7 +60,8 @@ impl Notices {
                 self,
                 "Rejected a vote request from consenter {}: this member has no log and may have lost the \
                  record of an earlier vote. Start the consenters that are down; once there is a leader, \
-                 remove this member from the channel and add it again",
+                 remove this member from the channel and add it again. If no leader is elected although all \
+                 consenters are running, see `orderer ledger allow-vote --help`",
                 from.0
             ),
             Notice::VotesFrom { from: 0 } => emit!(

@@ -6,16 +6,18 @@ use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
 use configtx::{Bundle, Severity};
 use prost::Message;
-use protos::block::{METADATA_SLOTS, header_hash, last_config};
+use protos::block::{METADATA_SLOTS, header_hash, last_config, orderer_metadata};
 use protos::wire::common::Block;
 use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
+use super::Limits;
 use super::block_metadata::{consenter_ids, first_block_metadata, read, read_block_metadata};
 use super::channel_state::ChannelState;
 use super::core::{ActiveConfig, Origin, Start, Tip, find_loss};
 use super::error::StateError;
 use super::ledger_only::{loss, new_log};
+use super::membership::needs_removed_member;
 use crate::consenter::{ConsenterMetadata, HandleChainError};
 use crate::member::Member;
 use crate::support::BlockReadError;
@@ -49,20 +51,21 @@ pub fn open(
         reason: error.to_string(),
     };
     let config = active_config(support).map_err(unusable)?;
-    let index = support
-        .own_index(&Member::from_raft_entries(&config.consenters))
-        .ok_or(HandleChainError::NotMember)?;
     let members = config.consenters.len();
     let recorded = read(metadata).map_err(unusable)?;
     let takes_over = recorded.is_none() && is_first_raft_block(support);
     let recorded = recorded.or_else(|| takes_over.then(|| first_block_metadata(members)));
     let tip = tip(support, recorded, members).map_err(unusable)?;
-    let id = consenter_ids(&tip.metadata, members)
-        .map_err(unusable)?
-        .get(index)
-        .copied();
-    let id = id.ok_or(HandleChainError::NotMember)?;
-    let log = own_log(support, &tip, id, (members == 1, takes_over), log).map_err(unusable)?;
+    let ids = consenter_ids(&tip.metadata, members).map_err(unusable)?;
+    let index = support.own_index(&Member::from_raft_entries(&config.consenters));
+    let (id, log) = match index.and_then(|index| ids.get(index)) {
+        Some(&id) => {
+            let log = own_log(support, &tip, id, (members == 1, takes_over), log);
+            (id, log.map_err(unusable)?)
+        }
+        None => removed_voter(support, log).ok_or(HandleChainError::NotMember)?,
+    };
+    let is_removing = log.members.voters.iter().any(|voter| !ids.contains(voter));
     let origin = log.retired.as_ref().map(|_| origin(support)).transpose();
     Ok(Start {
         channel: support.channel_id().clone(),
@@ -74,6 +77,8 @@ pub fn open(
         seed: settings.seed,
         incarnation: settings.incarnation,
         origin: origin.map_err(unusable)?,
+        removed: is_removing.then(|| removed_member(support, &tip)).flatten(),
+        limits: Limits::default(),
         log,
         tip,
         config,
@@ -83,15 +88,43 @@ pub fn open(
 /// Whether the latest block is the config block that switched the channel to Raft. Returns false for an unreadable
 /// ledger; that error is reported elsewhere.
 fn is_first_raft_block(support: &(impl ChannelState + ?Sized)) -> bool {
-    let kind_before = || {
-        let before = support
-            .read_block(BlockNumber(support.height().0.checked_sub(2)?))
-            .ok()?;
-        let config = support.read_block(last_config(&before).ok()?).ok()?;
-        let config = Bundle::from_block(&config).ok()?;
-        Some(config.orderer().consensus_type.kind.clone())
-    };
-    kind_before().is_some_and(|kind| kind != ETCDRAFT)
+    before_tip(support).is_some_and(|(_, config)| config.orderer().consensus_type.kind != ETCDRAFT)
+}
+
+/// Returns the block before the newest block, and the config as of that block.
+fn before_tip(support: &(impl ChannelState + ?Sized)) -> Option<(Block, Bundle)> {
+    let before = support
+        .read_block(BlockNumber(support.height().0.checked_sub(2)?))
+        .ok()?;
+    let config = support.read_block(last_config(&before).ok()?).ok()?;
+    Some((before, Bundle::from_block(&config).ok()?))
+}
+
+/// Returns the member that the newest block has removed. Raft removes it before the next block.
+fn removed_member(support: &(impl ChannelState + ?Sized), tip: &Tip) -> Option<Member> {
+    let (before, config) = before_tip(support)?;
+    let metadata = orderer_metadata(&before).ok()?.unwrap_or_default();
+    let members = super::members::members(&config, &ConsenterMetadata(metadata.consenter_metadata)).ok()?;
+    let remaining = &tip.metadata.consenter_ids;
+    members
+        .into_iter()
+        .find(|member| !remaining.contains(&member.id.0))
+}
+
+/// Returns this node's id and log if the newest block has removed it, but the others may still need its vote.
+pub fn removed_voter(
+    support: &(impl ChannelState + ?Sized),
+    log: &dyn Wal,
+) -> Option<(ConsenterId, LogState)> {
+    let log = log.load(support.channel_id()).ok()?;
+    let id = log.identity.as_ref()?.id;
+    let remaining = active_config(support).ok()?.consenters.len();
+    if !log.members.voters.contains(&id) || log.retired.is_some() || !needs_removed_member(remaining) {
+        return None;
+    }
+    let tip = tip(support, None, remaining).ok()?;
+    let removed = removed_member(support, &tip).filter(|member| member.id == id)?;
+    (support.own_index(&[removed]).is_some() && loss(&log, &tip).is_none()).then_some((id, log))
 }
 
 /// Loads the log from disk. If the log is lost, either starts a new log or records the loss.

@@ -5,14 +5,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use configtx::consensus_metadata::{Consenters, RaftMetadata, consenters_of};
 use configtx::{Bundle, Severity};
-use protos::block::{Hash, last_config};
+use protos::block::Hash;
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
 
-use super::block_metadata::read_block_metadata;
 use super::channel_state::ChannelState;
-use super::core::event::LastConfig;
-use super::core::{Candidate, Event};
+use super::core::Event;
 use super::error::StateError;
 use super::opening::{active_config, tip};
 use crate::block_source::Heights;
@@ -156,29 +154,6 @@ pub fn newest_config(support: &(impl ChannelState + ?Sized), block: &Block) -> E
         number: BlockNumber(block.header.as_ref().map_or(0, |header| header.number)),
         lists_this_node: lists_this_node(support, block),
     }
-}
-
-/// Builds the event that reports a candidate's height. Returns `None` if the newest block of the ledger cannot be read.
-pub fn candidate_height(
-    support: &(impl ChannelState + ?Sized),
-    candidate: Candidate,
-    height: Height,
-) -> Option<Event> {
-    let newest = support.read_block(support.height().tip()?).ok()?;
-    let number = last_config(&newest).ok()?;
-    Some(Event::CandidateHeight {
-        candidate,
-        height,
-        last_config: LastConfig {
-            number,
-            previous_members: members_before(support, number),
-        },
-    })
-}
-
-fn members_before(support: &(impl ChannelState + ?Sized), config: BlockNumber) -> Option<usize> {
-    let previous = support.read_block(BlockNumber(config.0.checked_sub(1)?)).ok()?;
-    Some(read_block_metadata(&previous).ok()??.consenter_ids.len())
 }
 
 /// Whether the genesis block has more than one address for clients.

@@ -8,7 +8,6 @@ use protos::wire::raftpb;
 use protos::{BlockNumber, ConsenterId};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
-use super::core::Candidate;
 use super::node::window::block_number;
 use crate::transport::MessageKind;
 use crate::wal::Checkpoint;
@@ -19,6 +18,14 @@ mod tests;
 mod vectored;
 
 pub(super) use check::{Refusal, read};
+
+/// The field that a candidate appends to its `etcdraft.ClusterMetadata`. Other implementations ignore it.
+#[derive(prost::Message)]
+pub(super) struct VoteMetadata {
+    /// The recipient may vote even if it has lost its log.
+    #[prost(bool, tag = "101")]
+    pub(super) has_spare_vote: bool,
+}
 
 /// An encoded message for another member.
 #[derive(Debug, Clone, PartialEq)]
@@ -68,13 +75,13 @@ impl Incoming {
         block_number(&self.message.snapshot.as_ref()?.data).map(BlockNumber)
     }
 
-    /// The sender of a vote request.
-    pub(super) fn candidate(&self) -> Candidate {
-        Candidate {
-            id: ConsenterId(self.message.from),
-            last_index: self.message.index,
-            last_term: self.message.log_term,
-        }
+    pub(super) fn sender(&self) -> ConsenterId {
+        ConsenterId(self.message.from)
+    }
+
+    /// The candidate's last entry in a vote request, or the entry that precedes an append.
+    pub(super) fn index(&self) -> u64 {
+        self.message.index
     }
 
     /// Returns true for pre-vote responses, which do not bind the sender.

@@ -114,6 +114,8 @@ const UNPROVEN: &str = "the raft log is missing, which would show whether these 
 impl Identity {
     /// Placeholder id used after the logs of all channels were lost. No member has this id.
     pub const UNKNOWN_ID: ConsenterId = ConsenterId(0);
+    /// Like `u64::MAX` in [`votes_from`](Self::votes_from), but an operator has allowed the member to vote meanwhile.
+    pub(crate) const VOTE_ALLOWED: u64 = u64::MAX - 1;
 
     /// Creates the identity for a member with a complete log.
     pub fn new(id: ConsenterId) -> Self {

@@ -40,6 +40,8 @@ static RAFT_START: LazyLock<raft::Start> = LazyLock::new(|| {
         eviction_suspicion: Duration::from_secs(600),
         halt_time: Duration::from_secs(2),
         retained_log_bytes: 0,
+        limits: consensus::raft::Limits::default(),
+        removed: None,
         seed: 0,
         incarnation: 1,
         tip: raft::Tip {

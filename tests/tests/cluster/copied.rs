@@ -101,6 +101,38 @@ pub(crate) async fn relocated_members_resume_ordering_after_accept_copy() {
     cluster.assert_converged(&all, &oracle).await;
 }
 
+/// Runs `orderer ledger allow-vote`, and returns its output.
+fn allow_vote(cluster: &Cluster, node: usize, channel: &str, status: i32) -> String {
+    let mut command = Command::new(binaries::orderer());
+    command.args(["ledger", "allow-vote", channel]);
+    command.env("FABRIC_CFG_PATH", cluster.members[node].folder());
+    let output = command.output().expect("the process should run");
+    assert_eq!(output.status.code(), Some(status), "{output:?}");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+pub(crate) async fn second_of_two_members_votes_after_allow_vote() {
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(2)).await;
+    let (all, oracle) = (cluster.all(), oracle());
+    cluster.orders(&all, &oracle).await;
+    cluster.stop(&all);
+    assert!(allow_vote(&cluster, 0, "fixture", 0).contains("nothing to do"));
+    let backup = back_up(&cluster, 1);
+    cluster.members[1].wipe();
+    copy(&backup.join("."), cluster.members[1].folder());
+    cluster.launch(&all);
+    cluster.members[1]
+        .node
+        .wait_for("orderer ledger allow-vote", TIMEOUT);
+    assert!(allow_vote(&cluster, 1, "fixture", 1).contains("a node is running"));
+    cluster.stop(&[1]);
+    assert!(allow_vote(&cluster, 1, "other", 1).contains("does not have the channel"));
+    assert!(allow_vote(&cluster, 1, "fixture", 0).contains("will vote"));
+    cluster.launch(&[1]);
+    cluster.orders(&all, &oracle).await;
+    cluster.assert_converged(&all, &oracle).await;
+}
+
 pub(crate) async fn bft_channel_with_two_lost_logs_orders_after_accept_copy() {
     let oracle = oracle();
     let mut cluster = Cluster::start(&ClusterSpec::bft(4)).await;

@@ -176,6 +176,7 @@ fn main() -> ExitCode {
         corrupt_blocks::channel_only_in_raft_log_is_reported_and_rejoinable,
         copied::stale_copy_does_not_vote_until_repaired,
         copied::stale_copy_restored_in_place_does_not_vote,
+        copied::second_of_two_members_votes_after_allow_vote,
         copied::relocated_members_resume_ordering_after_accept_copy,
         copied::bft_channel_with_two_lost_logs_orders_after_accept_copy,
         copied::proven_fork_halts_the_channel,

@@ -121,6 +121,8 @@ impl Member {
             eviction_suspicion: Duration::from_mins(10),
             halt_time: Duration::from_secs(2),
             retained_log_bytes: 2 << 20,
+            limits: consensus::raft::Limits::default(),
+            removed: None,
         })
         .map_err(|error| error.to_string())?;
         let mut member = Self {

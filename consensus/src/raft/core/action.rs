@@ -8,7 +8,6 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
 use super::block_queue::BlockJob;
-use super::event::Candidate;
 use crate::chain::Ended;
 use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
@@ -86,12 +85,8 @@ pub enum Action {
     /// Fetch the newest config block from other orderers; report [`Event::NewestConfig`](super::Event::NewestConfig) if
     /// any responds.
     FetchNewestConfig,
-    /// Query the height of a candidate at its own address; report
-    /// [`Event::CandidateHeight`](super::Event::CandidateHeight) if it responds.
-    FetchCandidateHeight {
-        candidate: Candidate,
-        member: Member,
-    },
+    /// Query the heights of these members; report [`Event::HeightFetched`](super::Event::HeightFetched) if any responds.
+    FetchHeight(Vec<Member>),
     /// Compare the ledger with that of a consenter whose messages contradict committed entries. Report
     /// [`Event::WriteFailed`](super::Event::WriteFailed) only if both have different signed blocks with the same
     /// number.

@@ -10,10 +10,7 @@ use super::Notice;
 use super::context::{StepContext, View};
 use super::peer_tracker::PeerTracker;
 use super::seen_members::SeenMembers;
-use crate::raft::wire::Outgoing;
-
-/// Ticks for which the leader's list must be stable before it is sent.
-const STABLE_TICKS: u32 = 4;
+use crate::raft::wire::{Outgoing, VoteMetadata};
 
 /// The list of active members, as sent by a leader or received by a follower.
 #[derive(Debug, Default)]
@@ -50,20 +47,20 @@ impl ActiveList {
     }
 
     /// Returns whether to send the list in this tick. The list is sent when it is stable and has either changed or was
-    /// last sent `interval` ticks ago. It is resent because a follower loses it on restart.
-    fn is_due(&mut self, list: Vec<ConsenterId>, now: u64, interval: u64) -> bool {
+    /// last sent an election timeout ago. It is resent because a follower loses it on restart.
+    fn is_due(&mut self, list: Vec<ConsenterId>, view: View<'_>) -> bool {
         if list != self.now {
             self.now = list;
             self.stable = 0;
             return false;
         }
         self.stable += 1;
-        let is_due = self.now != self.sent || now - self.sent_at >= interval;
-        if self.stable < STABLE_TICKS || !is_due {
+        let is_due = self.now != self.sent || view.clock.now - self.sent_at >= view.clock.election;
+        if self.stable < view.limits.stable_ticks || !is_due {
             return false;
         }
         self.sent.clone_from(&self.now);
-        self.sent_at = now;
+        self.sent_at = view.clock.now;
         true
     }
 
@@ -101,10 +98,12 @@ impl ActiveList {
             }
             return self.metadata_once(outgoing.to);
         }
+        let has_spare_vote = outgoing.is_vote_request && view.node.has_spare_vote(outgoing.to);
+        let mut metadata = VoteMetadata { has_spare_vote }.encode_to_vec();
         if outgoing.is_vote_request && tracker.needs_new_members(view, seen) {
-            return Self::encode(view, seen, &tracker.recently_active(view));
+            metadata.extend(Self::encode(view, seen, &tracker.recently_active(view)));
         }
-        Bytes::new()
+        metadata.into()
     }
 
     fn encode(view: View<'_>, seen: &SeenMembers, active: &[ConsenterId]) -> Bytes {
@@ -125,8 +124,8 @@ impl ActiveList {
         if !view.node.leads() {
             return;
         }
-        let (list, interval) = (tracker.recently_active(view), view.clock.election);
-        if self.is_due(list.clone(), view.clock.now, interval) {
+        let list = tracker.recently_active(view);
+        if self.is_due(list.clone(), view) {
             seen.mark_later_ids_new(view);
             self.refresh_metadata(view, seen);
             ctx.notice(Notice::ActiveNodes(list));

@@ -4,34 +4,29 @@ use protos::ConsenterId;
 
 use super::apply::{ApplyState, OpenWrite};
 use super::event::ActiveConfig;
+use crate::raft::Limits;
 use crate::raft::node::Node;
 use crate::raft::node::window::Window;
 use crate::wal::{Checkpoint, LogWrite, MembersAt};
 
-/// The checkpoint interval in bytes, used if the config does not set one.
-const INTERVAL_DEFAULT: usize = 16 << 20;
 /// Maximum checkpoint interval in bytes. This bounds memory use, because the log since the last checkpoint is held in
 /// memory.
 const INTERVAL_MAX: usize = 64 << 20;
-/// Minimum number of entries retained before a checkpoint. Fabric's orderer writes a block without consenter metadata
-/// if a snapshot is only one block ahead of it.
-const KEPT_ENTRIES: u64 = 4;
-/// A leader retains up to this many times more bytes for an active follower. Under load, the follower would
-/// otherwise need a new snapshot each time it had fetched the blocks of the previous one.
-const CATCH_UP_FACTOR: usize = 32;
 
 #[derive(Debug)]
 pub(super) struct Checkpoints {
     /// Bytes of blocks written since the last checkpoint.
     bytes: usize,
     retained_bytes: usize,
+    limits: Limits,
 }
 
 impl Checkpoints {
-    pub(super) fn new(retained_bytes: usize) -> Self {
+    pub(super) fn new(retained_bytes: usize, limits: Limits) -> Self {
         Self {
             bytes: 0,
             retained_bytes,
+            limits,
         }
     }
 
@@ -54,16 +49,17 @@ impl Checkpoints {
         } = written;
         self.bytes += block.len();
         let interval = match config.options.snapshot_interval_bytes as usize {
-            0 => INTERVAL_DEFAULT,
+            0 => self.limits.checkpoint_bytes,
             interval => interval.min(INTERVAL_MAX),
         };
         // A member that is catching up creates only one checkpoint, at the newest block.
-        let is_due = self.bytes >= interval && (self.bytes >= INTERVAL_DEFAULT || !apply.has_more_blocks());
+        let is_due = self.bytes >= interval
+            && (self.bytes >= self.limits.checkpoint_bytes || !apply.has_more_blocks());
         if !is_due {
             return None;
         }
         self.bytes = 0;
-        let voters = node.logged_voters();
+        let voters = node.voters().to_vec();
         let checkpoint = Checkpoint {
             index,
             term,
@@ -83,8 +79,9 @@ impl Checkpoints {
     /// Evicts all but the most recent entries before a checkpoint at `index` from memory. Returns the first index that
     /// the log must keep.
     fn compact(&self, node: &mut Node, index: u64, active: &[ConsenterId]) -> u64 {
-        let lowest = base_that_retains(node.window(), index, CATCH_UP_FACTOR * self.retained_bytes);
-        let highest = base_that_retains(node.window(), index, self.retained_bytes);
+        let base = |bytes| base_that_retains(node.window(), index, self.limits.kept_entries, bytes);
+        let lowest = base(self.limits.catch_up_factor * self.retained_bytes);
+        let highest = base(self.retained_bytes);
         let slowest = active
             .iter()
             .map(|id| node.matched(*id))
@@ -96,13 +93,13 @@ impl Checkpoints {
     }
 }
 
-fn base_that_retains(window: &Window, index: u64, retained_bytes: usize) -> u64 {
+fn base_that_retains(window: &Window, index: u64, entries: u64, retained_bytes: usize) -> u64 {
     let ahead: usize = (index + 1..=window.last())
         .map(|index| window.bytes_at(index))
         .sum();
     let mut behind = window.bytes() - ahead;
     let mut base = window.base().index;
-    while base + KEPT_ENTRIES < index && behind > retained_bytes {
+    while base + entries < index && behind > retained_bytes {
         base += 1;
         behind -= window.bytes_at(base);
     }

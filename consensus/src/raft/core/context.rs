@@ -11,6 +11,7 @@ use super::persist::LogWrites;
 use super::{Action, Notice};
 use crate::chain::SubmissionKind;
 use crate::consenter::Members;
+use crate::raft::Limits;
 use crate::raft::node::Node;
 use crate::support::{Revalidate, RevalidateError};
 use crate::ticket::{Outcome, TicketError, TicketId};
@@ -84,6 +85,7 @@ pub(super) struct View<'a> {
     pub(super) apply: &'a ApplyState,
     pub(super) config: &'a ActiveConfig,
     pub(super) members: &'a Membership,
+    pub(super) limits: &'a Limits,
 }
 
 /// Creates a [`View`]. Unlike a method, it borrows only these fields, so another field can be modified meanwhile.
@@ -96,6 +98,7 @@ macro_rules! view {
             apply: &$core.apply,
             config: &$core.config,
             members: &$core.members,
+            limits: &$core.settings.limits,
         }
     };
 }

@@ -11,6 +11,8 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Height};
 
 use super::block_queue::BuiltBlock;
 use crate::chain::Submission;
+use crate::member::Member;
+use crate::raft::Limits;
 use crate::raft::error::StateError;
 use crate::support::{BatchConfig, WriteError};
 use crate::ticket::{TicketId, TimerToken};
@@ -102,34 +104,14 @@ pub enum Event {
         /// Always true if the config has a different consensus type.
         lists_this_node: Result<bool, StateError>,
     },
-    /// Result of [`Action::FetchCandidateHeight`](super::Action::FetchCandidateHeight).
-    CandidateHeight {
-        candidate: Candidate,
-        height: Height,
-        last_config: LastConfig,
-    },
+    /// The greatest height that [`Action::FetchHeight`](super::Action::FetchHeight) has found.
+    HeightFetched(Height),
     /// A block could not be written, or the channel has forked. No further events follow.
     WriteFailed(WriteError),
     /// Start of a graceful shutdown. Envelopes accepted earlier may still be submitted.
     Halt,
     /// No more submissions follow: order pending envelopes, transfer leadership, and stop.
     AllSubmitted,
-}
-
-/// A member that requests a vote, and the last entry of its log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Candidate {
-    pub id: ConsenterId,
-    pub last_index: u64,
-    pub last_term: u64,
-}
-
-/// The newest config block in this node's ledger.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastConfig {
-    pub number: BlockNumber,
-    /// The number of members before that block. `None` if the preceding block is unreadable or has no raft metadata.
-    pub previous_members: Option<usize>,
 }
 
 /// The parts of the current config that a chain uses.
@@ -187,6 +169,9 @@ pub struct Start {
     pub halt_time: Duration,
     /// Maximum size of the entries retained before a checkpoint, so that slightly slow followers need no snapshot.
     pub retained_log_bytes: usize,
+    pub limits: Limits,
+    /// The member that the newest block has removed, if raft may still count it.
+    pub removed: Option<Member>,
     /// Seed for the randomized election timeouts.
     pub seed: u64,
     /// A value that is unique to each core created on this node.

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | raft has removed it from the voters (`ledger`) | immediately |
 //! | the current config has another certificate for it | immediately: the others reject its messages |
-//! | the current config does not list it | after two election timeouts without a leader: the others may have disconnected it before raft's change arrived |
+//! | the current config does not list it, and the quorum is unchanged | after two election timeouts without a leader: the others may have disconnected it before raft's change arrived |
+//! | the current config does not list it, and its vote may be needed | likewise, but only once another orderer has a later block, or has had the config block for `EvictionSuspicion` |
 //! | the newest config of other orderers does not list it | as soon as it has the blocks up to that config |
 //! | the channel has another consensus type | after two election timeouts, so that the others can receive the block |
 //!
@@ -14,7 +15,7 @@
 //! was down is not notified. A member with a log acts on a config that excludes it only after `EvictionSuspicion` has
 //! elapsed (`docs/spec/behaviour.md` §5.7).
 
-use protos::BlockNumber;
+use protos::{BlockNumber, Height};
 
 use super::context::{StepContext, View};
 use super::peer_tracker::PeerTracker;
@@ -22,6 +23,7 @@ use super::voting::VotingState;
 use super::{Action, Notice};
 use crate::chain::Ended;
 use crate::raft::error::StateError;
+use crate::raft::membership::needs_removed_member;
 
 #[derive(Debug)]
 pub(super) struct Eviction {
@@ -34,6 +36,8 @@ pub(super) struct Eviction {
     is_evicted: bool,
     /// Tick at which the core stops after a change of consensus type.
     ends_at: Option<u64>,
+    /// Tick from which the others no longer need the vote of this removed member.
+    released_at: u64,
 }
 
 impl Eviction {
@@ -46,6 +50,7 @@ impl Eviction {
             refreshed_at: None,
             is_evicted: false,
             ends_at: None,
+            released_at: u64::MAX,
         }
     }
 
@@ -77,7 +82,11 @@ impl Eviction {
         if self.ends_at.is_some_and(|at| at <= now) {
             return Some(Ended::OtherType);
         } else if !view.is_listed() && leaderless >= wait_ticks {
-            return Some(Ended::NotMember);
+            if self.released_at <= now || !needs_removed_member(view.members.ids().len()) {
+                return Some(Ended::NotMember);
+            } else if leaderless.is_multiple_of(wait_ticks) {
+                ctx.push(Action::FetchHeight(view.members.iter().collect()));
+            }
         } else if self.should_fetch(now, leaderless, wait_ticks) {
             let leaderless = view.clock.to_duration(leaderless);
             ctx.notice(Notice::SuspectingEviction { leaderless });
@@ -88,6 +97,15 @@ impl Eviction {
             self.refresh_config(view, tracker, 2 * wait_ticks, ctx);
         }
         None
+    }
+
+    /// A block after the config block proves that raft has removed this member. An idle channel gives no such proof.
+    pub(super) fn compare_height(&mut self, view: View<'_>, height: Height) {
+        let own = Height::of_tip(view.apply.tip().number);
+        if height >= own {
+            let delay = if height > own { 0 } else { self.suspicion_after };
+            self.released_at = self.released_at.min(view.clock.now.saturating_add(delay));
+        }
     }
 
     /// Fetches the newest config while there is no leader, at most once in `interval` ticks.

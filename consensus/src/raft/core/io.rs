@@ -5,7 +5,7 @@ use prost::Message as _;
 use protos::ConsenterId;
 use protos::wire::etcdraft::{ClusterMetadata, TakenPart};
 
-use super::apply::{ApplyItem, BACKLOG_MAX};
+use super::apply::ApplyItem;
 use super::context::{StepContext, view};
 use super::persist::HeldMessages;
 use super::resume::{LogLoss, with_remedy};
@@ -14,7 +14,7 @@ use super::voting::VotingStatus;
 use super::{Action, Notice, RaftCore};
 use crate::chain::Submission;
 use crate::raft::node::Ready;
-use crate::raft::wire::{self, Incoming, MessageClass, Refusal};
+use crate::raft::wire::{self, Incoming, MessageClass, Refusal, VoteMetadata};
 use crate::transport::{ClusterMessage, VectoredMessage};
 use crate::wal::{LogWrite, MembersAt};
 
@@ -33,12 +33,13 @@ impl RaftCore {
         }
         match message {
             ClusterMessage::Consensus { payload, metadata } => {
+                let vote = VoteMetadata::decode(metadata.clone()).unwrap_or_default();
                 let metadata = ClusterMetadata::decode(metadata).unwrap_or_else(|_| {
                     self.refusals
                         .refuse(view!(self), from, "cannot decode the cluster metadata", ctx);
                     ClusterMetadata::default()
                 });
-                self.consensus(from, &payload, metadata.taken_part.as_ref(), ctx);
+                self.consensus(from, &payload, metadata.taken_part.as_ref(), &vote, ctx);
                 self.active
                     .receive(view!(self), &mut self.seen, from, metadata.active_nodes, ctx);
             }
@@ -65,6 +66,7 @@ impl RaftCore {
         from: ConsenterId,
         payload: &Bytes,
         taken_part: Option<&TakenPart>,
+        vote: &VoteMetadata,
         ctx: &mut StepContext<'_>,
     ) {
         let read = wire::read(from, payload, &self.node);
@@ -84,7 +86,7 @@ impl RaftCore {
                 }
                 self.seen
                     .update(view!(self), &self.voting, from, &incoming, taken_part);
-                if self.may_step(&incoming, ctx) {
+                if self.may_step(&incoming, vote, ctx) {
                     self.step_or_delay(from, incoming);
                 }
             }
@@ -112,23 +114,18 @@ impl RaftCore {
 
     /// Returns whether raft may process the message now. Otherwise the message is dropped, and the sender retransmits
     /// it.
-    fn may_step(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) -> bool {
+    fn may_step(&mut self, incoming: &Incoming, vote: &VoteMetadata, ctx: &mut StepContext<'_>) -> bool {
         match incoming.class {
             // Raft would reject each append, and the leader would respond with another snapshot.
             MessageClass::Append | MessageClass::Snapshot if self.delays_snapshot_of(incoming.term) => false,
             MessageClass::Append | MessageClass::Heartbeat | MessageClass::Snapshot => {
-                let has_capacity =
-                    incoming.class == MessageClass::Heartbeat || self.apply.backlog() < BACKLOG_MAX;
-                if has_capacity {
-                    self.learn_votes_from(incoming, ctx);
-                }
-                has_capacity
+                let has_capacity = incoming.class == MessageClass::Heartbeat
+                    || self.apply.backlog() < self.settings.limits.backlog_bytes;
+                has_capacity && self.may_follow(incoming, ctx)
             }
             // A member that may have forgotten a vote must not vote.
             MessageClass::VoteRequest => {
-                let may_vote = self
-                    .voting
-                    .may_vote(view!(self), &self.seen, incoming.candidate(), ctx);
+                let may_vote = self.voting.may_vote(view!(self), &self.seen, incoming, vote, ctx);
                 if may_vote && self.voting.status() == VotingStatus::WithoutLog {
                     self.set_voting_status(VotingStatus::CommitUnknown, ctx);
                 }
@@ -141,24 +138,19 @@ impl RaftCore {
         }
     }
 
-    /// For a member without a log, uses the first leader's commit index as the index at which it starts voting.
-    fn learn_votes_from(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) {
-        if !matches!(
-            self.voting.status(),
-            VotingStatus::CheckingIfNew | VotingStatus::WithoutLog | VotingStatus::CommitUnknown
-        ) {
-            return;
+    /// A member without a log accepts entries only after the leader's heartbeat, whose commit index reveals whether the
+    /// leader relies on a lost log.
+    fn may_follow(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) -> bool {
+        if self.voting.status() == VotingStatus::Voter || incoming.term < self.node.term() {
+            return true;
         }
-        let has_commit = incoming.class != MessageClass::Heartbeat && incoming.commit > 0;
-        let status = if has_commit {
-            // After a restart, a leader's commit index may be behind the ledger.
-            VotingStatus::CatchingUp(incoming.commit.max(self.members.raft_index()))
-        } else {
-            VotingStatus::CommitUnknown
-        };
+        let is_new = self.seen.is_new(self.node.id());
+        let status = self.voting.status_after(view!(self), incoming, is_new);
         if status != self.voting.status() {
             self.set_voting_status(status, ctx);
         }
+        let follows = incoming.term == self.node.term() && self.node.leader().is_some();
+        is_new || follows || incoming.class == MessageClass::Heartbeat
     }
 
     /// Sends raft messages, with cluster metadata from leaders and candidates.

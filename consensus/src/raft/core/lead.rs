@@ -22,15 +22,13 @@ use super::pending::{Arrival, PendingQueue};
 use super::persist::LogWrites;
 use super::{Action, Notice};
 use crate::chain::{Submission, SubmissionKind};
-use crate::raft::node::Node;
+use crate::raft::node::{Node, Settings};
 use crate::ticket::TimerToken;
 use crate::transport::ForwardMark;
 use crate::wal::VoterChange;
 
 /// Maximum number of runs tracked per sender and term.
 const RUNS_MAX: usize = 64;
-/// Maximum number of envelopes revalidated per event.
-const CHECKS_MAX: usize = 256;
 /// Maximum number of leadership transfers per config, after which the envelope that requires them is dropped. Otherwise
 /// two members that are both to be removed would transfer leadership forever.
 const TRANSFERS_MAX: u32 = 5;
@@ -261,8 +259,7 @@ pub(super) struct Proposer<'a> {
     pub(super) apply: &'a ApplyState,
     pub(super) config: &'a ActiveConfig,
     pub(super) members: &'a Membership,
-    /// Maximum number of proposed but uncommitted blocks.
-    pub(super) inflight_max: usize,
+    pub(super) settings: &'a Settings,
 }
 
 impl Proposer<'_> {
@@ -294,20 +291,12 @@ impl Proposer<'_> {
         }
     }
 
-    /// Returns the next single voter change needed to match the current config.
-    fn next_change(&self) -> Option<VoterChange> {
-        match self.node.missing {
-            Some(gone) => Some(VoterChange::Remove(gone)),
-            None => self.members.next_change(self.node.voters()),
-        }
-    }
-
     /// Changes raft's voters to match the current config, one at a time.
     fn change_members(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) {
         if leading.change_at.is_some() || self.apply.is_held() || self.node.transferee().is_some() {
             return;
         }
-        let Some(change) = self.next_change() else {
+        let Some(change) = self.members.next_change(self.node.voters()) else {
             return;
         };
         if change == VoterChange::Remove(self.node.id()) && self.offer_leadership(leading, ctx) {
@@ -320,19 +309,21 @@ impl Proposer<'_> {
     fn may_order(&self, leading: &LeaderState) -> bool {
         leading.is_ready
             && self.members.is_raft()
-            && leading.in_flight() < self.inflight_max
+            && leading.in_flight() < self.settings.appends_max
             && !leading.blocks.ends_with_config()
             && leading.change_at.is_none()
             && !self.apply.is_held()
             && self.node.transferee().is_none()
             && self.node.leads()
-            && !self.apply.pauses_leader(self.node.is_single_voter())
-            && self.next_change().is_none()
+            && !self
+                .apply
+                .pauses_leader(self.node.is_single_voter(), &self.settings.limits)
+            && self.members.next_change(self.node.voters()).is_none()
     }
 
     fn drain(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) {
         let mut checks = 0;
-        while self.may_order(leading) && checks < CHECKS_MAX {
+        while self.may_order(leading) && checks < self.settings.limits.checks {
             if std::mem::take(&mut leading.is_overdue) {
                 leading.cut();
                 continue;

@@ -17,7 +17,7 @@ impl RaftCore {
         let before = self.apply.index();
         self.pull_behind(ctx);
         while self.state.is_active()
-            && let Some(item) = self.apply.next()
+            && let Some(item) = self.apply.next(&self.settings.limits)
         {
             match item {
                 ApplyItem::Snapshot(snapshot) => self.apply_snapshot(snapshot, ctx),
@@ -60,9 +60,8 @@ impl RaftCore {
 
     /// Changes the voters as of the entry at `index`.
     fn change_voters(&mut self, change: VoterChange, index: u64, ctx: &mut StepContext<'_>) {
-        let before = self.node.logged_voters();
-        self.node.apply_change(change);
-        let voters = self.node.logged_voters();
+        let before = self.node.voters().to_vec();
+        let voters = self.node.apply_change(change).to_vec();
         let members = MembersAt {
             index,
             voters: voters.clone(),
@@ -161,13 +160,12 @@ impl RaftCore {
         // Forwarded envelopes missing from these blocks are either in a later block or were never ordered.
         self.apply.set_seen(snapshot.block_number);
         self.apply.jump_to(snapshot);
-        self.node.missing = None;
         self.node.window_mut().set_voters(&snapshot.voters);
         self.set_peers(ctx);
     }
 
     /// Schedules fetching up to block `number`, which another orderer has, if it is missing from the ledger.
-    pub(super) fn fetch_blocks_through(&mut self, number: BlockNumber, ctx: &mut StepContext<'_>) {
+    fn fetch_blocks_through(&mut self, number: BlockNumber, ctx: &mut StepContext<'_>) {
         // While it is unknown whether the channel was recreated, these may be blocks of another chain.
         if number <= self.apply.tip().number || self.voting.status() == VotingStatus::CheckingIfRemoved {
             return;

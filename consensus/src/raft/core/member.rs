@@ -98,11 +98,6 @@ impl Membership {
         self.raft_index
     }
 
-    /// Whether any previously assigned id is no longer in use.
-    pub(super) fn has_removed_any(&self) -> bool {
-        self.next_id > self.ids.len() as u64 + 1
-    }
-
     /// Returns the member with this id.
     pub(super) fn get(&self, id: ConsenterId) -> Option<Member> {
         self.iter().find(|member| member.id == id)

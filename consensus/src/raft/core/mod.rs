@@ -64,7 +64,7 @@ mod voting;
 
 pub use action::{Action, Notice};
 pub use block_queue::{BlockJob, BuiltBlock};
-pub use event::{ActiveConfig, Candidate, Event, Origin, Start, Tip};
+pub use event::{ActiveConfig, Event, Origin, Start, Tip};
 pub use open::OpenError;
 pub(super) use resume::find_loss;
 pub use status::Intake;
@@ -190,22 +190,7 @@ impl RaftCore {
                     self.pull_to_config(number, ctx);
                 }
             }
-            Event::CandidateHeight {
-                candidate,
-                height,
-                last_config,
-            } => {
-                if let Some(tip) = self.voting.compare_with_candidate(
-                    view!(self),
-                    &self.tracker,
-                    candidate,
-                    height,
-                    last_config,
-                    ctx,
-                ) {
-                    self.fetch_blocks_through(tip, ctx);
-                }
-            }
+            Event::HeightFetched(height) => self.eviction.compare_height(view!(self), height),
             Event::WriteFailed(error) => self.fail(error, ctx),
             Event::TransferLeadership => self.transfer_leadership(ctx),
             Event::Halt => self.halt.start(view!(self), self.leadership.leads()),
@@ -224,7 +209,6 @@ impl RaftCore {
             self.advance_delayed_snapshot(ctx);
             // Voters must be up to date before an election.
             self.become_voter(ctx);
-            self.drop_removed_voter(ctx);
             self.campaign_if_single();
             // The leader's queue must exist before envelopes are forwarded, and the leader change must be logged before
             // the notice that requests are accepted.
@@ -268,8 +252,7 @@ impl RaftCore {
         if self.tracker.old_certificates_expire(self.clock.now) {
             self.set_peers(ctx);
         }
-        // Voters without a log read a candidate's config from its ledger (`candidates`).
-        let may_campaign = self.voting.may_campaign(view!(self)) && !self.apply.awaits_config();
+        let may_campaign = self.voting.may_campaign(view!(self));
         if self.node.tick(may_campaign) == TickResult::LostQuorum {
             self.tracker.lose_quorum(ctx);
         }
@@ -298,10 +281,11 @@ impl RaftCore {
 
     /// A single member elects itself immediately.
     fn campaign_if_single(&mut self) {
-        if self.node.leader().is_none()
-            && self.node.is_single_voter()
-            && self.voting.may_campaign(view!(self))
-        {
+        if self.node.leader().is_some() || !self.voting.may_campaign(view!(self)) {
+            return;
+        }
+        self.node.commit_removal_of_last_peer();
+        if self.node.is_single_voter() {
             self.node.campaign();
         }
     }
@@ -329,7 +313,7 @@ impl RaftCore {
             apply: &self.apply,
             config: &self.config,
             members: &self.members,
-            inflight_max: self.settings.appends_max,
+            settings: &self.settings,
         };
         proposer.run(ctx);
     }
@@ -372,33 +356,6 @@ impl RaftCore {
             && !self.log.holds_snapshot()
         {
             self.set_voting_status(VotingStatus::Voter, ctx);
-        }
-    }
-
-    /// If no leader can be elected, drops a voter that the config has removed but raft still lists, because that member
-    /// may already have stopped. The committed config block substitutes for the missing membership change (ADR 017),
-    /// which the next leader proposes first.
-    fn drop_removed_voter(&mut self, ctx: &mut StepContext<'_>) {
-        let members = self.members.ids();
-        let voters = self.node.voters();
-        let mut removed = voters.iter().filter(|id| !members.contains(id));
-        let (Some(gone), None) = (removed.next().copied(), removed.next()) else {
-            return;
-        };
-        // Majorities overlap only across a single change, but a fetched config can be several changes ahead of the log.
-        if voters.len() != members.len() + 1 || self.node.missing.is_some() {
-            return;
-        }
-        // If there are other members, the removed one may still help to elect a leader before it stops itself.
-        let is_last = *members == [self.node.id()];
-        let wait_ticks = if is_last { 0 } else { 2 * self.clock.election };
-        let is_stuck =
-            self.node.leader().is_none() && self.tracker.leaderless_for(self.clock.now) >= wait_ticks;
-        // Until a checkpoint's blocks are fetched, raft's voters are newer than the config, so `gone` may be a new member.
-        let may_decide = self.voting.may_campaign(view!(self)) && view!(self).is_listed();
-        if is_stuck && may_decide && !self.apply.is_held() {
-            self.node.drop_voter(gone);
-            self.set_peers(ctx);
         }
     }
 

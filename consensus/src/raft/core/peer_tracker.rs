@@ -16,6 +16,8 @@ use crate::transport::Peer;
 pub(super) struct PeerTracker {
     /// None before the first [`Action::SetPeers`].
     peers: Option<Vec<Peer>>,
+    /// A member that was being removed when the core started.
+    removed: Option<Peer>,
     /// Until this tick, members whose certificates were replaced are contacted with their old certificates, because
     /// they may not have the new config yet.
     old_until: u64,
@@ -34,6 +36,13 @@ pub(super) struct PeerTracker {
 }
 
 impl PeerTracker {
+    pub(super) fn new(removed: Option<Peer>) -> Self {
+        Self {
+            removed,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn record_message(&mut self, from: ConsenterId, now: u64) {
         self.last_seen.insert(from, now);
     }
@@ -95,7 +104,7 @@ impl PeerTracker {
     /// Returns the new list if it has changed. Members stay connected until raft has removed them from its voters.
     pub(super) fn update_peers(&mut self, members: &Membership, node: &Node, now: u64) -> Option<Vec<Peer>> {
         let mut peers: Vec<_> = members.iter().filter(|member| member.id != node.id()).collect();
-        for old in self.peers.iter().flatten() {
+        for old in self.peers.as_deref().unwrap_or(self.removed.as_slice()) {
             match peers.iter_mut().find(|peer| peer.id == old.id) {
                 Some(listed) if now < self.old_until => listed.clone_from(old),
                 None if node.is_voter(old.id) => peers.push(old.clone()),
@@ -174,6 +183,15 @@ impl PeerTracker {
             let is_known = self.has_lost_quorum || waited >= 2 * view.clock.election;
             let reason = format!("{responding} of {members} consenters are responding, {quorum} are needed");
             return (reason, is_known);
+        }
+        let is_absent =
+            |id: &&ConsenterId| view.members.get(**id).is_none() && !self.recently_active(view).contains(id);
+        if let Some(removed) = view.node.voters().iter().find(is_absent) {
+            let reason = format!(
+                "the removal of member {removed} is not complete: start or restart its node, and start the consenters \
+                 that are down (docs/operating/recover.md#an-interrupted-removal)"
+            );
+            return (reason, false);
         }
         ("an election is in progress".to_owned(), false)
     }

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! messages, active lists ─> SeenMembers ─> log        known to have never taken part ─> votes like any other
-//!            leader's list ──^  └──> sent        anything else ─> no vote, but see `candidates`
+//!            leader's list ──^  └──> sent        anything else ─> no vote, but see `voting`
 //! ```
 //!
 //! Source: ADR 017.

@@ -11,13 +11,6 @@ use crate::chain::ClusterStatus;
 use crate::consenter::Members;
 use crate::meter::ChainLoad;
 
-/// Maximum total size of pending envelopes in bytes. At least two batches are always allowed. Sized for high-latency
-/// links.
-const PENDING_BYTES_MAX: usize = 16 << 20;
-/// The limit for a single member, which waits only for its own disk: one batch is being filled, one synced and one
-/// queued. More would only add latency.
-const SINGLE_MEMBER_PENDING_BYTES_MAX: usize = 8 << 20;
-
 /// Whether the chain accepts submissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intake {
@@ -70,6 +63,15 @@ impl RaftCore {
     /// Returns the members whose votes count in this member's election, or `None` if it is not campaigning.
     pub fn election_voters(&self) -> Option<&[ConsenterId]> {
         self.node.is_campaigning().then(|| self.node.voters())
+    }
+
+    /// Returns the last index that this leader counts for `other`, if `other` votes although its log ends before it.
+    pub fn miscounted_index(&self, other: &Self) -> Option<u64> {
+        let counted = self.node.matched(other.node.id());
+        let votes = other.voting.status() == VotingStatus::Voter && other.state.is_active();
+        // A later leader may truncate the log.
+        let is_binding = self.node.leads() && other.node.term() <= self.node.term();
+        (votes && is_binding && other.node.last_index() < counted).then_some(counted)
     }
 
     /// The number of batches that are cut and not yet proposed.
@@ -125,11 +127,8 @@ impl RaftCore {
     }
 
     fn pending_bytes_max(&self) -> usize {
-        let most = if self.node.is_single_voter() {
-            SINGLE_MEMBER_PENDING_BYTES_MAX
-        } else {
-            PENDING_BYTES_MAX
-        };
+        // A single member waits only for its own disk, so more would only add latency.
+        let most = self.settings.limits.pending_bytes / if self.node.is_single_voter() { 2 } else { 1 };
         most.max(2 * self.config.batch.limits.preferred_max_bytes())
     }
 
@@ -174,7 +173,8 @@ impl RaftCore {
             return Some(format!(
                 "this member refused to vote for {} because it has no log and may have lost the record of an \
                  earlier vote: start the consenters that are down; once there is a leader, remove this \
-                 member from the channel and add it again",
+                 member from the channel and add it again; if no leader is elected although all consenters are \
+                 running, see `orderer ledger allow-vote --help`",
                 self.members.name(from)
             ));
         }

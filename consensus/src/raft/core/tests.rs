@@ -17,6 +17,7 @@ mod ordering;
 mod others;
 mod rejoin;
 mod saved;
+mod search;
 mod seeds;
 mod seen_members;
 mod wiped;

@@ -82,9 +82,7 @@ impl Driver {
             Action::CheckIfNew => self.query_channel(None, &Bytes::new()),
             Action::CheckIfRemoved { first, members } => self.query_channel(Some(first), &members),
             Action::FetchNewestConfig => self.queries.fetch_newest_config(),
-            Action::FetchCandidateHeight { candidate, member } => {
-                self.queries.fetch_candidate_height(candidate, member);
-            }
+            Action::FetchHeight(members) => self.queries.fetch_height(members),
             Action::FindFork { with } => self.queries.find_fork(with),
             Action::ArmBatchTimer { token, after } => {
                 self.io.stopwatch.pending(true);

@@ -10,7 +10,6 @@ use tokio::time::sleep;
 
 use crate::block_source::{BlockSource, Fork, read_pulled};
 use crate::member::Member;
-use crate::raft::core::Candidate;
 use crate::raft::notices::Notices;
 use crate::raft::responses::{ChannelQuery, ChannelStatus};
 use crate::shell::lock;
@@ -29,8 +28,8 @@ pub(super) enum QueryResult {
     Pulled(Result<(Vec<Block>, BlockNumber), BlockReadError>),
     /// The newest config block reported by other orderers, if any responded.
     NewestConfig(Option<Block>),
-    /// The height of a candidate, if it responded.
-    CandidateHeight(Candidate, Option<Height>),
+    /// The greatest height of other orderers, if any responded.
+    Height(Option<Height>),
     /// Proof of a fork, if there is one.
     Fork(Option<Fork>),
 }
@@ -42,7 +41,7 @@ pub(super) struct PeerQueries {
     waits_for: Arc<Mutex<Option<String>>>,
     blocks: Option<BoxFuture<'static, QueryResult>>,
     config: Option<BoxFuture<'static, QueryResult>>,
-    candidate: Option<BoxFuture<'static, QueryResult>>,
+    height: Option<BoxFuture<'static, QueryResult>>,
     fork: Option<BoxFuture<'static, QueryResult>>,
 }
 
@@ -54,7 +53,7 @@ impl PeerQueries {
             waits_for: Arc::default(),
             blocks: None,
             config: None,
-            candidate: None,
+            height: None,
             fork: None,
         }
     }
@@ -119,15 +118,14 @@ impl PeerQueries {
     }
 
     /// Does nothing if the query is running.
-    pub(super) fn fetch_candidate_height(&mut self, candidate: Candidate, member: Member) {
+    pub(super) fn fetch_height(&mut self, members: Vec<Member>) {
         let fetch = || {
-            let heights = self.source.heights(vec![member]);
-            let height = heights.map(|heights| heights.consenters.first().copied().flatten());
-            height
-                .map(move |height| QueryResult::CandidateHeight(candidate, height))
+            let heights = self.source.heights(members);
+            heights
+                .map(|heights| QueryResult::Height(heights.told().max()))
                 .boxed()
         };
-        self.candidate.get_or_insert_with(fetch);
+        self.height.get_or_insert_with(fetch);
     }
 
     /// Does nothing if a comparison is running.
@@ -142,7 +140,7 @@ impl PeerQueries {
             response = poll_query(&mut self.channel) => response,
             response = poll_query(&mut self.blocks) => response,
             response = poll_query(&mut self.config) => response,
-            response = poll_query(&mut self.candidate) => response,
+            response = poll_query(&mut self.height) => response,
             response = poll_query(&mut self.fork) => response,
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::queries::QueryResult;
 use super::{Driver, Event};
 use crate::raft::error::StateError;
-use crate::raft::responses::{candidate_height, caught_up, newest_config};
+use crate::raft::responses::{caught_up, newest_config};
 use crate::support::WriteError;
 
 impl Driver {
@@ -36,14 +36,8 @@ impl Driver {
                 self.step(event);
             }
             // No result: the core repeats the query.
-            QueryResult::NewestConfig(None)
-            | QueryResult::CandidateHeight(_, None)
-            | QueryResult::Fork(None) => {}
-            QueryResult::CandidateHeight(candidate, Some(height)) => {
-                if let Some(event) = candidate_height(&*self.io.support, candidate, height) {
-                    self.step(event);
-                }
-            }
+            QueryResult::NewestConfig(None) | QueryResult::Height(None) | QueryResult::Fork(None) => {}
+            QueryResult::Height(Some(height)) => self.step(Event::HeightFetched(height)),
             QueryResult::Fork(Some(fork)) => {
                 let next = self.io.support.height().next_number();
                 self.step(Event::WriteFailed(fork.stops(next)));

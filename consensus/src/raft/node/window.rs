@@ -16,7 +16,7 @@ use protos::wire::common::{Block, BlockHeader};
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState as RaftHardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
-use crate::wal::{Checkpoint, EntryKind, HardState, LogEntry};
+use crate::wal::{Checkpoint, EntryKind, HardState, LogEntry, VoterChange};
 
 /// Index and term of an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -107,6 +107,12 @@ impl Window {
     /// None if `index` is not in the window.
     pub(in crate::raft) fn data(&self, index: u64) -> Option<&Bytes> {
         self.slot(index).map(|slot| &slot.entry.data)
+    }
+
+    /// None unless the entry at `index` is a membership change.
+    pub(in crate::raft) fn change(&self, index: u64) -> Option<VoterChange> {
+        let entry = &self.slot(index)?.entry;
+        (entry.get_entry_type() == EntryType::EntryConfChange).then(|| VoterChange::decode(&entry.data))?
     }
 
     /// Returns the size in bytes of the data in the entry at `index`.

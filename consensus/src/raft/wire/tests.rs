@@ -37,6 +37,7 @@ fn follower_among(voters: &[ConsenterId]) -> Node {
         heartbeat_ticks: 1,
         append_bytes_max: 1 << 20,
         appends_max: 5,
+        limits: crate::raft::Limits::default(),
     };
     let base = LogPosition {
         index: 3,

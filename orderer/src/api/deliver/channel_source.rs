@@ -27,9 +27,13 @@ impl Channels for Manager {
         let view = channel.view().ok_or(WireStatus::ServiceUnavailable)?;
         let errored = match &*channel.role() {
             ChannelRole::Chain { chain, .. } => chain.errored(),
+            ChannelRole::Follower { reason, .. }
+                if !ChannelRole::follower_serves_blocks(reason.as_deref()) =>
+            {
+                return Err(WireStatus::NotFound);
+            }
             // A consenter that cannot order still has valid blocks, but will fall behind.
-            ChannelRole::Follower { reason: Some(_), .. } | ChannelRole::None => watch::channel(true).1,
-            ChannelRole::Follower { reason: None, .. } => return Err(WireStatus::NotFound),
+            ChannelRole::Follower { .. } | ChannelRole::None => watch::channel(true).1,
         };
         Ok(Arc::new(ChannelSource {
             view: Arc::clone(view),

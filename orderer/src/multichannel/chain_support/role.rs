@@ -53,6 +53,12 @@ pub enum ChannelRole {
 }
 
 impl ChannelRole {
+    /// Whether a follower with this `reason` serves Deliver. A consenter that cannot order does; a node that the config
+    /// does not list does not, as in Fabric.
+    pub fn follower_serves_blocks(reason: Option<&str>) -> bool {
+        reason.is_some()
+    }
+
     /// The chain, if there is one.
     pub fn chain(&self) -> Option<&Arc<dyn Chain>> {
         match self {
@@ -260,9 +266,10 @@ impl RoleSupervisor {
         let consensus_type = &bundle.orderer().consensus_type.kind;
         let consenter = node.consenters.consenter(consensus_type)?;
         let configured = node.role(bundle)?;
+        let has_chain = || configured.orders() || consenter.runs_after_removal(&*self.ledger);
         let role = match next {
             NextRole::Follower(reason) => PreparedRole::Follower(reason),
-            NextRole::FromConfig if self.support.is_onboarding() || !configured.orders() => {
+            NextRole::FromConfig if self.support.is_onboarding() || !has_chain() => {
                 PreparedRole::Follower(FollowReason::default())
             }
             NextRole::FromConfig => self.prepare_chain(&**consenter, consensus_type)?,
@@ -363,6 +370,12 @@ impl RoleSupervisor {
             appender: Arc::clone(&self.ledger) as _,
             host: Arc::new(host),
             join: join.map(|join| join.block.clone()),
+        });
+        let reason = reason.map(|reason| match &support.members().unwrap_or_default()[..] {
+            [first, _] if first.identity.is_none() => format!(
+                "{reason}. With two consenters there is no quorum for a config update: see `orderer ledger allow-vote --help`"
+            ),
+            _ => reason,
         });
         if let Some(reason) = &reason {
             tracing::warn!(target: LOGGER, "channel {}: this node is a non-voting follower: {reason}", support.channel);

@@ -1,19 +1,12 @@
 //! `orderer ledger accept-copy`: lets an operator approve a data folder that was moved or restored, or that has lost
 //! BFT logs.
 
-use std::error::Error;
-
 use cli::Failure;
-use configtx::Bundle;
-use consensus::stopped::LedgerEnd;
-use consensus::{ConsenterMetadata, Requirements, consenters};
-use ledger::LedgerFactory;
-use protos::{ChannelId, block};
+use configtx::consensus_metadata::BFT;
+use protos::ChannelId;
 
 use super::folder::FolderArguments;
-use super::members::OwnKey;
-use crate::multichannel::consenters::StoppedLogs;
-use crate::server::foreign;
+use super::stopped_node::StoppedNode;
 
 pub(super) const AFTER_HELP: &str = "\
 A node votes only when it runs from its original data folder. If the folder is a copy (cp, rsync, tar, a restored backup),
@@ -44,22 +37,11 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let folder = arguments.folder.resolve()?;
-    let config = folder.settings("accept-copy")?;
-    foreign::refuse(config).map_err(Failure::new)?;
-    folder.check()?;
-    let usage = folder.try_lock()?; // prevents the node from starting
-    if usage.is_running() {
-        let what = format!("a node is running on {}", folder.location.display());
-        return Err(Failure::new(what).hint("stop the node, then run the command again"));
-    }
-    // From here on, the lock on the logs prevents the node from starting.
-    let logs = StoppedLogs::open(config).map_err(Failure::new)?;
-    drop(usage);
-    let (ledgers, own) = (folder.open()?, OwnKey::read(&config.general)?);
-    let mut channels = logs.accept_copy().map_err(Failure::new)?;
+    let node = StoppedNode::open(&folder, "accept-copy")?;
+    let mut channels = node.logs.accept_copy().map_err(Failure::new)?;
     for channel in folder.channels()? {
-        match accept_loss(&ledgers, &logs, &own, &channel) {
-            Ok(true) if !channels.contains(&channel) => channels.push(channel),
+        match node.repair(&channel, BFT, |log, end| log.accept_loss(end)) {
+            Ok(Some(true)) if !channels.contains(&channel) => channels.push(channel),
             Ok(_) => {}
             Err(error) => eprintln!("warning: cannot check channel {channel} for a lost BFT log: {error}"),
         }
@@ -74,35 +56,4 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let names: Vec<_> = channels.iter().map(ChannelId::as_str).collect();
     cli::output::result(text, &serde_json::json!({"channels": names}))
-}
-
-/// Starts a new log if this node is a BFT member of `channel` and has lost votes. Returns whether it did.
-fn accept_loss(
-    ledgers: &LedgerFactory,
-    logs: &StoppedLogs,
-    own: &OwnKey,
-    channel: &ChannelId,
-) -> Result<bool, Box<dyn Error>> {
-    let store = ledgers.open_channel(channel)?;
-    let reader = store.reader();
-    let Some(newest) = reader.tip()? else {
-        return Ok(false);
-    };
-    let newest = newest.decode()?;
-    let config = reader.get(block::last_config(&newest)?)?;
-    let config = Bundle::from_block(&config.ok_or("the channel's config block is missing")?.decode()?)?;
-    let log = logs.for_type(&config.orderer().consensus_type.kind);
-    let Some(log) = log.filter(|_| Requirements::for_config(&config).listed_identities) else {
-        return Ok(false);
-    };
-    let metadata = block::orderer_metadata(&newest)?.unwrap_or_default();
-    let metadata = ConsenterMetadata(metadata.consenter_metadata);
-    let members = consenters(None).members(&config, &metadata)?.unwrap_or_default();
-    Ok(log.accept_loss(&LedgerEnd {
-        channel,
-        newest: &newest,
-        metadata: &metadata,
-        members: &members,
-        own: own.find_in(&members),
-    })?)
 }

@@ -22,11 +22,14 @@
 //! | `members` | this node's membership in a channel, and its initial Raft log |
 //! | `fabric` | `import --fabric`: channels of a Fabric orderer |
 //! | `accept_copy` | accepts a data folder that was moved or restored, or has lost BFT logs |
+//! | `allow_vote` | lets a Raft member vote without its log |
+//! | `stopped_node` | the ledgers and logs that these two commands change |
 //!
 //! Invariants: verify and export never write to the data folder. A channel is imported completely, with every block
 //! verified, or not at all.
 
 mod accept_copy;
+mod allow_vote;
 mod archived;
 mod durable_reader;
 mod export;
@@ -40,6 +43,7 @@ mod problem;
 mod records;
 mod sequence;
 mod staging;
+mod stopped_node;
 mod verify;
 mod witnesses;
 
@@ -66,8 +70,8 @@ Exit status: 0 success; 1 invalid command line or I/O error; 2 corruption was fo
 
 /// Verify, copy and restore the blocks on this machine's disk
 ///
-/// verify and export are read-only and can be used while the node is running. Stop the node before running import or
-/// accept-copy.
+/// verify and export are read-only and can be used while the node is running. Stop the node before running import,
+/// accept-copy or allow-vote.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct Arguments {
@@ -89,6 +93,9 @@ enum Action {
     /// Let a node vote again after its data folder was moved or restored, or its BFT log was lost
     #[command(after_help = accept_copy::AFTER_HELP)]
     AcceptCopy(accept_copy::Arguments),
+    /// Let a Raft member vote without its log, if the channel cannot elect a leader otherwise
+    #[command(after_help = allow_vote::AFTER_HELP)]
+    AllowVote(allow_vote::Arguments),
 }
 
 /// Runs an `orderer ledger` subcommand.
@@ -97,6 +104,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         Action::Verify(arguments) => verify::run(arguments),
         Action::Export(arguments) => export::run(arguments).map(|()| ExitCode::SUCCESS),
         Action::Import(arguments) => import::run(arguments).map(|()| ExitCode::SUCCESS),
+        Action::AllowVote(arguments) => allow_vote::run(arguments).map(|()| ExitCode::SUCCESS),
         Action::AcceptCopy(arguments) => accept_copy::run(arguments).map(|()| ExitCode::SUCCESS),
     }
 }

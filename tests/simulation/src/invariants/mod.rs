@@ -10,6 +10,7 @@
 //! | [`same_voters`] | all members have the same voters after the same entry |
 //! | [`same_commits`] | all members commit the same entries |
 //! | [`election_voters`] | a candidate counts votes among the members of some config |
+//! | [`counted_entries`] | a voter's log contains every index that a leader counts for it |
 //! | [`votes`] | a node that lost its log does not vote |
 //! | [`mod@bft`] | additional invariants of BFT channels |
 //! | [`acknowledged`] | acknowledgements are honoured, and no envelope appears more often than it was sent |
@@ -21,6 +22,7 @@ pub mod acknowledged;
 pub mod batch_limits;
 pub mod bft;
 pub mod chain;
+pub mod counted_entries;
 pub mod durable_first;
 pub mod election_voters;
 pub mod no_fork;

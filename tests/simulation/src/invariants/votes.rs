@@ -2,7 +2,7 @@
 //!
 //! Raft's election safety depends on the first property. For the second, there are two cases. If the node still has its
 //! identity record, it sends no binding message until it has a new Raft ID. Otherwise, it grants no vote until it has
-//! received part of the leader's log, unless the number of members is even, in which case its vote alone cannot undo
+//! received part of the leader's log, unless the candidate's voters are even in number, in which case its vote alone cannot undo
 //! anything. Source: ADR 017.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use super::Violation;
 pub struct Votes {
     /// The candidate that each member voted for in each term.
     given: BTreeMap<(ConsenterId, u64), ConsenterId>,
-    /// The number of members in the config of each candidate, by term.
+    /// The number of voters of each candidate, by term.
     electorates: BTreeMap<(ConsenterId, u64), usize>,
     losses: BTreeMap<usize, Loss>,
 }
@@ -51,7 +51,7 @@ impl Votes {
         }
     }
 
-    /// Records a Raft message that `node` sends as `id`, given the number of members. Returns whether it is a vote.
+    /// Records a Raft message that `node` sends as `id`, given its number of voters. Returns whether it is a vote.
     pub fn sent(
         &mut self,
         node: usize,
@@ -70,10 +70,8 @@ impl Votes {
             return Ok(is_vote);
         };
         let kind = message.r#type();
-        // The voter's own config may be arbitrarily old, so the candidate's config must also have an even number of
-        // members.
         let electorate = candidate.and_then(|candidate| self.electorates.get(&(candidate, message.term)));
-        let is_odd = members % 2 == 1 || electorate.is_some_and(|members| members % 2 == 1);
+        let is_odd = electorate.is_none_or(|members| members % 2 == 1);
         let binds = match loss {
             Loss::Known(former) => *former == id && kind != MessageType::PreVoteResp,
             Loss::Unknown(former) => *former == id && is_vote && is_odd,

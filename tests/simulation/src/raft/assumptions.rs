@@ -136,7 +136,8 @@ impl World<Raft> {
                 self.config_of(source) > self.config_of(*node) || synced(source) >= goal(*node)
             };
             let mut sources = self.sources(*node).into_iter();
-            sources.any(|source| nodes.contains(&source) && can_supply(source))
+            sources
+                .any(|source| nodes.contains(&source) && !self.refuses_deliver(source) && can_supply(source))
                 || self.has_voting_majority(self.config_of(*node), nodes)
         };
         let behind: Vec<_> = nodes.iter().copied().filter(is_behind).collect();
@@ -163,7 +164,7 @@ impl World<Raft> {
     /// not) has that config.
     pub(super) fn needs_newest_config_block(&self, node: usize) -> bool {
         let own = self.config_of(node);
-        let has_next_config = |source: usize| self.config_of(source) > own;
+        let has_next_config = |source: usize| self.config_of(source) > own && !self.refuses_deliver(source);
         self.source_config(node) < self.newest_config_block()
             && !self.sources(node).into_iter().any(has_next_config)
     }

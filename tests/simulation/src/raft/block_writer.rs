@@ -57,10 +57,27 @@ impl World<Raft> {
         if state.is_some_and(|state| state.unsynced_blocks.is_empty() && !state.queued_blocks.is_empty()) {
             self.append_queued_blocks(run)?;
             if self.member(run).is_some() {
-                self.schedule_sync(run, Self::report_written_blocks);
+                self.schedule_ledger_sync(run);
             }
         }
         Ok(())
+    }
+
+    /// The ledger can stall while the log works. Config blocks are rare, so they stall more often.
+    fn schedule_ledger_sync(&mut self, run: Run) {
+        let state = self.state(run);
+        let factor = if state.last_config.0 == state.tip.number {
+            20
+        } else {
+            1
+        };
+        if self.in_fault_phase && self.rng.chance(factor * self.protocol.options.ledger_stalls) {
+            self.log(run.node, || "has a stalled ledger");
+            let delay = self.rng.millis(100, 5_000);
+            self.schedule_for(run, delay, Self::report_written_blocks);
+        } else {
+            self.schedule_sync(run, Self::report_written_blocks);
+        }
     }
 
     fn append_queued_blocks(&mut self, run: Run) -> SimResult {

@@ -5,10 +5,11 @@ use consensus::raft::core::{Action, Event, Notice};
 use consensus::wal::LogWrite;
 use consensus::{Ended, MessageKind};
 
-use super::Raft;
 use super::queries::QUERY_LATENCY;
+use super::{NODES, Raft};
 use crate::Bug;
-use crate::kernel::{Input, Material, Micros, Process, Run, SimResult, Trigger, World};
+use crate::invariants::counted_entries;
+use crate::kernel::{Input, Micros, Process, Run, SimResult, Trigger, World};
 
 impl From<Input> for Event {
     fn from(input: Input) -> Self {
@@ -48,6 +49,10 @@ impl World<Raft> {
         if let Some(voters) = voters {
             self.protocol.election_voters.check(run.node, &voters)?;
         }
+        for (own, other) in (0..NODES).filter_map(|other| self.member_of(run.node).zip(self.member_of(other)))
+        {
+            counted_entries::check(&own.core, &other.core)?;
+        }
         self.anticipate_end(run, &actions);
         Ok(actions)
     }
@@ -83,14 +88,9 @@ impl World<Raft> {
             Action::CheckIfNew => self.query_channel(run, None, &Bytes::new()),
             Action::CheckIfRemoved { first, members } => self.query_channel(run, Some(first), &members),
             Action::FetchNewestConfig => self.schedule_for(run, QUERY_LATENCY, Self::fetch_newest_config),
-            Action::FetchCandidateHeight { candidate, member } => {
-                let node = Material::get()
-                    .owner(&member.server_tls_cert)
-                    .ok_or("unknown candidate")?;
-                self.schedule_for(run, QUERY_LATENCY, move |world, run| {
-                    world.fetch_height(run, candidate, node)
-                });
-            }
+            Action::FetchHeight(members) => self.schedule_for(run, QUERY_LATENCY, move |world, run| {
+                world.fetch_height(run, &members)
+            }),
             Action::ArmBatchTimer { token, after } => self.arm_batch_timer(run, token, after),
             Action::DisarmBatchTimer => self.with_member(run, |member| member.batch_timer = None),
             Action::Resolve { tickets, outcome } => {

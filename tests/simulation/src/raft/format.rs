@@ -31,7 +31,7 @@ pub(super) fn action(action: &Action) -> String {
         Action::Forward { to, message } => format!("to {to}: {}", format_message(message)),
         Action::Build(_) => "Build".to_owned(),
         Action::SetPeers(peers) => format!("SetPeers {}", format_ids(peers)),
-        Action::FetchCandidateHeight { candidate, .. } => format!("FetchCandidateHeight {candidate:?}"),
+        Action::FetchHeight(_) => "FetchHeight".to_owned(),
         Action::WriteBlock { number, .. } => format!("WriteBlock {number}"),
         Action::WriteConfigBlock { number, .. } => format!("WriteConfigBlock {number}"),
         Action::Resolve { tickets, outcome } => format_resolve(tickets, outcome),

@@ -10,6 +10,7 @@ use protos::{BlockNumber, ConsenterId};
 use super::catch_up::PULL_INTERVAL;
 use super::config::{consenters, is_raft, lists};
 use super::node::ProcessState;
+use super::options::RaftOptions;
 use super::wal::NodeWal;
 use super::{Raft, TICK_MILLIS};
 use crate::Bug;
@@ -18,13 +19,10 @@ use crate::kernel::{Material, Member, Process, Run, SimResult, World, has_pendin
 const TICK: Duration = Duration::from_millis(TICK_MILLIS);
 /// How long a halting node waits for the others. The short timeout leaves more envelopes for the next run.
 const HALT_TIMEOUTS: [Duration; 2] = [TICK, Duration::from_secs(2)];
-const EVICTION_SUSPICION: Duration = Duration::from_secs(4);
 
 impl World<Raft> {
     pub(super) fn start_process(&mut self, node: usize) -> SimResult {
-        if !self.protocol.lost_logs.contains_key(&node) {
-            self.nodes[node].state.stale_id = None; // the stale id was kept only in memory
-        }
+        self.nodes[node].state.stale_id = None; // the stale id was kept only in memory
         self.nodes[node].state.is_previous_release = self.in_fault_phase
             && self.rng.chance(self.protocol.options.previous_release)
             && self.may_run_previous_release(node);
@@ -50,7 +48,18 @@ impl World<Raft> {
         if self.nodes[node].state.joins_late {
             return self.record_following(run);
         }
+        if self.is_removed_voter(node) {
+            return self.open_core(run);
+        }
         self.start_chain(run)
+    }
+
+    /// Whether the node would start as a member that the newest block has removed.
+    pub(super) fn is_removed_voter(&self, node: usize) -> bool {
+        let state = self
+            .state_of(node)
+            .filter(|state| state.last_config.0 == state.tip.number);
+        state.is_some_and(|state| opening::removed_voter(state, &self.wal(node)).is_some())
     }
 
     fn open_process(&mut self, node: usize) -> SimResult<Process<Raft>> {
@@ -83,6 +92,12 @@ impl World<Raft> {
             self.invariants.acknowledged.left_is_lost(node);
             return self.record_following(run);
         }
+        self.open_core(run)
+    }
+
+    fn open_core(&mut self, run: Run) -> SimResult {
+        let node = run.node;
+        self.state(run).follow_reason = None;
         // The next start finds the join block in the ledger.
         self.nodes[node].state.joins_late = false;
         let opened = self
@@ -104,7 +119,8 @@ impl World<Raft> {
         self.log(node, || format!("becomes consenter {id}"));
         let (core, actions) = match RaftCore::open(start) {
             Ok(opened) => opened,
-            Err(OpenError::LostLog { .. }) => {
+            Err(OpenError::LostLog { reason }) => {
+                self.state(run).follow_reason = Some(reason);
                 self.invariants.acknowledged.left_is_lost(node);
                 self.nodes[node].state.stale_id = Some(id);
                 return self.report_lost_log(node, id, "the loss is recorded in the log");
@@ -123,7 +139,7 @@ impl World<Raft> {
         let (seed, incarnation) = (self.rng.next_u64(), self.rng.next_u64());
         let settings = StartSettings {
             tick_override: None,
-            eviction_suspicion: EVICTION_SUSPICION,
+            eviction_suspicion: self.protocol.options.eviction_suspicion,
             seed,
             incarnation: if self.has_bug(Bug::ConstantIncarnation) {
                 1
@@ -132,12 +148,17 @@ impl World<Raft> {
             },
         };
         let (wal, halt_time) = (self.wal(run.node), self.rng.pick(&HALT_TIMEOUTS));
-        let retained_log_bytes = self.protocol.options.retained_log_bytes;
+        let RaftOptions {
+            retained_log_bytes,
+            limits,
+            ..
+        } = self.protocol.options;
         let state = self.state(run);
         let start = opening::open(state, &state.consenter_metadata()?, &wal, settings).map_err(violation)?;
         Ok(Start {
             halt_time,
             retained_log_bytes,
+            limits,
             ..start
         })
     }
@@ -208,6 +229,7 @@ impl World<Raft> {
             Ended::NotMember => self.become_follower(run, id)?,
             Ended::LostLog { reason } => {
                 self.report_lost_log(run.node, id, reason)?;
+                self.state(run).follow_reason = Some(reason.clone());
                 self.become_follower(run, id)?;
                 self.nodes[run.node].state.stale_id = Some(id);
             }

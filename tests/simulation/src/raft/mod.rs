@@ -256,6 +256,7 @@ impl Protocol for Raft {
     }
 
     fn repair(world: &mut World<Self>) -> SimResult {
+        world.restart_removed_voter();
         world.rejoin_stranded_node(&(0..NODES).collect::<Vec<_>>())?;
         world.replace_lost_member()
     }

@@ -82,6 +82,8 @@ pub struct ProcessState {
     certificate: &'static Bytes,
     /// The height at which the node, as a follower, last checked whether it may be a consenter.
     pub(super) role_checked_at: Option<Height>,
+    /// Why the node follows although the config listed it.
+    pub(super) follow_reason: Option<String>,
     /// Whether each fetched config block lists this node. Cached, because reading a config is expensive.
     pub(super) listed_in: BTreeMap<BlockNumber, bool>,
     pub(super) store: BlockStore,
@@ -136,6 +138,7 @@ impl ProcessState {
         Ok(Self {
             certificate,
             role_checked_at: None,
+            follow_reason: None,
             listed_in: BTreeMap::new(),
             store,
             factory,

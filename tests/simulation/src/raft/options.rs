@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use configtx::duration::GoDuration;
 use configtx::genesis::{Consensus, genesis_block};
+use consensus::raft::Limits;
 use protos::wire::common::Block;
 use protos::wire::etcdraft::{self, ConfigMetadata, Consenter};
 use protos::wire::orderer::BatchSize;
@@ -38,6 +39,10 @@ pub(super) struct RaftOptions {
     pub(super) fetches_cross_partitions: bool,
     /// Simulated blocks are small, so a leader sends snapshots only if it retains far less than a real node.
     pub(super) retained_log_bytes: usize,
+    pub(super) limits: Limits,
+    pub(super) eviction_suspicion: Duration,
+    /// Rate at which a ledger write stalls, per mille.
+    pub(super) ledger_stalls: u64,
     /// Envelopes and Raft messages reach the size limits.
     pub(super) has_tight_limits: bool,
     pub(super) scenarios: Scenarios,
@@ -63,7 +68,7 @@ pub(super) struct ChannelOptions {
 pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, RaftOptions) {
     let members = rng.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5]);
     // Short timeouts cause elections with several candidates.
-    let election_ticks = rng.pick(&[3, 3, 4, 5, 7, 10]);
+    let election_ticks = rng.pick(&[2, 3, 3, 4, 5, 7, 10]);
     let membership = rng.chance(600);
     let fault_duration = rng.millis(8_000, 25_000);
     let mut channel = ChannelOptions::draw(rng, election_ticks);
@@ -151,10 +156,42 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         bad_sources: rng.maybe_rate(300, 300),
         fetches_cross_partitions,
         retained_log_bytes: rng.pick(&[0, 20_000, 2 << 20]),
+        limits: draw_limits(rng),
+        eviction_suspicion: Duration::from_millis(rng.pick(&[1, 4_000, 4_000, 20_000])),
+        ledger_stalls: rng.maybe_rate(400, 25),
         has_tight_limits,
         scenarios,
     };
     (common, triggers, raft)
+}
+
+/// Each limit is its default, 1, or a value that a few blocks reach.
+fn draw_limits(rng: &mut Rng) -> Limits {
+    let mut limits = Limits::default();
+    for (limit, small) in [
+        (&mut limits.open_writes, 3),
+        (&mut limits.open_bytes, 10_000),
+        (&mut limits.leader_backlog_bytes, 20_000),
+        (&mut limits.backlog_bytes, 40_000),
+        (&mut limits.committed_bytes, 10_000),
+        (&mut limits.pending_bytes, 20_000),
+        (&mut limits.checkpoint_bytes, 20_000),
+        (&mut limits.catch_up_factor, 2),
+        (&mut limits.checks, 4),
+    ] {
+        *limit = rng.pick(&[1, small, *limit, *limit]);
+    }
+    limits.kept_entries = rng.between(1, limits.kept_entries);
+    limits.stable_ticks = rng.between_u32(1, limits.stable_ticks);
+    limits
+}
+
+fn one_or_between(rng: &mut Rng, low: u32, high: u32) -> u32 {
+    if rng.chance(100) {
+        1
+    } else {
+        rng.between_u32(low, high)
+    }
 }
 
 impl ChannelOptions {
@@ -163,10 +200,14 @@ impl ChannelOptions {
             raft: etcdraft::Options {
                 tick_interval: format!("{TICK_MILLIS}ms"),
                 election_tick,
-                heartbeat_tick: if rng.chance(800) { 1 } else { 2 },
+                heartbeat_tick: if rng.chance(800) {
+                    1
+                } else {
+                    2.min(election_tick - 1)
+                },
                 max_inflight_blocks: rng.between_u32(1, 6),
                 snapshot_interval_size: if rng.chance(600) {
-                    rng.between_u32(1_000, 20_000)
+                    one_or_between(rng, 1_000, 20_000)
                 } else {
                     0
                 },
@@ -174,9 +215,9 @@ impl ChannelOptions {
             batch_size: BatchSize {
                 max_message_count: rng.between_u32(1, 12),
                 absolute_max_bytes: 64_000,
-                preferred_max_bytes: rng.between_u32(500, 6_000),
+                preferred_max_bytes: one_or_between(rng, 500, 6_000),
             },
-            batch_timeout: rng.millis(20, 500),
+            batch_timeout: Micros::millis(one_or_between(rng, 20, 500).into()),
         }
     }
 

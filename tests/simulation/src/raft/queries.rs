@@ -4,14 +4,15 @@
 use bytes::Bytes;
 use consensus::Member;
 use consensus::block_source::Heights;
-use consensus::raft::core::{Candidate, Event};
+use consensus::raft::core::Event;
 use consensus::raft::opening::origin;
-use consensus::raft::responses::{ChannelQuery, candidate_height, newest_config};
+use consensus::raft::responses::{ChannelQuery, newest_config};
+use orderer::multichannel::ChannelRole;
 use protos::Height;
 use protos::block::Hash;
 
 use super::Raft;
-use super::config::ENDPOINT_NODE;
+use super::config::{ENDPOINT_NODE, is_raft};
 use crate::Bug;
 use crate::kernel::{Material, Micros, Run, SimResult, World, block_number};
 
@@ -35,15 +36,7 @@ impl World<Raft> {
         else {
             return Ok(());
         };
-        let of_member =
-            |member: &Member| self.reported_height(run.node, Material::get().owner(&member.server_tls_cert)?);
-        let heights = Heights {
-            endpoints: self
-                .reported_height(run.node, ENDPOINT_NODE)
-                .into_iter()
-                .collect(),
-            consenters: query.others.iter().map(of_member).collect(),
-        };
+        let heights = self.heights(run.node, &query.others);
         let first_blocks: Vec<_> = self
             .sources(run.node)
             .into_iter()
@@ -99,21 +92,48 @@ impl World<Raft> {
         )
     }
 
-    /// A member without a log asks `node`, a candidate, for its height.
-    pub(super) fn fetch_height(&mut self, run: Run, candidate: Candidate, node: usize) -> SimResult {
-        let height = self.reported_height(run.node, node);
-        let event = height.and_then(|height| candidate_height(self.state(run), candidate, height));
-        event.map_or(Ok(()), |event| self.step(run, event))
+    pub(super) fn fetch_height(&mut self, run: Run, members: &[Member]) -> SimResult {
+        let height = self.heights(run.node, members).told().max();
+        // The result belongs to the core of a removed member, which may have ended.
+        let is_removed = self
+            .member(run)
+            .is_some_and(|member| !member.core.members().ids.contains(&member.id));
+        height
+            .filter(|_| is_removed)
+            .map_or(Ok(()), |height| self.step(run, Event::HeightFetched(height)))
     }
 
+    /// A consenter that responds with `NOT_FOUND` has height 0.
+    fn heights(&self, from: usize, members: &[Member]) -> Heights {
+        let served = |to: usize| self.responds(from, to).then(|| self.height(to));
+        let of_member = |member: &Member| {
+            let to = Material::get().owner(&member.server_tls_cert)?;
+            self.connects(from, to)
+                .then(|| served(to).unwrap_or(Height::EMPTY))
+        };
+        Heights {
+            endpoints: served(ENDPOINT_NODE).into_iter().collect(),
+            consenters: members.iter().map(of_member).collect(),
+        }
+    }
+
+    /// Whether `to` serves a Deliver request of `from`.
     pub(super) fn responds(&self, from: usize, to: usize) -> bool {
+        self.connects(from, to) && !self.refuses_deliver(to)
+    }
+
+    /// After a change of the consensus type, every node runs a chain that is not simulated.
+    pub(super) fn refuses_deliver(&self, node: usize) -> bool {
+        let follower = self
+            .state_of(node)
+            .filter(|state| self.member_of(node).is_none() && is_raft(state.checks.rules()));
+        follower.is_some_and(|state| !ChannelRole::follower_serves_blocks(state.follow_reason.as_deref()))
+    }
+
+    fn connects(&self, from: usize, to: usize) -> bool {
         let ignores_partitions = self.in_fault_phase && self.protocol.options.fetches_cross_partitions;
         let is_reachable = self.reaches(from, to) || (ignores_partitions && !self.is_paused(to));
         from != to && is_reachable && self.run_of(to).is_some()
-    }
-
-    fn reported_height(&self, from: usize, to: usize) -> Option<Height> {
-        self.responds(from, to).then(|| self.height(to))
     }
 
     /// Returns the durable height of a node, or 0 while it is down.

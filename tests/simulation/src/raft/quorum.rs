@@ -18,6 +18,7 @@ impl World<Raft> {
         if !added.is_empty() {
             return Ok(added);
         }
+        self.restart_removed_voter();
         let stranded = self.stranded(&quorum);
         let needed = self
             .highest_outside_source(&stranded)
@@ -45,6 +46,12 @@ impl World<Raft> {
                 self.nodes[node].state.delayed_at = Some(self.now);
             }
         }
+    }
+
+    /// A removed member that has become a follower is as good as down.
+    fn has_left(&self, node: usize) -> bool {
+        let newest = self.active_memberships().into_iter().next().unwrap_or_default();
+        self.refuses_deliver(node) && newest.iter().all(|(member, _)| *member != node)
     }
 
     fn highest_outside_source(&mut self, stranded: &[usize]) -> Option<usize> {
@@ -77,6 +84,7 @@ impl World<Raft> {
         };
         let rank = |node: &usize| {
             (
+                self.has_left(*node),
                 !complete.contains(node),
                 !members.iter().any(|member| member.0 == *node && may_vote(member)),
                 self.nodes[*node].state.has_lost_log,

@@ -24,7 +24,7 @@ impl World<Raft> {
         let Some(member) = self.member(run) else {
             return Ok(());
         };
-        let (id, members) = (member.id, member.core.status().members.len());
+        let (id, members) = (member.id, member.state.voters);
         let receiver = member.peers.iter().find(|peer| peer.id == to).and_then(node_of);
         let mut is_vote = false;
         if let ClusterMessage::Consensus { payload, .. } = message {

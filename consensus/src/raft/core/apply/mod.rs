@@ -19,6 +19,7 @@ use protos::block::Hash;
 use super::catch_up::CatchUp;
 use super::event::Tip;
 use super::member::Membership;
+use crate::raft::Limits;
 use crate::raft::node::window::LogPosition;
 use crate::ticket::TicketId;
 use crate::wal::{Checkpoint, EntryKind, LogEntry};
@@ -26,17 +27,6 @@ use crate::wal::{Checkpoint, EntryKind, LogEntry};
 mod entries;
 
 pub(super) use entries::config_facts;
-
-/// Maximum number of in-flight writes; one ledger sync covers them all.
-const WRITES_OPEN_MAX: usize = 64;
-/// Maximum bytes in in-flight writes. One write is always allowed.
-const BYTES_OPEN_MAX: usize = 16 << 20;
-/// Backlog (committed bytes not yet durable locally) at which a leader stops proposing.
-const BACKLOG_LEADER_MAX: usize = 32 << 20;
-/// Backlog limit for a single-member cluster. Additional blocks would only queue behind in-flight writes.
-const SINGLE_MEMBER_BACKLOG_MAX: usize = BYTES_OPEN_MAX;
-/// Backlog at which incoming appends are dropped. The leader retransmits them.
-pub(super) const BACKLOG_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
 pub(super) enum ApplyItem {
@@ -153,11 +143,11 @@ impl ApplyState {
     }
 
     /// Whether the backlog is so large that a leader stops proposing.
-    pub(super) fn pauses_leader(&self, is_single_voter: bool) -> bool {
+    pub(super) fn pauses_leader(&self, is_single_voter: bool, limits: &Limits) -> bool {
         let most = if is_single_voter {
-            SINGLE_MEMBER_BACKLOG_MAX
+            limits.open_bytes
         } else {
-            BACKLOG_LEADER_MAX
+            limits.leader_backlog_bytes
         };
         self.backlog() >= most
     }
@@ -268,8 +258,8 @@ impl ApplyState {
     }
 
     /// The next item that may be applied now.
-    pub(super) fn next(&mut self) -> Option<ApplyItem> {
-        let has_capacity = self.open.len() < WRITES_OPEN_MAX && self.open_bytes < BYTES_OPEN_MAX;
+    pub(super) fn next(&mut self, limits: &Limits) -> Option<ApplyItem> {
+        let has_capacity = self.open.len() < limits.open_writes && self.open_bytes < limits.open_bytes;
         let is_free = self.open.is_empty();
         let may = |item: &ApplyItem| match item {
             ApplyItem::Entry(entry) if entry.kind == EntryKind::Normal => {

@@ -70,6 +70,17 @@ impl World {
         self.submit_as(id, submission)
     }
 
+    /// Stops a node, runs `orderer ledger allow-vote` and starts the node. Returns whether the command changed the log.
+    pub(super) fn allow_vote(&mut self, id: u64) -> bool {
+        self.crash(id);
+        let node = self.nodes.get_mut(&id).unwrap();
+        let write = crate::raft::ledger_only::allow_vote(&node.log, ConsenterId(id), &tip(&node.ledger));
+        let has_changed = write.map(|write| node.log.apply(&write)).is_some();
+        self.start(id).unwrap();
+        self.run();
+        has_changed
+    }
+
     pub(super) fn ticket_outcome(&self, id: u64, ticket: u64) -> Option<Outcome> {
         self.nodes[&id].outcomes.get(&ticket).cloned()
     }

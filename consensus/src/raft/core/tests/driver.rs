@@ -8,7 +8,6 @@ use protos::{BlockNumber, ConsenterId, Height};
 
 use super::world::*;
 use crate::BuildJob as _;
-use crate::raft::core::event::LastConfig;
 
 impl World {
     pub(super) fn execute(&mut self, id: u64, actions: Vec<Action>) {
@@ -46,7 +45,7 @@ impl World {
                 }
                 Action::Notice(notice) => node.notices.push(notice),
                 Action::FetchNewestConfig => node.config_query = true,
-                Action::FetchCandidateHeight { candidate, .. } => node.candidate_query = Some(candidate),
+                Action::FetchHeight(_) => node.height_query = true,
                 Action::FindFork { with } => node.compared.push(with.id.0),
                 ended @ (Action::Errored(_) | Action::Broken { .. } | Action::End(_)) => {
                     node.ended = Some(ended);
@@ -83,7 +82,7 @@ impl World {
         self.check_if_new(id)
             || self.check_if_removed(id)
             || self.fetch_newest_config(id)
-            || self.fetch_candidate_height(id)
+            || self.fetch_height(id)
             || self.build(id)
             || self.sync(id)
             || self.write(id)
@@ -172,22 +171,13 @@ impl World {
         true
     }
 
-    fn fetch_candidate_height(&mut self, id: u64) -> bool {
-        let Some(candidate) = self.nodes.get_mut(&id).unwrap().candidate_query.take() else {
+    fn fetch_height(&mut self, id: u64) -> bool {
+        if !std::mem::take(&mut self.nodes.get_mut(&id).unwrap().height_query) {
             return false;
-        };
-        if self.responds(candidate.id.0, id) {
-            let number = self.last_config(id);
-            let previous = self.nodes[&id].ledger[..usize::try_from(number.0).unwrap()].last();
-            let height = Event::CandidateHeight {
-                candidate,
-                height: Height(self.nodes[&candidate.id.0].ledger.len() as u64),
-                last_config: LastConfig {
-                    number,
-                    previous_members: previous.map(|(_, metadata)| metadata.consenter_ids.len()),
-                },
-            };
-            self.step(id, height);
+        }
+        let others = self.nodes.iter().filter(|(other, _)| self.responds(**other, id));
+        if let Some(height) = others.map(|(_, node)| node.ledger.len()).max() {
+            self.step(id, Event::HeightFetched(Height(height as u64)));
         }
         true
     }

@@ -197,3 +197,53 @@ fn halt_times_out_after_two_seconds_or_three_for_leader() {
     // The node stays leader for slightly more than its one-second election timeout.
     assert!((20..=30).contains(&ticks_until_halt(&mut world, leader)));
 }
+
+#[test]
+fn last_member_is_elected_after_a_crash_during_the_removal() {
+    let mut world = World::running(&[1, 2]);
+    world.tick(ELECTION);
+    let (leader, gone) = (world.leader().unwrap(), world.follower());
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = true;
+    world.reconfigure(leader, consenters(&[leader]), "remove");
+    world.tick(2);
+    assert_eq!(world.names(gone), [["config"]]);
+    world.crash(leader);
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = false;
+    world.tick(5 * ELECTION);
+    if world.nodes[&gone].ended == Some(Action::End(Ended::NotMember)) {
+        world.crash(gone); // a follower neither votes nor serves blocks
+    }
+    world.start(leader).unwrap();
+    world.tick(1000 * ELECTION);
+    assert!(world.core(leader).leads(), "{:?}", world.core(leader).status());
+}
+
+/// Returns the leader, and the removed one of four members, which has the config block but misses the membership entry.
+fn removed_before_membership_entry() -> (World, u64, u64) {
+    let mut world = World::running(&[1, 2, 3, 4]);
+    let (leader, gone) = (world.leader().unwrap(), world.follower());
+    let rest: Vec<_> = (1..=4).filter(|id| *id != gone).collect();
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = true;
+    world.reconfigure(leader, consenters(&rest), "remove");
+    world.tick(2);
+    world.cut.insert((leader, gone));
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = false;
+    world.tick(10 * ELECTION);
+    assert_eq!(world.nodes[&gone].ended, None);
+    (world, leader, gone)
+}
+
+#[test]
+fn removed_member_leaves_when_it_sees_a_later_block() {
+    let (mut world, leader, gone) = removed_before_membership_entry();
+    world.submit(leader, "a");
+    world.tick(3 * ELECTION);
+    assert_eq!(world.nodes[&gone].ended, Some(Action::End(Ended::NotMember)));
+}
+
+#[test]
+fn removed_member_leaves_idle_channel_after_eviction_suspicion() {
+    let (mut world, _, gone) = removed_before_membership_entry();
+    world.tick(6_000);
+    assert_eq!(world.nodes[&gone].ended, Some(Action::End(Ended::NotMember)));
+}

@@ -717,3 +717,42 @@ fn fetched_config_block_does_not_commit_stale_entries_at_restart() {
     world.tick(3);
     assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(4))));
 }
+
+/// The leader still counts the acknowledgement that the member sent before it was wiped.
+#[test]
+fn wiped_member_that_acknowledged_in_this_term_does_not_vote() {
+    let all = [1, 2, 3, 4, 5];
+    let mut world = World::running(&all);
+    let leader = world.leader().unwrap();
+    let others: Vec<_> = all.into_iter().filter(|id| *id != leader).collect();
+    let (wiped, third) = (others[0], others[1]);
+    world.submit(leader, "a");
+    world.tick(ELECTION);
+    world.cut.extend(others[1..].iter().map(|id| (leader, *id)));
+    let ticket = world.submit_as(leader, crate::testing::normal("acknowledged", 1 << 17, 0));
+    world.run();
+
+    world.crash(wiped);
+    world.join(wiped, &all);
+    world.start(wiped).unwrap();
+    let to = ConsenterId(wiped);
+    world.step(leader, Event::Unreachable { to });
+    world.run();
+    // An append arrives before the first heartbeat.
+    world.submit(leader, "next");
+    world.run();
+
+    world.cut.insert((leader, wiped));
+    world.cut.remove(&(leader, third));
+    world.tick(3);
+    let outcome = world.ticket_outcome(leader, ticket);
+    world.crash(leader);
+    world.crash(third);
+    world.cut.clear();
+    world.tick(10 * ELECTION);
+    if let (Some(Ok(_)), Some(next)) = (outcome, world.leader()) {
+        world.submit(next, "other");
+        world.tick(3);
+        assert_eq!(world.names(next)[1], ["acknowledged"], "a fork at block 2");
+    }
+}

@@ -207,20 +207,33 @@ fn message_addressed_to_newer_id_stops_chain() {
     assert_eq!(node.ended, Some(Action::End(Ended::NotMember)));
 }
 
+/// Removes `gone`, and crashes the leader before it has stored that the membership entry is committed.
+fn crash_when_removed_member_leaves(world: &mut World, leader: u64, gone: u64) {
+    let rest: Vec<_> = world.nodes.keys().copied().filter(|id| *id != gone).collect();
+    world.reconfigure(leader, consenters(&rest), "remove");
+    while voters(world, leader) != rest {
+        let mut all = rest.iter().chain([&gone]);
+        assert!(all.any(|id| world.sync(*id) || world.write(*id)) || world.deliver());
+    }
+    world.nodes.get_mut(&leader).unwrap().is_log_slow = true;
+    world.run();
+    assert_eq!(world.nodes[&gone].ended, Some(Action::End(Ended::NotMember)));
+    world.crash(leader);
+    world.nodes.get_mut(&leader).unwrap().is_log_slow = false;
+    assert!(
+        world.nodes[&leader]
+            .log
+            .members
+            .voters
+            .contains(&ConsenterId(gone))
+    );
+}
+
 #[test]
 fn remaining_member_of_two_continues_alone() {
     let mut world = World::running(&[1, 2]);
-    let stays = world.leader().unwrap();
-    let gone = world.follower();
-    world.reconfigure(stays, consenters(&[stays]), "remove");
-    for _ in 0..40 {
-        if world.nodes[&stays].ledger.len() == 2 {
-            break;
-        }
-        world.tick(1);
-    }
-    world.crash(stays);
-    world.nodes.get_mut(&stays).unwrap().log.members.voters = vec![ConsenterId(1), ConsenterId(2)];
+    let (stays, gone) = (world.leader().unwrap(), world.follower());
+    crash_when_removed_member_leaves(&mut world, stays, gone);
     world.crash(gone);
     world.start(stays).unwrap();
     world.tick(1);
@@ -230,9 +243,8 @@ fn remaining_member_of_two_continues_alone() {
     assert_eq!(world.names(stays), [["config"], ["a"]]);
 }
 
-/// The remaining member's log has no entry that removes the other voter.
-#[test]
-fn log_of_remaining_member_yields_consistent_voters() {
+/// Returns two stopped members, of which the first has the config block that removes the second, but no membership entry.
+fn interrupted_removal() -> (World, u64, u64) {
     let mut world = World::running(&[1, 2]);
     let (stays, gone) = (world.leader().unwrap(), world.follower());
     world.nodes.get_mut(&stays).unwrap().is_ledger_slow = true;
@@ -244,8 +256,32 @@ fn log_of_remaining_member_yields_consistent_voters() {
     world.crash(gone);
     world.crash(stays);
     world.nodes.get_mut(&stays).unwrap().is_log_slow = false;
+    (world, stays, gone)
+}
+
+#[test]
+fn operator_lets_remaining_member_continue_without_removed_node() {
+    let (mut world, stays, gone) = interrupted_removal();
     world.start(stays).unwrap();
+    world.tick(5 * ELECTION);
+    let problem = world.core(stays).status().trouble.unwrap();
+    assert!(
+        problem.contains(&format!("removal of member {gone} is not complete")),
+        "{problem}"
+    );
+    assert!(world.allow_vote(stays));
+    world.submit(stays, "a");
     world.tick(1);
+    assert_eq!(world.names(stays), [["config"], ["a"]]);
+}
+
+#[test]
+fn log_of_remaining_member_yields_consistent_voters() {
+    let (mut world, stays, gone) = interrupted_removal();
+    world.start_all();
+    world.tick(5 * ELECTION);
+    assert_eq!(world.nodes[&gone].ended, Some(Action::End(Ended::NotMember)));
+    world.crash(gone);
     assert_eq!(world.leader(), Some(stays));
     world.reconfigure(stays, consenters(&[stays, 3]), "add 3");
     world.tick(1);
@@ -310,18 +346,16 @@ fn leader_removing_itself_waits_for_a_successor() {
     world.assert_no_fork();
 }
 
-/// All nodes lose power between the config block and the voter change, and the removed member never returns.
+/// All nodes lose power before the leader has stored the voter change, and the removed member never returns.
 #[test]
 fn new_majority_continues_without_removed_voter() {
     let mut world = World::running(&[1, 2, 3, 4]);
     let leader = world.leader().unwrap();
     let gone = world.follower();
     let rest: Vec<_> = [1, 2, 3, 4].into_iter().filter(|id| *id != gone).collect();
-    world.reconfigure(leader, consenters(&rest), "remove");
-    world.tick(3);
+    crash_when_removed_member_leaves(&mut world, leader, gone);
     for id in 1..=4 {
         world.crash(id);
-        world.nodes.get_mut(&id).unwrap().log.members.voters = (1..=4).map(ConsenterId).collect();
     }
     for id in &rest[..2] {
         world.start(*id).unwrap();

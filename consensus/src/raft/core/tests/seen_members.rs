@@ -126,7 +126,9 @@ fn pre_vote_response_keeps_member_new() {
     world.report_config(4, world.core(other).apply.tip().number);
     world.tick(1);
     assert_eq!(world.core(4).members().ids.len(), 3);
-    world.elect();
+    world.start(gone).unwrap();
+    world.tick(5 * ELECTION);
+    world.crash(gone);
     assert_orders_soon(&mut world, 4);
 }
 

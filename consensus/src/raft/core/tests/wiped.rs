@@ -377,3 +377,207 @@ fn member_that_fetched_only_config_blocks_does_not_campaign() {
     let core = world.core(behind);
     assert!(!core.voting.may_campaign(view!(core)));
 }
+
+/// The candidate's ledger shows four members, but its log has the fifth.
+#[test]
+fn wiped_member_refuses_candidate_with_stalled_ledger() {
+    let all = [1, 2, 3, 4];
+    let mut world = World::running(&all);
+    world.tick(ELECTION);
+    let wiped = world.leader().unwrap();
+    let others: Vec<_> = all.into_iter().filter(|id| *id != wiped).collect();
+    let (stalled, behind, holder) = (others[0], others[1], others[2]);
+    world.submit(wiped, "a");
+    world.tick(2);
+    world.crash(behind);
+    world.nodes.get_mut(&stalled).unwrap().is_ledger_slow = true;
+    for number in 0..64 {
+        world.submit(wiped, &format!("filler {number}"));
+        world.run();
+    }
+    world.reconfigure(wiped, consenters(&[1, 2, 3, 4, 5]), "add 5");
+    world.tick(2);
+    assert_eq!(world.core(wiped).node.voters().len(), 5);
+    world.crash(stalled);
+    world.join_behind(5, wiped);
+    world.start(5).unwrap();
+    world.tick(ELECTION);
+    let ticket = world.submit(wiped, "acknowledged");
+    world.tick(2);
+    assert_eq!(world.ticket_outcome(wiped, ticket), Some(Ok(BlockNumber(67))));
+
+    world.crash(holder);
+    world.crash(5);
+    wipe(&mut world, wiped, &all);
+    for id in [wiped, stalled, behind] {
+        world.start(id).unwrap();
+    }
+    world.tick(20 * ELECTION);
+    world.nodes.get_mut(&stalled).unwrap().is_ledger_slow = false;
+    world.tick(5 * ELECTION);
+    if world.core(stalled).leads() {
+        world.submit(stalled, "other");
+        world.tick(5);
+    }
+    if let Some(block) = world.names(stalled).get(66) {
+        assert_eq!(*block, world.names(holder)[66], "a fork at block 67");
+    }
+}
+
+/// The candidate has fetched a block of four members, but counts votes among three, and its entries are stale.
+#[test]
+fn wiped_member_refuses_candidate_with_fetched_blocks() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    world.snapshot_interval = 1;
+    world.start_all();
+    let old = world.elect();
+    world.tick(ELECTION);
+    world.cut_off(old);
+    for number in 0..5 {
+        world.submit(old, &format!("stale {number}"));
+        world.run();
+    }
+    world.crash(old);
+    world.cut.clear();
+    grow(&mut world, 4);
+    let leader = world.elect();
+    for number in 0..10 {
+        world.order_large(leader, &format!("large {number}"), 1 << 19);
+    }
+    world.start(old).unwrap();
+    for _ in 0..ELECTION {
+        if world.nodes[&old].catch_up.is_none() {
+            world.tick_without_pulling(old);
+        }
+    }
+    assert!(world.nodes[&old].catch_up.is_some());
+    let others: Vec<_> = (1..=3).filter(|id| *id != old).collect();
+    let (wiped, holder) = (others[0], others[1]);
+    for id in [wiped, holder, 4] {
+        world.crash(id);
+    }
+    // The fetch for the snapshot stalls after two blocks.
+    world.nodes.get_mut(&old).unwrap().catch_up = Some(BlockNumber(2));
+    assert!(world.pull(old));
+    wipe(&mut world, wiped, &[1, 2, 3]);
+    world.start(wiped).unwrap();
+    world.tick(20 * ELECTION);
+    let ended = [old, wiped].map(|id| &world.nodes[&id].ended);
+    assert_eq!(ended, [&None, &None], "stale entries were committed");
+}
+
+/// Advances time while all messages lose their metadata, as if the senders ran Fabric.
+fn tick_without_metadata(world: &mut World, ticks: u64) {
+    let ids: Vec<_> = world.nodes.keys().copied().collect();
+    for id in (0..ticks).flat_map(|_| &ids) {
+        world.step(*id, Event::Tick);
+        loop {
+            if let Some((.., ClusterMessage::Consensus { metadata, .. })) = world.wire.front_mut() {
+                metadata.clear();
+            }
+            if !world.deliver() && !ids.iter().any(|id| world.sync(*id)) {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn wiped_member_votes_for_other_implementation_only_if_allowed() {
+    let mut world = World::running(&[1, 2]);
+    world.submit(1, "a");
+    world.tick(3);
+    world.crash(1);
+    wipe(&mut world, 2, &[1, 2]);
+    world.start_all();
+    tick_without_metadata(&mut world, 10 * ELECTION);
+    assert!(world.core(2).status().trouble.unwrap().contains("allow-vote"));
+    assert!(!world.allow_vote(1), "its log is complete");
+    assert!(world.allow_vote(2));
+    tick_without_metadata(&mut world, 5 * ELECTION);
+    assert_eq!(world.leader(), Some(1));
+    world.submit(2, "b");
+    world.tick(3);
+    assert_eq!(world.names(2), [["a"], ["b"]]);
+    assert_eq!(world.core(2).voting.status(), VotingStatus::Voter);
+}
+
+#[test]
+fn second_of_two_members_recovers_lost_log_if_allowed() {
+    let unreadable = |log: LogState| log.without_entries("corrupt");
+    let copied = |log: LogState| LogState {
+        identity: log.identity.clone().unwrap().copied(),
+        ..log
+    };
+    for lose in [unreadable, copied] {
+        let mut world = World::running(&[1, 2]);
+        let old = world.nodes[&2].log.clone();
+        world.submit(1, "a");
+        world.tick(3);
+        world.crash(2);
+        world.nodes.get_mut(&2).unwrap().log = lose(old);
+        assert!(matches!(world.start(2), Err(OpenError::LostLog { .. })));
+        world.tick(3 * ELECTION);
+        assert!(world.allow_vote(2));
+        assert_eq!(world.elect(), 1);
+        world.submit(2, "b");
+        world.tick(3);
+        assert_eq!(world.names(2), [["a"], ["b"]]);
+    }
+}
+
+#[test]
+fn founder_with_outdated_ledger_cannot_be_allowed_to_continue_alone() {
+    let mut world = World::running(&[1]);
+    grow(&mut world, 2);
+    let log = world.nodes[&1].log.clone();
+    wipe(&mut world, 1, &[1]);
+    world.nodes.get_mut(&1).unwrap().log = log;
+    assert!(!world.allow_vote(1));
+}
+
+/// A member that has not applied the addition can still be elected by two of the first three members.
+#[test]
+fn only_added_member_gets_spare_vote_until_next_block() {
+    let mut world = World::running(&[1, 2, 3]);
+    let spare = |world: &World| [2, 4].map(|id| world.core(1).node.has_spare_vote(ConsenterId(id)));
+    assert_eq!(spare(&world), [false, false]);
+    grow(&mut world, 4);
+    assert_eq!(spare(&world), [false, true]);
+    world.submit(1, "a");
+    world.tick(2);
+    assert_eq!(spare(&world), [true, true]);
+}
+
+#[test]
+fn spare_vote_has_fixed_encoding() {
+    let metadata = crate::raft::wire::VoteMetadata { has_spare_vote: true };
+    assert_eq!(prost::Message::encode_to_vec(&metadata), [0xa8, 0x06, 1]);
+}
+
+/// The leader may have received the acknowledgement of entry 20 after it sent the heartbeat.
+#[test]
+fn wiped_member_needs_the_entries_that_the_current_leader_presumes() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    world.start(3).unwrap();
+    heartbeat_as(&mut world, (1, 1), 3);
+    for (term, index, goal) in [(9, 20, 20), (9, 10, 20), (10, 12, 12)] {
+        let append = protos::wire::raftpb::Message {
+            r#type: protos::wire::raftpb::MessageType::App as i32,
+            from: 1,
+            to: 3,
+            term,
+            index,
+            log_term: 9,
+            commit: 5,
+            ..Default::default()
+        };
+        let message = ClusterMessage::Consensus {
+            payload: prost::Message::encode_to_vec(&append).into(),
+            metadata: bytes::Bytes::new(),
+        };
+        let from = ConsenterId(1);
+        world.step(3, Event::Received { from, message });
+        assert_eq!(world.core(3).voting.status(), VotingStatus::CatchingUp(goal));
+    }
+}

@@ -16,6 +16,7 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope};
 pub(super) use super::super::*;
 use super::configs::{config_envelope, consenter, consenters};
 use crate::consenter::Members;
+use crate::raft::Limits;
 use crate::support::{BatchConfig, RevalidateError};
 use crate::testing;
 use crate::ticket::TimerToken;
@@ -56,8 +57,7 @@ pub(super) struct TestNode {
     pub(super) removal_query: Option<Hash>,
     /// Whether a query for the newest config is pending.
     pub(super) config_query: bool,
-    /// Pending query for this candidate's height.
-    pub(super) candidate_query: Option<Candidate>,
+    pub(super) height_query: bool,
     /// Members with which the node requested a ledger comparison.
     pub(super) compared: Vec<u64>,
     pub(super) peers: Vec<Peer>,
@@ -72,9 +72,11 @@ pub(super) struct World {
     pub(super) cut: BTreeSet<(u64, u64)>,
     pub(super) genesis: Block,
     pub(super) batch: u32,
+    pub(super) preferred_bytes: u32,
     pub(super) cut_when_idle: bool,
     pub(super) channel: &'static str,
     pub(super) snapshot_interval: u32,
+    pub(super) limits: Limits,
     /// Nodes that present another node's certificate.
     pub(super) presented_certificates: BTreeMap<u64, u64>,
 }
@@ -119,9 +121,11 @@ impl World {
             cut: BTreeSet::new(),
             genesis,
             batch: 1,
+            preferred_bytes: 1 << 16,
             cut_when_idle: false,
             channel: "ch",
             snapshot_interval: 0,
+            limits: Limits::default(),
             presented_certificates: BTreeMap::new(),
         };
         for id in names {
@@ -164,7 +168,7 @@ impl World {
             new_channel_query: false,
             removal_query: None,
             config_query: false,
-            candidate_query: None,
+            height_query: false,
             compared: Vec::new(),
             peers: Vec::new(),
             runs: 0,
@@ -191,7 +195,7 @@ impl World {
             lists_this_node: consenters.iter().any(|one| one.client_tls_cert == shown),
             sequence: ConfigSeq(sequence),
             batch: BatchConfig {
-                limits: BatchLimits::new(self.batch, 1 << 20, 1 << 16).unwrap(),
+                limits: BatchLimits::new(self.batch, 1 << 20, self.preferred_bytes).unwrap(),
                 timeout: Duration::from_secs(1),
                 cut_when_idle: self.cut_when_idle,
             },
@@ -231,6 +235,8 @@ impl World {
             eviction_suspicion: SUSPICION,
             halt_time: Duration::from_secs(2),
             retained_log_bytes: 2 << 20,
+            limits: self.limits,
+            removed: removed_member(&node.ledger),
             seed: 7,
             incarnation: id * 1000 + node.runs,
             tip: tip(&node.ledger),
@@ -399,6 +405,15 @@ impl World {
         let leader = self.leader().unwrap();
         *self.nodes.keys().find(|id| **id != leader).unwrap()
     }
+}
+
+fn removed_member(ledger: &[(Block, BlockMetadata)]) -> Option<Peer> {
+    let [(_, before), (_, after)] = ledger.last_chunk()?;
+    let id = before
+        .consenter_ids
+        .iter()
+        .find(|id| !after.consenter_ids.contains(id))?;
+    Some(Peer::from_raft_entry(ConsenterId(*id), &consenter(*id)))
 }
 
 pub(super) fn origin(ledger: &[(Block, BlockMetadata)]) -> Origin {

@@ -3,15 +3,13 @@
 use protos::ConsenterId;
 
 use super::context::{StepContext, View};
-use super::event::{Candidate, Start};
+use super::event::Start;
 use super::rejoin::{LogMatch, match_log};
 use super::seen_members::SeenMembers;
 use super::{Action, Notice};
 use crate::raft::node::window::LogPosition;
+use crate::raft::wire::{Incoming, MessageClass, VoteMetadata};
 use crate::wal::{Identity, LogWrite};
-use candidates::VerifiedCandidates;
-
-mod candidates;
 
 /// Whether this member may vote and campaign, or the reason why it may not yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +32,7 @@ impl VotingStatus {
     pub(super) fn from_identity(identity: &Identity) -> Self {
         match identity.votes_from {
             0 => Self::Voter,
-            u64::MAX => Self::CommitUnknown,
+            u64::MAX | Identity::VOTE_ALLOWED => Self::CommitUnknown,
             index => Self::CatchingUp(index),
         }
     }
@@ -61,7 +59,8 @@ pub(super) struct VotingState {
     is_first_leader: bool,
     /// The last candidate that was refused a vote because this member may have voted already.
     refused_vote: Option<ConsenterId>,
-    verified: VerifiedCandidates,
+    /// The term of the leader that has set the index in `CatchingUp`.
+    goal_term: u64,
     /// The log on disk belongs to a later id than the id that the ledger assigns to this node, which means that the
     /// ledger has lost blocks.
     has_log_of_later_id: bool,
@@ -81,7 +80,7 @@ impl VotingState {
             rejoin: (status == VotingStatus::CheckingIfRemoved).then(|| Box::new(start.clone())),
             is_first_leader: false,
             refused_vote: None,
-            verified: VerifiedCandidates::default(),
+            goal_term: start.log.hard_state.term,
             has_log_of_later_id: is_later && match_log(start) == LogMatch::SameChain,
         }
     }
@@ -209,38 +208,45 @@ impl VotingState {
         self.identity.pulled != 0 && window.position(window.last()).is_some_and(is_behind)
     }
 
-    /// A member that may have forgotten a vote does not vote, unless it is known to be new or the number of members is
-    /// even (see `candidates`). It never votes for a candidate whose log ends before the newest block in this member's
-    /// ledger.
+    /// Returns the status of a member that is not a voter yet, after a message from the leader. The member needs the
+    /// committed entries, and any entry that it may have acknowledged to this leader before it lost its log.
+    pub(super) fn status_after(&mut self, view: View<'_>, incoming: &Incoming, is_new: bool) -> VotingStatus {
+        let has_commit = incoming.class != MessageClass::Heartbeat && incoming.commit > 0;
+        let goal = match self.status {
+            VotingStatus::CatchingUp(_) if !has_commit => return self.status,
+            _ if !has_commit => return VotingStatus::CommitUnknown,
+            VotingStatus::CatchingUp(goal) if is_new || incoming.term == self.goal_term => goal,
+            // After a restart, a leader's commit index may be behind the ledger.
+            _ => incoming.commit.max(view.members.raft_index()),
+        };
+        self.goal_term = incoming.term;
+        // Until this member rejects an append, the leader sends only entries after those that it counts.
+        let may_be_counted = !is_new && incoming.index() > view.node.last_index().max(goal);
+        VotingStatus::CatchingUp(if may_be_counted { incoming.index() } else { goal })
+    }
+
+    /// A member that may have forgotten a vote does not vote, unless it is known to be new, the candidate has a spare
+    /// vote, or an operator has allowed it. It never votes for a candidate whose log ends before its own newest block.
     pub(super) fn may_vote(
         &mut self,
         view: View<'_>,
         seen: &SeenMembers,
-        candidate: Candidate,
+        request: &Incoming,
+        vote: &VoteMetadata,
         ctx: &mut StepContext<'_>,
     ) -> bool {
-        match self.status {
-            VotingStatus::Voter => return true,
-            VotingStatus::CheckingIfNew | VotingStatus::CheckingIfRemoved => return false, // not known yet
-            VotingStatus::WithoutLog | VotingStatus::CommitUnknown | VotingStatus::CatchingUp(_) => {}
+        if !self.is_missing_log() {
+            return self.status == VotingStatus::Voter;
         }
-        let is_new = seen.is_new(view.node.id());
-        let is_even = view.members.ids().len().is_multiple_of(2);
-        if candidate.last_index < view.members.raft_index() || !(is_new || is_even) {
-            self.refuse_vote(view, candidate.id, ctx);
-            return false;
+        let is_allowed = self.identity.votes_from == Identity::VOTE_ALLOWED;
+        let is_safe = is_allowed || vote.has_spare_vote || seen.is_new(view.node.id());
+        if is_safe && request.index() >= view.members.raft_index() {
+            self.refused_vote = None;
+            return true;
         }
-        if !is_new && !self.verify_candidate(view, candidate, ctx) {
-            return false;
+        if view.node.leader().is_none() && self.refused_vote.replace(request.sender()).is_none() {
+            ctx.notice(Notice::VoteRefused(request.sender()));
         }
-        self.refused_vote = None;
-        true
-    }
-
-    /// Logs the first refusal while there is no leader.
-    fn refuse_vote(&mut self, view: View<'_>, candidate: ConsenterId, ctx: &mut StepContext<'_>) {
-        if view.node.leader().is_none() && self.refused_vote.replace(candidate).is_none() {
-            ctx.notice(Notice::VoteRefused(candidate));
-        }
+        false
     }
 }

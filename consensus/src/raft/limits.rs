@@ -1,0 +1,50 @@
+//! The limits of a Raft core that no setting changes. Nodes use the defaults; the simulation draws smaller values.
+
+/// Every value must be at least 1.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Limits {
+    /// Ledger writes in flight; one sync covers them all.
+    pub open_writes: usize,
+    /// Bytes of ledger writes in flight. One write is always allowed. A single member also stops proposing at this
+    /// backlog, because more blocks would only queue behind these writes.
+    pub open_bytes: usize,
+    /// Backlog (committed bytes that are not in the ledger yet) at which a leader stops proposing.
+    pub leader_backlog_bytes: usize,
+    /// Backlog at which a follower drops appends. The leader retransmits them.
+    pub backlog_bytes: usize,
+    /// Bytes of committed entries that raft hands over at a time.
+    pub committed_bytes: usize,
+    /// Bytes of pending envelopes, sized for high-latency links. Two batches are always allowed.
+    pub pending_bytes: usize,
+    /// The checkpoint interval if the config sets none.
+    pub checkpoint_bytes: usize,
+    /// Minimum number of entries retained before a checkpoint. Fabric's orderer writes a block without consenter
+    /// metadata if a snapshot is only one block ahead of it.
+    pub kept_entries: u64,
+    /// A leader retains up to this many times more bytes for an active follower. Under load, the follower would
+    /// otherwise need a new snapshot each time it had fetched the blocks of the previous one.
+    pub catch_up_factor: usize,
+    /// Envelopes that are revalidated per event.
+    pub checks: usize,
+    /// Ticks for which the leader's list of active members must be stable before it is sent.
+    pub stable_ticks: u32,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            open_writes: 64,
+            open_bytes: 16 << 20,
+            leader_backlog_bytes: 32 << 20,
+            backlog_bytes: 64 << 20,
+            committed_bytes: 16 << 20,
+            pending_bytes: 16 << 20,
+            checkpoint_bytes: 16 << 20,
+            kept_entries: 4,
+            catch_up_factor: 32,
+            checks: 256,
+            stable_ticks: 4,
+        }
+    }
+}
