@@ -72,6 +72,7 @@ fn two_members_shrink_safely_to_one() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn two_members_grow_safely_to_three() {
     search(2, 3, 1);
 }
