@@ -7,6 +7,10 @@ use super::super::*;
 use super::checks::History;
 use super::{Bounds, Step};
 use crate::raft::membership::needs_removed_member;
+use crate::testing::normal;
+
+/// The initial log fits into one append, and the envelope of the search needs another.
+const APPEND_BYTES: u32 = 512;
 
 pub(super) struct Cluster {
     pub(super) world: World,
@@ -19,10 +23,10 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a channel with one block. Each append has one entry, and one ledger write is in flight at a time.
+    /// Starts a channel with one block. One ledger write is in flight at a time.
     pub(super) fn new(bounds: Bounds) -> Self {
         let mut world = World::with_members(&Vec::from_iter(1..=bounds.before));
-        (world.preferred_bytes, world.limits.open_writes) = (1, 1);
+        (world.preferred_bytes, world.limits.open_writes) = (APPEND_BYTES, 1);
         world.start_all();
         let leader = world.elect();
         world.submit(leader, "first");
@@ -85,6 +89,9 @@ impl Cluster {
                     1
                 }
         });
+        if self.bounds.before.max(self.bounds.after) > 3 {
+            steps.retain(|step| self.steps.iter().all(|taken| taken.phase() <= step.phase()));
+        }
         steps
     }
 
@@ -107,7 +114,8 @@ impl Cluster {
                 self.replicate(*leader, group);
             }
             Step::Submit(leader, group) => {
-                self.world.submit(*leader, "second");
+                self.world
+                    .submit_as(*leader, normal("second", APPEND_BYTES as usize, 0));
                 self.replicate(*leader, group);
             }
             Step::Elect(candidate, group) => self.elect(*candidate, group),

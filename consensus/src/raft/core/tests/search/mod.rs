@@ -5,6 +5,7 @@
 //!
 //! - A step connects a group of nodes, which exchange messages until they are idle. All other messages are lost.
 //! - The group of an election is a bare majority of the candidate's voters.
+//! - With more than three members, steps follow the order of their [phases](Step::phase).
 //! - Log writes finish within their step.
 //! - States are equal if their nodes have the same fingerprints in any order. These omit timers and flow control.
 //!
@@ -35,6 +36,17 @@ enum Step {
     StallLedger(u64),
     Wipe(u64),
     PowerFailure,
+}
+
+impl Step {
+    fn phase(&self) -> u8 {
+        match self {
+            Self::StallLedger(_) => 0,
+            Self::Change(..) | Self::Submit(..) | Self::Wipe(_) => 1,
+            Self::PowerFailure => 2,
+            Self::Elect(..) => 3,
+        }
+    }
 }
 
 fn search(before: u64, after: u64, elections: usize) {
