@@ -18,6 +18,7 @@ mod ordering;
 mod others;
 mod rejoin;
 mod saved;
+mod search;
 mod seeds;
 mod seen_members;
 mod wiped;
