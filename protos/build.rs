@@ -23,6 +23,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(["."])
         // Sorted maps make the encoding deterministic.
         .btree_map(["."])
+        // The names select the descriptor of a message.
+        .enable_type_names()
         .compile_fds(descriptors)?;
     Ok(())
 }

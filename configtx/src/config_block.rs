@@ -6,6 +6,7 @@ use protos::envelope::{OpenError, Opened};
 use protos::id::{ChannelId, ChannelIdError};
 use protos::wire::common::{Block, Config, ConfigEnvelope, Envelope};
 
+use crate::decode::without_mistyped;
 use crate::limits;
 use crate::unknown_field::{self, UnknownField};
 
@@ -49,8 +50,9 @@ impl ConfigBlock {
             _ => return Err(ConfigBlockError::NotConfig),
         };
         let opened = Opened::open(entry.clone())?;
-        limits::check_config_envelope(&opened.data).map_err(prost::DecodeError::from)?;
-        let envelope = ConfigEnvelope::decode(opened.data.clone())?;
+        let data = without_mistyped::<ConfigEnvelope>(opened.data.clone());
+        limits::check_config_envelope(&data).map_err(prost::DecodeError::from)?;
+        let envelope = ConfigEnvelope::decode(data)?;
         Ok(Self {
             unknown_field: unknown_field::in_config(&opened.data),
             channel_id: ChannelId::parse(&opened.channel_header.channel_id)?,

@@ -6,10 +6,10 @@
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
-use prost::Message;
 use protos::wire::common::Consenter as BftConsenter;
 use protos::wire::etcdraft::{self, ConfigMetadata};
 
+use crate::decode::decode;
 use crate::duration::{DurationError, GoDuration};
 use crate::orderer_config::OrdererConfig;
 use crate::severity::Severity;
@@ -131,7 +131,8 @@ pub fn consenters_of(orderer: &OrdererConfig) -> Result<Consenters, ConsensusMet
 impl RaftMetadata {
     /// Decodes and validates a serialized `etcdraft.ConfigMetadata`, except for its certificates.
     pub fn read(metadata: &[u8], severity: Severity) -> Result<Self, ConsensusMetadataError> {
-        let decoded = ConfigMetadata::decode(metadata).map_err(ConsensusMetadataError::Decode)?;
+        let decoded =
+            decode::<ConfigMetadata>(metadata.to_vec().into()).map_err(ConsensusMetadataError::Decode)?;
         let options = decoded.options.ok_or(ConsensusMetadataError::NoOptions)?;
         let options = RaftOptions::check(&options, severity)?;
         if decoded.consenters.is_empty() {
@@ -186,6 +187,8 @@ fn check_tick_interval(text: &str, severity: Severity) -> Result<Duration, Conse
 
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
+
     use super::*;
 
     fn options() -> etcdraft::Options {

@@ -12,7 +12,8 @@
 //! | [`limits`], [`outline`] | limits on configs and updates; partial decoding |
 //! | [`explain`] | explains an update: its changes, and its required and present signatures |
 //! | [`unknown_field`] | unknown fields in a config or update, which decoding would drop |
-//! | [`unreadable`] | certificates in a config that peers and other orderers cannot read |
+//! | [`known_good`] | the certificates, MSP settings and encodings that an update may introduce |
+//! | [`decode`] | decodes committed configs as leniently as Fabric does |
 //! | [`severity`] | how strictly configs are checked: at intake or commit |
 //! | [`transition`], [`maintenance`] | checks a new config against its predecessor |
 //! | [`encode`] | encodes configs byte for byte as Fabric does |
@@ -45,6 +46,7 @@ pub mod channel_config;
 pub mod compute_update;
 pub mod config_block;
 pub mod consensus_metadata;
+pub mod decode;
 pub mod duration;
 pub mod encode;
 pub mod explain;
@@ -52,6 +54,7 @@ pub mod genesis;
 pub mod identity;
 pub mod join;
 pub mod keys;
+pub mod known_good;
 pub mod limits;
 pub mod maintenance;
 pub mod orderer_config;
@@ -66,7 +69,6 @@ mod testing;
 pub mod transition;
 pub mod tree;
 pub mod unknown_field;
-pub mod unreadable;
 pub mod update;
 pub mod validator;
 

@@ -7,8 +7,9 @@
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 use protos::limits::{Field, contents, fields_with_maps};
-use protos::wire::common::{ConfigGroup, ConfigUpdate, ConfigValue, Envelope};
+use protos::wire::common::{ConfigEnvelope, ConfigGroup, ConfigUpdate, ConfigValue, Envelope};
 
+use crate::decode::without_mistyped;
 use crate::keys::ORDERER;
 use crate::tree::{Key, Kind, ROOT};
 
@@ -43,7 +44,7 @@ struct LastUpdate {
 
 /// Extracts the update from a serialized `common.ConfigEnvelope`.
 pub fn last_update(envelope: Bytes) -> Result<Option<Envelope>, DecodeError> {
-    Ok(LastUpdate::decode(envelope)?.last_update)
+    Ok(LastUpdate::decode(without_mistyped::<ConfigEnvelope>(envelope))?.last_update)
 }
 
 /// Returns a template that selects one value in the orderer group.
@@ -60,6 +61,7 @@ pub fn orderer_value(key: &str) -> ConfigGroup {
 
 /// Decodes the root config group from a serialized `common.ConfigEnvelope`.
 pub fn config(envelope: &Bytes, template: &ConfigGroup) -> Result<Outline<ConfigGroup>, DecodeError> {
+    let envelope = &without_mistyped::<ConfigEnvelope>(envelope.clone());
     let (mut reader, mut root) = (Reader::new(envelope), ConfigGroup::default());
     for encoded in contents(envelope, CONFIG).flat_map(|config| contents(config, CHANNEL_GROUP)) {
         reader.merge_group(&mut root, encoded, template, &format!("/{ROOT}"))?;
@@ -69,6 +71,7 @@ pub fn config(envelope: &Bytes, template: &ConfigGroup) -> Result<Outline<Config
 
 /// Decodes a serialized `common.ConfigUpdate`, skipping its isolated data.
 pub fn update(encoded: &Bytes, template: &ConfigGroup) -> Result<Outline<ConfigUpdate>, DecodeError> {
+    let encoded = &without_mistyped::<ConfigUpdate>(encoded.clone());
     let (mut reader, mut update) = (Reader::new(encoded), ConfigUpdate::default());
     for field in update_fields(encoded) {
         let field = field?;

@@ -2,9 +2,10 @@
 //!
 //! Source: `docs/spec/rules.md` §5 (the table and "Rules of the tree") and §8.1.
 
-use prost::Message;
+use prost::Name;
 use protos::wire::common::ConfigGroup;
 
+use crate::decode::decode;
 use crate::duration::DurationError;
 use crate::identity::MspManagerError;
 
@@ -151,11 +152,11 @@ impl<'a> GroupAt<'a> {
     }
 
     /// Decodes a value. A missing value yields the default message.
-    pub(crate) fn value<M: Message + Default>(&self, key: &str) -> Result<M, StructureError> {
+    pub(crate) fn value<M: Name + Default>(&self, key: &str) -> Result<M, StructureError> {
         let Some(found) = self.group.values.get(key) else {
             return Ok(M::default());
         };
-        M::decode(found.value.clone()).map_err(|source| StructureError::Decode {
+        decode::<M>(found.value.clone()).map_err(|source| StructureError::Decode {
             path: format!("{}/{key}", self.path()),
             source,
         })

@@ -2,12 +2,17 @@
 //!
 //! Decoding drops unknown fields, but Fabric keeps and compares those of groups, values and policies. Fabric nodes
 //! could not commit a config that omits them, so no such config may be proposed (`docs/spec/rules.md` §7). The messages
-//! inside values and policies are kept as bytes and are not affected.
+//! inside values and policies are kept as bytes and are not affected. A field with the wrong wire type is unknown too.
 
 use std::fmt;
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use protos::limits::contents;
+use protos::wire::common::{Config, ConfigEnvelope, ConfigGroup, ConfigUpdate};
+
+use crate::decode::{first_mistyped, without_mistyped};
+use crate::outline::{CONFIG, WRITE_SET};
 
 /// An unknown field and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,12 +72,33 @@ impl MessageType {
 
 /// Finds an unknown field in a serialized `common.ConfigUpdate`.
 pub(crate) fn in_update(update: &Bytes) -> Option<UnknownField> {
-    find(update.clone(), MessageType::Update, "config update")
+    mistyped::<ConfigGroup>(update, WRITE_SET, "config update/write_set").or_else(|| {
+        find(
+            without_mistyped::<ConfigUpdate>(update.clone()),
+            MessageType::Update,
+            "config update",
+        )
+    })
 }
 
 /// Finds an unknown field in the config of a serialized `common.ConfigEnvelope`.
 pub(crate) fn in_config(envelope: &Bytes) -> Option<UnknownField> {
-    find(envelope.clone(), MessageType::Envelope, "config envelope")
+    mistyped::<Config>(envelope, CONFIG, "config envelope/config").or_else(|| {
+        find(
+            without_mistyped::<ConfigEnvelope>(envelope.clone()),
+            MessageType::Envelope,
+            "config envelope",
+        )
+    })
+}
+
+/// Searches the field of `message` that has this number and the type `M`.
+fn mistyped<M: prost::Name>(message: &[u8], number: u32, path: &str) -> Option<UnknownField> {
+    let field = contents(message, number).find_map(first_mistyped::<M>)?;
+    Some(UnknownField {
+        path: path.to_owned(),
+        number: field.number,
+    })
 }
 
 /// Returns `None` for malformed bytes, which are reported when they are decoded.
@@ -94,7 +120,7 @@ fn find(mut message: Bytes, message_type: MessageType, path: &str) -> Option<Unk
                 below,
                 &format!("{path}/{name}"),
             ),
-            Some(Field::Map(below)) => in_entry(content(wire_type, &mut message)?, below, path),
+            Some(Field::Map(below)) => in_entry(&content(wire_type, &mut message)?, below, path),
         };
         if found.is_some() {
             return found;
@@ -103,22 +129,12 @@ fn find(mut message: Bytes, message_type: MessageType, path: &str) -> Option<Unk
     None
 }
 
-/// Searches one map entry, which consists of a name and a message.
-fn in_entry(entry: Bytes, below: MessageType, path: &str) -> Option<UnknownField> {
-    let (mut name, mut message, mut rest) = (Bytes::new(), Bytes::new(), entry);
-    while rest.has_remaining() {
-        match decode_key(&mut rest).ok()? {
-            (1, wire_type) => name = content(wire_type, &mut rest)?,
-            (2, wire_type) => message = content(wire_type, &mut rest)?,
-            // Every decoder drops this field, since a map entry is not a message in its own right.
-            (number, wire_type) => skip_field(wire_type, number, &mut rest, DecodeContext::default()).ok()?,
-        }
-    }
-    find(
-        message,
-        below,
-        &format!("{path}/{}", String::from_utf8_lossy(&name)),
-    )
+/// Searches one map entry, which consists of a name and a message that may be split into parts. Every decoder drops
+/// its other fields.
+fn in_entry(entry: &Bytes, below: MessageType, path: &str) -> Option<UnknownField> {
+    let name = contents(entry, 1).last().unwrap_or_default();
+    let path = format!("{path}/{}", String::from_utf8_lossy(name));
+    contents(entry, 2).find_map(|part| find(entry.slice_ref(part), below, &path))
 }
 
 fn content(wire_type: WireType, rest: &mut Bytes) -> Option<Bytes> {
@@ -132,7 +148,6 @@ fn content(wire_type: WireType, rest: &mut Bytes) -> Option<Bytes> {
 #[cfg(test)]
 mod tests {
     use prost::Message;
-    use protos::wire::common::ConfigUpdate;
 
     use super::*;
     use crate::testing::{channel, root, untouched};

@@ -117,6 +117,16 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Like [`read_optional`](Self::read_optional), but returns `default` if the element is absent, and `None` only if
+    /// it is malformed.
+    pub fn read_or(&mut self, tag: u8, default: &'a [u8]) -> Option<&'a [u8]> {
+        if self.rest.first() == Some(&tag) {
+            self.read(tag)
+        } else {
+            Some(default)
+        }
+    }
+
     /// Reads the next element, which must be a SEQUENCE, and returns a reader over its content.
     pub fn sequence(&mut self) -> Option<Reader<'a>> {
         self.read(SEQUENCE).map(Reader::new)

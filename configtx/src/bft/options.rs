@@ -1,8 +1,8 @@
 //! The options of a BFT channel (`docs/spec/rules.md` §8.4).
 
-use prost::Message;
 use protos::wire::orderer::smartbft::{Options, options::Rotation};
 
+use crate::decode::decode;
 use crate::duration::{DurationError, GoDuration};
 use crate::orderer_config::BatchSize;
 
@@ -40,13 +40,13 @@ pub enum BftOptionsError {
 
 /// Decodes and validates the consensus metadata for a migration to BFT, including its batch limits.
 pub fn check_options(metadata: &[u8]) -> Result<Options, BftOptionsError> {
-    check(Options::decode(metadata).map_err(BftOptionsError::Decode)?)
+    check(decode::<Options>(metadata.to_vec().into()).map_err(BftOptionsError::Decode)?)
 }
 
 /// Decodes and validates the metadata of a BFT channel. The batch limits in the metadata are ignored and may be
 /// missing. The limits of `batch_size` replace them in the returned options (`docs/spec/bft.md` §4.1).
 pub fn effective_options(metadata: &[u8], batch_size: &BatchSize) -> Result<Options, BftOptionsError> {
-    let mut options = Options::decode(metadata).map_err(BftOptionsError::Decode)?;
+    let mut options = decode::<Options>(metadata.to_vec().into()).map_err(BftOptionsError::Decode)?;
     check_batch_size(&options, batch_size)?;
     options.request_batch_max_count = u64::from(batch_size.max_message_count);
     options.request_batch_max_bytes = u64::from(batch_size.absolute_max_bytes);
@@ -153,6 +153,8 @@ fn in_order(low: NamedDuration<'_>, high: NamedDuration<'_>) -> Result<(), BftOp
 
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
+
     use super::*;
     use crate::genesis::bft_options;
 

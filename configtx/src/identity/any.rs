@@ -63,6 +63,14 @@ impl AnyIdentity {
         }
     }
 
+    /// See [`Identity::check_as_fabric`].
+    pub fn check_as_fabric(&self) -> Result<(), IdentityError> {
+        match self {
+            Self::X509(identity) => identity.check_as_fabric(),
+            Self::Idemix(_) => Ok(()),
+        }
+    }
+
     /// Whether the identity matches `principal` (`docs/spec/rules.md` §9, §10.4).
     pub fn satisfies(&self, principal: &Principal) -> bool {
         match self {

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use super::certificate::Certificate;
 use super::extensions::Usage;
-use super::policy_rules;
+use super::{Dialect, policy_rules};
 
 /// Maximum number of signature checks per search. Further candidates are treated as non-issuers.
 const SIGNATURE_CHECKS_MAX: usize = 100;
@@ -161,9 +161,13 @@ impl Pool {
 
     /// Returns the only chain of `leaf`, verified one second after the start of its validity period. The leaf's own
     /// dates therefore do not matter, but its CAs must be valid at that time.
-    pub(crate) fn unique_chain(&self, leaf: &Arc<Certificate>) -> Result<Chain, ChainError> {
+    pub(crate) fn unique_chain(
+        &self,
+        leaf: &Arc<Certificate>,
+        dialect: Dialect,
+    ) -> Result<Chain, ChainError> {
         let at = ValidationTime::seconds(leaf.validity().0.saturating_add(1));
-        let mut chains = self.chains(leaf, at, &[Usage::ServerAuth])?;
+        let mut chains = self.chains(leaf, at, &[Usage::ServerAuth], dialect)?;
         let subject = || leaf.subject().to_owned();
         let count = chains.len();
         let chain = chains.pop().filter(|_| count == 1);
@@ -183,6 +187,7 @@ impl Pool {
         leaf: &Arc<Certificate>,
         at: ValidationTime,
         usages: &[Usage],
+        dialect: Dialect,
     ) -> Result<Vec<Chain>, ChainError> {
         let subject = || leaf.subject().to_owned();
         match self_fault(leaf, at) {
@@ -192,8 +197,8 @@ impl Pool {
             Some(_) => return Err(ChainError::UnhandledCritical { subject: subject() }),
             None => {}
         }
-        let mut chains = self.search(leaf, at)?;
-        chains.retain(policy_rules::hold);
+        let mut chains = self.search(leaf, at, dialect)?;
+        chains.retain(|chain| policy_rules::hold(chain, dialect));
         if chains.is_empty() {
             return Err(ChainError::Policies { subject: subject() });
         }
@@ -205,19 +210,27 @@ impl Pool {
         }
     }
 
-    fn search(&self, leaf: &Arc<Certificate>, at: ValidationTime) -> Result<Vec<Chain>, ChainError> {
+    fn search(
+        &self,
+        leaf: &Arc<Certificate>,
+        at: ValidationTime,
+        dialect: Dialect,
+    ) -> Result<Vec<Chain>, ChainError> {
         if self.roots.contains(leaf) {
             return Ok(vec![vec![leaf.clone()]]);
         }
         let mut search = Search {
             pool: self,
             at,
+            dialect,
             checks: 0,
             found: Vec::new(),
             fault: None,
         };
         search.extend(&vec![leaf.clone()]);
-        if search.found.is_empty() {
+        // Go tries the candidates in another order, so it may reach the limit before it finds the chain.
+        let is_cut_short = dialect == Dialect::Fabric && search.checks > SIGNATURE_CHECKS_MAX;
+        if search.found.is_empty() || is_cut_short {
             return Err(ChainError::UnknownAuthority {
                 subject: leaf.subject().to_owned(),
                 issuer: leaf.issuer().to_owned(),
@@ -237,6 +250,7 @@ fn add(list: &mut Vec<Arc<Certificate>>, certificate: Arc<Certificate>) {
 struct Search<'a> {
     pool: &'a Pool,
     at: ValidationTime,
+    dialect: Dialect,
     checks: usize,
     found: Vec<Chain>,
     fault: Option<LinkFault>,
@@ -268,10 +282,14 @@ impl Search<'_> {
         self.checks += 1;
         let fault = if self.checks > SIGNATURE_CHECKS_MAX {
             Some(LinkFault::Search)
-        } else if !child.is_signed_by(candidate) {
+        } else if !child
+            .signature_algorithm()
+            .is_supported(candidate.public_key(), self.dialect)
+            || !child.is_signed_by(candidate)
+        {
             Some(LinkFault::NotSigned)
         } else {
-            self_fault(candidate, self.at).or_else(|| issuer_fault(candidate, chain))
+            self_fault(candidate, self.at).or_else(|| issuer_fault(candidate, chain, self.dialect))
         };
         if fault.is_some() {
             self.fault = fault;
@@ -303,13 +321,15 @@ fn self_fault(certificate: &Certificate, at: ValidationTime) -> Option<LinkFault
 }
 
 /// Checks a certificate as the issuer of the last certificate in `chain`.
-fn issuer_fault(issuer: &Certificate, chain: &Chain) -> Option<LinkFault> {
+fn issuer_fault(issuer: &Certificate, chain: &Chain, dialect: Dialect) -> Option<LinkFault> {
     let extensions = issuer.extensions();
     if let Some(constraints) = &extensions.name_constraints {
         let mut names = chain
             .iter()
             .filter_map(|below| below.extensions().subject_names.as_ref());
-        if !names.all(|(_, names)| constraints.permit(names)) {
+        if !names.all(|(_, names)| {
+            constraints.permit(names) && (dialect == Dialect::Legacy || constraints.permit_in_go(names))
+        }) {
             return Some(LinkFault::Name);
         }
     }

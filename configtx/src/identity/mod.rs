@@ -15,7 +15,8 @@
 //! | `idemix`, `any` | [`IdemixIdentity`]: an anonymous identity; [`AnyIdentity`]: either kind |
 //! | [`manager`] | [`MspManager`]: all MSPs of a channel |
 //! | `cache`, `generation_cache` | [`IdentityCache`]: recently parsed identities |
-//! | [`go_reader`] | detects certificates that peers and other orderers cannot read |
+//! | [`go_reader`] | parses certificates as Go does |
+//! | `dialect` | Fabric's rules, and the rules under which older releases committed blocks |
 //! | [`principal`] | [`Principal`]: the signers that a policy allows |
 //! | [`tls`] | [`TlsAuthorities`]: validates the TLS certificates of consenters |
 //! | `signing` | [`SigningIdentity`]: an identity with its private key |
@@ -33,7 +34,8 @@ mod any;
 mod cache;
 pub mod certificate;
 pub mod chain;
-mod ecdsa;
+mod dialect;
+pub(crate) mod ecdsa;
 mod extensions;
 mod external_key;
 mod generation_cache;
@@ -43,11 +45,11 @@ pub mod key;
 pub mod manager;
 pub mod msp;
 mod name_constraints;
-mod pem;
+pub(crate) mod pem;
 mod policy_rules;
 pub mod principal;
-mod revocation;
-mod signature_algorithm;
+pub(crate) mod revocation;
+pub(crate) mod signature_algorithm;
 mod signing;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -57,9 +59,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
-use prost::Message as _;
 use protos::der;
-use protos::wire::msp::SerializedIdentity;
 
 pub use self::idemix::{IdemixError, IdemixIdentity};
 pub use any::AnyIdentity;
@@ -78,6 +78,7 @@ pub use principal::Principal;
 pub use signing::{SigningIdentity, SigningIdentityError};
 pub use tls::{TlsAuthorities, TlsCertificateError};
 
+pub(crate) use dialect::Dialect;
 use msp::IdentityStatus;
 
 /// A certificate and the MSP that it claims. Not yet validated: see [`validate`](Self::validate).
@@ -86,6 +87,8 @@ pub struct Identity {
     certificate: Arc<Certificate>,
     /// The chain, if it was already built while parsing the certificate.
     known_chain: Option<chain::Chain>,
+    /// Set if Fabric cannot deserialize the identity.
+    fabric_error: Option<Box<IdentityError>>,
     status: OnceLock<IdentityStatus>,
 }
 
@@ -158,6 +161,28 @@ impl Identity {
         self.status().validity.clone()
     }
 
+    /// Rejects an identity that is accepted only so that the blocks of older releases stay valid. This is an intake
+    /// rule for the creators of requests (`docs/spec/rules.md` §8.7), and must not decide whether a block is valid.
+    pub fn check_as_fabric(&self) -> Result<(), IdentityError> {
+        let error = self
+            .fabric_error
+            .as_deref()
+            .or(self.status().fabric_error.as_ref());
+        error.cloned().map_or(Ok(()), Err)
+    }
+
+    /// Returns the error if only one dialect accepts the identity.
+    pub(crate) fn dissent(&self) -> Option<(Dialect, IdentityError)> {
+        match self.check_as_fabric() {
+            Err(error) => Some((Dialect::Fabric, error)),
+            Ok(()) => Dialect::dissent(|dialect| self.msp.validate_in(&self.certificate, dialect)),
+        }
+    }
+
+    pub(crate) fn is_listed_admin(&self) -> bool {
+        self.status().is_listed_admin
+    }
+
     /// Returns true if this identity matches `principal` (`docs/spec/rules.md` §9).
     pub fn satisfies(&self, principal: &Principal) -> bool {
         principal.is_satisfied_by(self)
@@ -182,6 +207,6 @@ impl fmt::Debug for Identity {
 /// Needs no MSP. Used by the expiration filter, which accepts identities that it cannot parse (`docs/spec/rules.md`
 /// §4).
 pub fn expires_at(serialized: &[u8]) -> Option<SystemTime> {
-    let identity = SerializedIdentity::decode(serialized).ok()?;
+    let identity = msp::decode(serialized).ok()?;
     Some(Certificate::from_pem(&identity.id_bytes).ok()?.expires_at())
 }

@@ -6,6 +6,8 @@ use x509_parser::extensions::{
     GeneralName, GeneralSubtree, NameConstraints as ParsedConstraints, SubjectAlternativeName,
 };
 
+use super::go_reader::uri::{is_mailbox, is_scheme};
+
 /// The alternative names that constraints are checked against.
 #[derive(Debug, Default)]
 pub(crate) struct SubjectNames {
@@ -84,6 +86,51 @@ impl NameConstraints {
         ))
     }
 
+    /// The conditions that Go adds to [`permit`](Self::permit): mailboxes and URIs are well formed, no wildcard covers
+    /// an excluded name, and no permitted range matches an IPv4 address in IPv6 form.
+    pub(crate) fn permit_in_go(&self, names: &SubjectNames) -> bool {
+        let parent = |name: &str| {
+            name.split_once('.')
+                .map(|(_, parent)| parent.to_ascii_lowercase())
+        };
+        let covers = |name: &str, trees: &[String]| {
+            name.starts_with('*')
+                && name.contains('.')
+                && trees
+                    .iter()
+                    .any(|tree| !tree.contains('@') && parent(tree) == parent(name))
+        };
+        let no = &self.excluded;
+        let is_good_email = |name: &String| {
+            is_mailbox(name) && mailbox(name).is_some_and(|(_, host)| !covers(host, &no.emails))
+        };
+        let is_good_uri = |name: &String| {
+            let has_authority = name
+                .split_once("://")
+                .is_some_and(|(scheme, _)| is_scheme(scheme));
+            has_authority
+                && uri_host(name).is_some_and(|host| labels(host).is_some() && !covers(host, &no.uris))
+        };
+        names.emails.iter().all(is_good_email)
+            && names.uris.iter().all(is_good_uri)
+            && !names.dns.iter().any(|name| covers(name, &no.dns))
+            && (self.permitted.networks.is_empty()
+                || !names.addresses.iter().any(|address| is_mapped(address)))
+    }
+
+    /// Whether each IP range is written as its first address. Go's search for a range relies on that.
+    pub(crate) fn has_plain_ranges(&self) -> bool {
+        let mut ranges = self.permitted.networks.iter().chain(&self.excluded.networks);
+        ranges.all(|range| {
+            !is_mapped(&range.base)
+                && range
+                    .base
+                    .iter()
+                    .zip(&range.mask)
+                    .all(|(base, mask)| base & !mask == 0)
+        })
+    }
+
     /// True when every name is permitted and none excluded.
     pub(crate) fn permit(&self, names: &SubjectNames) -> bool {
         let (yes, no) = (&self.permitted, &self.excluded);
@@ -104,6 +151,10 @@ impl NameConstraints {
                 .iter()
                 .all(|address| decide(&yes.networks, &no.networks, |network| network.contains(address)))
     }
+}
+
+fn is_mapped(address: &[u8]) -> bool {
+    <[u8; 16]>::try_from(address).is_ok_and(|address| IpAddr::from(address).to_canonical().is_ipv4())
 }
 
 fn decide<T>(permitted: &[T], excluded: &[T], within: impl Fn(&T) -> bool) -> bool {

@@ -45,6 +45,30 @@ pub(crate) fn first_block(text: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
+/// Whether the END line of the first block ends the text with a carriage return. Go finds no block in such a text.
+pub(crate) fn ends_in_lone_return(text: &[u8]) -> bool {
+    text.ends_with(b"\r") && first_block(&[text, b"."].concat()).is_none()
+}
+
+/// Returns the contents of all blocks, if there are any and each is well formed, has this label and has no headers.
+/// All parsers find the same blocks in such a text. Comment lines around the blocks are allowed.
+pub(crate) fn plain_blocks(text: &[u8], label: &str) -> Option<Vec<Vec<u8>>> {
+    let [begin, end] = [BEGIN, END].map(|marker| [marker, label.as_bytes(), DASHES].concat());
+    let (mut blocks, mut body, mut rest) = (Vec::new(), None::<Vec<u8>>, text);
+    while !rest.is_empty() {
+        let (line, below) = split_line(rest);
+        match &mut body {
+            None if line == begin => body = Some(Vec::new()),
+            None if find(line, BEGIN).or(find(line, END)).is_some() => return None,
+            None => {}
+            Some(_) if line == end => blocks.push(decode(&body.take()?)?),
+            Some(base64) => base64.extend(line),
+        }
+        rest = below;
+    }
+    (body.is_none() && !blocks.is_empty() && !ends_in_lone_return(text)).then_some(blocks)
+}
+
 /// The part of a block after its header lines.
 struct Body<'a> {
     /// The text from the start of the body onward.

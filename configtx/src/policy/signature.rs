@@ -3,50 +3,54 @@
 //! Evaluation is greedy, without backtracking: a `signed_by` takes the first unused identity that fits, rules run left
 //! to right without stopping early, and a failed rule releases its identities (`docs/spec/rules.md` §9). So the order
 //! of signatures and of rules matters.
+//!
+//! Fabric accepts rules that are nested thousands of levels deep, so a rule is stored as a flat list and nothing here
+//! is recursive.
 
 use std::fmt;
 
-use protos::wire::common::signature_policy::Type;
-use protos::wire::common::{SignaturePolicy as WireRule, SignaturePolicyEnvelope};
+use bytes::Bytes;
+use prost::encoding::{WireType, decode_key, decode_varint};
+use protos::limits::{Field, contents, fields};
 
 use super::PolicyFault;
+use crate::decode::decode;
 use crate::identity::{AnyIdentity, MspManager, Principal};
+
+// Field numbers. `SignaturePolicyEnvelope`, `SignaturePolicy` and `NOutOf` each have a number and a nested rule.
+const NUMBER: u32 = 1;
+const NESTED: u32 = 2;
+const IDENTITIES: u32 = 3;
 
 #[derive(Debug)]
 pub(super) struct SignaturePolicy {
     principals: Vec<Principal>,
-    rule: Rule,
+    steps: Vec<Step>,
 }
 
-#[derive(Debug)]
-enum Rule {
+#[derive(Clone, Copy, Debug)]
+enum Step {
     /// Index into the principals.
     SignedBy(usize),
-    NOutOf {
-        n: i32,
-        rules: Vec<Rule>,
-    },
+    /// Starts an n-out-of rule, whose rules follow up to the matching `End`.
+    NOutOf(i32),
+    End,
 }
 
 impl SignaturePolicy {
-    /// Nesting is bounded by what the decoder of `envelope` accepted.
-    pub(super) fn compile(
-        envelope: &SignaturePolicyEnvelope,
-        msps: &MspManager,
-    ) -> Result<Self, PolicyFault> {
-        if envelope.version != 0 {
-            return Err(PolicyFault::Version {
-                found: envelope.version,
-            });
+    /// Compiles a serialized `common.SignaturePolicyEnvelope`.
+    pub(super) fn compile(envelope: &Bytes, msps: &MspManager) -> Result<Self, PolicyFault> {
+        let (version, rule) = number_and_messages(&[envelope])?;
+        if version != 0 {
+            return Err(PolicyFault::Version { found: version });
         }
-        let rule = envelope.rule.as_ref().ok_or(PolicyFault::NoRule)?;
-        let rule = Rule::compile(rule, envelope.identities.len())?;
-        let principals = envelope
-            .identities
-            .iter()
-            .map(|principal| msps.principal(principal))
-            .collect();
-        Ok(Self { principals, rule })
+        let principals = contents(envelope, IDENTITIES)
+            .map(|one| decode(envelope.slice_ref(one)).map(|one| msps.principal(&one)));
+        let principals: Vec<_> = principals
+            .collect::<Result<_, _>>()
+            .map_err(|_| PolicyFault::Malformed)?;
+        let steps = flatten(rule, principals.len())?;
+        Ok(Self { principals, steps })
     }
 
     /// All principals of the policy, including unused ones.
@@ -56,18 +60,10 @@ impl SignaturePolicy {
 
     /// Appends the principals that the rule refers to, which may be a subset of the policy's principals.
     pub(super) fn add_referenced_principals<'a>(&'a self, referenced: &mut Vec<&'a Principal>) {
-        let indices = self.rule.principals();
-        referenced.extend(indices.iter().map(|index| &self.principals[*index]));
-    }
-
-    fn describe(&self, rule: &Rule) -> String {
-        match rule {
-            Rule::SignedBy(index) => self.principals[*index].to_string(),
-            Rule::NOutOf { n, rules } => {
-                let rules: Vec<_> = rules.iter().map(|rule| self.describe(rule)).collect();
-                format!("{n} of [{}]", rules.join(", "))
-            }
-        }
+        referenced.extend(self.steps.iter().filter_map(|step| match step {
+            Step::SignedBy(index) => Some(&self.principals[*index]),
+            _ => None,
+        }));
     }
 
     pub(super) fn holds(&self, identities: &[AnyIdentity]) -> bool {
@@ -75,68 +71,111 @@ impl SignaturePolicy {
             used: vec![false; identities.len()],
             order: Vec::new(),
         };
-        self.evaluate(&self.rule, identities, &mut used_up)
-    }
-
-    /// Evaluates `rule`. If the rule fails, `used_up` is left unchanged.
-    fn evaluate(&self, rule: &Rule, identities: &[AnyIdentity], used_up: &mut UsedIdentities) -> bool {
-        match rule {
-            Rule::SignedBy(index) => {
-                let principal = &self.principals[*index];
-                let fits = |index: &usize| !used_up.used[*index] && identities[*index].satisfies(principal);
-                let found = (0..identities.len()).find(fits);
-                found.inspect(|index| used_up.take(*index)).is_some()
-            }
-            Rule::NOutOf { n, rules } => {
-                let before = used_up.order.len();
-                let holding = rules
-                    .iter()
-                    .filter(|rule| self.evaluate(rule, identities, used_up))
-                    .count();
-                let holds = usize::try_from(*n).is_ok_and(|n| holding >= n) || *n <= 0;
-                if !holds {
-                    used_up.rollback(before);
+        // The number of rules that the innermost open rule still needs. The policy itself needs its only rule.
+        let mut missing = 1_i32;
+        let mut enclosing = Vec::new();
+        for step in &self.steps {
+            let holds = match *step {
+                Step::SignedBy(index) => {
+                    let principal = &self.principals[index];
+                    let fits =
+                        |index: &usize| !used_up.used[*index] && identities[*index].satisfies(principal);
+                    let found = (0..identities.len()).find(fits);
+                    found.inspect(|index| used_up.take(*index)).is_some()
                 }
-                holds
-            }
+                Step::NOutOf(n) => {
+                    enclosing.push((std::mem::replace(&mut missing, n), used_up.order.len()));
+                    continue;
+                }
+                Step::End => {
+                    let (outer, used_before) = enclosing.pop().expect("each end has a start");
+                    let holds = std::mem::replace(&mut missing, outer) <= 0;
+                    if !holds {
+                        used_up.rollback(used_before);
+                    }
+                    holds
+                }
+            };
+            missing = missing.saturating_sub(holds.into());
         }
+        missing <= 0
     }
 }
 
 impl fmt::Display for SignaturePolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.describe(&self.rule))
+        let mut separator = "";
+        for step in &self.steps {
+            match step {
+                Step::SignedBy(index) => write!(f, "{separator}{}", self.principals[*index])?,
+                Step::NOutOf(n) => write!(f, "{separator}{n} of [")?,
+                Step::End => f.write_str("]")?,
+            }
+            separator = if matches!(step, Step::NOutOf(_)) { "" } else { ", " };
+        }
+        Ok(())
     }
 }
 
-impl Rule {
-    /// Returns the indices of the principals that the rule refers to.
-    fn principals(&self) -> Vec<usize> {
-        match self {
-            Self::SignedBy(index) => vec![*index],
-            Self::NOutOf { rules, .. } => rules.iter().flat_map(Self::principals).collect(),
-        }
-    }
-
-    fn compile(rule: &WireRule, principals: usize) -> Result<Self, PolicyFault> {
-        match rule.r#type.as_ref().ok_or(PolicyFault::NoRule)? {
-            Type::SignedBy(index) => usize::try_from(*index)
-                .ok()
-                .filter(|index| *index < principals)
-                .map(Self::SignedBy)
-                .ok_or(PolicyFault::Index {
-                    index: *index,
-                    principals,
-                }),
-            Type::NOutOf(gate) => {
-                let rules = gate.rules.iter().map(|rule| Self::compile(rule, principals));
-                Ok(Self::NOutOf {
-                    n: gate.n,
-                    rules: rules.collect::<Result<_, _>>()?,
-                })
+/// Decodes a `common.SignaturePolicy`. Protobuf allows a message to be split into several `parts`.
+fn flatten(parts: Vec<&[u8]>, principals: usize) -> Result<Vec<Step>, PolicyFault> {
+    let (mut steps, mut open) = (Vec::new(), Vec::new());
+    let mut next = Some(parts);
+    loop {
+        if let Some(parts) = next {
+            let (step, rules) = read_rule(&parts, principals)?;
+            if matches!(step, Step::NOutOf(_)) {
+                open.push(rules.into_iter());
             }
+            steps.push(step);
+        } else {
+            open.pop();
+            steps.push(Step::End);
+        }
+        match open.last_mut() {
+            Some(rules) => next = rules.next().map(|rule| vec![rule]),
+            None => return Ok(steps),
         }
     }
+}
+
+/// Returns the first step of a rule, and its nested rules. If both variants are present, the last one applies.
+fn read_rule<'a>(parts: &[&'a [u8]], principals: usize) -> Result<(Step, Vec<&'a [u8]>), PolicyFault> {
+    let (mut signed_by, mut n_out_of) = (None, Vec::new());
+    for field in parts.iter().flat_map(|part| fields(part)) {
+        let field = field.map_err(|_| PolicyFault::Malformed)?;
+        if let Some(index) = number(field) {
+            signed_by = Some(index);
+            n_out_of.clear();
+        }
+        n_out_of.extend(field.content.filter(|_| field.number == NESTED));
+    }
+    if !n_out_of.is_empty() {
+        return number_and_messages(&n_out_of).map(|(n, rules)| (Step::NOutOf(n), rules));
+    }
+    let index = signed_by.ok_or(PolicyFault::NoRule)?;
+    let valid = usize::try_from(index).ok().filter(|index| *index < principals);
+    Ok((
+        Step::SignedBy(valid.ok_or(PolicyFault::Index { index, principals })?),
+        Vec::new(),
+    ))
+}
+
+fn number_and_messages<'a>(parts: &[&'a [u8]]) -> Result<(i32, Vec<&'a [u8]>), PolicyFault> {
+    let (mut last, mut messages) = (0, Vec::new());
+    for field in parts.iter().flat_map(|part| fields(part)) {
+        let field = field.map_err(|_| PolicyFault::Malformed)?;
+        last = number(field).unwrap_or(last);
+        messages.extend(field.content.filter(|_| field.number == NESTED));
+    }
+    Ok((last, messages))
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "protobuf truncates an int32")]
+fn number(field: Field<'_>) -> Option<i32> {
+    let mut encoded = field.encoded;
+    (decode_key(&mut encoded).ok()? == (NUMBER, WireType::Varint)).then_some(())?;
+    decode_varint(&mut encoded).ok().map(|value| value as i32)
 }
 
 /// The identities counted so far, in the order of use.

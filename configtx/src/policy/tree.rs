@@ -3,13 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prost::Message as _;
 use protos::wire::common::policy::PolicyType;
-use protos::wire::common::{
-    ConfigGroup, ConfigPolicy, ImplicitMetaPolicy, Policy as WirePolicy, SignaturePolicyEnvelope,
-};
+use protos::wire::common::{ConfigGroup, ConfigPolicy, ImplicitMetaPolicy, Policy as WirePolicy};
 
 use super::{ImplicitMeta, Policy, PolicyError, Rule, SignaturePolicy, SignedData};
+use crate::decode::decode;
 use crate::identity::MspManager;
 
 /// Path of the root group.
@@ -161,13 +159,9 @@ fn compile(
 ) -> Result<Rule, PolicyFault> {
     let WirePolicy { r#type, value } = policy.policy.as_ref().ok_or(PolicyFault::Missing)?;
     match PolicyType::try_from(*r#type) {
-        Ok(PolicyType::Signature) => {
-            let envelope =
-                SignaturePolicyEnvelope::decode(value.clone()).map_err(|_| PolicyFault::Malformed)?;
-            SignaturePolicy::compile(&envelope, msps).map(Rule::Signature)
-        }
+        Ok(PolicyType::Signature) => SignaturePolicy::compile(value, msps).map(Rule::Signature),
         Ok(PolicyType::ImplicitMeta) => {
-            let meta = ImplicitMetaPolicy::decode(value.clone()).map_err(|_| PolicyFault::Malformed)?;
+            let meta = decode::<ImplicitMetaPolicy>(value.clone()).map_err(|_| PolicyFault::Malformed)?;
             Ok(Rule::ImplicitMeta(ImplicitMeta::new(
                 &meta,
                 in_sub_groups(&meta.sub_policy),

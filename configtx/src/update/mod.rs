@@ -19,8 +19,11 @@ use bytes::Bytes;
 use prost::Message;
 use protos::ConfigSeq;
 use protos::limits::{check_elements, contents};
-use protos::wire::common::{Config, ConfigGroup, ConfigSignature, ConfigUpdate, SignatureHeader};
+use protos::wire::common::{
+    Config, ConfigGroup, ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope, SignatureHeader,
+};
 
+use crate::decode::{decode, first_mistyped, without_mistyped};
 use crate::identity::{AnyIdentity, MspManager};
 use crate::limits::SIGNATURES;
 use crate::policy::{Policy, PolicyTree, SignerName};
@@ -91,7 +94,7 @@ impl Update {
     /// Decodes a serialized `common.ConfigUpdateEnvelope`, the payload of a `CONFIG_UPDATE` message.
     pub fn read(data: Bytes) -> Result<Self, UpdateError> {
         let signed = signed_part(&data)?;
-        let update = ConfigUpdate::decode(signed.clone()).map_err(undecodable("config update"))?;
+        let update = decode::<ConfigUpdate>(signed.clone()).map_err(undecodable("config update"))?;
         Self::new(update, signed, data)
     }
 
@@ -152,6 +155,29 @@ impl Update {
     /// Returns an unknown field that decoding would drop.
     pub fn unknown_field(&self) -> Option<UnknownField> {
         unknown_field::in_update(&self.signed)
+    }
+
+    /// Whether the update, its envelope or a signature header has a field with the wrong wire type.
+    pub(crate) fn has_mistyped_field(&self) -> bool {
+        first_mistyped::<ConfigUpdateEnvelope>(&self.envelope).is_some()
+            || first_mistyped::<ConfigUpdate>(&self.signed).is_some()
+            || self
+                .signature_headers()
+                .any(|header| first_mistyped::<SignatureHeader>(&header).is_some())
+    }
+
+    /// The serialized identities of all signatures, whether or not they verify.
+    pub(crate) fn creators(&self) -> impl Iterator<Item = Bytes> {
+        self.signature_headers()
+            .flat_map(decode::<SignatureHeader>)
+            .map(|header| header.creator)
+    }
+
+    fn signature_headers(&self) -> impl Iterator<Item = Bytes> {
+        let encoded = contents(&self.envelope, SIGNATURES).map(|one| self.envelope.slice_ref(one));
+        encoded
+            .flat_map(decode::<ConfigSignature>)
+            .map(|one| one.signature_header)
     }
 
     /// Checks the update and its signatures against `current`, and computes the new config. Does not validate the new
@@ -223,9 +249,9 @@ impl Update {
         let mut message = SignedMessage::new(&self.signed);
         for (index, encoded) in contents(&self.envelope, SIGNATURES).enumerate() {
             given += 1;
-            let one = ConfigSignature::decode(self.envelope.slice_ref(encoded))
+            let one = decode::<ConfigSignature>(self.envelope.slice_ref(encoded))
                 .map_err(undecodable("config update envelope"))?;
-            let header = SignatureHeader::decode(one.signature_header.clone())
+            let header = decode::<SignatureHeader>(one.signature_header.clone())
                 .map_err(|source| UpdateError::SignatureHeader { index, source })?;
             let Ok(signer) = msps.any_identity(&header.creator) else {
                 continue;
@@ -271,7 +297,8 @@ impl<'a> SignedMessage<'a> {
 }
 
 fn signed_part(envelope: &Bytes) -> Result<Bytes, UpdateError> {
-    let outline = EnvelopeOutline::decode(envelope.clone()).map_err(undecodable("config update envelope"))?;
+    let outline = EnvelopeOutline::decode(without_mistyped::<ConfigUpdateEnvelope>(envelope.clone()))
+        .map_err(undecodable("config update envelope"))?;
     Ok(outline.config_update)
 }
 

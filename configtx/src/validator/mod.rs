@@ -11,21 +11,23 @@
 //! The processor checks the consenter's part of §8.3 and the maintenance step (§8.4), since it has the consenters and
 //! the wrapped envelope. Last of all, and only at intake, it verifies the [`consenters`] against the MSPs.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use prost::Message;
-use protos::envelope::{OpenError, Opened};
-use protos::wire::common::{Block, Config, Envelope, HeaderType};
+use protos::envelope::OpenError;
+use protos::wire::common::{Block, ChannelHeader, Config, Envelope, HeaderType, Payload};
 use protos::{ChannelId, ConfigSeq};
 
 use crate::Bundle;
 use crate::bundle::{BundleError, UnsupportedCapabilities};
 use crate::config_block::{ConfigBlock, ConfigBlockError};
+use crate::decode::{decode, first_mistyped};
 use crate::identity::{AnyIdentity, IdentityError};
 use crate::keys::BLOCK_VALIDATION_PATH;
+use crate::known_good::{self, Fault};
 use crate::transition::{self, TransitionError};
 use crate::tree::{Key, Tree};
 use crate::unknown_field::UnknownField;
-use crate::unreadable::{self, Unreadable};
 use crate::update::{Update, UpdateError};
 
 pub mod consenters;
@@ -91,12 +93,14 @@ pub enum IntakeRefusal {
     /// There would be no policy for block signatures.
     #[error("the new config has no policy {BLOCK_VALIDATION_PATH}, so blocks could no longer be verified")]
     NoBlockValidation,
-    /// Go programs could not process the config block.
+    /// Ordain 0.2.0 could not decode the update.
     #[error(
-        "peers and other orderers would be unable to read the new config and would halt permanently at the \
-         config block: {0}"
+        "the update or one of its signatures has a protobuf field with the wrong wire type; encode it again"
     )]
-    Unreadable(#[from] Unreadable),
+    Mistyped,
+    /// Another node might be unable to process the config block.
+    #[error("peers or other orderers could halt permanently at this config block: {0}")]
+    NotKnownGood(Box<Fault>),
 }
 
 /// The reason that a config block does not follow from the current config. Indicates a fork or a bug.
@@ -152,7 +156,13 @@ pub fn propose_config_update(current: &Bundle, data: Bytes) -> Result<Proposal, 
     bundle.check_supported()?;
     transition::check(current, &bundle)?;
     refuse_harmful_update(current, &bundle)?;
+    require_known_good(&update, current, &bundle)?;
     Ok(Proposal { update, bundle })
+}
+
+/// Checks, at intake, the serialized envelope around an update, which becomes part of the config block.
+pub fn check_envelope(envelope: &[u8]) -> Result<(), ProposeError> {
+    first_mistyped::<Envelope>(envelope).map_or(Ok(()), |_| Err(IntakeRefusal::Mistyped.into()))
 }
 
 fn refuse_loss(update: &Update, lost: Vec<Key>, current: &Bundle) -> Result<(), IntakeRefusal> {
@@ -166,21 +176,39 @@ fn refuse_loss(update: &Update, lost: Vec<Key>, current: &Bundle) -> Result<(), 
 }
 
 fn refuse_harmful_update(current: &Bundle, new: &Bundle) -> Result<(), IntakeRefusal> {
-    if let Some(policy) = new.policies().with_unknown_rule().next() {
+    let existing: BTreeSet<_> = current
+        .policies()
+        .with_unknown_rule()
+        .map(|one| one.path())
+        .collect();
+    if let Some(policy) = new
+        .policies()
+        .with_unknown_rule()
+        .find(|one| !existing.contains(one.path()))
+    {
         let policy = policy.path().to_owned();
         return Err(IntakeRefusal::UnknownRule { policy });
     }
     if new.policy(BLOCK_VALIDATION_PATH).is_none() {
         return Err(IntakeRefusal::NoBlockValidation);
     }
-    match unreadable::new_ones(new, Some(current)).into_iter().next() {
-        Some(unreadable) => Err(unreadable.into()),
-        None => Ok(()),
+    Ok(())
+}
+
+fn require_known_good(update: &Update, current: &Bundle, new: &Bundle) -> Result<(), IntakeRefusal> {
+    if update.has_mistyped_field() {
+        return Err(IntakeRefusal::Mistyped);
     }
+    let creators: BTreeSet<_> = update.creators().collect();
+    let of_signer = creators
+        .iter()
+        .find_map(|creator| known_good::check_signer(current, creator).err());
+    let fault = of_signer.or_else(|| known_good::new_faults(current, new).into_iter().next());
+    fault.map_or(Ok(()), |fault| Err(IntakeRefusal::NotKnownGood(Box::new(fault))))
 }
 
 /// Validates a config block against the preceding config `current`, and returns the new config. Uses commit severity,
-/// which accepts everything that Fabric accepts.
+/// which accepts the blocks that Fabric or an earlier release accepts (`docs/spec/rules.md` §8.7).
 pub fn validate(current: &Bundle, block: &Block) -> Result<Bundle, CommitError> {
     let mut read = ConfigBlock::read(block)?;
     if read.channel_id != *current.channel_id() {
@@ -205,13 +233,17 @@ pub fn validate(current: &Bundle, block: &Block) -> Result<Bundle, CommitError> 
     Ok(bundle)
 }
 
-fn open_update(envelope: &Envelope) -> Result<Bytes, CommitError> {
-    let opened = Opened::open(envelope.encode_to_vec().into())?;
-    let found = opened.channel_header.r#type;
+/// Returns the serialized `common.ConfigUpdateEnvelope` in the `last_update` of a config block.
+pub fn open_update(envelope: &Envelope) -> Result<Bytes, CommitError> {
+    let payload: Payload = decode(envelope.payload.clone()).map_err(OpenError::Payload)?;
+    let header = payload.header.ok_or(OpenError::NoHeader)?.channel_header;
+    let found = decode::<ChannelHeader>(header)
+        .map_err(OpenError::ChannelHeader)?
+        .r#type;
     if found != HeaderType::ConfigUpdate as i32 {
         return Err(CommitError::NotUpdate { found });
     }
-    Ok(opened.data)
+    Ok(payload.data)
 }
 
 /// Checks that the two config trees are structurally equal.

@@ -183,7 +183,8 @@ fn only_new_unreadable_certificates_fail_intake() {
     let current = channel("raft-three");
     let update = with_odd_root(&current);
     let error_text = propose(&current, &update).unwrap_err().to_string();
-    let expected = "certificate CN=odd of /Channel/Orderer/OrdererOrg: its serial number is negative";
+    let expected = "root_certs[1] (CN=odd) of /Channel/Orderer/OrdererOrg: Fabric cannot parse the \
+                    certificate: its serial number is negative; have the CA issue it again";
     assert!(error_text.ends_with(expected), "{error_text}");
     let committed = commit(&current, &update, |_| {}).unwrap();
     let next = with_value(&committed, "BatchSize", &batch_size());

@@ -2,13 +2,14 @@
 
 use std::time::SystemTime;
 
-use configtx::Bundle;
 use configtx::join::check_join_block;
 use configtx::keys::BLOCK_VALIDATION_PATH;
+use configtx::{Bundle, known_good};
 use consensus::{ConfigChange, Members};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
 
+use super::LOGGER;
 use super::error::{JoinError, RoleError};
 use super::membership::ConfiguredRole;
 use super::node_context::NodeContext;
@@ -37,6 +38,7 @@ impl CheckedJoin {
                 "a solo channel can only be joined with its genesis block: no other orderer has its blocks";
             return Err(JoinError::refused(reason));
         }
+        warn_of_faults(&bundle);
         Ok(joined)
     }
 
@@ -47,6 +49,19 @@ impl CheckedJoin {
     /// Returns true if the node starts ordering immediately; otherwise it starts as a follower.
     pub(super) fn orders_immediately(&self) -> bool {
         self.number() == BlockNumber::GENESIS && self.role.orders()
+    }
+}
+
+/// Only warns, because even a genesis block may belong to a channel that has been running for years.
+fn warn_of_faults(bundle: &Bundle) {
+    let faults = known_good::faults(bundle);
+    if let Some(first) = faults.first() {
+        tracing::warn!(
+            target: LOGGER,
+            "channel {}: peers or other orderers may be unable to use the join block (fault 1 of {}): {first}",
+            bundle.channel_id(),
+            faults.len()
+        );
     }
 }
 

@@ -92,6 +92,8 @@ impl AdmittedUpdate {
 
     /// Creates the CONFIG envelope.
     pub fn propose(&self, proposer: &Proposer<'_>) -> Result<ValidEnvelope, ProcessError> {
+        configtx::validator::check_envelope(self.envelope().entry())
+            .map_err(|error| self.refusal(error.into()))?;
         limits::check_update_envelope(&self.opened.data).map_err(|error| self.refusal(error.into()))?;
         let current = self.rules.bundle();
         let next = self.next_config(proposer)?;

@@ -131,6 +131,9 @@ impl Rules {
             }
         }
         let signer = self.filter(&opened, now).map_err(|error| class.refusal(error))?;
+        signer
+            .check_as_fabric()
+            .map_err(|error| class.refusal(self.current_writers().denied(&error)))?;
         Ok(UnverifiedEnvelope {
             opened,
             class,

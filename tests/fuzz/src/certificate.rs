@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use configtx::identity::{Certificate, Signer, TlsAuthorities, Usage};
-use configtx::{Bundle, keys, unreadable};
+use configtx::{Bundle, keys, known_good};
 use prost::Message;
 use protos::ChannelId;
 use protos::der::{self, BIT_STRING, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE};
@@ -91,7 +91,7 @@ fn validate(msp: &FabricMspConfig, leaves: &[Certificate]) -> Option<()> {
     let organisation = application.groups.values_mut().next()?;
     organisation.values.get_mut(keys::MSP)?.value = definition.encode_to_vec().into();
     let bundle = accepted(Bundle::new(ChannelId::parse("channel").unwrap(), config))?;
-    unreadable::all(&bundle);
+    known_good::faults(&bundle);
     let cas = TlsAuthorities::new(bundle.msps().msps());
     for leaf in leaves {
         let identity = SerializedIdentity {

@@ -12,7 +12,7 @@ use configtx::identity::SigningIdentity;
 use configtx::policy::PolicyTree;
 use configtx::policy_rule::parse_policy;
 use configtx::update::Update;
-use configtx::{Bundle, keys, limits, unreadable, validator};
+use configtx::{Bundle, keys, limits, known_good, validator};
 use consensus::Members;
 use orderer::processor::{self, Proposer, Rules, Verdict};
 use prost::Message;
@@ -105,7 +105,7 @@ fn config(encoded: &Bytes, current: &Bundle) -> Option<()> {
     assert_eq!(bundle.tree().rebuild().ok(), bundle.config().channel_group);
     accepted(consenters_of(bundle.orderer()));
     validator::consenters::faults(&bundle, vectors::now());
-    unreadable::all(&bundle);
+    known_good::faults(&bundle);
     Some(())
 }
 

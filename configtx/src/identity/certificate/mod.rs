@@ -1,5 +1,6 @@
 //! X.509 certificates: parsing, comparison, issuer checks and low-S normalization.
 
+mod fields;
 mod parts;
 
 use std::fmt;
@@ -8,18 +9,28 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use x509_parser::asn1_rs::{Any, Tag};
-use x509_parser::certificate::{X509Certificate, X509CertificateParser};
-use x509_parser::nom::Parser as _;
 use x509_parser::oid_registry::{OID_X509_COMMON_NAME, OID_X509_ORGANIZATIONAL_UNIT};
 use x509_parser::x509::{SubjectPublicKeyInfo, X509Name};
 
 use super::der;
 use super::ecdsa::{Curve, Pair};
 use super::extensions::Extensions;
+use super::go_reader::{self, GoFault};
 use super::key::{KeyAlgorithm, PublicKey};
 use super::pem;
 use super::signature_algorithm::SignatureAlgorithm;
-use parts::Parts;
+pub(crate) use fields::Fields;
+pub(crate) use parts::{Parts, right_aligned};
+
+/// The types of name attribute that Go 1.26 accepts. Go 1.27 accepts any type.
+pub(crate) const TEXT_TYPES: [Tag; 6] = [
+    Tag::Utf8String,
+    Tag::PrintableString,
+    Tag::NumericString,
+    Tag::Ia5String,
+    Tag::T61String,
+    Tag::BmpString,
+];
 
 /// An error from parsing a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,7 +47,7 @@ pub enum CertificateError {
     /// The two signature algorithm fields differ.
     #[error("inner and outer signature algorithms do not match")]
     AlgorithmMismatch,
-    /// A name holds a string of an unknown type or with illegal characters.
+    /// A name holds a string with illegal characters.
     #[error("the certificate contains a malformed name")]
     Name,
     #[error("duplicate extension {oid}")]
@@ -44,9 +55,12 @@ pub enum CertificateError {
     /// A recognized extension is malformed.
     #[error("extension {oid} is malformed")]
     MalformedExtension { oid: String },
-    /// The public key is invalid or of an unknown type.
+    /// The public key is invalid, or its type is not allowed in this position.
     #[error("unsupported or invalid public key")]
     PublicKey,
+    /// The certificate is accepted only in committed blocks.
+    #[error("Fabric cannot parse the certificate: {0}; have the CA issue it again")]
+    Go(GoFault),
 }
 
 pub struct Certificate {
@@ -66,6 +80,8 @@ pub struct Certificate {
     extensions: Extensions,
     signature_algorithm: SignatureAlgorithm,
     signature: Box<[u8]>,
+    /// Set if only the legacy parser accepts the certificate.
+    go_fault: Option<GoFault>,
 }
 
 impl Certificate {
@@ -75,7 +91,11 @@ impl Certificate {
             Ok(_) => CertificateError::Der,
             Err(_) => CertificateError::NotPem,
         };
-        Self::from_der(&pem::first_block(text).ok_or_else(not_pem)?)
+        let mut certificate = Self::from_der(&pem::first_block(text).ok_or_else(not_pem)?)?;
+        if pem::ends_in_lone_return(text) {
+            certificate.go_fault = Some(GoFault::Form("last PEM line, which ends in CR without LF,"));
+        }
+        Ok(certificate)
     }
 
     /// Returns the content of a certificate file as PEM, converting DER if necessary. Returns `None` for other files,
@@ -94,15 +114,22 @@ impl Certificate {
         if parts.inner_algorithm() != Some(parts.algorithm) {
             return Err(CertificateError::AlgorithmMismatch);
         }
-        let (_, parsed) = X509CertificateParser::new()
-            .parse(&der)
-            .map_err(|_| CertificateError::Malformed)?;
-        if parsed.version.0 > 2 {
-            return Err(CertificateError::Malformed);
-        }
+        let as_go = go_reader::read(parts.tbs).and_then(|fields| {
+            Self::new(&der, &parts, &fields).map_err(|_| GoFault::Form("key, name or extension"))
+        });
+        as_go.or_else(|fault| {
+            let legacy = Self::new(&der, &parts, &Fields::read_legacy(&der)?)?;
+            Ok(Self {
+                go_fault: Some(fault),
+                ..legacy
+            })
+        })
+    }
+
+    fn new(der: &Bytes, parts: &Parts<'_>, parsed: &Fields<'_>) -> Result<Self, CertificateError> {
         // Every name must be well formed, although the issuer's attributes are not used.
         texts(&parsed.issuer, &OID_X509_COMMON_NAME)?;
-        let locate = |part: &[u8]| subslice_range(&der, part).ok_or(CertificateError::Malformed);
+        let locate = |part: &[u8]| subslice_range(der, part).ok_or(CertificateError::Malformed);
         Ok(Self {
             subject: locate(parsed.subject.as_raw())?,
             issuer: locate(parsed.issuer.as_raw())?,
@@ -113,16 +140,38 @@ impl Certificate {
                 .pop()
                 .unwrap_or_default(),
             organizational_units: texts(&parsed.subject, &OID_X509_ORGANIZATIONAL_UNIT)?,
-            serial: without_leading_zeros(parsed.raw_serial()).into(),
-            is_version_3: parsed.version.0 == 2,
-            not_before: parsed.validity.not_before.timestamp(),
-            not_after: parsed.validity.not_after.timestamp(),
-            public_key: public_key(&parsed.subject_pki).ok_or(CertificateError::PublicKey)?,
-            extensions: extensions(&parsed)?,
-            signature_algorithm: SignatureAlgorithm::read(&parsed.signature_algorithm),
+            serial: without_leading_zeros(parsed.serial).into(),
+            is_version_3: parsed.is_version_3,
+            not_before: parsed.validity.0,
+            not_after: parsed.validity.1,
+            public_key: public_key(&parsed.key).ok_or(CertificateError::PublicKey)?,
+            extensions: Extensions::read(&parsed.extensions)?,
+            signature_algorithm: SignatureAlgorithm::read(&parsed.algorithm),
             signature: parts.signature.clone(),
             der: der.clone(),
+            go_fault: None,
         })
+    }
+
+    /// Checks that Go parses the certificate.
+    pub(crate) fn check_go_parses(&self) -> Result<(), CertificateError> {
+        self.go_fault
+            .clone()
+            .map(CertificateError::Go)
+            .map_or(Ok(()), Err)
+    }
+
+    /// Checks that Ordain 0.2.0 parses the certificate's structure and extensions.
+    pub(crate) fn check_legacy_parses(&self) -> Result<(), CertificateError> {
+        Extensions::read(&Fields::read_legacy(&self.der)?.extensions).map(drop)
+    }
+
+    /// Rejects a key of an unknown type, which only TLS certificates may have.
+    pub(crate) fn with_known_key(self) -> Result<Self, CertificateError> {
+        match self.public_key.algorithm() {
+            KeyAlgorithm::Unknown => Err(CertificateError::PublicKey),
+            _ => Ok(self),
+        }
     }
 
     pub fn der(&self) -> &Bytes {
@@ -227,12 +276,14 @@ impl Certificate {
     /// Returns true if `issuer` may issue certificates and its key produced the signature. Does not check names or
     /// validity periods.
     pub(crate) fn is_signed_by(&self, issuer: &Self) -> bool {
-        issuer.may_issue() && issuer.has_signed(self.signature_algorithm, self.raw_tbs(), &self.signature)
+        issuer.may_issue()
+            && self
+                .signature_algorithm
+                .verify(&issuer.public_key, self.raw_tbs(), &self.signature)
     }
 
-    /// Returns true if this certificate's key produced `signature`.
-    pub(crate) fn has_signed(&self, algorithm: SignatureAlgorithm, message: &[u8], signature: &[u8]) -> bool {
-        algorithm.verify(&self.public_key, message, signature)
+    pub(crate) fn is_self_signed_ca(&self) -> bool {
+        self.is_ca() && self.is_signed_by(self)
     }
 
     /// Returns true if the certificate may act as an issuer. A version 3 certificate needs CA = true. CA = false
@@ -260,7 +311,10 @@ impl Certificate {
         let parts = Parts::split(&self.der)?;
         let signature = der::encode(der::BIT_STRING, &[&[0], &lowered]);
         let rewritten = der::encode(der::SEQUENCE, &[parts.tbs, parts.algorithm, &signature]);
-        Self::from_der(&rewritten).ok()
+        Some(Self {
+            go_fault: self.go_fault.clone(),
+            ..Self::from_der(&rewritten).ok()?
+        })
     }
 }
 
@@ -310,16 +364,6 @@ fn without_leading_zeros(number: &[u8]) -> &[u8] {
     &number[start..]
 }
 
-/// Only version 3 has extensions. They are ignored in older certificates.
-fn extensions(parsed: &X509Certificate<'_>) -> Result<Extensions, CertificateError> {
-    let has_extensions = parsed.version.0 == 2;
-    if has_extensions {
-        Extensions::read(parsed.extensions())
-    } else {
-        Ok(Extensions::default())
-    }
-}
-
 fn system_time(unix_seconds: i64) -> SystemTime {
     let distance = Duration::from_secs(unix_seconds.unsigned_abs());
     let moved = if unix_seconds < 0 {
@@ -331,13 +375,16 @@ fn system_time(unix_seconds: i64) -> SystemTime {
     moved.unwrap_or(SystemTime::UNIX_EPOCH)
 }
 
-/// Returns all values of one attribute. All other attributes must also be well formed.
+/// Returns all values of one attribute. All other text attributes must also be well formed.
 fn texts(
     name: &X509Name<'_>,
     wanted: &x509_parser::asn1_rs::Oid<'_>,
 ) -> Result<Vec<String>, CertificateError> {
     let mut found = Vec::new();
-    for attribute in name.iter_attributes() {
+    for attribute in name
+        .iter_attributes()
+        .filter(|one| TEXT_TYPES.contains(&one.attr_value().tag()))
+    {
         let text = text(attribute.attr_value()).ok_or(CertificateError::Name)?;
         if attribute.attr_type() == wanted {
             found.push(text);
@@ -346,7 +393,7 @@ fn texts(
     Ok(found)
 }
 
-fn text(value: &Any<'_>) -> Option<String> {
+pub(crate) fn text(value: &Any<'_>) -> Option<String> {
     let ascii = |legal: fn(u8) -> bool| {
         let bytes = value.data;
         bytes
@@ -386,17 +433,17 @@ pub(super) fn public_key(info: &SubjectPublicKeyInfo<'_>) -> Option<PublicKey> {
     let parameters = info.algorithm.parameters.as_ref();
     let key = &info.subject_public_key.data;
     let oid = info.algorithm.algorithm.as_bytes();
-    if oid == ED25519 && parameters.is_none() {
-        return PublicKey::ed25519(key);
+    if oid == ED25519 {
+        return PublicKey::ed25519(key).filter(|_| parameters.is_none());
     }
     if oid == EC_PUBLIC_KEY {
         let curve = parameters.filter(|any| any.tag() == Tag::Oid)?.data;
         return PublicKey::ecdsa(Curve::from_oid(curve)?, key);
     }
-    if oid == RSA_ENCRYPTION && parameters.is_some_and(|any| any.tag() == Tag::Null) {
-        return PublicKey::rsa(key);
+    if oid == RSA_ENCRYPTION {
+        return PublicKey::rsa(key).filter(|_| parameters.is_some_and(|any| any.tag() == Tag::Null));
     }
-    None
+    Some(PublicKey::unknown(key))
 }
 
 /// Returns true for the identity key algorithms allowed at MSP level 1.4.3. Ed25519 requires level 3.0

@@ -1,18 +1,18 @@
-//! Splits a certificate without parsing its signed part.
+//! Splits a certificate or revocation list without parsing its signed part.
 
 use crate::identity::der::{self, Reader};
 
 /// The three parts of a certificate: the signed part and the algorithm, both as whole elements, and the signature.
 ///
 /// Parsed exactly as strictly as in Fabric, which allows elements after the signature.
-pub(super) struct Parts<'a> {
-    pub(super) tbs: &'a [u8],
-    pub(super) algorithm: &'a [u8],
-    pub(super) signature: Box<[u8]>,
+pub(crate) struct Parts<'a> {
+    pub(crate) tbs: &'a [u8],
+    pub(crate) algorithm: &'a [u8],
+    pub(crate) signature: Box<[u8]>,
 }
 
 impl<'a> Parts<'a> {
-    pub(super) fn split(der: &'a [u8]) -> Option<Self> {
+    pub(crate) fn split(der: &'a [u8]) -> Option<Self> {
         let mut whole = Reader::new(der);
         let mut parts = whole.sequence()?;
         let (tbs, algorithm) = (parts.element()?, parts.element()?);
@@ -26,7 +26,7 @@ impl<'a> Parts<'a> {
     }
 
     /// The algorithm in the signed part, after the version and the serial number.
-    pub(super) fn inner_algorithm(&self) -> Option<&'a [u8]> {
+    pub(crate) fn inner_algorithm(&self) -> Option<&'a [u8]> {
         /// `version [0]`, explicitly tagged.
         const VERSION: u8 = 0xa0;
         let mut fields = Reader::new(self.tbs).sequence()?;
@@ -37,7 +37,7 @@ impl<'a> Parts<'a> {
 }
 
 /// Right-aligns the bits of a BIT STRING to whole bytes. Unused bits must be zero.
-fn right_aligned(content: &[u8]) -> Option<Box<[u8]>> {
+pub(crate) fn right_aligned(content: &[u8]) -> Option<Box<[u8]>> {
     let (&unused, bytes) = content.split_first()?;
     if unused == 0 {
         return Some(bytes.into());

@@ -1,239 +1,218 @@
 //! The extensions that Go parses, and the conditions under which it rejects them.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
-use super::{GoFault, bits, flag, identifier, uri};
-use crate::identity::der::{INTEGER, OCTET_STRING, Reader};
+use x509_parser::asn1_rs::{Oid, Tag};
+use x509_parser::extensions::{
+    BasicConstraints, CRLDistributionPoints, ExtendedKeyUsage, GeneralName, GeneralSubtree, InhibitAnyPolicy,
+    KeyIdentifier, KeyUsage, NameConstraints, ParsedExtension as Parsed, PolicyConstraints,
+    PolicyInformation, PolicyMapping, PolicyMappings, SubjectAlternativeName, X509Extension,
+};
 
-/// Tags of the name types in name lists.
-const EMAIL: u8 = 0x81;
-const DNS: u8 = 0x82;
+use super::{GoFault, RawExtension, each, flag, identifier, is_minimal, long_identifier, right_aligned, uri};
+use crate::identity::der::{BIT_STRING, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, Reader};
+
 const URI: u8 = 0x86;
-const ADDRESS: u8 = 0x87;
+/// Stands in for an absent limit.
+const NO_LIMIT: &[u8] = &i64::MAX.to_be_bytes();
 
-/// How Go treats a critical extension.
-enum Critical {
-    Allowed,
-    Refused,
-    /// Understood since Go 1.24.
-    New,
-}
+type Parse = fn(Reader<'_>) -> Option<Parsed<'_>>;
 
-struct KnownExtension {
-    /// The DER content bytes of the object identifier.
-    id: &'static [u8],
-    name: &'static str,
-    critical: Critical,
-    read: fn(Reader<'_>) -> Option<()>,
-}
-
-const fn known(
-    id: &'static [u8],
-    name: &'static str,
-    critical: Critical,
-    read: fn(Reader<'_>) -> Option<()>,
-) -> KnownExtension {
-    KnownExtension {
-        id,
-        name,
-        critical,
-        read,
-    }
-}
-
-/// Go refuses a certificate if any of these is malformed, critical or not.
-const KNOWN: [KnownExtension; 13] = [
-    known(
-        &[0x55, 0x1d, 14],
-        "subjectKeyIdentifier",
-        Critical::Refused,
-        key_id,
-    ),
-    known(&[0x55, 0x1d, 15], "keyUsage", Critical::Allowed, key_usage),
-    known(&[0x55, 0x1d, 17], "subjectAltName", Critical::Allowed, names),
-    known(
-        &[0x55, 0x1d, 19],
-        "basicConstraints",
-        Critical::Allowed,
-        constraints,
-    ),
-    known(
-        &[0x55, 0x1d, 30],
-        "nameConstraints",
-        Critical::Allowed,
-        name_constraints,
-    ),
-    known(
-        &[0x55, 0x1d, 31],
-        "cRLDistributionPoints",
-        Critical::Allowed,
-        list_points,
-    ),
-    known(
-        &[0x55, 0x1d, 32],
-        "certificatePolicies",
-        Critical::Allowed,
-        policies,
-    ),
-    known(&[0x55, 0x1d, 33], "policyMappings", Critical::New, mappings),
-    known(
-        &[0x55, 0x1d, 35],
-        "authorityKeyIdentifier",
-        Critical::Refused,
-        issuer_key,
-    ),
-    known(
-        &[0x55, 0x1d, 36],
-        "policyConstraints",
-        Critical::New,
-        policy_constraints,
-    ),
-    known(
-        &[0x55, 0x1d, 37],
-        "extKeyUsage",
-        Critical::Allowed,
-        extended_usage,
-    ),
-    known(&[0x55, 0x1d, 54], "inhibitAnyPolicy", Critical::New, inhibit),
-    known(
-        &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x01, 0x01],
-        "authorityInfoAccess",
-        Critical::Refused,
-        access,
-    ),
-];
-
-/// Checks the extension with this identifier. Extensions that Go does not parse are accepted.
-pub(super) fn check(id: &[u8], is_critical: bool, value: &[u8]) -> Result<(), GoFault> {
-    let Some(known) = KNOWN.iter().find(|known| known.id == id) else {
-        return Ok(());
-    };
-    match known.critical {
-        Critical::Refused if is_critical => return Err(GoFault::Critical(known.name)),
-        Critical::New if is_critical => return Err(GoFault::CriticalAndNew(known.name)),
-        _ => {}
-    }
-    (known.read)(Reader::new(value)).ok_or(GoFault::Form(known.name))
-}
-
-fn key_id(mut value: Reader<'_>) -> Option<()> {
-    value.read(OCTET_STRING).map(drop)
-}
-
-fn key_usage(mut value: Reader<'_>) -> Option<()> {
-    bits(&mut value)
-}
-
-fn names(mut value: Reader<'_>) -> Option<()> {
-    each(value.sequence()?, |list| {
-        let (kind, name) = list.any()?;
-        let is_read = match kind {
-            EMAIL | DNS => name.is_ascii(),
-            URI => std::str::from_utf8(name).is_ok_and(uri::reads),
-            ADDRESS => matches!(name.len(), 4 | 16),
-            _ => true,
-        };
-        is_read.then_some(())
+/// Returns the name of an extension that Go parses, whether it may be critical, and its parser.
+fn known(id: &Oid<'_>) -> Option<(&'static str, bool, Parse)> {
+    Some(match id.as_bytes() {
+        [0x55, 0x1d, 14] => ("subjectKeyIdentifier", false, key_id),
+        [0x55, 0x1d, 15] => ("keyUsage", true, key_usage),
+        [0x55, 0x1d, 17] => ("subjectAltName", true, names),
+        [0x55, 0x1d, 19] => ("basicConstraints", true, constraints),
+        [0x55, 0x1d, 30] => ("nameConstraints", true, name_constraints),
+        [0x55, 0x1d, 31] => ("cRLDistributionPoints", true, list_points),
+        [0x55, 0x1d, 32] => ("certificatePolicies", true, policies),
+        [0x55, 0x1d, 33] => ("policyMappings", true, mappings),
+        [0x55, 0x1d, 35] => ("authorityKeyIdentifier", false, issuer_key),
+        [0x55, 0x1d, 36] => ("policyConstraints", true, policy_constraints),
+        [0x55, 0x1d, 37] => ("extKeyUsage", true, extended_usage),
+        [0x55, 0x1d, 54] => ("inhibitAnyPolicy", true, inhibit),
+        [0x2b, 6, 1, 5, 5, 7, 1, 1] => ("authorityInfoAccess", false, access),
+        _ => return None,
     })
 }
 
-fn constraints(mut value: Reader<'_>) -> Option<()> {
-    let mut fields = value.sequence()?;
-    flag(&mut fields)?;
-    optional_number(&mut fields, INTEGER)
+/// Returns `None` for an extension whose value Go never reads.
+pub(crate) fn name(id: &Oid<'_>) -> Option<&'static str> {
+    known(id).map(|(name, ..)| name)
 }
 
-fn name_constraints(mut value: Reader<'_>) -> Option<()> {
-    let mut fields = value.sequence()?;
-    let [permitted, excluded] = [0xa0, 0xa1].map(|tag| fields.read_optional(tag).unwrap_or_default());
-    let is_whole = value.is_empty() && fields.is_empty();
-    (is_whole && !(permitted.is_empty() && excluded.is_empty())).then_some(())?;
-    each(Reader::new(permitted), subtree)?;
-    each(Reader::new(excluded), subtree)
-}
-
-fn subtree(list: &mut Reader<'_>) -> Option<()> {
-    let (kind, name) = list.sequence()?.any()?;
-    let text = std::str::from_utf8(name).unwrap_or_default();
-    let is_read = match kind {
-        EMAIL if text.contains('@') => uri::is_mailbox(text),
-        URI if text.parse::<IpAddr>().is_ok() => false,
-        EMAIL | DNS | URI => name.is_ascii() && uri::is_domain(text.strip_prefix('.').unwrap_or(text)),
-        ADDRESS => matches!(name.len(), 8 | 32),
-        _ => true,
+/// Go rejects a certificate if a known extension is malformed, critical or not.
+pub(super) fn parse(raw: RawExtension<'_>) -> Result<X509Extension<'_>, GoFault> {
+    let parsed = match known(&raw.id) {
+        None => Parsed::Unparsed,
+        Some((name, false, _)) if raw.is_critical => return Err(GoFault::Critical(name)),
+        Some((name, _, parse)) => parse(Reader::new(raw.value)).ok_or(GoFault::Form(name))?,
     };
-    is_read.then_some(())
+    Ok(X509Extension::new(raw.id, raw.is_critical, raw.value, parsed))
 }
 
-fn list_points(mut value: Reader<'_>) -> Option<()> {
+fn key_id(mut value: Reader<'_>) -> Option<Parsed<'_>> {
+    Some(Parsed::SubjectKeyIdentifier(KeyIdentifier(
+        value.read(OCTET_STRING)?,
+    )))
+}
+
+fn key_usage(mut value: Reader<'_>) -> Option<Parsed<'_>> {
+    let bits = value
+        .read(BIT_STRING)
+        .filter(|bits| right_aligned(bits).is_some())?;
+    let byte = |index: usize| bits.get(index).map_or(0, |byte| byte.reverse_bits());
+    // Nine usages are defined.
+    let flags = u16::from_le_bytes([byte(1), byte(2) & 1]);
+    Some(Parsed::KeyUsage(KeyUsage { flags }))
+}
+
+fn general_name<'a>(list: &mut Reader<'a>) -> Option<GeneralName<'a>> {
+    let (kind, name) = list.any()?;
+    let text = || std::str::from_utf8(name).ok();
+    Some(match kind {
+        0x81 => GeneralName::RFC822Name(text()?),
+        0x82 => GeneralName::DNSName(text()?),
+        URI => GeneralName::URI(text()?),
+        0x87 => GeneralName::IPAddress(name),
+        // Go reads no other type, so all count as `otherName`.
+        _ => GeneralName::Invalid(Tag(0), name),
+    })
+}
+
+fn names(mut value: Reader<'_>) -> Option<Parsed<'_>> {
+    let general_names = each(value.sequence()?, |list| {
+        general_name(list).filter(|name| !matches!(name, GeneralName::URI(text) if !uri::reads(text)))
+    })?;
+    Some(Parsed::SubjectAlternativeName(SubjectAlternativeName {
+        general_names,
+    }))
+}
+
+fn constraints(mut value: Reader<'_>) -> Option<Parsed<'_>> {
+    let mut fields = value.sequence()?;
+    let ca = flag(&mut fields)?;
+    let length = number(fields.read_or(INTEGER, NO_LIMIT)?)?;
+    (length >= 0).then_some(Parsed::BasicConstraints(BasicConstraints {
+        ca,
+        path_len_constraint: limit(length),
+    }))
+}
+
+fn name_constraints(mut value: Reader<'_>) -> Option<Parsed<'_>> {
+    let mut fields = value.sequence()?;
+    let [permitted, excluded] = [0xa0, 0xa1].map(|tag| {
+        each(
+            Reader::new(fields.read_optional(tag).unwrap_or_default()),
+            subtree,
+        )
+    });
+    (value.is_empty() && fields.is_empty()).then_some(Parsed::NameConstraints(NameConstraints {
+        permitted_subtrees: Some(permitted?),
+        excluded_subtrees: Some(excluded?),
+    }))
+}
+
+fn subtree<'a>(list: &mut Reader<'a>) -> Option<GeneralSubtree<'a>> {
+    match general_name(&mut list.sequence()?)? {
+        GeneralName::RFC822Name(text) if text.contains('@') && !uri::is_mailbox(text) => None,
+        GeneralName::RFC822Name(".") | GeneralName::DNSName(".") | GeneralName::URI(".") => None,
+        base => Some(GeneralSubtree { base }),
+    }
+}
+
+fn list_points(mut value: Reader<'_>) -> Option<Parsed<'_>> {
     const NAME: u8 = 0xa0;
     /// The other form, a name relative to the issuer, is not supported.
     const FULL_NAME: u8 = 0xa0;
     each(value.sequence()?, |list| {
-        let mut point = list.sequence()?;
-        match point.read_optional(NAME) {
-            Some(name) => Reader::new(name).read(FULL_NAME).map(drop),
-            None => Some(()),
-        }
-    })
+        let name = list.sequence()?.read_or(NAME, &[FULL_NAME, 0])?;
+        let mut names = Reader::new(Reader::new(name).read(FULL_NAME)?);
+        while names.read_optional(URI).is_some() {}
+        names.read_or(URI, &[])
+    })?;
+    Some(Parsed::CRLDistributionPoints(CRLDistributionPoints {
+        points: Vec::new(),
+    }))
 }
 
-fn policies(mut value: Reader<'_>) -> Option<()> {
+fn policies(mut value: Reader<'_>) -> Option<Parsed<'_>> {
     let mut seen = BTreeSet::new();
-    each(value.sequence()?, |list| {
-        seen.insert(identifier(&mut list.sequence()?)?).then_some(())
-    })
+    let policies = each(value.sequence()?, |list| {
+        let policy_id = long_identifier(&mut list.sequence()?)?;
+        seen.insert(policy_id.as_bytes().to_vec())
+            .then_some(PolicyInformation {
+                policy_id,
+                policy_qualifiers: None,
+            })
+    });
+    policies.map(Parsed::CertificatePolicies)
 }
 
-fn mappings(mut value: Reader<'_>) -> Option<()> {
-    each(value.sequence()?, |list| {
+fn mappings(mut value: Reader<'_>) -> Option<Parsed<'_>> {
+    let mappings = each(value.sequence()?, |list| {
         let mut mapping = list.sequence()?;
-        identifier(&mut mapping)?;
-        identifier(&mut mapping).map(drop)
-    })
+        let mut policy = || Some(Oid::new(mapping.read(OBJECT_IDENTIFIER)?.into()));
+        Some(PolicyMapping::new(policy()?, policy()?))
+    })?;
+    Some(Parsed::PolicyMappings(PolicyMappings { mappings }))
 }
 
-fn issuer_key(mut value: Reader<'_>) -> Option<()> {
-    value.sequence().map(drop)
+fn issuer_key(mut value: Reader<'_>) -> Option<Parsed<'_>> {
+    value.sequence()?.read_or(0x80, &[]).map(|_| Parsed::Unparsed)
 }
 
-fn policy_constraints(mut value: Reader<'_>) -> Option<()> {
+fn policy_constraints(mut value: Reader<'_>) -> Option<Parsed<'_>> {
     let mut fields = value.sequence()?;
-    optional_number(&mut fields, 0x80)?;
-    optional_number(&mut fields, 0x81)
+    let [explicit, mapping] = [0x80, 0x81].map(|tag| number(fields.read_or(tag, NO_LIMIT)?));
+    Some(Parsed::PolicyConstraints(PolicyConstraints {
+        require_explicit_policy: limit(explicit?),
+        inhibit_policy_mapping: limit(mapping?),
+    }))
 }
 
-fn extended_usage(mut value: Reader<'_>) -> Option<()> {
-    each(value.sequence()?, |list| identifier(list).map(drop))
+fn extended_usage(mut value: Reader<'_>) -> Option<Parsed<'_>> {
+    let usages = each(value.sequence()?, identifier)?;
+    let has = |id: &[u8]| usages.iter().any(|usage| usage.as_bytes() == id);
+    Some(Parsed::ExtendedKeyUsage(ExtendedKeyUsage {
+        any: has(&[0x55, 0x1d, 37, 0]),
+        server_auth: has(&[0x2b, 6, 1, 5, 5, 7, 3, 1]),
+        client_auth: has(&[0x2b, 6, 1, 5, 5, 7, 3, 2]),
+        code_signing: false,
+        email_protection: false,
+        time_stamping: false,
+        ocsp_signing: false,
+        other: usages,
+    }))
 }
 
-fn inhibit(mut value: Reader<'_>) -> Option<()> {
-    (!value.is_empty()).then_some(())?;
-    optional_number(&mut value, INTEGER)?;
-    value.is_empty().then_some(())
+fn inhibit(mut value: Reader<'_>) -> Option<Parsed<'_>> {
+    let skip_certs = limit(number(value.read(INTEGER)?)?).unwrap_or(u32::MAX);
+    Some(Parsed::InhibitAnyPolicy(InhibitAnyPolicy { skip_certs }))
 }
 
-fn access(mut value: Reader<'_>) -> Option<()> {
+fn access(mut value: Reader<'_>) -> Option<Parsed<'_>> {
     each(value.sequence()?, |list| {
-        identifier(&mut list.sequence()?).map(drop)
+        let mut entry = list.sequence()?;
+        identifier(&mut entry)?;
+        entry.read_or(URI, &[])
+    })
+    .map(|_| Parsed::Unparsed)
+}
+
+/// Decodes the content of an INTEGER.
+fn number(content: &[u8]) -> Option<i64> {
+    let sign = -i64::from(content.first()? >> 7);
+    (is_minimal(content) && content.len() <= 8).then(|| {
+        content
+            .iter()
+            .fold(sign, |high, byte| high << 8 | i64::from(*byte))
     })
 }
 
-fn each<'a>(mut list: Reader<'a>, mut read: impl FnMut(&mut Reader<'a>) -> Option<()>) -> Option<()> {
-    while !list.is_empty() {
-        read(&mut list)?;
-    }
-    Some(())
-}
-
-/// Reads an optional integer with this tag. The integer must be non-negative, minimally encoded and at most seven bytes
-/// long.
-fn optional_number(reader: &mut Reader<'_>, tag: u8) -> Option<()> {
-    let is_read = match reader.read_optional(tag) {
-        None => true,
-        Some([0, next, ..]) if next & 0x80 == 0 => false,
-        Some(content) => content.first().is_some_and(|first| first & 0x80 == 0) && content.len() < 8,
-    };
-    is_read.then_some(())
+/// A negative or very large number of certificates limits no chain.
+fn limit(certificates: i64) -> Option<u32> {
+    certificates.try_into().ok()
 }

@@ -1,32 +1,35 @@
-//! Detects certificates that Ordain can parse but Go programs cannot.
+//! Parses certificates as Go 1.26 does, which is how Fabric's peers and orderers read them.
 //!
-//! Peers and other orderers parse the certificates in a config with Go's x509 parser. They cannot process a config
-//! block that contains a certificate that this parser rejects, so these certificates must not enter a block. The
-//! certificates are still accepted in committed blocks. Source: `docs/spec/rules.md` §10.1.
-//!
-//! The rules are those of Go 1.17 to 1.26. The input has already been accepted by [`Certificate`], so string and key
-//! types are not checked. A few rare forms that Go accepts are rejected.
+//! Go is strict about the fields that it uses, and ignores all data that follows them. [`Certificate`](super::Certificate)
+//! checks the characters of names and the points of keys. Source: `docs/spec/rules.md` §8.7.
 
 mod extensions;
-mod uri;
+pub(super) mod uri;
 
-use std::fmt;
+use std::borrow::Cow;
 
-use super::certificate::Certificate;
+use x509_parser::asn1_rs::{ASN1DateTime, ASN1TimeZone, Any, BitString, Oid, Tag};
+use x509_parser::extensions::X509Extension;
+use x509_parser::x509::{
+    AlgorithmIdentifier, AttributeTypeAndValue, RelativeDistinguishedName, SubjectPublicKeyInfo, X509Name,
+};
+
+use super::certificate::{Fields, TEXT_TYPES, right_aligned};
 use super::der::{BIT_STRING, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE};
 
-const BOOLEAN: u8 = 0x01;
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-const BMP_STRING: u8 = 0x1e;
+pub(crate) use extensions::name as extension_name;
+
+pub(crate) const BOOLEAN: u8 = 0x01;
+pub(crate) const UTC_TIME: u8 = 0x17;
+pub(crate) const GENERALIZED_TIME: u8 = 0x18;
 const SET: u8 = 0x31;
 /// Context-specific tags of certificate fields.
-const VERSION: u8 = 0xa0;
+pub(crate) const VERSION: u8 = 0xa0;
 const ISSUER_ID: u8 = 0x81;
 const SUBJECT_ID: u8 = 0x82;
-const EXTENSIONS: u8 = 0xa3;
+pub(crate) const EXTENSIONS: u8 = 0xa3;
 
-/// The reason that Go rejects a certificate or revocation list.
+/// The reason that Go rejects a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GoFault {
     /// Refused since Go 1.23.
@@ -38,138 +41,85 @@ pub enum GoFault {
     /// An extension that must not be marked critical.
     #[error("its extension {0} is marked critical, which is not allowed")]
     Critical(&'static str),
-    /// An extension supported since Go 1.24. Earlier versions cannot use a certificate that marks it critical.
-    #[error(
-        "its extension {0} is marked critical, which is not supported by programs built with Go versions before 1.24"
-    )]
-    CriticalAndNew(&'static str),
     /// A field is malformed.
     #[error("its {0} is malformed")]
     Form(&'static str),
 }
 
-/// A DER object that other nodes must be able to parse.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DerObject<'a> {
-    Certificate(&'a [u8]),
-    /// The signed part of the list.
-    RevocationList(&'a [u8]),
+/// Parses the signed part of a certificate.
+pub(crate) fn read(tbs: &[u8]) -> Result<Fields<'_>, GoFault> {
+    let fields = &mut Reader::new(tbs).sequence().ok_or(GoFault::Form("header"))?;
+    let version = version(fields).ok_or(GoFault::Form("version"))?;
+    Ok(Fields {
+        is_version_3: version == 2,
+        serial: serial(fields)?,
+        algorithm: algorithm(fields).ok_or(GoFault::Form("signature algorithm"))?,
+        issuer: name(fields).ok_or(GoFault::Form("issuer"))?,
+        validity: validity(fields).ok_or(GoFault::Form("validity"))?,
+        subject: name(fields).ok_or(GoFault::Form("subject"))?,
+        key: public_key(fields).ok_or(GoFault::Form("public key"))?,
+        extensions: read_extensions(fields, version)?,
+    })
 }
 
-impl DerObject<'_> {
-    /// Checks that Go accepts the object.
-    pub(crate) fn check(self) -> Result<(), GoFault> {
-        match self {
-            Self::Certificate(der) => check_certificate(der),
-            Self::RevocationList(signed) => check_revocation_list(signed),
-        }
-    }
-}
-
-impl fmt::Display for DerObject<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Certificate(der) => match Certificate::from_der(der) {
-                Ok(certificate) => write!(f, "certificate {}", certificate.subject()),
-                Err(_) => f.write_str("a certificate"),
-            },
-            Self::RevocationList(_) => f.write_str("a revocation list"),
-        }
-    }
-}
-
-/// Checks that Go accepts a certificate.
-fn check_certificate(der: &[u8]) -> Result<(), GoFault> {
-    let mut fields = fields(der).ok_or(GoFault::Form("header"))?;
-    let version = version(&mut fields).ok_or(GoFault::Form("version"))?;
-    check_serial(fields.read(INTEGER).ok_or(GoFault::Form("serial number"))?)?;
-    let part = |name, read: Option<()>| read.ok_or(GoFault::Form(name));
-    part("signature algorithm", algorithm(&mut fields))?;
-    part("issuer", name(&mut fields))?;
-    part("validity", validity(&mut fields))?;
-    part("subject", name(&mut fields))?;
-    part("public key", public_key(&mut fields))?;
-    // Versions count from 0.
-    if version > 0 {
-        fields.read_optional(ISSUER_ID);
-        fields.read_optional(SUBJECT_ID);
-    }
-    match fields.read_optional(EXTENSIONS) {
-        Some(content) if version == 2 => check_extensions(content),
-        _ => Ok(()),
-    }
-}
-
-/// Checks that Go accepts the signed part of a revocation list.
-fn check_revocation_list(signed: &[u8]) -> Result<(), GoFault> {
-    let mut entries = entries(signed).ok_or(GoFault::Form("header"))?;
-    while !entries.is_empty() {
-        let serial = entries.sequence().and_then(|mut entry| entry.read(INTEGER));
-        match check_serial(serial.ok_or(GoFault::Form("list"))?) {
-            // Go accepts negative serial numbers in a list.
-            Ok(()) | Err(GoFault::NegativeSerial) => {}
-            Err(fault) => return Err(fault),
-        }
-    }
-    Ok(())
-}
-
-/// The entries of a revocation list.
-fn entries(signed: &[u8]) -> Option<Reader<'_>> {
-    let mut fields = Reader::new(signed).sequence()?;
-    fields.read_optional(INTEGER);
-    fields.sequence()?;
-    fields.sequence()?;
-    for _ in 0..2 {
-        fields.read_optional(UTC_TIME);
-        fields.read_optional(GENERALIZED_TIME);
-    }
-    // An empty list omits this field.
-    Some(Reader::new(fields.read_optional(SEQUENCE).unwrap_or_default()))
-}
-
-/// The fields of the signed part.
-fn fields(der: &[u8]) -> Option<Reader<'_>> {
-    Reader::new(der).sequence()?.sequence()
-}
-
+/// Versions count from 0.
 fn version(fields: &mut Reader<'_>) -> Option<u8> {
     let Some(content) = fields.read_optional(VERSION) else {
         return Some(0);
     };
-    let mut content = Reader::new(content);
-    match content.read(INTEGER)? {
-        [version @ 0..=2] if content.is_empty() => Some(*version),
+    match Reader::new(content).read(INTEGER)? {
+        [version @ 0..=2] => Some(*version),
         _ => None,
     }
 }
 
-fn check_serial(content: &[u8]) -> Result<(), GoFault> {
-    match content {
-        [] => Err(GoFault::Form("serial number")),
-        [0, next, ..] if next & 0x80 == 0 => Err(GoFault::LongSerial),
-        [0xff, next, ..] if next & 0x80 != 0 => Err(GoFault::LongSerial),
-        [first, ..] if first & 0x80 != 0 => Err(GoFault::NegativeSerial),
-        _ => Ok(()),
+fn serial<'a>(fields: &mut Reader<'a>) -> Result<&'a [u8], GoFault> {
+    match fields.read(INTEGER) {
+        None | Some([]) => Err(GoFault::Form("serial number")),
+        Some(content) if !is_minimal(content) => Err(GoFault::LongSerial),
+        Some([0x80..=0xff, ..]) => Err(GoFault::NegativeSerial),
+        Some(content) => Ok(content),
     }
 }
 
-fn algorithm(fields: &mut Reader<'_>) -> Option<()> {
-    identifier(&mut fields.sequence()?).map(drop)
+/// Whether the content of an INTEGER has no redundant first byte.
+pub(crate) fn is_minimal(integer: &[u8]) -> bool {
+    !matches!(integer, [] | [0, 0..0x80, ..] | [0xff, 0x80..=0xff, ..])
 }
 
-fn name(fields: &mut Reader<'_>) -> Option<()> {
-    let mut parts = fields.sequence()?;
-    while !parts.is_empty() {
-        let mut attributes = Reader::new(parts.read(SET)?);
-        while !attributes.is_empty() {
-            let mut attribute = attributes.sequence()?;
-            identifier(&mut attribute)?;
-            let (tag, text) = attribute.any()?;
-            (tag != BMP_STRING || is_two_byte_text(text)).then_some(())?;
-        }
+pub(crate) fn algorithm<'a>(fields: &mut Reader<'a>) -> Option<AlgorithmIdentifier<'a>> {
+    let mut algorithm = fields.sequence()?;
+    let id = identifier(&mut algorithm)?;
+    let parameters = if algorithm.is_empty() {
+        None
+    } else {
+        Some(any(&mut algorithm)?)
+    };
+    Some(AlgorithmIdentifier::new(id, parameters))
+}
+
+fn any<'a>(reader: &mut Reader<'a>) -> Option<Any<'a>> {
+    let (tag, content) = reader.any()?;
+    Some(Any::from_tag_and_data(Tag(tag.into()), content))
+}
+
+pub(crate) fn name<'a>(fields: &mut Reader<'a>) -> Option<X509Name<'a>> {
+    let raw = fields.element()?;
+    let parts = each(Reader::new(raw).sequence()?, |parts| {
+        each(Reader::new(parts.read(SET)?), attribute).map(RelativeDistinguishedName::new)
+    });
+    Some(X509Name::new(parts?, raw))
+}
+
+fn attribute<'a>(attributes: &mut Reader<'a>) -> Option<AttributeTypeAndValue<'a>> {
+    let mut attribute = attributes.sequence()?;
+    let id = identifier(&mut attribute)?;
+    let mut value = any(&mut attribute).filter(|value| TEXT_TYPES.contains(&value.tag()))?;
+    if value.tag() == Tag::BmpString {
+        is_two_byte_text(value.data).then_some(())?;
+        value.data = value.data.strip_suffix(&[0, 0]).unwrap_or(value.data);
     }
-    Some(())
+    Some(AttributeTypeAndValue::new(id, value))
 }
 
 /// Checks for two-byte characters, excluding surrogates and noncharacters.
@@ -184,71 +134,132 @@ fn is_two_byte_text(bytes: &[u8]) -> bool {
     rest.is_empty() && units.iter().all(is_character)
 }
 
-fn validity(fields: &mut Reader<'_>) -> Option<()> {
+fn validity(fields: &mut Reader<'_>) -> Option<(i64, i64)> {
     let mut times = fields.sequence()?;
-    for _ in 0..2 {
-        let (tag, text) = times.any()?;
-        let digits = text.strip_suffix(b"Z")?;
-        let is_written_so = match tag {
-            UTC_TIME => matches!(digits.len(), 10 | 12),
-            GENERALIZED_TIME => digits.len() == 14,
-            _ => false,
-        };
-        (is_written_so && digits.iter().all(u8::is_ascii_digit)).then_some(())?;
+    Some((time(&mut times)?, time(&mut times)?))
+}
+
+/// Reads a time as Unix seconds.
+pub(crate) fn time(reader: &mut Reader<'_>) -> Option<i64> {
+    let (tag, text) = reader.any()?;
+    let (digits, zone) = text.split_at(text.iter().position(|byte| !byte.is_ascii_digit())?);
+    let mut numbers = two_digit_numbers(digits)?;
+    if tag == UTC_TIME && matches!(numbers.len(), 5 | 6) {
+        numbers.insert(0, if numbers[0] < 50 { 20 } else { 19 });
+        // The seconds are optional.
+        numbers.resize(7, 0);
+    } else if tag != GENERALIZED_TIME {
+        return None;
     }
-    Some(())
+    let [century, year, month, day, hour, minute, second] = numbers.try_into().ok()?;
+    let year = u32::from(century) * 100 + u32::from(year);
+    let local = ASN1DateTime::new(year, month, day, hour, minute, second, None, ASN1TimeZone::Z);
+    Some(local.to_datetime().ok()?.unix_timestamp() - offset_seconds(zone)?)
 }
 
-fn public_key(fields: &mut Reader<'_>) -> Option<()> {
-    let mut key = fields.sequence()?;
-    algorithm(&mut key)?;
-    bits(&mut key)
-}
-
-/// Reads a BIT STRING, whose unused bits must be 0.
-fn bits(reader: &mut Reader<'_>) -> Option<()> {
-    let (&unused, bytes) = reader.read(BIT_STRING)?.split_first()?;
-    let is_clean = match bytes.last() {
-        Some(last) => unused < 8 && last.trailing_zeros() >= u32::from(unused),
-        None => unused == 0,
+/// An offset of zero must be written as `Z`.
+fn offset_seconds(zone: &[u8]) -> Option<i64> {
+    let (sign, digits) = match zone {
+        b"Z" => return Some(0),
+        [b'+', digits @ ..] => (60, digits),
+        [b'-', digits @ ..] => (-60, digits),
+        _ => return None,
     };
-    is_clean.then_some(())
-}
-
-/// Reads an OBJECT IDENTIFIER and returns its content. Each arc must be minimally encoded and fit in 31 bits.
-fn identifier<'a>(reader: &mut Reader<'a>) -> Option<&'a [u8]> {
-    let content = reader.read(OBJECT_IDENTIFIER)?;
-    let is_ended = content.last().is_some_and(|last| last & 0x80 == 0);
-    let mut numbers = content.split_inclusive(|byte| byte & 0x80 == 0);
-    (is_ended && numbers.all(is_small)).then_some(content)
-}
-
-/// Checks one arc of an identifier, encoded with seven bits per byte.
-fn is_small(number: &[u8]) -> bool {
-    let join = |value: i32, byte: &u8| Some(value.checked_mul(0x80)? | i32::from(byte & 0x7f));
-    number.first() != Some(&0x80) && number.iter().try_fold(0, join).is_some()
-}
-
-fn check_extensions(content: &[u8]) -> Result<(), GoFault> {
-    let form = || GoFault::Form("list of extensions");
-    let mut list = Reader::new(content).sequence().ok_or_else(form)?;
-    while !list.is_empty() {
-        let mut extension = list.sequence().ok_or_else(form)?;
-        let id = identifier(&mut extension).ok_or_else(form)?;
-        let is_critical = flag(&mut extension).ok_or_else(form)?;
-        let value = extension.read(OCTET_STRING).ok_or_else(form)?;
-        extensions::check(id, is_critical, value)?;
+    match two_digit_numbers(digits)?[..] {
+        [0, 0] => None,
+        [hours @ 0..=24, minutes @ 0..60] => Some(sign * (i64::from(hours) * 60 + i64::from(minutes))),
+        _ => None,
     }
-    Ok(())
+}
+
+fn two_digit_numbers(digits: &[u8]) -> Option<Vec<u8>> {
+    let number = |pair: &[u8]| match pair {
+        [tens @ b'0'..=b'9', ones @ b'0'..=b'9'] => Some((tens - b'0') * 10 + (ones - b'0')),
+        _ => None,
+    };
+    digits.chunks(2).map(number).collect()
+}
+
+fn public_key<'a>(fields: &mut Reader<'a>) -> Option<SubjectPublicKeyInfo<'a>> {
+    let raw = fields.element()?;
+    let mut key = Reader::new(raw).sequence()?;
+    Some(SubjectPublicKeyInfo {
+        algorithm: algorithm(&mut key)?,
+        subject_public_key: BitString {
+            unused_bits: 0,
+            data: Cow::Owned(right_aligned(key.read(BIT_STRING)?)?.into()),
+        },
+        raw,
+    })
+}
+
+/// Reads an OBJECT IDENTIFIER whose arcs fit in 31 bits.
+pub(crate) fn identifier<'a>(reader: &mut Reader<'a>) -> Option<Oid<'a>> {
+    let is_small = |arc: &[u8]| arc.len() < 5 || arc.len() == 5 && arc[0] < 0x88;
+    long_identifier(reader).filter(|id| arcs(id.as_bytes()).all(is_small))
+}
+
+/// Reads an OBJECT IDENTIFIER whose arcs are minimally encoded.
+fn long_identifier<'a>(reader: &mut Reader<'a>) -> Option<Oid<'a>> {
+    let content = reader.read(OBJECT_IDENTIFIER)?;
+    (*content.last()? < 0x80 && arcs(content).all(|arc| arc[0] != 0x80)).then(|| Oid::new(content.into()))
+}
+
+/// Splits an identifier into its arcs, which have seven bits per byte.
+fn arcs(content: &[u8]) -> impl Iterator<Item = &[u8]> {
+    content.split_inclusive(|byte| *byte < 0x80)
+}
+
+fn read_extensions<'a>(fields: &mut Reader<'a>, version: u8) -> Result<Vec<X509Extension<'a>>, GoFault> {
+    let list = raw_extensions(fields, version).ok_or(GoFault::Form("list of extensions"))?;
+    list.into_iter().map(extensions::parse).collect()
+}
+
+fn raw_extensions<'a>(fields: &mut Reader<'a>, version: u8) -> Option<Vec<RawExtension<'a>>> {
+    if version > 0 {
+        fields.read_or(ISSUER_ID, &[])?;
+        fields.read_or(SUBJECT_ID, &[])?;
+    }
+    if version < 2 {
+        return Some(Vec::new());
+    }
+    each(
+        Reader::new(fields.read_or(EXTENSIONS, &[SEQUENCE, 0])?).sequence()?,
+        extension,
+    )
+}
+
+/// An extension of a certificate or revocation list, with its value still encoded.
+pub(crate) struct RawExtension<'a> {
+    pub(crate) id: Oid<'a>,
+    is_critical: bool,
+    pub(crate) value: &'a [u8],
+}
+
+pub(crate) fn extension<'a>(list: &mut Reader<'a>) -> Option<RawExtension<'a>> {
+    let mut extension = list.sequence()?;
+    Some(RawExtension {
+        id: identifier(&mut extension)?,
+        is_critical: flag(&mut extension)?,
+        value: extension.read(OCTET_STRING)?,
+    })
 }
 
 /// Reads an optional BOOLEAN, which defaults to false.
 fn flag(reader: &mut Reader<'_>) -> Option<bool> {
-    match reader.read_optional(BOOLEAN) {
-        None | Some([0]) => Some(false),
-        Some([0xff]) => Some(true),
-        Some(_) => None,
+    match reader.read_or(BOOLEAN, &[0])? {
+        [0] => Some(false),
+        [0xff] => Some(true),
+        _ => None,
     }
+}
+
+/// Reads all elements of `list`. Each call of `read` must consume at least one.
+pub(crate) fn each<'a, T>(
+    mut list: Reader<'a>,
+    mut read: impl FnMut(&mut Reader<'a>) -> Option<T>,
+) -> Option<Vec<T>> {
+    std::iter::from_fn(|| (!list.is_empty()).then(|| read(&mut list))).collect()
 }
 
 #[cfg(test)]

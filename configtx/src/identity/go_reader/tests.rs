@@ -1,12 +1,22 @@
 use super::*;
+use crate::identity::Certificate;
 use crate::identity::der::encode;
 use crate::identity::testing::{Issuer, Spec, p256, sequence};
+use crate::known_good::{self, Rule};
 
 /// Checks a CA certificate with these settings against Go's rules. Ordain must be able to parse it.
 fn check_ca(spec: &Spec) -> Result<(), GoFault> {
     let der = Issuer::root(spec, p256()).der;
-    Certificate::from_der(&der).expect("the certificate parses");
     check_certificate(&der)
+}
+
+fn check_certificate(der: &[u8]) -> Result<(), GoFault> {
+    read(
+        Certificate::from_der(der)
+            .expect("the certificate parses")
+            .raw_tbs(),
+    )
+    .map(drop)
 }
 
 fn with(last: u8, critical: bool, value: Vec<u8>) -> Spec {
@@ -68,17 +78,30 @@ fn forbidden_critical_extensions_are_rejected() {
 }
 
 #[test]
-fn critical_policy_extensions_are_rejected() {
+fn forms_that_older_go_rejects_parse_but_are_not_known_good() {
     let never = sequence(&encode(0x80, &[&[0]]));
-    for (last, value, name) in [
-        (36, never, "policyConstraints"),
-        (54, vec![INTEGER, 1, 0], "inhibitAnyPolicy"),
+    // 2.25 followed by a 35-bit arc, as in UUID-based identifiers.
+    let long = sequence(&sequence(&[
+        OBJECT_IDENTIFIER,
+        6,
+        0x69,
+        0x90,
+        0x80,
+        0x80,
+        0x80,
+        0,
+    ]));
+    for (last, value, rule) in [
+        (36, never, Rule::CriticalPolicy),
+        (54, vec![INTEGER, 1, 0], Rule::CriticalPolicy),
+        (32, long, Rule::Der("certificatePolicies")),
     ] {
+        let spec = with(last, true, value);
+        assert_eq!(check_ca(&spec), Ok(()));
         assert_eq!(
-            check_ca(&with(last, true, value.clone())),
-            Err(GoFault::CriticalAndNew(name))
+            known_good::check_root(&Issuer::root(&spec, p256()).pem()),
+            Err(rule)
         );
-        assert_eq!(check_ca(&with(last, false, value)), Ok(()));
     }
 }
 
@@ -86,31 +109,28 @@ fn critical_policy_extensions_are_rejected() {
 fn forms_that_go_cannot_parse_are_rejected() {
     let policy = |id: &[u8]| sequence(&encode(OBJECT_IDENTIFIER, &[id]));
     let twice = sequence(&[policy(&[0x2a, 3]), policy(&[0x2a, 3])].concat());
-    // 2.25 followed by a 35-bit arc, as in UUID-based identifiers.
-    let long = sequence(&policy(&[0x69, 0x90, 0x80, 0x80, 0x80, 0]));
     let uri = sequence(&encode(0x86, &[b"http://a b/"]));
-    for (last, value, name) in [
-        (32, twice, "certificatePolicies"),
-        (32, long, "certificatePolicies"),
-        (17, uri, "subjectAltName"),
-    ] {
+    for (last, value, name) in [(32, twice, "certificatePolicies"), (17, uri, "subjectAltName")] {
         assert_eq!(check_ca(&with(last, false, value)), Err(GoFault::Form(name)));
     }
 }
 
 #[test]
-fn revocation_list_serial_numbers_are_checked() {
-    let root = Issuer::root(&Spec::ca("root"), p256());
-    let list = root.revocation_list(&[1, 0x81], &root.key, Some(&root));
-    let signed = Reader::new(&list).sequence().unwrap().element().unwrap();
-    assert_eq!(check_revocation_list(signed), Ok(()));
-    let time = [GENERALIZED_TIME, 1, b'Z'];
-    let long = sequence(&[&[INTEGER, 2, 0, 1][..], &time].concat());
-    let fields = [sequence(&[]), sequence(&[]), time.to_vec(), sequence(&long)].concat();
-    assert_eq!(
-        check_revocation_list(&sequence(&fields)),
-        Err(GoFault::LongSerial)
-    );
-    let none = [sequence(&[]), sequence(&[]), time.to_vec()].concat();
-    assert_eq!(check_revocation_list(&sequence(&none)), Ok(()));
+fn times_are_converted_to_unix_seconds() {
+    for (tag, text, expected) in [
+        (UTC_TIME, "700101000001Z", Some(1)),
+        (UTC_TIME, "7001010001Z", Some(60)),
+        (UTC_TIME, "700101000000-0130", Some(5400)),
+        (UTC_TIME, "000101000000Z", Some(946_684_800)),
+        (UTC_TIME, "700101000000+0000", None),
+        (GENERALIZED_TIME, "19700101010000+0100", Some(0)),
+        (GENERALIZED_TIME, "19700230000000Z", None),
+        (GENERALIZED_TIME, "19700101000000.5Z", None),
+    ] {
+        assert_eq!(
+            time(&mut Reader::new(&encode(tag, &[text.as_bytes()]))),
+            expected,
+            "{text}"
+        );
+    }
 }

@@ -2,17 +2,31 @@
 
 use std::net::Ipv6Addr;
 
-/// Returns true for an absolute URI that Go accepts. Relative URIs are not allowed in certificates and are not parsed.
+/// Returns true for a URI that Go accepts.
 pub(super) fn reads(text: &str) -> bool {
-    let Some((scheme, rest)) = text.split_once(':') else {
+    let (text, fragment) = text.split_once('#').unwrap_or((text, ""));
+    if text.bytes().any(|byte| byte.is_ascii_control()) || !has_valid_escapes(fragment) {
         return false;
+    }
+    let text = text.split('?').next().unwrap_or_default();
+    let rest = match text.split_once(':').filter(|(scheme, _)| !scheme.contains('/')) {
+        Some((scheme, _)) if !is_scheme(scheme) => return false,
+        // Go does not parse the rest of a URI such as `urn:...`.
+        Some((_, rest)) if !rest.starts_with('/') => return true,
+        Some((_, rest)) => rest,
+        None => text,
     };
-    let is_scheme = scheme.starts_with(|first: char| first.is_ascii_alphabetic())
-        && scheme
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
-    let is_plain = rest.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
-    is_scheme && is_plain && has_valid_escapes(rest) && rest.strip_prefix("//").is_none_or(has_host)
+    has_valid_escapes(rest) && rest.strip_prefix("//").is_none_or(has_host)
+}
+
+pub(crate) fn is_scheme(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphabetic()) && consists_of(text, b"+-.")
+}
+
+/// Returns true if `text` has only letters, digits and `symbols`.
+fn consists_of(text: &str, symbols: &[u8]) -> bool {
+    text.bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || symbols.contains(&byte))
 }
 
 /// Returns true if each `%` is followed by two hex digits.
@@ -25,11 +39,10 @@ fn has_valid_escapes(text: &str) -> bool {
 
 /// Returns true if the authority after `//` is empty, or is a host with an optional port.
 fn has_host(rest: &str) -> bool {
-    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let authority = rest.split('/').next().unwrap_or_default();
     let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-    let is_user = user
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b"-._:~!$&'()*+,;=".contains(&byte));
+    let is_user = consists_of(user, b"-._:~!$&'()*+,;=%@");
+    let has_labels = is_domain(host);
     let (host, port) = match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((address, port)) if address.parse::<Ipv6Addr>().is_ok() => ("", port),
         Some(_) => return false,
@@ -39,27 +52,28 @@ fn has_host(rest: &str) -> bool {
         || port
             .strip_prefix(':')
             .is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_digit()));
-    let is_host = host
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));
-    is_user && is_port && is_host && is_domain(host)
+    is_user && is_port && has_labels && consists_of(host, b"-._~!$&'()*+,;=<>\"")
 }
 
 /// Returns true for labels separated by single periods, and for the empty string.
-pub(super) fn is_domain(text: &str) -> bool {
+fn is_domain(text: &str) -> bool {
     let is_label = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic());
     text.is_empty() || text.split('.').all(is_label)
 }
 
-/// Returns true for a mailbox whose local part needs no quoting.
-pub(super) fn is_mailbox(text: &str) -> bool {
+/// Returns true for a mailbox whose local part has no backslash escapes.
+pub(crate) fn is_mailbox(text: &str) -> bool {
     let Some((name, domain)) = text.rsplit_once('@') else {
         return false;
     };
-    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-/=?^_`{|}~".contains(&byte);
-    let is_name = name
-        .split('.')
-        .all(|part| !part.is_empty() && part.bytes().all(is_legal));
+    let is_name = match name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
+        Some(quoted) => quoted
+            .bytes()
+            .all(|byte| matches!(byte, b' '..=b'~') && !b"\"\\".contains(&byte)),
+        None => name
+            .split('.')
+            .all(|part| !part.is_empty() && consists_of(part, b"!#$%&'*+-/=?^_`{|}~")),
+    };
     is_name && !domain.is_empty() && is_domain(domain)
 }
 
@@ -68,18 +82,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn uri_needs_scheme_and_plain_host() {
+    fn uri_needs_valid_host_and_escapes() {
         for good in [
             "spiffe://example.org/ns/a%20b",
             "https://user@a.b:8080/x?y#z",
             "urn:uuid:f81d4fae",
             "http://[::1]:80/",
+            "example.com/x",
+            "urn:%2",
             "file:///etc",
         ] {
             assert!(reads(good), "{good}");
         }
         for bad in [
-            "example.com/x",
             "1a:b",
             "http://a..b/",
             "http://a.b./",
@@ -87,7 +102,6 @@ mod tests {
             "http://a:b/",
             "http://a/%zz",
             "http://[::1/",
-            "urn:%2",
             "http://a/\u{7f}",
         ] {
             assert!(!reads(bad), "{bad}");

@@ -25,6 +25,7 @@ use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo};
 
 use super::msp::{IdentityError, MspError, MspLevel};
 use super::{PublicKey, certificate, pem};
+use crate::decode::decode;
 use scheme::{Credential, IssuerKey, Pseudonym};
 
 // Values of a credential's role attribute.
@@ -66,7 +67,7 @@ pub(super) struct IdemixMsp {
 impl IdemixMsp {
     /// Decodes and verifies an `IdemixMSPConfig`.
     pub(super) fn new(encoded: Bytes, level: MspLevel) -> Result<Self, MspError> {
-        let settings = IdemixMspConfig::decode(encoded).map_err(|_| MspError::Malformed)?;
+        let settings = decode::<IdemixMspConfig>(encoded).map_err(|_| MspError::Malformed)?;
         if settings.name.is_empty() {
             return Err(MspError::NoName);
         }

@@ -29,6 +29,7 @@ use p224::ecdsa::signature::hazmat::PrehashVerifier;
 
 use super::ecdsa::{Curve, Pair};
 use super::idemix::scheme::{IssuerKey, Pseudonym};
+use super::signature_algorithm::{RsaKey, is_library_key};
 pub use batch::BatchVerifier;
 pub use signer::{KeyError, Signer};
 
@@ -75,12 +76,14 @@ pub enum KeyAlgorithm {
     Rsa,
     /// An Idemix pseudonym. Never occurs in a certificate.
     Idemix,
+    /// Any other algorithm, such as Ed448. The key verifies no signature.
+    Unknown,
 }
 
 impl KeyAlgorithm {
     /// Returns true for ECDSA on any of the four supported curves.
     pub fn is_ecdsa(self) -> bool {
-        !matches!(self, Self::Ed25519 | Self::Rsa | Self::Idemix)
+        !matches!(self, Self::Ed25519 | Self::Rsa | Self::Idemix | Self::Unknown)
     }
 
     fn from_curve(curve: Curve) -> Self {
@@ -108,6 +111,7 @@ enum Kind {
     P224(Box<p224::ecdsa::VerifyingKey>),
     Ecdsa(Curve, ParsedPublicKey),
     Rsa,
+    Unknown,
     Pseudonym(Arc<IssuerKey>, Box<Pseudonym>),
 }
 
@@ -148,11 +152,17 @@ impl PublicKey {
 
     /// Creates an RSA key from a DER-encoded `RSAPublicKey`.
     pub(crate) fn rsa(der: &[u8]) -> Option<Self> {
-        ParsedPublicKey::new(&aws::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY, der).ok()?;
-        Some(Self {
+        (RsaKey::read(der).is_some() || is_library_key(der)).then(|| Self {
             kind: Kind::Rsa,
             raw: der.into(),
         })
+    }
+
+    pub(crate) fn unknown(raw: &[u8]) -> Self {
+        Self {
+            kind: Kind::Unknown,
+            raw: raw.into(),
+        }
     }
 
     /// An Idemix pseudonym. Its signatures are bound to the key of the issuer.
@@ -168,6 +178,7 @@ impl PublicKey {
             Kind::Ed25519(_) => KeyAlgorithm::Ed25519,
             Kind::P224(_) => KeyAlgorithm::EcdsaP224,
             Kind::Ecdsa(curve, _) => KeyAlgorithm::from_curve(*curve),
+            Kind::Unknown => KeyAlgorithm::Unknown,
             Kind::Rsa => KeyAlgorithm::Rsa,
             Kind::Pseudonym(..) => KeyAlgorithm::Idemix,
         }
@@ -182,7 +193,7 @@ impl PublicKey {
         match &self.kind {
             Kind::P224(_) => Some(Curve::P224),
             Kind::Ecdsa(curve, _) => Some(*curve),
-            Kind::Ed25519(_) | Kind::Rsa | Kind::Pseudonym(..) => None,
+            Kind::Ed25519(_) | Kind::Rsa | Kind::Unknown | Kind::Pseudonym(..) => None,
         }
     }
 
@@ -193,7 +204,7 @@ impl PublicKey {
             Kind::Ed25519(key) => verify_ed25519(key.as_deref(), message, signature),
             Kind::P224(key) => verify_p224(key, hash, message, signature),
             Kind::Ecdsa(curve, key) => verify_ecdsa(*curve, key, hash, message, signature),
-            Kind::Rsa => false,
+            Kind::Rsa | Kind::Unknown => false,
             Kind::Pseudonym(issuer, signer) => issuer.verify_signature(signer, message, signature).is_ok(),
         }
     }
@@ -205,10 +216,15 @@ impl PublicKey {
         Pair::from_halves(raw, curve)?.to_low_s_der(curve)
     }
 
-    /// Verifies a P-224 signature of a digest. Accepts a high `s`, which certificates may have.
-    pub(crate) fn verify_p224_digest(&self, digest: &[u8], signature: &Pair<'_>) -> bool {
-        let Kind::P224(key) = &self.kind else { return false };
-        p224_signature(signature).is_some_and(|signature| key.verify_prehash(digest, &signature).is_ok())
+    /// Verifies an ECDSA signature of a digest. Accepts a high `s`, which certificates may have. Except on P-224, the
+    /// digest may have at most 32 bytes.
+    pub(crate) fn verify_digest(&self, digest: &[u8], signature: &Pair<'_>) -> bool {
+        match &self.kind {
+            Kind::P224(key) => p224_signature(signature)
+                .is_some_and(|signature| key.verify_prehash(digest, &signature).is_ok()),
+            Kind::Ecdsa(_, key) => verify_short_digest(key, digest, &signature.to_der()),
+            _ => false,
+        }
     }
 }
 
@@ -255,11 +271,17 @@ fn verify_ecdsa(
     if hash == HashFamily::Sha2 {
         return key.verify_sig(message, &strict).is_ok();
     }
-    // The library has no SHA3-256 for these curves. ECDSA only sees a 32-byte digest, so it is passed in as a SHA-256
-    // digest.
     hash.digest(message)
-        .and_then(|hashed| digest::Digest::import_less_safe(hashed.as_ref(), &digest::SHA256).ok())
-        .is_some_and(|hashed| key.verify_digest_sig(&hashed, &strict).is_ok())
+        .is_some_and(|hashed| verify_short_digest(key, hashed.as_ref(), &strict))
+}
+
+/// The library lacks SHA3-256 and SHA-1 for some curves. ECDSA treats a digest as a number, so it is padded with zeros
+/// and passed in as a SHA-256 digest.
+fn verify_short_digest(key: &ParsedPublicKey, hashed: &[u8], signature: &[u8]) -> bool {
+    let mut padded = vec![0; digest::SHA256_OUTPUT_LEN.saturating_sub(hashed.len())];
+    padded.extend(hashed);
+    digest::Digest::import_less_safe(&padded, &digest::SHA256)
+        .is_ok_and(|hashed| key.verify_digest_sig(&hashed, signature).is_ok())
 }
 
 fn verify_p224(key: &p224::ecdsa::VerifyingKey, hash: HashFamily, message: &[u8], signature: &[u8]) -> bool {

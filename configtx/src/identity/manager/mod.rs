@@ -23,8 +23,8 @@ pub const IDEMIX_MSP: i32 = 1;
 pub fn msp_id(config: &MspConfig) -> Result<String, prost::DecodeError> {
     let settings = config.config.clone();
     match config.r#type {
-        IDEMIX_MSP => Ok(IdemixMspConfig::decode(settings)?.name),
-        _ => Ok(FabricMspConfig::decode(settings)?.name),
+        IDEMIX_MSP => Ok(crate::decode::decode::<IdemixMspConfig>(settings)?.name),
+        _ => Ok(crate::decode::decode::<FabricMspConfig>(settings)?.name),
     }
 }
 

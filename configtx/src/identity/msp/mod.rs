@@ -19,15 +19,15 @@ use aws_lc_rs::digest;
 use bytes::Bytes;
 use protos::wire::msp::{MspConfig, SerializedIdentity};
 
-use super::Identity;
 use super::certificate::Certificate;
 use super::chain::{Chain, ChainError, Pool};
-use super::go_reader::DerObject;
 use super::key::HashFamily;
 use super::revocation::RevocationList;
+use super::{Dialect, Identity};
 use units::{NodeOus, UnitIdentifiers};
 
 pub use error::{AuthorityFault, BrokenRule, IdentityError, MspError};
+pub(crate) use setup::List;
 pub(crate) use units::NodeRole;
 pub(crate) use validity::IdentityStatus;
 
@@ -64,6 +64,7 @@ struct Inner {
     unit_identifiers: UnitIdentifiers,
     /// `None` if node OUs are disabled.
     node_ous: Option<NodeOus>,
+    tls_cas: Pool,
     tls_roots: Vec<Arc<Certificate>>,
     tls_intermediates: Vec<Arc<Certificate>>,
 }
@@ -112,23 +113,26 @@ impl Msp {
         certificates.map(|certificate| certificate.der())
     }
 
-    /// The DER objects in the MSP that other nodes must be able to parse.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = DerObject<'_>> {
-        let Inner { cas, .. } = &*self.0;
-        let lists = [
-            cas.roots(),
-            cas.intermediates(),
-            self.tls_roots(),
-            self.tls_intermediates(),
-        ];
-        let cas = lists.into_iter().flatten().map(|certificate| certificate.der());
-        let certificates = cas.chain(&self.0.admins).map(|der| DerObject::Certificate(der));
-        let revoked = self
-            .0
-            .revocation_lists
-            .iter()
-            .map(|list| DerObject::RevocationList(list.signed()));
-        certificates.chain(revoked)
+    /// Whether a CA or TLS CA of this MSP has signed the revocation list, which may be PEM or DER.
+    pub fn has_signed_revocation_list(&self, list: &[u8]) -> bool {
+        RevocationList::read(list)
+            .is_some_and(|list| self.all_cas().any(|ca| list.is_signed_by(ca, Dialect::Fabric)))
+    }
+
+    pub(crate) fn all_cas(&self) -> impl Iterator<Item = &Arc<Certificate>> {
+        [&self.0.cas, &self.0.tls_cas]
+            .into_iter()
+            .flat_map(|pool| pool.roots().iter().chain(pool.intermediates()))
+    }
+
+    /// Repeats, in one dialect, the checks that a certificate in `list` passed in either dialect at setup.
+    pub(crate) fn check_entry(
+        &self,
+        list: List,
+        certificate: &Arc<Certificate>,
+        dialect: Dialect,
+    ) -> Result<(), MspError> {
+        self.0.check_entry(list, certificate, dialect)
     }
 
     /// Reads an encoded `SerializedIdentity`, which must name this MSP. Does not validate it.
@@ -147,19 +151,28 @@ impl Msp {
     /// chain, which low-S normalization needs (`docs/spec/rules.md` §9).
     pub(crate) fn identity(&self, pem: &[u8]) -> Result<Identity, IdentityError> {
         let msp_id = || self.name().to_owned();
-        let certificate = Certificate::from_pem(pem).map_err(|source| IdentityError::Certificate {
-            msp_id: msp_id(),
-            source,
-        })?;
-        let (certificate, known_chain) =
-            normalize(Arc::new(certificate), &self.0.cas).map_err(|source| IdentityError::Chain {
+        let certificate = Certificate::from_pem(pem)
+            .and_then(Certificate::with_known_key)
+            .map_err(|source| IdentityError::Certificate {
                 msp_id: msp_id(),
                 source,
             })?;
+        let certificate = Arc::new(certificate);
+        let normalized = |dialect| {
+            normalize(certificate.clone(), &self.0.cas, dialect).map_err(|source| IdentityError::Chain {
+                msp_id: msp_id(),
+                source,
+            })
+        };
+        let (certificate, known_chain, in_fabric) = match normalized(Dialect::Fabric) {
+            Ok((normal, chain)) => (normal, chain, self.check_go_parses(&certificate)),
+            Err(error) => (normalized(Dialect::Legacy)?.0, None, Err(error)),
+        };
         Ok(Identity {
             msp: self.clone(),
             certificate,
             known_chain,
+            fabric_error: in_fabric.err().map(Box::new),
             status: OnceLock::new(),
         })
     }
@@ -172,7 +185,7 @@ impl fmt::Debug for Msp {
 }
 
 pub(crate) fn decode(serialized: &[u8]) -> Result<SerializedIdentity, IdentityError> {
-    prost::Message::decode(serialized).map_err(|_| IdentityError::Malformed)
+    crate::decode::decode(Bytes::copy_from_slice(serialized)).map_err(|_| IdentityError::Malformed)
 }
 
 /// Normalizes the signature of an ECDSA-signed certificate to low S, which requires finding its issuer. Also returns
@@ -180,13 +193,15 @@ pub(crate) fn decode(serialized: &[u8]) -> Result<SerializedIdentity, IdentityEr
 fn normalize(
     certificate: Arc<Certificate>,
     cas: &Pool,
+    dialect: Dialect,
 ) -> Result<(Arc<Certificate>, Option<Chain>), ChainError> {
     if !certificate.signature_algorithm().is_ecdsa() {
         return Ok((certificate, None));
     }
-    let is_self_signed = certificate.is_ca() && certificate.is_signed_by(&certificate);
-    let own = is_self_signed.then(|| Pool::with_root(certificate.clone()));
-    let mut chain = own.as_ref().unwrap_or(cas).unique_chain(&certificate)?;
+    let own = certificate
+        .is_self_signed_ca()
+        .then(|| Pool::with_root(certificate.clone()));
+    let mut chain = own.as_ref().unwrap_or(cas).unique_chain(&certificate, dialect)?;
     let issuer = chain.get(1).unwrap_or(&certificate);
     let Some(lowered) = certificate.with_low_s(issuer.public_key()).map(Arc::new) else {
         return Ok((certificate, own.is_none().then_some(chain)));

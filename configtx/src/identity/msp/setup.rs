@@ -4,24 +4,51 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest;
 use bytes::Bytes;
-use prost::Message as _;
 use protos::wire::msp::{FabricCryptoConfig, FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, MspConfig};
 
 use super::units::{NodeOu, NodeOus, UnitIdentifiers};
 use super::{AuthorityFault, Inner, MspError, MspLevel, NodeRole, normalize};
+use crate::decode::decode;
+use crate::identity::Dialect;
 use crate::identity::certificate::Certificate;
 use crate::identity::chain::{Chain, ChainError, Pool};
-use crate::identity::key::HashFamily;
+use crate::identity::key::{HashFamily, KeyAlgorithm};
 use crate::identity::revocation::RevocationList;
 
 /// `MSPConfig.type` of X.509 MSPs.
 const X509: i32 = 0;
 
+/// A list of certificates in an MSP's settings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum List {
+    Roots,
+    Intermediates,
+    Admins,
+    TlsRoots,
+    TlsIntermediates,
+}
+
+impl List {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Roots => "root_certs",
+            Self::Intermediates => "intermediate_certs",
+            Self::Admins => "admins",
+            Self::TlsRoots => "tls_root_certs",
+            Self::TlsIntermediates => "tls_intermediate_certs",
+        }
+    }
+
+    pub(crate) fn is_tls(self) -> bool {
+        matches!(self, Self::TlsRoots | Self::TlsIntermediates)
+    }
+}
+
 pub(super) fn set_up(config: &MspConfig, level: MspLevel) -> Result<Inner, MspError> {
     if config.r#type != X509 {
         return Err(MspError::Type { found: config.r#type });
     }
-    let settings = FabricMspConfig::decode(config.config.clone()).map_err(|_| MspError::Malformed)?;
+    let settings = decode::<FabricMspConfig>(config.config.clone()).map_err(|_| MspError::Malformed)?;
     if settings.name.is_empty() {
         return Err(MspError::NoName);
     }
@@ -50,6 +77,7 @@ impl Inner {
             admins: Vec::new(),
             unit_identifiers: UnitIdentifiers::default(),
             node_ous: None,
+            tls_cas: Pool::default(),
             tls_roots: Vec::new(),
             tls_intermediates: Vec::new(),
         }
@@ -79,26 +107,33 @@ impl Inner {
                 msp_id: self.name.clone(),
             });
         }
-        let roots = self.read_all("root_certs", &settings.root_certs)?;
-        let intermediates = self.read_all("intermediate_certs", &settings.intermediate_certs)?;
+        let roots = self.read_all(List::Roots, &settings.root_certs)?;
+        let intermediates = self.read_all(List::Intermediates, &settings.intermediate_certs)?;
         let given = Pool::new(&roots, &intermediates);
         for root in &roots {
-            self.cas.add_root(self.low_s("root_certs", root, &given)?);
+            self.cas.add_root(self.low_s(List::Roots, root, &given)?);
         }
         for intermediate in &intermediates {
             self.cas
-                .add_intermediate(self.low_s("intermediate_certs", intermediate, &given)?);
+                .add_intermediate(self.low_s(List::Intermediates, intermediate, &given)?);
         }
         Ok(())
     }
 
-    fn read_all(&self, list: &'static str, pems: &[Bytes]) -> Result<Vec<Arc<Certificate>>, MspError> {
+    fn read_all(&self, list: List, pems: &[Bytes]) -> Result<Vec<Arc<Certificate>>, MspError> {
         let read = |(entry, pem): (usize, &Bytes)| {
             Certificate::from_pem(pem)
+                .and_then(|read| {
+                    if list.is_tls() {
+                        Ok(read)
+                    } else {
+                        read.with_known_key()
+                    }
+                })
                 .map(Arc::new)
                 .map_err(|source| MspError::Certificate {
                     msp_id: self.name.clone(),
-                    list,
+                    list: list.name(),
                     entry,
                     source,
                 })
@@ -108,14 +143,14 @@ impl Inner {
 
     fn low_s(
         &self,
-        list: &'static str,
+        list: List,
         certificate: &Arc<Certificate>,
         issuers: &Pool,
     ) -> Result<Arc<Certificate>, MspError> {
-        let normal = normalize(certificate.clone(), issuers);
+        let normal = Dialect::either(|dialect| normalize(certificate.clone(), issuers, dialect));
         normal
             .map(|(certificate, _)| certificate)
-            .map_err(|source| self.chain_error(list, source))
+            .map_err(|source| self.chain_error(list.name(), source))
     }
 
     fn set_revocation_lists(&mut self, lists: &[Bytes]) -> Result<(), MspError> {
@@ -132,21 +167,21 @@ impl Inner {
     /// Validates every CA, and records those that have a subordinate CA.
     fn check_cas(&mut self) -> Result<(), MspError> {
         for root in self.cas.roots() {
-            self.check_ca("root_certs", root, &self.cas)?;
+            Dialect::either(|dialect| self.check_ca(List::Roots, root, dialect))?;
         }
         let mut inner = Vec::new();
         for intermediate in self.cas.intermediates() {
-            let chain = self.check_ca("intermediate_certs", intermediate, &self.cas)?;
+            let chain = Dialect::either(|dialect| self.check_ca(List::Intermediates, intermediate, dialect))?;
             inner.extend(chain.into_iter().skip(1));
         }
         self.not_issuing = inner;
         Ok(())
     }
 
-    fn check_ca(&self, list: &'static str, ca: &Arc<Certificate>, pool: &Pool) -> Result<Chain, MspError> {
+    fn check_ca(&self, list: List, ca: &Arc<Certificate>, dialect: Dialect) -> Result<Chain, MspError> {
         let fault = |fault| MspError::Authority {
             msp_id: self.name.clone(),
-            list,
+            list: list.name(),
             subject: ca.subject().to_owned(),
             fault,
         };
@@ -156,25 +191,25 @@ impl Inner {
         if ca.subject_key_id().is_none() {
             return Err(fault(AuthorityFault::NoKeyId));
         }
+        let pool = if list.is_tls() { &self.tls_cas } else { &self.cas };
         let chain = pool
-            .unique_chain(ca)
-            .map_err(|source| self.chain_error(list, source))?;
-        self.check_revocation(&chain)
+            .unique_chain(ca, dialect)
+            .map_err(|source| self.chain_error(list.name(), source))?;
+        self.check_revocation(&chain, dialect)
             .map_err(|rule| fault(AuthorityFault::Revocation(rule)))?;
         Ok(chain)
     }
 
     /// TLS certificates are not rewritten, since they are never compared.
     fn set_tls_cas(&mut self, settings: &FabricMspConfig) -> Result<(), MspError> {
-        let (roots_list, intermediates_list) = ("tls_root_certs", "tls_intermediate_certs");
-        self.tls_roots = self.read_all(roots_list, &settings.tls_root_certs)?;
-        self.tls_intermediates = self.read_all(intermediates_list, &settings.tls_intermediate_certs)?;
-        let pool = Pool::new(&self.tls_roots, &self.tls_intermediates);
+        self.tls_roots = self.read_all(List::TlsRoots, &settings.tls_root_certs)?;
+        self.tls_intermediates = self.read_all(List::TlsIntermediates, &settings.tls_intermediate_certs)?;
+        self.tls_cas = Pool::new(&self.tls_roots, &self.tls_intermediates);
         for root in &self.tls_roots {
-            self.check_ca(roots_list, root, &pool)?;
+            Dialect::either(|dialect| self.check_ca(List::TlsRoots, root, dialect))?;
         }
         for intermediate in &self.tls_intermediates {
-            self.check_ca(intermediates_list, intermediate, &pool)?;
+            Dialect::either(|dialect| self.check_ca(List::TlsIntermediates, intermediate, dialect))?;
         }
         Ok(())
     }
@@ -196,14 +231,16 @@ impl Inner {
             unit: identifier.organizational_unit_identifier.clone(),
         };
         let certificate = Certificate::from_pem(&identifier.certificate).map_err(|_| unknown())?;
-        let (certificate, _) = normalize(Arc::new(certificate), &self.cas).map_err(|_| unknown())?;
+        let certificate = self
+            .low_s(List::Roots, &Arc::new(certificate), &self.cas)
+            .map_err(|_| unknown())?;
         if self.cas.roots().contains(&certificate) {
             return Ok(self.chain_identifier(&[certificate]));
         }
         if !self.cas.intermediates().contains(&certificate) {
             return Err(unknown());
         }
-        let chain = self.cas.unique_chain(&certificate);
+        let chain = Dialect::either(|dialect| self.cas.unique_chain(&certificate, dialect));
         let chain = chain.map_err(|source| self.chain_error(list, source))?;
         // A CA with subordinates issues no identities, so it never matches.
         if self.not_issuing.contains(&certificate) {
@@ -263,8 +300,8 @@ impl Inner {
 
     fn set_admins(&mut self, pems: &[Bytes]) -> Result<(), MspError> {
         let mut admins = Vec::new();
-        for admin in self.read_all("admins", pems)? {
-            admins.push(self.low_s("admins", &admin, &self.cas)?);
+        for admin in self.read_all(List::Admins, pems)? {
+            admins.push(self.low_s(List::Admins, &admin, &self.cas)?);
         }
         let by_unit = self.node_ous.as_ref().is_some_and(|ous| ous.has(NodeRole::Admin));
         if admins.is_empty() && !by_unit && self.level >= MspLevel::V1_4_3 {
@@ -273,7 +310,10 @@ impl Inner {
             });
         }
         for admin in &admins {
-            self.check_admin(admin)?;
+            // Fabric v2.5 accepts an RSA key here, although it verifies no signature with it.
+            if self.level >= MspLevel::V3_0 || admin.public_key().algorithm() != KeyAlgorithm::Rsa {
+                Dialect::either(|dialect| self.check_admin(admin, dialect))?;
+            }
         }
         self.admins = admins.iter().map(|admin| admin.der().clone()).collect();
         Ok(())
@@ -281,8 +321,8 @@ impl Inner {
 
     /// If node OUs are enabled, the certificate must have the client or admin OU. If they are disabled, or the level is
     /// below 1.4.3, the certificate must be valid.
-    fn check_admin(&self, admin: &Arc<Certificate>) -> Result<(), MspError> {
-        let status = self.compute_status(admin, None);
+    fn check_admin(&self, admin: &Arc<Certificate>, dialect: Dialect) -> Result<(), MspError> {
+        let status = self.compute_status(admin, None, dialect);
         let by_unit = self.node_ous.is_some();
         if !by_unit || self.level < MspLevel::V1_4_3 {
             let admin_error = |source| MspError::Admin {
@@ -298,6 +338,23 @@ impl Inner {
             return Err(MspError::AdminUnit { msp_id, subject });
         }
         Ok(())
+    }
+
+    pub(super) fn check_entry(
+        &self,
+        list: List,
+        entry: &Arc<Certificate>,
+        dialect: Dialect,
+    ) -> Result<(), MspError> {
+        let entry = if list.is_tls() {
+            entry.clone()
+        } else {
+            self.low_s(list, entry, &self.cas)?
+        };
+        match list {
+            List::Admins => self.check_admin(&entry, dialect),
+            _ => self.check_ca(list, &entry, dialect).map(drop),
+        }
     }
 
     fn chain_error(&self, list: &'static str, source: ChainError) -> MspError {

@@ -61,12 +61,22 @@ impl NodeOus {
         NodeRoles(self.units.each_ref().map(named))
     }
 
-    /// Checks that exactly one of `units` is a node OU, and that its certifier matches.
-    pub(super) fn check(&self, units: &[String], certifier: &[u8]) -> Result<(), BrokenRule> {
+    /// Checks that exactly one of `units` is a node OU, and that its certifier matches. If two roles share a unit,
+    /// `first_wins` selects whose certifier applies.
+    pub(super) fn check(
+        &self,
+        units: &[String],
+        certifier: &[u8],
+        first_wins: bool,
+    ) -> Result<(), BrokenRule> {
         let mut found = 0;
         for unit in units {
-            // If two roles share a unit, the last role's certifier applies.
-            let Some(ou) = self.units.iter().flatten().rfind(|ou| ou.unit == *unit) else {
+            let mut roles = self.units.iter().flatten().filter(|ou| ou.unit == *unit);
+            let Some(ou) = (if first_wins {
+                roles.next()
+            } else {
+                roles.next_back()
+            }) else {
                 continue;
             };
             if ou

@@ -6,6 +6,7 @@ use aws_lc_rs::digest;
 
 use super::units::NodeRoles;
 use super::{BrokenRule, IdentityError, Inner, Msp, MspLevel, NodeRole};
+use crate::identity::Dialect;
 use crate::identity::certificate::{Certificate, is_identity_key};
 use crate::identity::chain::Chain;
 use crate::identity::revocation::{self, Verdict};
@@ -13,6 +14,8 @@ use crate::identity::revocation::{self, Verdict};
 /// The validation result for one identity.
 pub(crate) struct IdentityStatus {
     pub(crate) validity: Result<(), IdentityError>,
+    /// Fabric's error, if the identity is valid only in the legacy dialect.
+    pub(crate) fabric_error: Option<IdentityError>,
     pub(crate) is_listed_admin: bool,
     /// Hash of the CAs in the identity's chain. `None` if there is no chain.
     pub(crate) chain_identifier: Option<Vec<u8>>,
@@ -28,13 +31,38 @@ impl IdentityStatus {
 }
 
 impl Msp {
-    /// Validates an identity of this MSP. `known` is its chain, if already built.
+    /// Validates an identity of this MSP in either dialect. `known` is its chain in Fabric's dialect, if already built.
     pub(crate) fn compute_status(
         &self,
         certificate: &Arc<Certificate>,
         known: Option<&Chain>,
     ) -> IdentityStatus {
-        self.0.compute_status(certificate, known)
+        let fabric = self.0.compute_status(certificate, known, Dialect::Fabric);
+        let Err(error) = self.check_go_parses(certificate).and(fabric.validity.clone()) else {
+            return fabric;
+        };
+        let legacy = self.0.compute_status(certificate, None, Dialect::Legacy);
+        IdentityStatus {
+            fabric_error: legacy.validity.is_ok().then_some(error),
+            ..legacy
+        }
+    }
+
+    pub(crate) fn validate_in(
+        &self,
+        certificate: &Arc<Certificate>,
+        dialect: Dialect,
+    ) -> Result<(), IdentityError> {
+        self.0.compute_status(certificate, None, dialect).validity
+    }
+
+    pub(crate) fn check_go_parses(&self, certificate: &Certificate) -> Result<(), IdentityError> {
+        certificate
+            .check_go_parses()
+            .map_err(|source| IdentityError::Certificate {
+                msp_id: self.name().to_owned(),
+                source,
+            })
     }
 }
 
@@ -43,8 +71,9 @@ impl Inner {
         &self,
         certificate: &Arc<Certificate>,
         known: Option<&Chain>,
+        dialect: Dialect,
     ) -> IdentityStatus {
-        let chain = self.identity_chain(certificate, known);
+        let chain = self.identity_chain(certificate, known, dialect);
         let units = certificate.organizational_units();
         let chain_identifier = chain
             .as_ref()
@@ -57,11 +86,12 @@ impl Inner {
             .map(|ous| ous.roles(units));
         let validity = chain.and_then(|chain| {
             let certifier = chain_identifier.as_deref().unwrap_or_default();
-            self.check(certificate, &chain, certifier)
+            self.check(certificate, &chain, certifier, dialect)
                 .map_err(|rule| self.invalid(certificate, rule))
         });
         IdentityStatus {
             validity,
+            fabric_error: None,
             is_listed_admin: self.admins.contains(certificate.der()),
             chain_identifier,
             roles: roles.unwrap_or_default(),
@@ -73,6 +103,7 @@ impl Inner {
         &self,
         certificate: &Arc<Certificate>,
         known: Option<&Chain>,
+        dialect: Dialect,
     ) -> Result<Chain, IdentityError> {
         let invalid = |rule| self.invalid(certificate, rule);
         if certificate.is_ca() {
@@ -82,7 +113,7 @@ impl Inner {
             Some(chain) => chain.clone(),
             None => self
                 .cas
-                .unique_chain(certificate)
+                .unique_chain(certificate, dialect)
                 .map_err(|source| IdentityError::Chain {
                     msp_id: self.name.clone(),
                     source,
@@ -98,25 +129,32 @@ impl Inner {
     }
 
     /// Checks the rules other than chain building.
-    fn check(&self, certificate: &Certificate, chain: &Chain, certifier: &[u8]) -> Result<(), BrokenRule> {
+    fn check(
+        &self,
+        certificate: &Certificate,
+        chain: &Chain,
+        certifier: &[u8],
+        dialect: Dialect,
+    ) -> Result<(), BrokenRule> {
         let algorithm = certificate.public_key().algorithm();
         if !is_identity_key(algorithm, self.level >= MspLevel::V3_0) {
             return Err(BrokenRule::KeyAlgorithm(algorithm));
         }
-        self.check_revocation(chain)?;
+        self.check_revocation(chain, dialect)?;
         let units = certificate.organizational_units();
         self.unit_identifiers.check(units, certifier)?;
+        let first_wins = dialect == Dialect::Fabric && self.level < MspLevel::V1_4_3;
         self.node_ous
             .as_ref()
-            .map_or(Ok(()), |ous| ous.check(units, certifier))
+            .map_or(Ok(()), |ous| ous.check(units, certifier, first_wins))
     }
 
     /// Checks the first certificate of `chain` against its issuer's revocation lists. A lone root is not checked.
-    pub(super) fn check_revocation(&self, chain: &Chain) -> Result<(), BrokenRule> {
+    pub(super) fn check_revocation(&self, chain: &Chain, dialect: Dialect) -> Result<(), BrokenRule> {
         let [certificate, issuer, ..] = chain.as_slice() else {
             return Ok(());
         };
-        match revocation::look_up(&self.revocation_lists, certificate, issuer) {
+        match revocation::look_up(&self.revocation_lists, certificate, issuer, dialect) {
             Verdict::Unlisted => Ok(()),
             Verdict::Revoked => Err(BrokenRule::Revoked),
             Verdict::Unknown => Err(BrokenRule::UnnamedRevocationList),

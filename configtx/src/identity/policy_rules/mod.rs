@@ -1,12 +1,12 @@
-//! Checks certificate policies along a chain, if a certificate in the chain requires the check (RFC 9618).
+//! Checks certificate policies along a chain (RFC 9618).
 //!
-//! Go has checked policies since 1.24, and earlier versions rejected such certificates. If no certificate requires the
-//! check, policies are ignored as in older releases, so that valid chains stay valid.
+//! Go has checked policies since 1.24. The legacy dialect checks them only if a constraint is critical.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use x509_parser::extensions::{CertificatePolicies, InhibitAnyPolicy, PolicyConstraints, PolicyMappings};
 
+use super::Dialect;
 use super::chain::Chain;
 
 /// The encoded identifier of `anyPolicy`.
@@ -111,9 +111,9 @@ impl ValidPolicies {
 }
 
 /// Returns true if `chain` meets the policy requirements of its certificates, or if no certificate requires a policy.
-pub(crate) fn hold(chain: &Chain) -> bool {
+pub(crate) fn hold(chain: &Chain, dialect: Dialect) -> bool {
     let mut rules = chain.iter().map(|link| &link.extensions().policy_rules);
-    !rules.any(|rules| rules.is_critical_constraint) || check_policies(chain)
+    dialect == Dialect::Legacy && !rules.any(|rules| rules.is_critical_constraint) || check_policies(chain)
 }
 
 fn check_policies(chain: &Chain) -> bool {

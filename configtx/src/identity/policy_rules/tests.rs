@@ -55,7 +55,7 @@ fn chain_holds(cas: &[Vec<Extension>], leaf: Vec<Extension>) -> bool {
     };
     chain.push(issuer.issue(&spec, &p256()));
     let read = |der: &Vec<u8>| Arc::new(Certificate::from_der(der).unwrap());
-    hold(&chain.iter().rev().map(read).collect())
+    hold(&chain.iter().rev().map(read).collect(), Dialect::Legacy)
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn required_policy_must_reach_the_leaf() {
 }
 
 #[test]
-fn policies_are_ignored_without_critical_constraint() {
+fn legacy_dialect_ignores_policies_without_critical_constraint() {
     let mut constraint = explicit_after(0);
     constraint.1 = false;
     assert!(chain_holds(&[vec![policies(&[ONE]), constraint]], vec![]));

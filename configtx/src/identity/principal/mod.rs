@@ -3,7 +3,6 @@
 use std::fmt;
 
 use bytes::Bytes;
-use prost::Message as _;
 use protos::wire::common::msp_identity_anonymity::MspIdentityAnonymityType as AnonymityType;
 use protos::wire::common::msp_principal::Classification;
 use protos::wire::common::msp_role::MspRoleType;
@@ -13,10 +12,11 @@ use protos::wire::common::{
 
 use super::msp::{MspLevel, NodeRole};
 use super::{AnyIdentity, Certificate, IdemixIdentity, Identity};
+use crate::decode::decode;
 
 /// Maximum nesting of combined principals. Deeper ones are never satisfied. Each level is a separately encoded message,
 /// so the decoder's recursion limit does not apply, and each level uses stack space.
-const COMBINED_DEPTH_MAX: usize = 64;
+pub(crate) const COMBINED_DEPTH_MAX: usize = 64;
 
 /// A principal, decoded once.
 ///
@@ -62,12 +62,12 @@ impl Principal {
         let bytes = principal.principal.clone();
         let kind = match Classification::try_from(principal.principal_classification) {
             Ok(Classification::Role) => role(bytes),
-            Ok(Classification::OrganizationUnit) => OrganizationUnit::decode(bytes).ok().map(Kind::Unit),
+            Ok(Classification::OrganizationUnit) => decode::<OrganizationUnit>(bytes).ok().map(Kind::Unit),
             Ok(Classification::Identity) => read(&bytes).map(|identity| exactly(&identity, bytes)),
             Ok(Classification::Anonymity) => anonymity(bytes),
             Ok(Classification::Combined) if depth < COMBINED_DEPTH_MAX => {
                 let member = |member: &MspPrincipal| Self::nested(member, read, depth + 1);
-                let members = CombinedPrincipal::decode(bytes)
+                let members = decode::<CombinedPrincipal>(bytes)
                     .map(|all| all.principals)
                     .unwrap_or_default();
                 (!members.is_empty()).then(|| Kind::All(members.iter().map(member).collect()))
@@ -163,7 +163,7 @@ impl fmt::Display for Principal {
 }
 
 fn role(bytes: Bytes) -> Option<Kind> {
-    let decoded = MspRole::decode(bytes).ok()?;
+    let decoded = decode::<MspRole>(bytes).ok()?;
     let role = MspRoleType::try_from(decoded.role).ok()?;
     Some(Kind::Role {
         msp_id: decoded.msp_identifier,
@@ -183,7 +183,7 @@ fn exactly(identity: &AnyIdentity, serialized: Bytes) -> Kind {
 }
 
 fn anonymity(bytes: Bytes) -> Option<Kind> {
-    let decoded = MspIdentityAnonymity::decode(bytes).ok()?;
+    let decoded = decode::<MspIdentityAnonymity>(bytes).ok()?;
     match AnonymityType::try_from(decoded.anonymity_type).ok()? {
         AnonymityType::Nominal => Some(Kind::Anyone),
         AnonymityType::Anonymous => Some(Kind::Anonymous),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::{TlsAuthorities, TlsCertificateError};
+use crate::identity::Dialect;
 use crate::identity::certificate::Certificate;
 use crate::identity::chain::{Pool, ValidationTime};
 use crate::identity::extensions::Usage;
@@ -27,7 +28,7 @@ impl TlsAuthorities {
         usage: Usage,
         now: SystemTime,
     ) -> Result<(), TlsCertificateError> {
-        let certificate = Arc::new(Certificate::from_der(certificate)?);
+        let certificate = Arc::new(Certificate::from_der(certificate)?.with_known_key()?);
         let mut pool = self.0.clone();
         // Old X.509 versions do not state whether a certificate may issue others. An old-version certificate may act as
         // an issuer if it is a trusted root, but not if the peer sent it. Otherwise the owner of any certificate could
@@ -36,7 +37,8 @@ impl TlsAuthorities {
         for issuer in issuers.filter(|issuer| issuer.is_ca()) {
             pool.add_intermediate(issuer);
         }
-        pool.chains(&certificate, ValidationTime::from(now), &[usage])
+        // The peer is not authenticated yet, and could make the other dialect verify with very large RSA keys.
+        pool.chains(&certificate, ValidationTime::from(now), &[usage], Dialect::Legacy)
             .map(drop)
             .map_err(TlsCertificateError::Chain)
     }

@@ -5,10 +5,13 @@ mod handshake;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use super::Dialect;
 use super::certificate::{Certificate, CertificateError};
 use super::chain::{ChainError, Pool, ValidationTime};
 use super::extensions::Usage;
 use super::msp::Msp;
+
+const USAGES: &[Usage] = &[Usage::ClientAuth, Usage::ServerAuth];
 
 /// TLS roots and intermediates of several organisations.
 #[derive(Debug, Default)]
@@ -53,14 +56,18 @@ impl TlsAuthorities {
         Self(pool)
     }
 
+    /// Returns the error if only one dialect finds a chain for `certificate`, at the start or the end of its validity.
+    pub(crate) fn dissent(&self, certificate: &Arc<Certificate>) -> Option<(Dialect, ChainError)> {
+        let times = <[i64; 2]>::from(certificate.validity()).map(ValidationTime::seconds);
+        times
+            .into_iter()
+            .find_map(|at| Dialect::dissent(|dialect| self.0.chains(certificate, at, USAGES, dialect)))
+    }
+
     /// Checks that a PEM certificate and its chain are valid at `now` for a TLS client or server.
     pub fn check(&self, pem: &[u8], now: SystemTime) -> Result<Arc<Certificate>, TlsCertificateError> {
         let certificate = Arc::new(Certificate::from_pem(pem)?);
-        let found = self.0.chains(
-            &certificate,
-            ValidationTime::from(now),
-            &[Usage::ClientAuth, Usage::ServerAuth],
-        );
+        let found = Dialect::either(|dialect| self.0.chains(&certificate, now.into(), USAGES, dialect));
         match found {
             Ok(_) => Ok(certificate),
             Err(ChainError::OutsideValidity { subject }) if now < certificate.valid_from() => {

@@ -92,7 +92,7 @@ fn mistyped_map_entry_is_outlined_but_refused_at_intake() {
     // A write set with the empty group "Orderer", whose key has the wire type of a varint.
     let encoded = Bytes::from_static(b"\x1a\x0b\x10\x09\x0a\x07Orderer");
     let outline = outline::update(&encoded, &root(&current)).unwrap();
-    assert_eq!(outline.message, ConfigUpdate::decode(encoded.clone()).unwrap());
+    assert_eq!(outline.message, decode::<ConfigUpdate>(encoded.clone()).unwrap());
     let error = limits::check_update(&encoded).unwrap_err();
     assert_eq!(error.unit, "map entries with an invalid wire type");
 }

@@ -83,7 +83,9 @@ fn may_read(request: &SeekRequest, rules: &Rules) -> Result<(), AccessDenied> {
         .map_err(|error| AccessDenied::Policy(cause(error)))?;
     // A policy that requires no signature also admits a creator that cannot be parsed.
     let reader = bundle.msps().any_identity(request.creator());
-    let checked = reader.map_or(Ok(()), |reader| reader.check_pseudonym());
+    let checked = reader.map_or(Ok(()), |reader| {
+        reader.check_pseudonym().and(reader.check_as_fabric())
+    });
     checked.map_err(|error| AccessDenied::Policy(cause(error)))
 }
 

@@ -13,7 +13,7 @@ use configtx::consensus_metadata::SOLO;
 use configtx::genesis::{CapabilityNames, Consensus, Organization, Profile};
 use configtx::identity::{Certificate, IdentityError, MspLevel, MspManager, TlsCertificateError};
 use configtx::join::check_join_block;
-use configtx::unreadable;
+use configtx::known_good;
 use configtx::validator::consenters::{self, Problem};
 use protos::ChannelId;
 use protos::address::host_port;
@@ -55,7 +55,7 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
                     format!("the policy references {msp_id}, but no organisation has this MSP id"),
                 );
             }
-            for unreadable in unreadable::all(&config) {
+            for unreadable in known_good::faults(&config) {
                 review.add_warning("peers and other orderers cannot read this block", unreadable);
             }
         }

@@ -1,0 +1,181 @@
+//! Decodes protobuf messages as Go does.
+//!
+//! Go treats a field with the wrong wire type as an unknown field, whereas prost fails or, for a map, misreads it.
+//! Fabric can commit such fields, so they are removed before decoding (`docs/spec/rules.md` §8.7).
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use prost::encoding::{WireType, decode_key};
+use prost::{DecodeError, Message, Name};
+use prost_types::field_descriptor_proto::{Label, Type};
+use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
+use protos::limits::{Field, fields};
+
+/// prost rejects deeper messages.
+const DEPTH_MAX: usize = 100;
+
+/// The fields of one message type.
+type Schema = &'static [FieldDescriptorProto];
+
+/// By full name, with a leading period.
+static SCHEMAS: LazyLock<BTreeMap<String, Vec<FieldDescriptorProto>>> = LazyLock::new(|| {
+    let files =
+        FileDescriptorSet::decode(protos::wire::DESCRIPTORS).expect("the build writes valid descriptors");
+    let top_level = files
+        .file
+        .into_iter()
+        .map(|file| (format!(".{}", file.package()), file.message_type));
+    let mut scopes: Vec<(String, Vec<DescriptorProto>)> = top_level.collect();
+    let mut schemas = BTreeMap::new();
+    while let Some((scope, messages)) = scopes.pop() {
+        for message in messages {
+            let name = format!("{scope}.{}", message.name());
+            schemas.insert(name.clone(), message.field);
+            scopes.push((name, message.nested_type));
+        }
+    }
+    schemas
+});
+
+/// Decodes a message of a committed config, skipping fields with the wrong wire type.
+pub fn decode<M: Name + Default>(message: Bytes) -> Result<M, DecodeError> {
+    M::decode(without_mistyped::<M>(message))
+}
+
+/// Removes the mistyped fields of a serialized `M`, in linear time. A malformed message is returned unchanged.
+pub(crate) fn without_mistyped<M: Name>(message: Bytes) -> Bytes {
+    if first_mistyped::<M>(&message).is_none() {
+        return message;
+    }
+    let mut kept = Vec::with_capacity(message.len());
+    copy_well_typed(&message, schema_of::<M>(), DEPTH_MAX, &mut kept).map_or(message, |()| kept.into())
+}
+
+/// Finds a field with the wrong wire type in a serialized `M`. Malformed bytes count as such a field, with number 0.
+pub(crate) fn first_mistyped<M: Name>(message: &[u8]) -> Option<Field<'_>> {
+    find(message, schema_of::<M>(), DEPTH_MAX, Kind::Mistyped)
+}
+
+/// Finds a field that `M` does not declare.
+pub(crate) fn first_unknown<M: Name>(message: &[u8]) -> Option<Field<'_>> {
+    find(message, schema_of::<M>(), DEPTH_MAX, Kind::Unknown)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Kind<'a> {
+    Scalar,
+    Message(Schema, &'a [u8]),
+    Unknown,
+    Mistyped,
+}
+
+fn schema_of<M: Name>() -> Schema {
+    schema_named(&format!(".{}", M::full_name()))
+}
+
+fn schema_named(name: &str) -> Schema {
+    SCHEMAS.get(name).map_or(&[], Vec::as_slice)
+}
+
+fn classify(field: Field<'_>, schema: Schema) -> Kind<'_> {
+    let Some(declared) = schema
+        .iter()
+        .find(|one| one.number().unsigned_abs() == field.number)
+    else {
+        return Kind::Unknown;
+    };
+    let expected = match declared.r#type() {
+        Type::Message | Type::String | Type::Bytes => WireType::LengthDelimited,
+        Type::Fixed32 | Type::Sfixed32 | Type::Float => WireType::ThirtyTwoBit,
+        Type::Fixed64 | Type::Sfixed64 | Type::Double => WireType::SixtyFourBit,
+        _ => WireType::Varint,
+    };
+    match field.content {
+        Some(content) if declared.r#type() == Type::Message => {
+            Kind::Message(schema_named(declared.type_name()), content)
+        }
+        // Repeated numbers may be packed.
+        Some(_) if declared.label() == Label::Repeated => Kind::Scalar,
+        _ if decode_key(&mut &*field.encoded).is_ok_and(|(_, found)| found == expected) => Kind::Scalar,
+        _ => Kind::Mistyped,
+    }
+}
+
+fn find<'a>(message: &'a [u8], schema: Schema, depth: usize, wanted: Kind<'_>) -> Option<Field<'a>> {
+    fields(message).find_map(|field| {
+        let Ok(field) = field else {
+            return (wanted == Kind::Mistyped).then_some(Field {
+                number: 0,
+                encoded: message,
+                content: None,
+            });
+        };
+        match classify(field, schema) {
+            Kind::Message(inner, content) => find(content, inner, depth.checked_sub(1)?, wanted),
+            kind => (kind == wanted).then_some(field),
+        }
+    })
+}
+
+fn copy_well_typed(message: &[u8], schema: Schema, depth: usize, kept: &mut Vec<u8>) -> Option<()> {
+    for field in fields(message) {
+        let field = field.ok()?;
+        match classify(field, schema) {
+            Kind::Mistyped => {}
+            Kind::Scalar | Kind::Unknown => kept.extend_from_slice(field.encoded),
+            Kind::Message(inner, content) => {
+                let mut head = &field.encoded[..field.encoded.len() - content.len()];
+                kept.extend_from_slice(head);
+                decode_key(&mut head).ok()?;
+                let start = kept.len();
+                copy_well_typed(content, inner, depth.checked_sub(1)?, kept)?;
+                let length = kept.len() - start;
+                overwrite_varint(&mut kept[start - head.len()..start], length);
+            }
+        }
+    }
+    Some(())
+}
+
+/// Stores a smaller value in a varint without changing its width, so that the content after it need not move.
+fn overwrite_varint(varint: &mut [u8], mut value: usize) {
+    for byte in varint {
+        *byte = *byte & 0x80 | value.to_le_bytes()[0] & 0x7f;
+        value >>= 7;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protos::wire::common::{Capabilities, ConfigUpdate};
+    use protos::wire::protos::AnchorPeers;
+
+    use super::*;
+
+    #[test]
+    fn nested_mistyped_field_is_skipped() {
+        // anchor_peers { port: 127 bytes of text, host: "h" }
+        let message = [&[0x0a, 0x84, 1, 0x12, 127][..], &[b'7'; 127], &[0x0a, 1, b'h']].concat();
+        assert_eq!(first_mistyped::<AnchorPeers>(&message).unwrap().number, 2);
+        let peers = decode::<AnchorPeers>(message.into()).unwrap().anchor_peers;
+        assert_eq!((peers[0].host.as_str(), peers[0].port), ("h", 0));
+    }
+
+    #[test]
+    fn number_in_place_of_map_entry_is_skipped() {
+        assert_eq!(
+            decode(Bytes::from_static(&[0x08, 0])),
+            Ok(Capabilities::default())
+        );
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn changed_message_has_no_mistyped_field(bytes in proptest::collection::vec(0..0x24_u8, 0..12)) {
+            let kept = without_mistyped::<ConfigUpdate>(bytes.clone().into());
+            assert!(kept == bytes || first_mistyped::<ConfigUpdate>(&kept).is_none());
+        }
+    }
+}
