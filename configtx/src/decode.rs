@@ -54,7 +54,7 @@ pub(crate) fn without_mistyped<M: Name>(message: Bytes) -> Bytes {
 }
 
 /// Finds a field with the wrong wire type in a serialized `M`. Malformed bytes count as such a field, with number 0.
-pub(crate) fn first_mistyped<M: Name>(message: &[u8]) -> Option<Field<'_>> {
+pub fn first_mistyped<M: Name>(message: &[u8]) -> Option<Field<'_>> {
     find(message, schema_of::<M>(), DEPTH_MAX, Kind::Mistyped)
 }
 

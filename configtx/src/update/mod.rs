@@ -158,7 +158,7 @@ impl Update {
     }
 
     /// Whether the update, its envelope or a signature header has a field with the wrong wire type.
-    pub(crate) fn has_mistyped_field(&self) -> bool {
+    pub fn has_mistyped_field(&self) -> bool {
         first_mistyped::<ConfigUpdateEnvelope>(&self.envelope).is_some()
             || first_mistyped::<ConfigUpdate>(&self.signed).is_some()
             || self
