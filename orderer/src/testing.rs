@@ -249,6 +249,18 @@ pub(crate) fn signed(signer: &SigningIdentity, channel: &str, header_type: i32, 
     envelope.encode_to_vec().into()
 }
 
+/// An envelope of [`client`] whose PEM certificate ends in CR without LF, which Fabric cannot parse.
+pub(crate) fn with_lone_return(channel: &str, header_type: HeaderType) -> Bytes {
+    let signer = client();
+    let creator = [signer.serialized().strip_suffix(b"\n").unwrap(), b"\r"].concat();
+    let payload = payload(channel, header_type as i32, &creator, Vec::new()).encode_to_vec();
+    let envelope = Envelope {
+        signature: signer.sign(&payload).into(),
+        payload: payload.into(),
+    };
+    envelope.encode_to_vec().into()
+}
+
 /// A signed normal message.
 pub(crate) fn message(signer: &SigningIdentity, channel: &str, text: &str) -> Bytes {
     signed(

@@ -45,9 +45,20 @@ pub(crate) fn first_block(text: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// Whether the END line of the first block ends the text with a carriage return. Go finds no block in such a text.
-pub(crate) fn ends_in_lone_return(text: &[u8]) -> bool {
-    text.ends_with(b"\r") && first_block(&[text, b"."].concat()).is_none()
+/// Like [`first_block`], but also skips the blocks that Go 1.26 skips: those with a BEGIN or END marker in a header,
+/// and those that end in CR without LF.
+pub(crate) fn first_block_in_go(text: &[u8]) -> Option<Vec<u8>> {
+    let (mut start, mut end) = (None, 0);
+    text.split_inclusive(|byte| *byte == b'\n').find_map(|line| {
+        end += line.len();
+        if line.starts_with(END) {
+            return first_block(&text[start.take()?..end]).filter(|_| !line.ends_with(b"\r"));
+        }
+        if let Some(column) = line.windows(BEGIN.len()).rposition(|window| window == BEGIN) {
+            start = (column == 0).then_some(end - line.len());
+        }
+        None
+    })
 }
 
 /// Returns the contents of all blocks, if there are any and each is well formed, has this label and has no headers.
@@ -66,7 +77,7 @@ pub(crate) fn plain_blocks(text: &[u8], label: &str) -> Option<Vec<Vec<u8>>> {
         }
         rest = below;
     }
-    (body.is_none() && !blocks.is_empty() && !ends_in_lone_return(text)).then_some(blocks)
+    (body.is_none() && !blocks.is_empty() && !text.ends_with(b"\r")).then_some(blocks)
 }
 
 /// The part of a block after its header lines.

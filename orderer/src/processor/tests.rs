@@ -53,6 +53,19 @@ fn differences(folder: &std::path::Path) -> Vec<String> {
 }
 
 #[test]
+fn creator_that_fabric_cannot_parse_is_refused_only_at_intake() {
+    let rules = rules_of(&Genesis::solo("ch").block());
+    let envelope = testing::with_lone_return("ch", HeaderType::EndorserTransaction);
+    assert_eq!(
+        status_of(&process_on(&rules, envelope.clone())),
+        Status::Forbidden
+    );
+    rules
+        .check_entries(&[envelope], &BatchVerifier::default())
+        .unwrap();
+}
+
+#[test]
 fn idemix_member_writes_only_with_its_proven_pseudonym() {
     let rules = Arc::new(Rules::new(Arc::new(testing::idemix_channel()), false).unwrap());
     // The second round finds the signers in the cache.

@@ -91,11 +91,14 @@ impl Certificate {
             Ok(_) => CertificateError::Der,
             Err(_) => CertificateError::NotPem,
         };
-        let mut certificate = Self::from_der(&pem::first_block(text).ok_or_else(not_pem)?)?;
-        if pem::ends_in_lone_return(text) {
-            certificate.go_fault = Some(GoFault::Form("last PEM line, which ends in CR without LF,"));
+        if let Some(der) = pem::first_block_in_go(text) {
+            return Self::from_der(&der);
         }
-        Ok(certificate)
+        let legacy = Self::from_der(&pem::first_block(text).ok_or_else(not_pem)?)?;
+        Ok(Self {
+            go_fault: Some(GoFault::Form("PEM header or final line ending")),
+            ..legacy
+        })
     }
 
     /// Returns the content of a certificate file as PEM, converting DER if necessary. Returns `None` for other files,

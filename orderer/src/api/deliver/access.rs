@@ -97,6 +97,18 @@ mod tests {
     use crate::testing;
 
     #[test]
+    fn reader_that_fabric_cannot_parse_is_denied() {
+        let bundle = configtx::Bundle::from_block(&testing::Genesis::solo("ch").block()).unwrap();
+        let rules = Rules::new(Arc::new(bundle), false).unwrap();
+        let seek = testing::with_lone_return("ch", protos::wire::common::HeaderType::DeliverSeekInfo);
+        let request = SeekRequest::parse(seek).unwrap();
+        let error = Access::new(&request, false)
+            .check(&request, &rules, SystemTime::now())
+            .unwrap_err();
+        assert!(error.to_string().contains("Fabric cannot parse"), "{error}");
+    }
+
+    #[test]
     fn idemix_member_reads_only_with_its_proven_pseudonym() {
         let rules = Rules::new(Arc::new(testing::idemix_channel()), false).unwrap();
         let check = |name| {
