@@ -118,17 +118,19 @@ impl NameConstraints {
                 || !names.addresses.iter().any(|address| is_mapped(address)))
     }
 
-    /// Whether each IP range is written as its first address. Go's search for a range relies on that.
-    pub(crate) fn has_plain_ranges(&self) -> bool {
+    /// Whether each IP range is written as its first address, which Go's search relies on, and no mailbox is quoted.
+    pub(crate) fn are_plain(&self) -> bool {
+        let mut emails = self.permitted.emails.iter().chain(&self.excluded.emails);
         let mut ranges = self.permitted.networks.iter().chain(&self.excluded.networks);
-        ranges.all(|range| {
-            !is_mapped(&range.base)
-                && range
-                    .base
-                    .iter()
-                    .zip(&range.mask)
-                    .all(|(base, mask)| base & !mask == 0)
-        })
+        !emails.any(|name| name.contains('"'))
+            && ranges.all(|range| {
+                !is_mapped(&range.base)
+                    && range
+                        .base
+                        .iter()
+                        .zip(&range.mask)
+                        .all(|(base, mask)| base & !mask == 0)
+            })
     }
 
     /// True when every name is permitted and none excluded.

@@ -2,6 +2,7 @@
 
 use protos::der::{BIT_STRING, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE};
 use x509_parser::asn1_rs::{Any, Tag};
+use x509_parser::extensions::{GeneralName, ParsedExtension, X509Extension};
 
 use super::Rule;
 use crate::identity::certificate::{Parts, right_aligned, text};
@@ -52,14 +53,14 @@ fn check_one(certificate: &Certificate) -> Result<(), Rule> {
     check_key_info(fields.key.raw)?;
     for extension in &fields.extensions {
         if let Some(name) = go_reader::extension_name(&extension.oid) {
-            require(is_strict(extension.value), Rule::Der(name))?;
+            require(is_strict(extension.value) && is_usual(extension), Rule::Der(name))?;
         }
     }
     let extensions = certificate.extensions();
     if let Some(constraints) = &extensions.name_constraints {
         require(
-            constraints.has_plain_ranges(),
-            Rule::Der("IP range in nameConstraints"),
+            constraints.are_plain(),
+            Rule::Der("IP range or mailbox in nameConstraints"),
         )?;
     }
     require(
@@ -69,6 +70,24 @@ fn check_one(certificate: &Certificate) -> Result<(), Rule> {
     certificate
         .check_legacy_parses()
         .map_err(|error| Rule::rejected((Dialect::Legacy, error)))
+}
+
+/// Rejects values that Go tolerates but RFC 5280 does not: malformed URIs, and negative or huge numbers of certificates.
+fn is_usual(extension: &X509Extension<'_>) -> bool {
+    let is_count = |number: &[u8]| matches!(number, [0..0x80, ..]) && number.len() <= 4;
+    match extension.parsed_extension() {
+        ParsedExtension::SubjectAlternativeName(names) => !names
+            .general_names
+            .iter()
+            .any(|name| matches!(name, GeneralName::URI(text) if !go_reader::uri::is_plain(text))),
+        ParsedExtension::PolicyConstraints(_) => members(extension.value)
+            .iter()
+            .all(|(_, number)| is_count(number)),
+        ParsedExtension::InhibitAnyPolicy(_) => {
+            Reader::new(extension.value).read(INTEGER).is_some_and(is_count)
+        }
+        _ => true,
+    }
 }
 
 /// Checks the encoding of a `SubjectPublicKeyInfo`.
@@ -121,10 +140,8 @@ fn check_signed(der: &[u8]) -> Result<(Parts<'_>, SignatureAlgorithm), Rule> {
 /// Rejects the fields that Go's parser skips.
 fn certificate_layout(tbs: &[u8], is_version_3: bool) -> Option<()> {
     match &members(tbs)[..] {
-        [(VERSION, [_, _, _]), _, _, _, _, _, _, (EXTENSIONS, list)] if is_version_3 => {
-            is_strict(list).then_some(())
-        }
-        [(VERSION, [_, _, _]), _, _, _, _, _, _] | [_, _, _, _, _, _] => Some(()),
+        [(VERSION, _), _, _, _, _, _, _, (EXTENSIONS, list)] if is_version_3 => is_strict(list).then_some(()),
+        [(VERSION, _), _, _, _, _, _, _] | [_, _, _, _, _, _] => Some(()),
         _ => None,
     }
 }

@@ -1,10 +1,10 @@
 //! Parses certificates as Go 1.26 does, which is how Fabric's peers and orderers read them.
 //!
-//! Go is strict about the fields that it uses, and ignores all data that follows them. [`Certificate`](super::Certificate)
+//! Go is strict about the fields that it uses, and ignores most data that follows them. [`Certificate`](super::Certificate)
 //! checks the characters of names and the points of keys. Source: `docs/spec/rules.md` §8.7.
 
 mod extensions;
-pub(super) mod uri;
+pub(crate) mod uri;
 
 use std::borrow::Cow;
 
@@ -64,11 +64,8 @@ pub(crate) fn read(tbs: &[u8]) -> Result<Fields<'_>, GoFault> {
 
 /// Versions count from 0.
 fn version(fields: &mut Reader<'_>) -> Option<u8> {
-    let Some(content) = fields.read_optional(VERSION) else {
-        return Some(0);
-    };
-    match Reader::new(content).read(INTEGER)? {
-        [version @ 0..=2] => Some(*version),
+    match fields.read_or(VERSION, &[INTEGER, 1, 0])? {
+        [INTEGER, 1, version @ 0..=2] => Some(*version),
         _ => None,
     }
 }

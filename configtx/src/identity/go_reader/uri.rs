@@ -19,6 +19,21 @@ pub(super) fn reads(text: &str) -> bool {
     has_valid_escapes(rest) && rest.strip_prefix("//").is_none_or(has_host)
 }
 
+/// Returns true for an absolute URI that relies on none of the leniency of [`reads`].
+pub(crate) fn is_plain(text: &str) -> bool {
+    let (scheme, rest) = text.split_once(':').unwrap_or_default();
+    let authority = rest
+        .strip_prefix("//")
+        .and_then(|rest| rest.split(['/', '?', '#']).next())
+        .unwrap_or_default();
+    is_scheme(scheme)
+        && has_valid_escapes(rest)
+        && !rest.bytes().any(|byte| byte.is_ascii_control())
+        && authority
+            .splitn(2, '@')
+            .all(|part| consists_of(part, b"-._~:[]") && !part.contains(".:"))
+}
+
 pub(crate) fn is_scheme(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_alphabetic()) && consists_of(text, b"+-.")
 }
