@@ -45,6 +45,41 @@ pub(crate) fn first_block(text: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
+/// Like [`first_block`], but also skips the blocks that Go 1.26 skips: those with a BEGIN or END marker in a header,
+/// and those that end in CR without LF.
+pub(crate) fn first_block_in_go(text: &[u8]) -> Option<Vec<u8>> {
+    let (mut start, mut end) = (None, 0);
+    text.split_inclusive(|byte| *byte == b'\n').find_map(|line| {
+        end += line.len();
+        if line.starts_with(END) {
+            return first_block(&text[start.take()?..end]).filter(|_| !line.ends_with(b"\r"));
+        }
+        if let Some(column) = line.windows(BEGIN.len()).rposition(|window| window == BEGIN) {
+            start = (column == 0).then_some(end - line.len());
+        }
+        None
+    })
+}
+
+/// Returns the contents of all blocks, if there are any and each is well formed, has this label and has no headers.
+/// All parsers find the same blocks in such a text. Comment lines around the blocks are allowed.
+pub(crate) fn plain_blocks(text: &[u8], label: &str) -> Option<Vec<Vec<u8>>> {
+    let [begin, end] = [BEGIN, END].map(|marker| [marker, label.as_bytes(), DASHES].concat());
+    let (mut blocks, mut body, mut rest) = (Vec::new(), None::<Vec<u8>>, text);
+    while !rest.is_empty() {
+        let (line, below) = split_line(rest);
+        match &mut body {
+            None if line == begin => body = Some(Vec::new()),
+            None if find(line, BEGIN).or(find(line, END)).is_some() => return None,
+            None => {}
+            Some(_) if line == end => blocks.push(decode(&body.take()?)?),
+            Some(base64) => base64.extend(line),
+        }
+        rest = below;
+    }
+    (body.is_none() && !blocks.is_empty() && !text.ends_with(b"\r")).then_some(blocks)
+}
+
 /// The part of a block after its header lines.
 struct Body<'a> {
     /// The text from the start of the body onward.

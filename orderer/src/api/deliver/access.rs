@@ -83,7 +83,9 @@ fn may_read(request: &SeekRequest, rules: &Rules) -> Result<(), AccessDenied> {
         .map_err(|error| AccessDenied::Policy(cause(error)))?;
     // A policy that requires no signature also admits a creator that cannot be parsed.
     let reader = bundle.msps().any_identity(request.creator());
-    let checked = reader.map_or(Ok(()), |reader| reader.check_pseudonym());
+    let checked = reader.map_or(Ok(()), |reader| {
+        reader.check_pseudonym().and(reader.check_as_fabric())
+    });
     checked.map_err(|error| AccessDenied::Policy(cause(error)))
 }
 
@@ -93,6 +95,18 @@ mod tests {
 
     use super::*;
     use crate::testing;
+
+    #[test]
+    fn reader_that_fabric_cannot_parse_is_denied() {
+        let bundle = configtx::Bundle::from_block(&testing::Genesis::solo("ch").block()).unwrap();
+        let rules = Rules::new(Arc::new(bundle), false).unwrap();
+        let seek = testing::with_lone_return("ch", protos::wire::common::HeaderType::DeliverSeekInfo);
+        let request = SeekRequest::parse(seek).unwrap();
+        let error = Access::new(&request, false)
+            .check(&request, &rules, SystemTime::now())
+            .unwrap_err();
+        assert!(error.to_string().contains("Fabric cannot parse"), "{error}");
+    }
 
     #[test]
     fn idemix_member_reads_only_with_its_proven_pseudonym() {
