@@ -10,14 +10,28 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer as _};
 
 use super::facts::{fingerprint, plain};
 
-/// Maximum number of serial numbers shown for a revocation list.
-const SERIALS_MAX: usize = 8;
-
 /// Returns the subject, serial number and expiry date of the first certificate in `pem`.
 pub fn line(pem: &[u8]) -> String {
     match Certificate::from_pem(pem) {
         Ok(certificate) => describe(&certificate),
         Err(_) => format!("no certificate: {}", fingerprint(pem)),
+    }
+}
+
+/// Describes a certificate in a config. The fingerprint covers the key and all other fields.
+pub(super) fn entry(pem: &[u8]) -> String {
+    let start = Certificate::from_pem(pem).map(|one| format!(", valid from {}", day(one.valid_from())));
+    format!("{}{} {}", line(pem), start.unwrap_or_default(), file_summary(pem))
+}
+
+/// Returns the fingerprint of a file and, if it has several PEM blocks, their labels. A block may be a private key, so
+/// its content is never shown.
+pub(super) fn file_summary(file: &[u8]) -> String {
+    let blocks = pem::parse_many(file).unwrap_or_default();
+    let labels: Vec<_> = blocks.iter().map(|block| plain(block.tag())).collect();
+    match labels.len() {
+        0 | 1 => format!("({})", fingerprint(file)),
+        _ => format!("({}; contains {})", fingerprint(file), labels.join(", ")),
     }
 }
 
@@ -41,7 +55,7 @@ fn describe(certificate: &Certificate) -> String {
 /// Returns the MSP id and certificate of a `msp.SerializedIdentity`.
 pub fn identity(serialized: &[u8]) -> String {
     match SerializedIdentity::decode(serialized) {
-        Ok(identity) => format!("{}: {}", plain(&identity.mspid), line(&identity.id_bytes)),
+        Ok(identity) => format!("{}: {}", plain(&identity.mspid), entry(&identity.id_bytes)),
         Err(_) => format!("invalid identity: {}", fingerprint(serialized)),
     }
 }
@@ -65,14 +79,10 @@ pub fn revocation_list(list: &[u8]) -> String {
         .iter_revoked_certificates()
         .map(|entry| hex::encode(entry.raw_serial()))
         .collect();
-    let shown = serials[..serials.len().min(SERIALS_MAX)].join(", ");
-    let more = match serials.len().saturating_sub(SERIALS_MAX) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
     format!(
-        "by {}, revokes {}: {shown}{more}",
+        "by {}, revokes {}: {}",
         plain(&list.issuer().to_string()),
-        serials.len()
+        serials.len(),
+        serials.join(", ")
     )
 }

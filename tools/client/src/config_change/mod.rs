@@ -24,6 +24,7 @@ pub mod tree;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use configtx::keys;
 use configtx::tree::{Key, Kind, ROOT};
 use protos::wire::common::{ConfigGroup, ConfigPolicy, ConfigValue};
 use serde::{Serialize, Serializer};
@@ -164,8 +165,9 @@ fn compare_values(path: String, old: Option<&ConfigValue>, new: Option<&ConfigVa
         |value: Option<&ConfigValue>| value.map_or_else(Vec::new, |value| facts::value(&path, &value.value));
     let mut details = side_by_side(&facts(old), &facts(new));
     let bytes = |value: Option<&ConfigValue>| value.map(|value| value.value.clone());
-    if let (true, Some(old), Some(new)) = (details.is_empty(), bytes(old), bytes(new)) {
-        details.extend(encoding(&old, &new));
+    let has_same_content = details.iter().all(|detail| detail.name == facts::UNKNOWN_FIELDS);
+    if let (true, Some(old), Some(new)) = (has_same_content, bytes(old), bytes(new)) {
+        details.splice(..0, encoding(&old, &new));
     }
     details.extend(mod_policy(
         old.map(|old| &old.mod_policy),
@@ -212,12 +214,12 @@ fn change(
     })
 }
 
-/// Compares the `mod_policy` of an element that exists both before and after.
+/// Compares the `mod_policy` of an element. That of a new element is reported unless it is the default.
 fn mod_policy(old: Option<&String>, new: Option<&String>) -> Vec<Detail> {
-    match (old, new) {
-        (Some(old), Some(new)) if old != new => vec![Detail {
+    match new {
+        Some(new) if old.map_or(keys::ADMINS, String::as_str) != new => vec![Detail {
             name: "mod_policy".to_owned(),
-            old: Some(facts::plain(old)),
+            old: old.map(|old| facts::plain(old)),
             new: Some(facts::plain(new)),
         }],
         _ => Vec::new(),

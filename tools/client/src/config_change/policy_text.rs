@@ -7,12 +7,15 @@ use protos::wire::common::msp_role::MspRoleType;
 use protos::wire::common::policy::PolicyType;
 use protos::wire::common::signature_policy::{NOutOf, Type};
 use protos::wire::common::{
-    CombinedPrincipal, ImplicitMetaPolicy, MspPrincipal, MspRole, OrganizationUnit, Policy, SignaturePolicy,
-    SignaturePolicyEnvelope,
+    CombinedPrincipal, ImplicitMetaPolicy, MspIdentityAnonymity, MspPrincipal, MspRole, OrganizationUnit,
+    Policy, SignaturePolicy, SignaturePolicyEnvelope,
 };
 
 use super::certificate;
 use super::facts::{fingerprint, plain};
+
+/// Each level of a combined principal is encoded separately, so the decoder does not limit the nesting.
+const COMBINED_DEPTH_MAX: usize = 64;
 
 /// Formats a policy, for example as `MAJORITY Admins` or `OR('Org1MSP.admin', 'Org2MSP.admin')`. Principals that this
 /// syntax cannot express, such as a single certificate, are described in words.
@@ -57,25 +60,44 @@ fn rule(policy: &SignaturePolicy, principals: &[MspPrincipal]) -> Option<String>
 
 /// Formats a principal, for example as `'Org1MSP.admin'`, or describes it in words if the syntax cannot express it.
 pub fn principal(principal: &MspPrincipal) -> String {
+    nested_principal(principal, 0)
+}
+
+fn nested_principal(principal: &MspPrincipal, depth: usize) -> String {
     let content = &principal.principal;
     let text = match Classification::try_from(principal.principal_classification) {
         Ok(Classification::Role) => MspRole::decode(content.clone()).ok().map(|role| role_text(&role)),
         Ok(Classification::OrganizationUnit) => OrganizationUnit::decode(content.clone()).ok().map(|unit| {
+            let certifiers = hex::encode(&unit.certifiers_identifier);
             let (msp_id, unit) = (
                 plain(&unit.msp_identifier),
                 plain(&unit.organizational_unit_identifier),
             );
-            format!("<unit {unit} of {msp_id}>")
+            format!("<unit {unit} of {msp_id}, certifiers {certifiers}>")
         }),
         Ok(Classification::Identity) => Some(format!("<{}>", certificate::identity(content))),
-        Ok(Classification::Combined) => CombinedPrincipal::decode(content.clone()).ok().map(|combined| {
-            let inner: Vec<_> = combined.principals.iter().map(self::principal).collect();
-            format!("<all of {}>", inner.join(" and "))
-        }),
-        Ok(Classification::Anonymity) => Some("<anonymity>".to_owned()),
-        Err(_) => None,
+        Ok(Classification::Combined) if depth < COMBINED_DEPTH_MAX => {
+            CombinedPrincipal::decode(content.clone()).ok().map(|combined| {
+                let inner: Vec<_> = combined
+                    .principals
+                    .iter()
+                    .map(|one| nested_principal(one, depth + 1))
+                    .collect();
+                format!("<all of {}>", inner.join(" and "))
+            })
+        }
+        Ok(Classification::Anonymity) => MspIdentityAnonymity::decode(content.clone())
+            .ok()
+            .map(|one| format!("<anonymity type {}>", one.anonymity_type)),
+        _ => None,
     };
-    text.unwrap_or_else(|| format!("<principal of class {}>", principal.principal_classification))
+    text.unwrap_or_else(|| {
+        format!(
+            "<principal of class {}, {}>",
+            principal.principal_classification,
+            fingerprint(content)
+        )
+    })
 }
 
 fn role_text(role: &MspRole) -> String {

@@ -3,6 +3,7 @@ use configtx::Bundle;
 use configtx::policy_rule::parse_policy;
 use prost::Message as _;
 use protos::wire::common::{Block, Config, ConfigGroup, Policy};
+use protos::wire::msp::{FabricMspConfig, KeyInfo, MspConfig, SigningIdentityInfo};
 
 use super::tree::Tree;
 use super::*;
@@ -172,6 +173,7 @@ fn every_value_of_every_channel_can_be_described() {
         for change in &all {
             for detail in &change.details {
                 assert_ne!(detail.name, "content", "{channel} {}", change.key);
+                assert_ne!(detail.name, facts::UNKNOWN_FIELDS, "{channel} {}", change.key);
             }
         }
     }
@@ -224,4 +226,89 @@ fn control_characters_are_removed_from_output() {
         !text.contains('\u{1b}') && text.contains("mod_policy: Admins -> Admins\u{fffd}[2J"),
         "{text}"
     );
+}
+
+/// Describes `change` and `appended` bytes together with another change to the same MSP, which must not hide them.
+fn shown_msp(change: impl FnOnce(&mut FabricMspConfig), appended: &[u8]) -> String {
+    let mut edited = config("raft-three");
+    let application = edited
+        .channel_group
+        .as_mut()
+        .unwrap()
+        .groups
+        .get_mut("Application")
+        .unwrap();
+    let value = application
+        .groups
+        .get_mut("Org1")
+        .unwrap()
+        .values
+        .get_mut("MSP")
+        .unwrap();
+    let mut msp = MspConfig::decode(value.value.clone()).unwrap();
+    let mut settings = FabricMspConfig::decode(msp.config).unwrap();
+    settings.tls_root_certs.clear();
+    change(&mut settings);
+    msp.config = [&settings.encode_to_vec(), appended].concat().into();
+    value.value = msp.encode_to_vec().into();
+    shown(edited)
+}
+
+#[test]
+fn private_keys_are_reported_but_not_shown() {
+    let key = pem::encode(&pem::Pem::new("PRIVATE KEY", "secret"));
+    let change = |msp: &mut FabricMspConfig| {
+        msp.signing_identity = Some(SigningIdentityInfo {
+            public_signer: key.clone().into(),
+            private_signer: Some(KeyInfo {
+                key_identifier: "secret".to_owned(),
+                key_material: key.clone().into(),
+            }),
+        });
+        msp.root_certs[0] = [&msp.root_certs[0], key.as_bytes()].concat().into();
+    };
+    let text = shown_msp(change, &[]);
+    for expected in [
+        "+ signing_identity: ",
+        "with a private key",
+        "contains CERTIFICATE, PRIVATE KEY",
+    ] {
+        assert!(text.contains(expected), "{text}");
+    }
+    assert!(
+        !text.contains("secret") && !text.contains(key.lines().nth(1).unwrap()),
+        "{text}"
+    );
+}
+
+#[test]
+fn one_change_to_a_value_hides_no_other() {
+    let same_name_and_serial = |msp: &mut FabricMspConfig| {
+        let mut der = pem::parse(&msp.root_certs[0]).unwrap().into_contents();
+        *der.last_mut().unwrap() ^= 1;
+        msp.root_certs[0] = pem::encode(&pem::Pem::new("CERTIFICATE", der)).into();
+    };
+    let repeated = |msp: &mut FabricMspConfig| msp.root_certs.push(msp.root_certs[0].clone());
+    let disabled = |msp: &mut FabricMspConfig| msp.fabric_node_ous.as_mut().unwrap().enable = false;
+    for (text, expected) in [
+        (shown_msp(same_name_and_serial, &[]), "+ root CA "),
+        (shown_msp(repeated, &[]), "(entry 2)"),
+        (shown_msp(disabled, &[]), "+ disabled role peer"),
+        (
+            shown_msp(|_| (), &[0xf8, 0x01, 0x01]),
+            "+ unknown or redundant fields",
+        ),
+    ] {
+        assert!(text.contains(expected), "no {expected:?} in\n{text}");
+    }
+}
+
+#[test]
+fn unusual_mod_policy_of_new_element_is_shown() {
+    let mut edited = config("raft-three");
+    let root = edited.channel_group.as_mut().unwrap();
+    let mut added = root.policies["Admins"].clone();
+    added.mod_policy = "Readers".to_owned();
+    root.policies.insert("Added".to_owned(), added);
+    assert!(shown(edited).contains("+ mod_policy: Readers"));
 }

@@ -1,7 +1,6 @@
 //! Describes the consensus type, state, options and members.
 
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
-use prost::Message as _;
 use protos::address::host_port;
 use protos::wire::common::{Consenter, Orderers};
 use protos::wire::etcdraft::{self, ConfigMetadata};
@@ -10,7 +9,7 @@ use protos::wire::orderer::consensus_type::State;
 use protos::wire::orderer::smartbft;
 
 use super::super::certificate;
-use super::{Fact, bytes_text, fingerprint};
+use super::{Fact, bytes_text, describe, fingerprint};
 
 pub(super) fn consensus_type(value: &ConsensusType) -> Vec<Fact> {
     let state = match State::try_from(value.state) {
@@ -20,12 +19,8 @@ pub(super) fn consensus_type(value: &ConsensusType) -> Vec<Fact> {
     };
     let mut facts = vec![Fact::new("type", &value.r#type), Fact::new("state", state)];
     let metadata = match value.r#type.as_str() {
-        ETCDRAFT => ConfigMetadata::decode(value.metadata.clone())
-            .ok()
-            .map(|read| raft(&read)),
-        BFT => smartbft::Options::decode(value.metadata.clone())
-            .ok()
-            .map(|read| bft(&read)),
+        ETCDRAFT => describe(&value.metadata, |read| raft(&read)),
+        BFT => describe(&value.metadata, |read| bft(&read)),
         _ if value.metadata.is_empty() => Some(Vec::new()),
         _ => None,
     };
@@ -58,8 +53,8 @@ fn raft_member(member: &etcdraft::Consenter) -> Vec<Fact> {
 
 fn tls(label: &str, client: &[u8], server: &[u8]) -> Vec<Fact> {
     vec![
-        Fact::new(format!("{label} client TLS"), certificate::line(client)),
-        Fact::new(format!("{label} server TLS"), certificate::line(server)),
+        Fact::new(format!("{label} client TLS"), certificate::entry(client)),
+        Fact::new(format!("{label} server TLS"), certificate::entry(server)),
     ]
 }
 
@@ -73,7 +68,7 @@ fn bft_member(member: &Consenter) -> Vec<Fact> {
         Fact::new(format!("{label} address"), host_port(&member.host, member.port)),
         Fact::new(
             format!("{label} identity"),
-            format!("{}: {}", member.msp_id, certificate::line(&member.identity)),
+            format!("{}: {}", member.msp_id, certificate::entry(&member.identity)),
         ),
     ];
     facts.extend(tls(&label, &member.client_tls_cert, &member.server_tls_cert));

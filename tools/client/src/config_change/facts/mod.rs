@@ -6,11 +6,12 @@
 mod consensus;
 mod msp;
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use bytes::Bytes;
 use configtx::keys;
-use prost::Message;
+use prost::{Message as _, Name};
 use protos::wire::common::{
     BlockDataHashingStructure, Capabilities, ConfigPolicy, Consortium, HashingAlgorithm, OrdererAddresses,
 };
@@ -21,6 +22,7 @@ use sha2::{Digest as _, Sha256};
 use super::policy_text;
 
 const FINGERPRINT_BYTES: usize = 6;
+pub(super) const UNKNOWN_FIELDS: &str = "unknown or redundant fields";
 
 /// One part of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +49,16 @@ impl Fact {
 /// Splits the value at `path` into labelled parts.
 pub fn value(path: &str, bytes: &Bytes) -> Vec<Fact> {
     let key = path.rsplit('/').next().unwrap_or_default();
-    decode(key, bytes).unwrap_or_else(|| vec![Fact::new("content", fingerprint(bytes))])
+    let mut facts = decode(key, bytes).unwrap_or_else(|| vec![Fact::new("content", fingerprint(bytes))]);
+    let mut counts = BTreeMap::<String, usize>::new();
+    for fact in &mut facts {
+        let count = counts.entry(fact.label.clone()).or_default();
+        *count += 1;
+        if *count > 1 {
+            fact.label = format!("{} (entry {count})", fact.label);
+        }
+    }
+    facts
 }
 
 /// Describes a policy's rule.
@@ -58,15 +69,15 @@ pub fn policy(policy: &ConfigPolicy) -> Vec<Fact> {
 
 fn decode(key: &str, bytes: &Bytes) -> Option<Vec<Fact>> {
     match key {
-        keys::BATCH_SIZE => read(bytes).map(batch_size),
-        keys::BATCH_TIMEOUT => {
-            read(bytes).map(|value: BatchTimeout| vec![Fact::new("timeout", value.timeout)])
-        }
-        keys::CAPABILITIES => read(bytes).map(|value: Capabilities| present(value.capabilities.into_keys())),
+        keys::BATCH_SIZE => describe(bytes, batch_size),
+        keys::BATCH_TIMEOUT => describe(bytes, |value: BatchTimeout| {
+            vec![Fact::new("timeout", value.timeout)]
+        }),
+        keys::CAPABILITIES => capabilities(bytes),
         keys::ORDERER_ADDRESSES | keys::ENDPOINTS => {
-            read(bytes).map(|value: OrdererAddresses| present(value.addresses))
+            describe(bytes, |value: OrdererAddresses| present(value.addresses))
         }
-        keys::ANCHOR_PEERS => read(bytes).map(|value: AnchorPeers| {
+        keys::ANCHOR_PEERS => describe(bytes, |value: AnchorPeers| {
             present(
                 value
                     .anchor_peers
@@ -74,26 +85,47 @@ fn decode(key: &str, bytes: &Bytes) -> Option<Vec<Fact>> {
                     .map(|peer| format!("{}:{}", peer.host, peer.port)),
             )
         }),
-        keys::ACLS => read(bytes).map(acls),
-        keys::CONSENSUS_TYPE => read(bytes).map(|value| consensus::consensus_type(&value)),
-        keys::ORDERERS => read(bytes).map(|value| consensus::orderers(&value)),
-        keys::MSP => read(bytes).and_then(|value| msp::msp(&value)),
-        keys::HASHING_ALGORITHM => {
-            read(bytes).map(|value: HashingAlgorithm| vec![Fact::new("name", value.name)])
-        }
-        keys::BLOCK_DATA_HASHING_STRUCTURE => {
-            read(bytes).map(|value: BlockDataHashingStructure| vec![Fact::new("width", value.width)])
-        }
-        keys::CONSORTIUM => read(bytes).map(|value: Consortium| vec![Fact::new("name", value.name)]),
-        keys::CHANNEL_RESTRICTIONS => {
-            read(bytes).map(|value: ChannelRestrictions| vec![Fact::new("max_count", value.max_count)])
-        }
+        keys::ACLS => describe(bytes, acls),
+        keys::CONSENSUS_TYPE => describe(bytes, |value| consensus::consensus_type(&value)),
+        keys::ORDERERS => describe(bytes, |value| consensus::orderers(&value)),
+        keys::MSP => describe(bytes, |value| msp::msp(&value)),
+        keys::HASHING_ALGORITHM => describe(bytes, |value: HashingAlgorithm| {
+            vec![Fact::new("name", value.name)]
+        }),
+        keys::BLOCK_DATA_HASHING_STRUCTURE => describe(bytes, |value: BlockDataHashingStructure| {
+            vec![Fact::new("width", value.width)]
+        }),
+        keys::CONSORTIUM => describe(bytes, |value: Consortium| vec![Fact::new("name", value.name)]),
+        keys::CHANNEL_RESTRICTIONS => describe(bytes, |value: ChannelRestrictions| {
+            vec![Fact::new("max_count", value.max_count)]
+        }),
         _ => None,
     }
 }
 
-fn read<M: Message + Default>(bytes: &Bytes) -> Option<M> {
-    M::decode(bytes.clone()).ok()
+/// Decodes and describes a message, including the bytes that decoding drops.
+fn describe<M: Name + Default>(bytes: &Bytes, facts: impl FnOnce(M) -> Vec<Fact>) -> Option<Vec<Fact>> {
+    let message = configtx::decode::decode::<M>(bytes.clone()).ok()?;
+    let dropped = unknown_fields(bytes, message.encoded_len());
+    Some(facts(message).into_iter().chain(dropped).collect())
+}
+
+fn unknown_fields(bytes: &[u8], known_bytes: usize) -> Option<Fact> {
+    (bytes.len() > known_bytes).then(|| Fact::new(UNKNOWN_FIELDS, format!("in {}", fingerprint(bytes))))
+}
+
+fn capabilities(bytes: &Bytes) -> Option<Vec<Fact>> {
+    let value = Capabilities::decode(bytes.clone()).ok()?;
+    // Go encodes the empty value of each map entry in two bytes, which prost omits.
+    let dropped = unknown_fields(bytes, value.encoded_len() + 2 * value.capabilities.len());
+    Some(
+        value
+            .capabilities
+            .into_keys()
+            .map(Fact::present)
+            .chain(dropped)
+            .collect(),
+    )
 }
 
 fn present(names: impl IntoIterator<Item = String>) -> Vec<Fact> {

@@ -3,20 +3,57 @@
 //! Each certificate is a separate entry, so that adding a CA adds one line.
 
 use bytes::Bytes;
-use prost::Message as _;
-use protos::wire::msp::{FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, MspConfig};
+use configtx::identity::IDEMIX_MSP;
+use protos::wire::msp::{
+    FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, IdemixMspConfig, MspConfig, SigningIdentityInfo,
+};
 
 use super::super::certificate;
-use super::{Fact, fingerprint};
+use super::{Fact, describe, fingerprint};
 
-pub(super) fn msp(value: &MspConfig) -> Option<Vec<Fact>> {
-    if value.r#type != 0 {
-        return Some(vec![
-            Fact::new("type", value.r#type),
-            Fact::new("settings", fingerprint(&value.config)),
-        ]);
+pub(super) fn msp(value: &MspConfig) -> Vec<Fact> {
+    let opaque = vec![
+        Fact::new("type", value.r#type),
+        Fact::new("settings", fingerprint(&value.config)),
+    ];
+    match value.r#type {
+        0 => describe(&value.config, |settings| x509(&settings)).unwrap_or(opaque),
+        IDEMIX_MSP => [opaque, describe(&value.config, idemix).unwrap_or_default()].concat(),
+        _ => opaque,
     }
-    let settings = FabricMspConfig::decode(value.config.clone()).ok()?;
+}
+
+fn idemix(
+    IdemixMspConfig {
+        name,
+        ipk,
+        signer,
+        revocation_pk,
+        epoch,
+    }: IdemixMspConfig,
+) -> Vec<Fact> {
+    let mut facts = vec![
+        Fact::new("MSP id", name),
+        Fact::new("issuer public key", fingerprint(&ipk)),
+        Fact::new("revocation public key", fingerprint(&revocation_pk)),
+        Fact::new("epoch", epoch),
+    ];
+    facts.extend(signer.map(|_| Fact::new("signer", "a user's credential and secret key (not shown)")));
+    facts
+}
+
+fn signing_identity(identity: &SigningIdentityInfo) -> Fact {
+    let key = match identity.private_signer {
+        Some(_) => "with a private key (not shown)",
+        None => "without a private key",
+    };
+    Fact::new(
+        "signing_identity",
+        format!("{}, {key}", certificate::entry(&identity.public_signer)),
+    )
+}
+
+fn x509(settings: &FabricMspConfig) -> Vec<Fact> {
     let mut facts = vec![Fact::new("MSP id", &settings.name)];
     for (label, certificates) in [
         ("root CA", &settings.root_certs),
@@ -25,13 +62,15 @@ pub(super) fn msp(value: &MspConfig) -> Option<Vec<Fact>> {
         ("TLS root CA", &settings.tls_root_certs),
         ("TLS intermediate CA", &settings.tls_intermediate_certs),
     ] {
-        facts.extend(listed(label, certificates, certificate::line));
+        facts.extend(listed(label, certificates, certificate::entry));
     }
-    facts.extend(listed(
-        "revocation list",
-        &settings.revocation_list,
-        certificate::revocation_list,
-    ));
+    facts.extend(listed("revocation list", &settings.revocation_list, |list| {
+        format!(
+            "{} {}",
+            certificate::revocation_list(list),
+            certificate::file_summary(list)
+        )
+    }));
     facts.extend(
         settings
             .organizational_unit_identifiers
@@ -46,7 +85,8 @@ pub(super) fn msp(value: &MspConfig) -> Option<Vec<Fact>> {
         );
         facts.push(Fact::new("hash functions", text));
     }
-    Some(facts)
+    facts.extend(settings.signing_identity.as_ref().map(signing_identity));
+    facts
 }
 
 fn listed(label: &str, entries: &[Bytes], describe: impl Fn(&[u8]) -> String) -> Vec<Fact> {
@@ -56,9 +96,11 @@ fn listed(label: &str, entries: &[Bytes], describe: impl Fn(&[u8]) -> String) ->
 
 /// Returns the organizational units that certificates use for roles.
 fn roles(units: Option<&FabricNodeOUs>) -> Vec<Fact> {
-    let Some(units) = units.filter(|units| units.enable) else {
-        return vec![Fact::new("roles", "not defined by certificates")];
+    let disabled = Fact::new("roles", "not defined by certificates");
+    let Some(units) = units else {
+        return vec![disabled];
     };
+    let state = if units.enable { "role" } else { "disabled role" };
     let roles = [
         ("client", &units.client_ou_identifier),
         ("peer", &units.peer_ou_identifier),
@@ -69,7 +111,8 @@ fn roles(units: Option<&FabricNodeOUs>) -> Vec<Fact> {
         .iter()
         .filter_map(|(role, unit)| Some((role, unit.as_ref()?)));
     known
-        .map(|(role, unit)| Fact::new(format!("role {role}"), unit_text(unit)))
+        .map(|(role, unit)| Fact::new(format!("{state} {role}"), unit_text(unit)))
+        .chain((!units.enable).then_some(disabled))
         .collect()
 }
 
@@ -78,5 +121,10 @@ fn unit_text(unit: &FabricOuIdentifier) -> String {
     if unit.certificate.is_empty() {
         return format!("unit {name}");
     }
-    format!("unit {name}, issued by {}", certificate::name(&unit.certificate))
+    let ca = &unit.certificate;
+    format!(
+        "unit {name}, issued by {} {}",
+        certificate::name(ca),
+        certificate::file_summary(ca)
+    )
 }
