@@ -23,9 +23,9 @@ order() { until echo hello | ordain broadcast --acknowledge committed "$@" > ord
 "#;
 
 /// A shell running in a network's folder.
-struct Network {
+pub(super) struct Network {
     shell: Shell,
-    folder: tempfile::TempDir,
+    pub(super) folder: tempfile::TempDir,
     nodes: Vec<String>,
 }
 
@@ -53,14 +53,14 @@ impl Network {
         network
     }
 
-    fn ordering(count: usize, options: &str) -> Self {
+    pub(super) fn ordering(count: usize, options: &str) -> Self {
         let mut network = Self::new(count, options);
         network.run("ordain channel join; order");
         network.run("until ordain status --once > status.log; do sleep 0.2; done");
         network
     }
 
-    fn run(&mut self, command: &str) -> String {
+    pub(super) fn run(&mut self, command: &str) -> String {
         self.shell.step(&Step {
             command: command.to_owned(),
             output: None,
@@ -68,13 +68,13 @@ impl Network {
     }
 
     #[track_caller]
-    fn assert_prints(&mut self, command: &str, expected: &str) {
+    pub(super) fn assert_prints(&mut self, command: &str, expected: &str) {
         let printed = self.run(command);
         assert!(printed.contains(expected), "{command}:\n{printed}");
     }
 
     #[track_caller]
-    fn assert_fails(&mut self, command: &str, expected: &str) {
+    pub(super) fn assert_fails(&mut self, command: &str, expected: &str) {
         self.assert_prints(&format!("if {command}; then false; fi"), expected);
     }
 

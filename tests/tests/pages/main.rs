@@ -8,6 +8,7 @@ mod cluster;
 mod config;
 mod consenters;
 mod ledger;
+mod lockouts;
 mod migrate;
 mod monitor;
 mod operations;

@@ -28,6 +28,7 @@
 //! | [`config_change`] | human-readable descriptions of config changes |
 //! | [`config_update`] | creating, signing, submitting and awaiting config updates |
 //! | [`consenters`] | consenter entries, verified against the MSPs and the running nodes |
+//! | [`lockout`] | the identities and organisations that a config update would lock out |
 //! | [`participation`] | the admin API: join, list, info, update, remove |
 //! | [`operations`] | the operations listener: readiness, version |
 //! | [`retention`] | a node's pruning and archive status; prune requests |
@@ -58,6 +59,7 @@ pub mod doctor;
 mod fake_orderer;
 pub mod genesis;
 pub mod load;
+pub mod lockout;
 pub mod msp_folder;
 pub mod operations;
 pub mod retention;

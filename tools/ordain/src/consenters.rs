@@ -1,59 +1,18 @@
-//! Verifies the consenters in a config update. Every command that writes or submits an update uses this module.
-
-use std::time::SystemTime;
+//! Queries the running consenters, and explains why a change to the consenters is refused.
 
 use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
-use client::consenters::{self, RunningNodes, UpdateError};
+use client::consenters::{RunningNodes, UpdateError};
 use client::tls::ClientTls;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 
 use crate::nodes::Nodes;
-use crate::{Failure, admin_tls, lockout, output};
-
-/// Checks `update` against the MSPs and, with a connection file, against the running nodes. Prints warnings.
-pub(crate) async fn check(
-    current: &Bundle,
-    update: &UpdateEnvelope,
-    file: Option<&ConnectionFile>,
-) -> Result<(), Failure> {
-    let Some(new) = applied(current, update) else {
-        return Ok(());
-    };
-    lockout::check(current, &new, update)?;
-    output::warn(&check_against_msps(current, &new)?);
-    match file {
-        Some(file) => check_against_nodes(current, &new, file).await,
-        None => Ok(()),
-    }
-}
+use crate::{Failure, admin_tls};
 
 /// Returns the config that results from `update`, or `None` if it is invalid; the node then reports the reason.
 pub(crate) fn applied(current: &Bundle, update: &UpdateEnvelope) -> Option<Bundle> {
     Bundle::new(current.channel_id().clone(), update.applied_to(current).ok()?).ok()
-}
-
-/// Checks the consenters against the MSPs, and returns warnings.
-pub(crate) fn check_against_msps(current: &Bundle, new: &Bundle) -> Result<Vec<String>, Failure> {
-    consenters::check_update(current, new, SystemTime::now()).map_err(|error| refusal(&error))
-}
-
-/// Checks the consenters against the running nodes, and prints warnings. Nodes that cannot be reached are not checked.
-pub(crate) async fn check_against_nodes(
-    current: &Bundle,
-    new: &Bundle,
-    file: &ConnectionFile,
-) -> Result<(), Failure> {
-    if consenters::are_affected(current, new) {
-        let nodes = survey(file, current, new).await?;
-        output::warn(
-            &nodes
-                .check_update(current, new)
-                .map_err(|error| refusal(&error))?,
-        );
-    }
-    Ok(())
 }
 
 /// Returns the reachable nodes among those in the connection file and the consenters in both configs.
@@ -100,10 +59,6 @@ pub(crate) fn refusal(error: &UpdateError) -> Failure {
         UpdateError::Address { .. } => {
             "this consenter is required for a quorum; check its address. If the address is correct, run the \
              command from a host that can reach the consenter"
-        }
-        UpdateError::Signer { .. } => {
-            "the node's enrolment certificate must be valid in an orderer organisation, and satisfy the policies \
-             /Channel/Orderer/Writers and BlockValidation"
         }
         UpdateError::Mismatch(_) => {
             "check the address and the certificate files. To change a node's keys, replace the key files and \

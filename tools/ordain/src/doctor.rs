@@ -8,7 +8,7 @@ use client::ConnectionFile;
 use client::config_update;
 use client::connection::connect_first;
 use client::consenters::RunningNodes;
-use client::diagnostics::{Code, Diagnosis, Finding, channel, nodes, policies};
+use client::diagnostics::{Code, Diagnosis, Finding, channel, config, nodes};
 use client::envelope::EnvelopeSigner;
 use client::participation::BlockChoice;
 use client::status::{ClusterStatus, NodeAccess};
@@ -104,7 +104,7 @@ async fn check_channels(
                 solo.extend(check_solo(&config, &nodes));
                 findings
                     .extend(channel::findings(&config, tls, SystemTime::now(), &expiring, &running).await);
-                findings.extend(policies::findings(&config));
+                findings.extend(config::findings(&config));
             }
             Err(reason) => findings.push(Finding::warning(
                 Code::ConfigUnavailable,

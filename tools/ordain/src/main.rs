@@ -28,7 +28,6 @@ mod failure;
 mod files;
 mod find;
 mod genesis;
-mod lockout;
 mod membership;
 mod network;
 mod node;

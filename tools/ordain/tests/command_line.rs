@@ -145,6 +145,63 @@ fn genesis_never_lists_several_nodes_for_solo() {
 }
 
 #[test]
+fn genesis_gives_each_organisation_its_own_endpoints() {
+    let folder = tempfile::tempdir().unwrap();
+    succeed(folder.path(), "crypto --orderer-org A:a --orderer-org B:b");
+    let [(a, identity_a), (b, identity_b)] = [("A", "a"), ("B", "b")].map(|(id, host)| {
+        let org = format!("crypto/ordererOrganizations/{host}");
+        let node = format!("{org}/orderers/orderer0.{host}");
+        (
+            format!("--orderer-org {id}={org}/msp --consenter {host}:1={node}/tls/server.crt"),
+            format!("--identity {host}:1={id}:{node}/msp/signcerts/orderer0.{host}-cert.pem"),
+        )
+    });
+    let genesis = format!("genesis --channel mych {a} {b}");
+    let bft = format!("--endpoint a:1 --endpoint b:1 {identity_a} {identity_b}");
+    for (options, expected) in [
+        ("--endpoint b:1 --endpoint a:1", ["a:1", "b:1"]),
+        ("--endpoint a:2 --endpoint a:3", ["a:2 a:3", "b:1"]),
+        ("--endpoint a:1 --endpoint B=proxy:1", ["a:1", "proxy:1"]),
+        (&bft, ["a:1", "b:1"]),
+    ] {
+        succeed(folder.path(), &format!("{genesis} {options}"));
+        let config = bundle(&folder.path().join("mych.block"));
+        let found = ["A", "B"].map(|id| config.orderer().organizations[id].endpoints.join(" "));
+        assert_eq!(found, expected, "{options}");
+    }
+    for (endpoint, expected) in [("proxy:1", "--endpoint MSPID=proxy:1"), ("C=a:1", "are: A, B")] {
+        let refused = ordain(folder.path(), &format!("{genesis} --endpoint {endpoint}"));
+        assert_eq!(refused.status.code(), Some(2));
+        assert!(stderr(&refused).contains(expected), "{}", stderr(&refused));
+    }
+}
+
+#[test]
+fn genesis_refuses_two_cas_for_one_msp_id() {
+    let folder = tempfile::tempdir().unwrap();
+    let created = ordain(folder.path(), "crypto --orderer-org A:a --org A:a");
+    assert!(stderr(&created).contains("no channel can contain both"));
+    let (one, other) = (
+        "A=crypto/ordererOrganizations/a/msp",
+        "A=crypto/peerOrganizations/a/msp",
+    );
+    let genesis = format!("genesis --channel mych --endpoint h:1 --orderer-org {one}");
+    for command in [
+        "genesis --channel mych --crypto crypto",
+        &format!("{genesis} --org {other}"),
+        &format!("{genesis} --orderer-org {other}"),
+    ] {
+        let refused = ordain(folder.path(), command);
+        assert!(
+            stderr(&refused).contains("error: MSP id A is defined twice"),
+            "{command}"
+        );
+        assert!(!folder.path().join("mych.block").exists());
+    }
+    succeed(folder.path(), &format!("{genesis} --org {one}"));
+}
+
+#[test]
 fn genesis_warns_of_addresses_that_the_network_lacks() {
     let folder = tempfile::tempdir().unwrap();
     succeed(folder.path(), "network init net --nodes 3");

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use client::config_change::certificate;
 use client::consenters::RunningNodes;
-use client::diagnostics::{Code, Finding, channel, nodes};
+use client::diagnostics::{self, Code, Finding, channel, nodes};
 use client::operations::Reason;
 use client::status::NodeStatus;
 use configtx::Bundle;
@@ -74,6 +74,7 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
         if !has_new_key && !reports_refused_identity(&status, bundle) {
             findings.extend(check_own_membership(config, bundle));
         }
+        findings.extend(diagnostics::config::findings(bundle));
         let tls = match own_tls(config, &channel::authorities(bundle)) {
             Ok(tls) => tls,
             Err(reason) => {

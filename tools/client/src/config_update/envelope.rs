@@ -110,10 +110,14 @@ impl UpdateEnvelope {
 
     /// Whether `identity` has signed.
     pub fn is_signed_by(&self, identity: &SigningIdentity) -> bool {
-        self.content.signatures.iter().any(|signature| {
-            let header = SignatureHeader::decode(signature.signature_header.clone());
-            header.is_ok_and(|header| header.creator == identity.serialized())
-        })
+        self.creators().contains(identity.serialized())
+    }
+
+    /// The serialized identities that the signatures name. The signatures are not verified.
+    pub fn creators(&self) -> Vec<Bytes> {
+        let signatures = self.content.signatures.iter();
+        let headers = signatures.filter_map(|one| SignatureHeader::decode(one.signature_header.clone()).ok());
+        headers.map(|header| header.creator).collect()
     }
 
     /// Whether the update changes the channel capabilities so that its signers cease to be the channel's administrators, and
@@ -126,11 +130,11 @@ impl UpdateEnvelope {
 
     /// Whether the signers satisfy the policy at `path` of `config`.
     pub fn signers_satisfy(&self, config: &Bundle, path: &str) -> bool {
-        let signers = self.content.signatures.iter().filter_map(|signature| {
-            let header = SignatureHeader::decode(signature.signature_header.clone()).ok()?;
-            config.identify(&header.creator).ok()
-        });
-        let signers: Vec<_> = signers.collect();
+        let creators = self.creators();
+        let signers: Vec<_> = creators
+            .iter()
+            .filter_map(|one| config.identify(one).ok())
+            .collect();
         let policy = config.policy(path);
         policy.is_some_and(|policy| policy.evaluate_identities(&signers).is_ok())
     }

@@ -297,6 +297,17 @@ impl RunningNodes {
         Ok(warnings)
     }
 
+    /// Counts the consenters of `config`, except for Raft and solo nodes whose block signatures it is known to reject.
+    pub fn possible_signers(&self, config: &Bundle) -> usize {
+        let enrolments = self
+            .consenters_of(config)
+            .into_iter()
+            .filter_map(RunningNode::enrolment);
+        let rejected =
+            enrolments.filter(|one| !config.orderer().is_bft() && check_signer(config, one).is_err());
+        entries(config).len().max(1).saturating_sub(rejected.count())
+    }
+
     /// Returns the running nodes of the consenter entries or, for a solo channel, the nodes at the channel's endpoints.
     fn consenters_of(&self, config: &Bundle) -> Vec<&RunningNode> {
         let entries = entries(config);

@@ -177,4 +177,12 @@ codes! {
     /// Without the leaving voters, escrow contracts cannot pay out.
     EscrowAtRisk => "remove these organisations from the voters first, and keep them in the channel with their agents \
          running until ordain-agent escrow show ASSET no longer shows a pending list",
+    /// A certificate, revocation list or field in a channel config would not pass the intake check.
+    UnsafeConfigEntry => "check that the channel's Fabric peers have committed the config block, and replace the entry: \
+        ordain config set-org-msp, rotate or diff",
+    /// No identity of an organisation is valid.
+    OrganisationLockedOut => "remove the list with ordain config diff. If the organisation can no longer sign, the other \
+        organisations must remove it and add it again",
+    /// The settings of an MSP invalidate the identities of one of its CAs.
+    CaUnusable => "correct the MSP folder, and run ordain config set-org-msp",
 }

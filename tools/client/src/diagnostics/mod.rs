@@ -12,6 +12,7 @@
 //! | `finding` | findings, and their text |
 //! | [`nodes`] | problems that nodes report, with advice |
 //! | [`channel`] | the consenters of a config, and their certificates |
+//! | [`config`] | unsafe entries and unusable MSPs in a config, and the findings of `policies` |
 //! | `history` | channels whose full history is not available from any node |
 //! | [`policies`] | policies that name unknown organisations, and a size limit that blocks updates |
 //! | [`dial`] | a TLS handshake that reports an invalid certificate instead of failing |
@@ -20,6 +21,7 @@
 
 pub mod channel;
 mod code;
+pub mod config;
 pub mod dial;
 mod finding;
 mod history;

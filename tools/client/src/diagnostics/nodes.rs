@@ -150,7 +150,8 @@ fn next_step(code: &str) -> &'static str {
         }
         "not_taking_part" => {
             "remove the node from the channel's consenters and add it again: ordain config remove-consenter HOST:PORT, then \
-             ordain config add-consenter HOST:PORT --tls-cert FILE (docs/operating/recover.md#a-lost-raft-log)"
+             ordain config add-consenter HOST:PORT --tls-cert FILE (docs/operating/recover.md#a-lost-raft-log); if there is \
+             no quorum without it, see orderer ledger allow-vote --help"
         }
         "no_leader" | "no_quorum" => {
             "start enough members to form a quorum; run ordain doctor to list the unreachable members"

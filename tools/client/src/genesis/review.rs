@@ -22,6 +22,7 @@ use protos::wire::orderer::smartbft;
 
 use crate::connection::Address;
 use crate::consenters::{NEW_VIEW_ADVICE, check_host, oversized_new_view};
+use crate::lockout::Definition;
 
 /// Capabilities that peers support.
 const APPLICATION_CAPABILITIES: [&str; 6] = ["V1_1", "V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5"];
@@ -49,6 +50,10 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
         Ok(config) => {
             review.consenter_entries(&config);
             review.solo_endpoints(&config);
+            for msp in Definition::all(&config) {
+                review.warnings.extend(msp.fatal_revocation_list());
+                review.warnings.extend(msp.unusable_cas());
+            }
             for (policy, msp_id) in config.policies().unknown_msp_ids() {
                 review.add_warning(
                     policy,

@@ -91,17 +91,13 @@ fn node_ous(folder: &Path, ous: &Cursor<'_>, warnings: &mut Vec<String>) -> Resu
 
 /// Without a certificate, the role is valid for all CAs of the MSP.
 fn role_certificate(folder: &Path, key: &str, name: &str, warnings: &mut Vec<String>) -> Bytes {
-    let mut without = |why: &dyn std::fmt::Display| {
-        warnings.push(format!("{key} has no certificate: {why}"));
-        Bytes::new()
-    };
     if name.is_empty() {
-        return without(&format!(
-            "{} does not specify one",
-            folder.join("config.yaml").display()
-        ));
+        return Bytes::new();
     }
-    read(&folder.join(name)).unwrap_or_else(|error| without(&error))
+    read(&folder.join(name)).unwrap_or_else(|error| {
+        warnings.push(format!("{key} has no certificate: {error}"));
+        Bytes::new()
+    })
 }
 
 #[cfg(test)]
@@ -134,9 +130,9 @@ mod tests {
         assert!(peer.certificate.is_empty() && peer.organizational_unit_identifier == "7");
         assert!(ous.admin_ou_identifier.is_none());
         assert!(ous.orderer_ou_identifier.unwrap().certificate.is_empty());
-        assert_eq!(warnings.len(), 2, "{warnings:?}");
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(
-            warnings[0].contains("PeerOUIdentifier") && warnings[1].contains("none.pem"),
+            warnings[0].contains("OrdererOUIdentifier") && warnings[0].contains("none.pem"),
             "{warnings:?}"
         );
     }

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use client::consenters::RunningNodes;
-use client::diagnostics::{Finding, Severity, channel, nodes, policies};
+use client::diagnostics::{Finding, Severity, channel, config, nodes};
 use client::participation::{AdminError, ChannelInfo};
 use client::status::{ChannelStatus, ClusterStatus, NodeAccess, NodeStatus, cluster_status};
 use client::tls::ClientTls;
@@ -158,7 +158,7 @@ async fn examine(app: &App) -> Result<Vec<Finding>, Refusal> {
     };
     let mut findings =
         channel::findings(&config, &tls, SystemTime::now(), &[], &RunningNodes::default()).await;
-    findings.extend(policies::findings(&config));
+    findings.extend(config::findings(&config));
     Ok(findings)
 }
 

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::ConnectionFile;
+use client::config_change::facts::plain;
 use client::config_update::newest_config;
 use client::connection::Target;
 use client::consenters::RunningNodes;
 use client::envelope::EnvelopeSigner;
 use client::participation::AdminClient;
-use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
 use configtx::validator::consenters::{address, count_valid, entries, identity_faults, quorum};
+use configtx::{Bundle, known_good};
 use protos::ChannelId;
 use protos::wire::common::Block;
 use tokio::time::timeout;
@@ -32,11 +33,22 @@ pub(super) async fn check(
     file: Option<&ConnectionFile>,
 ) -> Result<(), Failure> {
     let block = protos::limits::decode::<Block>(block.clone()).ok();
-    let genesis = block.filter(|block| block.header.as_ref().is_some_and(|header| header.number == 0));
-    // A later block belongs to a working channel. The node itself reports invalid blocks.
-    let Some(config) = genesis.and_then(|block| Bundle::from_block(&block).ok()) else {
+    // The node itself reports invalid blocks.
+    let Some(config) = block.as_ref().and_then(|block| Bundle::from_block(block).ok()) else {
         return Ok(());
     };
+    for fault in known_good::faults(&config) {
+        output::warn(&[plain(&format!(
+            "this config could halt peers or orderers: {fault}"
+        ))]);
+    }
+    // A later block belongs to a working channel.
+    if block
+        .and_then(|block| block.header)
+        .is_none_or(|header| header.number > 0)
+    {
+        return Ok(());
+    }
     if config.orderer().consensus_type.kind == SOLO {
         return check_solo(&config, joining, file).await;
     }

@@ -110,7 +110,8 @@ enum Action {
     Fetch(fetch::Args),
     /// Submit a signed config update.
     ///
-    /// Before submitting, the command checks that the file is an update for CHANNEL and that the node has that channel.
+    /// Before submitting, the command checks that the file is an update for CHANNEL and that the node has that channel,
+    /// and checks the resulting config as ordain config submit does.
     /// The node responds before the update is committed; ordain channel info shows when the height has increased. A
     /// node that does not accept config updates rejects the request.
     #[command(
@@ -124,6 +125,8 @@ enum Action {
         /// File with the signed, serialized envelope of a config update.
         #[arg(short, long, value_name = "FILE", visible_alias = "config-update-envelope")]
         envelope: PathBuf,
+        #[command(flatten)]
+        preflight: crate::config::Preflight,
         #[command(flatten)]
         admin: AdminArgs,
     },
@@ -152,12 +155,14 @@ impl Args {
             Action::Update {
                 channel,
                 envelope,
+                preflight,
                 admin,
             } => {
                 let (channel, json) = (channel.id_or_default(&admin)?, admin.json);
                 let update = update::check(read(&envelope)?, &channel, &envelope)?;
                 let file = admin.file()?;
-                let response = update::submit(&admin.any().await?, &channel, update, file.as_ref()).await?;
+                let response =
+                    update::submit(&admin.any().await?, &channel, update, file.as_ref(), preflight).await?;
                 print_info(&response, json)
             }
         }

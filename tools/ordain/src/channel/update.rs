@@ -13,7 +13,8 @@ use protos::envelope::Opened;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
 
 use super::Failure;
-use crate::{consenters, lockout};
+use crate::config::Preflight;
+use crate::consenters;
 
 /// Returns the envelope unchanged if it is an update of `channel`.
 ///
@@ -55,29 +56,23 @@ pub(super) async fn submit(
     channel: &ChannelId,
     envelope: Bytes,
     file: Option<&ConnectionFile>,
+    preflight: Preflight,
 ) -> Result<ChannelInfo, Failure> {
     client.info(channel).await?;
-    if let Some((current, new, update)) = configs(client, channel, envelope.clone()).await {
-        lockout::check(&current, &new, &update)?;
-        // The node verifies the consenters against the MSPs, but does not know the keys of other nodes.
-        if let Some(file) = file {
-            consenters::check_against_nodes(&current, &new, file).await?;
-        }
+    let update = UpdateEnvelope::from_bytes(envelope.clone())?;
+    match current_config(client, channel).await {
+        // The node rejects this update, and scripts written for osnadmin expect the node's response.
+        Ok(current) if consenters::applied(&current, &update).is_none() => {}
+        Ok(current) => preflight.check_as_operator(&current, &update, file).await?,
+        Err(cause) => preflight.check_without_config(&update, &cause)?,
     }
     Ok(client.update(envelope).await?)
 }
 
-/// Returns the configs before and after the update. Older Fabric orderers do not serve blocks on their admin listeners.
-async fn configs(
-    client: &AdminClient,
-    channel: &ChannelId,
-    envelope: Bytes,
-) -> Option<(Bundle, Bundle, UpdateEnvelope)> {
-    let block = client.block(channel, BlockChoice::Config).await.ok()?;
-    let current = Bundle::from_block(&block.decode().ok()?).ok()?;
-    let update = UpdateEnvelope::from_bytes(envelope).ok()?;
-    let new = consenters::applied(&current, &update)?;
-    Some((current, new, update))
+/// Fails with older Fabric orderers, which do not serve blocks on their admin listeners.
+async fn current_config(client: &AdminClient, channel: &ChannelId) -> Result<Bundle, Failure> {
+    let block = client.block(channel, BlockChoice::Config).await?;
+    Ok(Bundle::from_block(&block.decode()?)?)
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@ use configtx::keys::BLOCK_VALIDATION_PATH;
 use protos::ChannelId;
 use protos::wire::common::Config;
 
+use super::super::Failure;
 use super::super::connect::ConnectionArgs;
-use super::super::{Failure, consenters};
+use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::session::Session;
 use super::show::ShowArgs;
@@ -32,29 +33,34 @@ pub(super) struct Args {
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
+    preflight: Preflight,
+    #[command(flatten)]
     show: ShowArgs,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
 
 impl Args {
-    pub(super) async fn run(self) -> Result<(), Failure> {
-        let (current, edited, nodes) = if let Some(new) = &self.new {
+    pub(super) async fn run(mut self) -> Result<(), Failure> {
+        let (current, edited, session) = if let Some(new) = &self.new {
             let old = old_config(&self.file, &self.connection)?;
             (old, file::config(new)?.config, None)
         } else {
             let edited = file::config(&self.file)?.config;
             let session = Session::open(self.connection).await?;
-            (session.config().await?.bundle, edited, Some(session.file))
+            (session.config().await?.bundle, edited, Some(session))
         };
         let edited = with_derived_policy(edited);
         let Some(update) = task::compute(&current, &edited)? else {
             eprintln!("the two configs differ only in their versions");
             return self.show.nothing(&current);
         };
-        consenters::check(&current, &update, nodes.as_ref()).await?;
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
+        // A comparison that writes no update only reports lockouts.
+        self.preflight.allow_lockout |= self.output.is_none();
+        let access = session.as_ref().map_or(Access::None, Access::Session);
+        self.preflight.check(&current, &update, access).await?;
         if let Some(path) = self.output {
             file::write(&path, &update.unsigned())?;
             report.written = Some(path);

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use configtx::Bundle;
 
 use super::super::connect::ConnectionArgs;
-use super::super::{Failure, consenters, output};
+use super::super::{Failure, output};
 use super::file;
+use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::session::Session;
 use super::show::ShowArgs;
@@ -32,7 +33,7 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let update = file::update(&self.file)?;
-        let (current, nodes) = if let Some(path) = &self.config {
+        let (current, session) = if let Some(path) = &self.config {
             let config = file::config(path)?.config;
             let current = Bundle::new(update.channel().clone(), config).map_err(|error| {
                 Failure::new(format!("{} is not a valid config: {error}", path.display()))
@@ -40,11 +41,12 @@ impl Args {
             (current, None)
         } else {
             let session = Session::open(self.connection).await?;
-            (session.config().await?.bundle, Some(session.file))
+            (session.config().await?.bundle, Some(session))
         };
         let report = Report::new(&current, &update)?;
         self.show.print(&report)?;
-        if let Err(refusal) = consenters::check(&current, &update, nodes.as_ref()).await {
+        let access = session.as_ref().map_or(Access::None, Access::Session);
+        if let Err(refusal) = Preflight::default().check(&current, &update, access).await {
             output::warn(&[format!("ordain config submit will reject this update: {refusal}")]);
         }
         self.show.finish(&report)

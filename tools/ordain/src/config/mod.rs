@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `edits` | the arguments of each task, and its edit |
 //! | `task` | the steps that all tasks share |
+//! | `preflight` | the check of the resulting config, which all commands share |
 //! | `migrate` | the sequence of updates that changes the consensus type |
 //! | `new_node` | adds a new node as a consenter |
 //! | `rotate` | rotation of node keys in all their channels |
@@ -28,6 +29,7 @@ mod file;
 mod migrate;
 mod needs;
 mod new_node;
+mod preflight;
 mod report;
 mod rotate;
 mod send;
@@ -42,6 +44,7 @@ use clap::Subcommand;
 
 use super::Failure;
 pub(super) use new_node::{AddOptions, NewNode};
+pub(super) use preflight::{Preflight, refuse_faults};
 pub(super) use signers::SignAs;
 use task::Task;
 
@@ -111,6 +114,8 @@ enum Action {
     ///
     /// Replaces the whole MSP with the folder's content, except for its revocation lists. To change CAs without
     /// downtime, first use a folder with both the old and the new CAs, and later one with only the new CAs.
+    /// Delete the Certificate lines in the folder's config.yaml, which bind the roles to one CA, and run the second
+    /// step with identities from the new CA.
     #[command(after_long_help = "Example:
   ordain config set-org-msp Org1MSP --org-msp org1/new-msp -c connection.json --sign-as org1/admin/msp")]
     SetOrgMsp(Task<edits::SetOrgMsp>),

@@ -12,6 +12,7 @@ use client::participation::{AdminClient, AdminError};
 use tokio::time::{Instant, sleep};
 
 use super::file;
+use super::preflight::Preflight;
 use super::send::SendArgs;
 use super::session::{Progress, Session};
 use super::show::ShowArgs;
@@ -60,6 +61,7 @@ impl NewNode {
             output: how.output,
             dry_run: false,
             yes: true,
+            preflight: Preflight::default(),
             show: ShowArgs::inherited(),
             send: SendArgs::waiting(UPDATE_TIMEOUT),
         };

@@ -2,23 +2,28 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use client::config_update::UpdateEnvelope;
-use client::{ConnectionFile, administrators};
+use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use serde_json::json;
 
-use super::super::connect::ConnectionArgs;
+use super::super::connect::{ConnectionArgs, Wait};
 use super::super::{Failure, output};
 use super::file;
+use super::preflight::{Access, Preflight};
 use super::session::{Login, Session};
 use super::signers::{self, SignAs};
 
+/// Signing works offline, so the command does not wait long for a node.
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// Sign a config update file.
 ///
-/// The update and its existing signatures are preserved byte for byte, as are the file's permissions. A node is needed
-/// only to look up the MSP id of an MSP folder, or to determine which administrators in the connection file must sign.
+/// The update and its existing signatures are preserved byte for byte, as are the file's permissions. The command
+/// checks the update against the channel's config, and prints a warning if no node is reachable. A node is required only
+/// to look up the MSP id of an MSP folder, or to determine which administrators in the connection file must sign.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config sign update.pb --sign-as Org2MSP=org2/admin/msp
@@ -31,13 +36,15 @@ pub(super) struct Args {
     #[arg(long, value_name = "IDENTITY")]
     sign_as: Vec<SignAs>,
     #[command(flatten)]
+    preflight: Preflight,
+    #[command(flatten)]
     connection: ConnectionArgs,
 }
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let mut update = file::update(&self.file)?;
-        let sender = Box::pin(sign(&mut update, &self.sign_as, self.connection)).await?;
+        let sender = Box::pin(sign(&mut update, &self.sign_as, self.connection, self.preflight)).await?;
         let sealed = update.try_seal(&sender, rand::random(), SystemTime::now())?;
         file::write(&self.file, &sealed)?;
         let count = match update.signatures() {
@@ -51,55 +58,70 @@ impl Args {
     }
 }
 
-/// Signs the update, and returns the identity that signs the enclosing envelope.
+/// Signs and checks the update, and returns the identity that signs the enclosing envelope.
 async fn sign(
     update: &mut UpdateEnvelope,
     named: &[SignAs],
     connection: ConnectionArgs,
+    preflight: Preflight,
 ) -> Result<Arc<SigningIdentity>, Failure> {
-    if named.is_empty() {
-        return sign_by_default(update, Login::resolve(connection)?).await;
-    }
-    let identities = load(named, connection).await?;
-    signers::sign(update, &identities)?;
-    let last = identities.last().cloned();
-    last.ok_or_else(|| Failure::usage("no signing identity specified"))
-}
-
-/// Signs with the default identities. If no node is reachable, signs only with the identity in the connection file.
-async fn sign_by_default(
-    update: &mut UpdateEnvelope,
-    mut login: Login,
-) -> Result<Arc<SigningIdentity>, Failure> {
-    let own = Arc::new(login.file.signing_identity()?);
-    signers::sign(update, std::slice::from_ref(&own))?;
-    let Some(origin) = login.origin.clone().filter(has_administrator) else {
-        return Ok(own);
-    };
-    login.file.channel = update.channel().to_string();
-    match async { Session::log_in(login).await?.config().await }.await {
-        Ok(current) => signers::add_administrators(update, &origin, &current.bundle)?,
-        Err(failure) => output::warn(&[format!(
-            "cannot check whether an administrator must sign: {failure}; pass --sign-as if a signature is needed"
-        )]),
-    }
-    Ok(own)
-}
-
-fn has_administrator(file: &ConnectionFile) -> bool {
-    administrators::of_own_organisation(file).is_some() || administrators::of_nodes(file, None).is_some()
-}
-
-async fn load(named: &[SignAs], connection: ConnectionArgs) -> Result<Vec<Arc<SigningIdentity>>, Failure> {
-    let asks = |named: &SignAs| matches!(named, SignAs::Path(path) if path.is_dir());
-    let bundle = if named.iter().any(asks) {
-        let session = Session::open(connection).await?;
-        Some(session.config().await?.bundle)
-    } else {
-        None
-    };
-    named
+    let needs_config = named
         .iter()
-        .map(|one| one.load(bundle.as_ref()).map(Arc::new))
-        .collect()
+        .any(|one| matches!(one, SignAs::Path(path) if path.is_dir()));
+    let mut identities = Vec::new();
+    let channel = match Login::resolve(connection) {
+        Ok(login) => {
+            if named.is_empty() {
+                identities.push(Arc::new(login.file.signing_identity()?));
+            }
+            fetch_config(login, update).await
+        }
+        Err(failure) if named.is_empty() || needs_config => return Err(failure),
+        Err(failure) => Err(failure.append("; specify a connection file with -c")),
+    };
+    let channel = if needs_config { Ok(channel?) } else { channel };
+    for one in named {
+        identities.push(Arc::new(
+            one.load(channel.as_ref().ok().map(|(_, current)| current))?,
+        ));
+    }
+    signers::sign(update, &identities)?;
+    // The update may be meant for a later config.
+    match channel.and_then(|channel| Ok(update.applied_to(&channel.1).map(|_| channel)?)) {
+        Ok((session, current)) => {
+            if let Some(origin) = session.origin.as_ref().filter(|_| named.is_empty()) {
+                signers::add_administrators(update, origin, &current)?;
+            }
+            preflight
+                .check(&current, update, Access::Session(&session))
+                .await?;
+        }
+        Err(cause) if named.is_empty() => {
+            let cause = cause.append("; pass --sign-as if an administrator must sign");
+            preflight.check_without_config(update, &cause)?;
+        }
+        Err(cause) => preflight.check_without_config(update, &cause)?,
+    }
+    identities
+        .pop()
+        .ok_or_else(|| Failure::usage("no signing identity specified"))
+}
+
+/// Fetches the config of the update's channel, as the nodes' administrator if the connection's identity cannot read it.
+async fn fetch_config(mut login: Login, update: &UpdateEnvelope) -> Result<(Session, Bundle), Failure> {
+    login.file.channel = update.channel().to_string();
+    let fetch = async |login| {
+        let session = Session::log_in(login).await?;
+        let current = session.config().await?.bundle;
+        Ok::<_, Failure>((session, current))
+    };
+    let either = async {
+        match fetch(login.clone()).await {
+            Err(failure) => fetch(login.into_orderer()).await.or(Err(failure)),
+            fetched => fetched,
+        }
+    };
+    Wait::at_most(Some(CONFIG_TIMEOUT))
+        .until("the channel's config", Box::pin(either))
+        .await?
 }

@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use super::super::Failure;
 use super::super::connect::ConnectionArgs;
-use super::super::{Failure, consenters};
 use super::file;
+use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::send::{self, SendArgs};
 use super::session::Session;
@@ -23,6 +24,8 @@ pub(super) struct Args {
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    preflight: Preflight,
     #[command(flatten)]
     show: ShowArgs,
     #[command(flatten)]
@@ -46,7 +49,9 @@ impl Args {
         let current = session.config().await?.bundle;
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
-        consenters::check(&current, &update, Some(&session.file)).await?;
+        self.preflight
+            .check(&current, &update, Access::Session(&session))
+            .await?;
         report.require_signatures("ordain config sign, and submit the update again")?;
         if !self.yes {
             send::confirm(&format!("submit this update to channel {}", update.channel()))?;

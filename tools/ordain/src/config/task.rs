@@ -5,16 +5,15 @@ use std::time::SystemTime;
 
 use clap::Args;
 use client::config_update::UpdateEnvelope;
-use client::diagnostics::policies::absolute_bytes_min;
-use configtx::bundle::BundleError;
+use configtx::Bundle;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
-use configtx::{Bundle, StructureError};
 use protos::wire::common::Config;
 
 use super::super::connect::ConnectionArgs;
-use super::super::{Failure, consenters, output};
+use super::super::{Failure, output};
 use super::edits::Edit;
 use super::file;
+use super::preflight::{self, Access, Preflight};
 use super::report::Report;
 use super::send::{self, SendArgs};
 use super::session::{Login, Session};
@@ -48,6 +47,8 @@ pub(super) struct ChangeArgs {
     /// Do not ask for confirmation.
     #[arg(short, long)]
     pub(super) yes: bool,
+    #[command(flatten)]
+    pub(super) preflight: Preflight,
     #[command(flatten)]
     pub(super) show: ShowArgs,
     #[command(flatten)]
@@ -95,7 +96,9 @@ impl ChangeArgs {
             return self.show.nothing(&current);
         };
         signers::sign_as(&mut update, &self.sign_as, session, &current)?;
-        consenters::check(&current, &update, Some(&session.file)).await?;
+        self.preflight
+            .check(&current, &update, Access::Session(session))
+            .await?;
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
         if let Some(path) = &self.output {
@@ -125,20 +128,7 @@ pub(super) fn compute(current: &Bundle, edited: &Config) -> Result<Option<Update
         Err(ComputeUpdateError::NoDifference) => return Ok(None),
         computed => computed.map_err(Failure::new)?,
     };
-    let invalid =
-        |error: &dyn std::fmt::Display| Failure::new(format!("the new config is not valid: {error}"));
-    let new = Bundle::new(channel.clone(), edited.clone()).map_err(|error| {
-        match error {
-        BundleError::Structure(StructureError::EndpointsMissing { ref org }) => invalid(&error).hint(format!(
-            "capability V3_0 replaces the global orderer addresses with per-organisation endpoints: ordain \
-             config set-endpoints {org} HOST:PORT..."
-        )),
-        _ => invalid(&error),
-    }
-    })?;
-    new.check_supported().map_err(|error| invalid(&error))?;
-    refuse_unknown_msp_ids(current, &new)?;
-    refuse_blocking_size_limit(current, &new)?;
+    refuse_unknown_msp_ids(current, &preflight::new_config(current, edited.clone())?)?;
     Ok(Some(UpdateEnvelope::new(channel.clone(), &update)))
 }
 
@@ -159,21 +149,6 @@ fn refuse_unknown_msp_ids(current: &Bundle, new: &Bundle) -> Result<(), Failure>
     Err(Failure::new(refusal).hint(format!(
         "the channel has {}; add the organisation before referring to it in a policy",
         known.join(", ")
-    )))
-}
-
-/// Refuses a new size limit that no later config update would fit into.
-fn refuse_blocking_size_limit(current: &Bundle, new: &Bundle) -> Result<(), Failure> {
-    let [before, limit] =
-        [current, new].map(|config| config.orderer().batch_size.absolute_max_bytes as usize);
-    let needed = absolute_bytes_min(new);
-    if limit >= needed.min(before) {
-        return Ok(());
-    }
-    let refusal =
-        format!("with an envelope size limit of {limit} bytes, the config could never be changed again");
-    Err(Failure::new(refusal).hint(format!(
-        "the limit also applies to configs: pass --absolute-bytes {needed} or more"
     )))
 }
 
@@ -199,8 +174,12 @@ mod tests {
         Bundle::from_block(&Block::decode(&block[..]).unwrap()).unwrap()
     }
 
-    #[test]
-    fn size_limit_blocking_updates_is_rejected_and_diagnosed() {
+    #[tokio::test]
+    async fn size_limit_blocking_updates_is_rejected_and_diagnosed() {
+        let check = async |current: &Bundle, edited: Config| {
+            let update = compute(current, &edited).unwrap().unwrap();
+            Preflight::default().check(current, &update, Access::None).await
+        };
         let current = config();
         let with_limit = |bytes| {
             let change = BatchChange {
@@ -210,13 +189,13 @@ mod tests {
             };
             set_batch(current.config().clone(), &change).unwrap()
         };
-        assert!(compute(&current, &with_limit(100_000)).unwrap().is_some());
-        let error = compute(&current, &with_limit(10_000)).unwrap_err().to_string();
+        check(&current, with_limit(100_000)).await.unwrap();
+        let error = check(&current, with_limit(10_000)).await.unwrap_err().to_string();
         assert!(error.contains("could never be changed again"), "{error}");
 
         let locked = Bundle::new(current.channel_id().clone(), with_limit(10_000)).unwrap();
         assert_eq!([&current, &locked].map(|config| findings(config).len()), [0, 1]);
-        assert!(compute(&locked, &with_limit(10_001)).unwrap().is_some());
+        check(&locked, with_limit(10_001)).await.unwrap();
     }
 
     #[test]

@@ -156,6 +156,12 @@ impl OrgFlags {
             output::step(format!("{msp_id:<16} {folder} ({members})"))?;
             let listed = &mut manifest.organisations;
             listed.retain(|org| (org.kind, &org.domain) != (spec.kind, &spec.domain));
+            if listed.iter().any(|org| org.msp_id == msp_id) {
+                output::warn(&[format!(
+                    "two organisations with different CAs have the MSP id {msp_id}, so no channel can contain both. \
+                     For one organisation with orderers and users, pass only --orderer-org {msp_id}:DOMAIN:users=N"
+                )]);
+            }
             listed.push(ManifestOrg {
                 kind: spec.kind,
                 msp_id,

@@ -18,6 +18,7 @@ use devnet::network::connection_file;
 use devnet::shell;
 use protos::ChannelId;
 
+use super::endpoints::{self, Endpoint};
 use crate::enrolment::Enrolment;
 use crate::genesis::duration;
 use crate::{Failure, output};
@@ -54,9 +55,10 @@ pub(super) struct FlagArgs {
     /// Application organisation, specified by its MSP folder. May be repeated.
     #[arg(long, value_name = "MSPID=DIR")]
     org: Vec<KeyValue<String, PathBuf>>,
-    /// Orderer address for clients, when --crypto is not used. May be repeated.
-    #[arg(long, value_name = "HOST:PORT")]
-    endpoint: Vec<Address>,
+    /// Orderer address for clients, when --crypto is not used. Without MSPID, it belongs to the organisation of the
+    /// --consenter with this address or host. May be repeated.
+    #[arg(long, value_name = "[MSPID=]HOST:PORT")]
+    endpoint: Vec<Endpoint>,
     /// Raft or BFT member and its TLS certificate (PEM), when --crypto is not used. May be repeated.
     #[arg(long, value_name = "HOST:PORT=FILE")]
     consenter: Vec<KeyValue<Address, PathBuf>>,
@@ -252,18 +254,20 @@ impl FlagArgs {
     }
 
     fn spec_from_folders(&self, channel: ChannelId) -> Result<GenesisSpec, Failure> {
-        let org = |KeyValue(msp_id, folder): &KeyValue<String, PathBuf>, endpoints: &[Address]| GenesisOrg {
+        let org = |KeyValue(msp_id, folder): &KeyValue<String, PathBuf>| GenesisOrg {
             name: msp_id.clone(),
             msp_id: msp_id.clone(),
             msp_folder: folder.clone(),
-            endpoints: endpoints.to_vec(),
+            endpoints: Vec::new(),
         };
-        let orderer_orgs = self.orderer_org.iter().map(|pair| org(pair, &self.endpoint));
+        let mut orderer_orgs: Vec<_> = self.orderer_org.iter().map(org).collect();
+        let consensus = self.consensus_from_flags()?;
+        endpoints::assign(&mut orderer_orgs, &self.endpoint, &consensus)?;
         Ok(GenesisSpec {
             channel,
-            orderer_orgs: orderer_orgs.collect(),
-            application_orgs: self.org.iter().map(|pair| org(pair, &[])).collect(),
-            consensus: self.consensus_from_flags()?,
+            orderer_orgs,
+            application_orgs: self.org.iter().map(org).collect(),
+            consensus,
             batch: BatchSpec::default(),
         })
     }

@@ -1,16 +1,22 @@
 //! `ordain genesis`
 
+mod endpoints;
 mod flags;
 mod from_file;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use client::genesis::{ReadProfile, review, write_block};
+use configtx::bundle::BundleError;
 use configtx::duration::GoDuration;
-use configtx::genesis::genesis_block;
+use configtx::genesis::{GenesisError, Profile, genesis_block};
+use configtx::identity::msp_id;
+use configtx::{Bundle, StructureError, known_good};
 use protos::ChannelId;
 
+use super::config::refuse_faults;
 use super::{Failure, output};
 use flags::FlagArgs;
 use from_file::FileArgs;
@@ -23,7 +29,8 @@ use from_file::FileArgs;
 ///
 /// Alternatively, use a profile from configtx.yaml (see below).
 ///
-/// Problems that would prevent nodes from joining with the block are reported as warnings on standard error. To join
+/// The command refuses certificates that could halt peers, and two different MSPs with one MSP id. Other
+/// problems that would prevent nodes from joining with the block are reported as warnings on standard error. To join
 /// nodes to the channel, run ordain channel join. To create and join a channel with the same members as an existing
 /// one, use ordain channel create.
 #[derive(Debug, clap::Args)]
@@ -102,15 +109,52 @@ impl Args {
 
 /// Creates the block, prints any warnings, and writes the block to a file.
 fn make(read: &ReadProfile, about: &str, channel: &str, path: &Path) -> Result<(), Failure> {
+    let is_from_flags = about.is_empty();
     output::warn(&read.warnings);
+    refuse_conflicting_msps(&read.profile, about)?;
     let made = genesis_block(&read.profile, channel, rand::random(), SystemTime::now());
-    let block = made.map_err(|error| Failure::new(format!("{about}{error}")))?;
+    let block = made.map_err(|error| {
+        let failure = Failure::new(format!("{about}{error}"));
+        match error {
+            GenesisError::EndpointsMissing { org } if is_from_flags => {
+                failure.hint(format!("give {org} a node, or pass --endpoint {org}=HOST:PORT"))
+            }
+            _ => failure,
+        }
+    })?;
+    match Bundle::from_block(&block) {
+        Ok(config) => refuse_faults(&format!("{about}the config"), &known_good::faults(&config))?,
+        // configtxgen writes such a block, so a profile only gets the warning below.
+        Err(BundleError::Structure(StructureError::Msp(error))) if is_from_flags => {
+            return Err(Failure::new(error).hint("correct the MSP folder; no node could join this channel"));
+        }
+        Err(_) => {}
+    }
     output::warn(&review(&read.profile, channel, &block));
     write_block(path, &block)?;
     output::result(
         path.display(),
         &serde_json::json!({"channel": channel, "genesis": path.to_string_lossy()}),
     )
+}
+
+/// Checks the profile, because the block keeps only the last of two organisations with the same name.
+fn refuse_conflicting_msps(profile: &Profile, about: &str) -> Result<(), Failure> {
+    let application = profile.application.iter().flat_map(|group| &group.organizations);
+    let mut seen = BTreeMap::new();
+    for org in profile.orderer.organizations.iter().chain(application) {
+        let id = msp_id(&org.msp)?;
+        if seen
+            .insert(id.clone(), &org.msp)
+            .is_some_and(|other| *other != org.msp)
+        {
+            let cause = format!("{about}MSP id {id} is defined twice, with different CAs or settings");
+            return Err(Failure::new(cause).hint(format!(
+                "give each organisation its own MSP id, or use one MSP folder for both: --orderer-org {id}=DIR --org {id}=DIR"
+            )));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {

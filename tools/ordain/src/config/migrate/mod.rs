@@ -24,6 +24,7 @@ use serde_json::json;
 
 use super::super::connect::ConnectionArgs;
 use super::super::{Failure, consenters, output, prompt};
+use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::send::{self, SendArgs};
 use super::session::{Login, Session};
@@ -58,6 +59,8 @@ struct MigrationArgs {
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
     wait_max: Duration,
     #[command(flatten)]
+    preflight: Preflight,
+    #[command(flatten)]
     connection: ConnectionArgs,
 }
 
@@ -67,6 +70,7 @@ struct Migration {
     dry_run: bool,
     yes: bool,
     wait_max: Duration,
+    preflight: Preflight,
 }
 
 type Edit = Box<dyn Fn(Config) -> Result<Config, Failure>>;
@@ -124,6 +128,7 @@ impl MigrationArgs {
             dry_run: self.dry_run,
             yes: self.yes,
             wait_max: self.wait_max,
+            preflight: self.preflight,
         };
         Ok((migration, current))
     }
@@ -194,11 +199,13 @@ impl Migration {
                 continue;
             };
             let next = Bundle::new(config.channel_id().clone(), update.applied_to(&config)?)?;
-            output::warn(&consenters::check_against_msps(&config, &next)?);
             if is_move_to_bft(&config, &next) {
+                self.preflight.check(&config, &update, Access::None).await?;
                 output::warn(&bft::verify(&self.session, &config, &next).await?);
             } else {
-                consenters::check_against_nodes(&config, &next, &self.session.file).await?;
+                self.preflight
+                    .check(&config, &update, Access::Session(&self.session))
+                    .await?;
             }
             config = next;
         }

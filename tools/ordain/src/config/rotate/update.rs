@@ -12,13 +12,14 @@ use configtx::Bundle;
 use protos::ConfigSeq;
 use protos::wire::common::Config;
 
+use super::super::preflight::{Access, Preflight};
 use super::super::report::Report;
 use super::super::send::SendArgs;
 use super::super::session::Session;
 use super::super::{signers, task};
 use super::node::{Channel, Node, wait_for};
 use super::{Rotation, lag};
-use crate::{Failure, consenters};
+use crate::Failure;
 
 pub(super) struct Update {
     pub(super) session: Session,
@@ -57,9 +58,11 @@ impl Update {
         let Some(mut envelope) = task::compute(&current, &edited)? else {
             return Ok(None);
         };
-        // The new keys are the node's own, so only the MSPs remain to be checked.
-        consenters::check(&current, &envelope, None).await?;
         signers::sign_as(&mut envelope, &rotation.sign_as, &session, &current)?;
+        // The new keys are the node's own, so they need no comparison with the running nodes.
+        Preflight::default()
+            .check(&current, &envelope, Access::None)
+            .await?;
         Ok(Some(Self {
             missing_signers: Report::new(&current, &envelope)?.missing_signers(),
             lag: lag::from_config(current.orderer()),

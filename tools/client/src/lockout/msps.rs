@@ -1,0 +1,175 @@
+//! Changes to an MSP that affect all identities of a CA, including those that the caller does not know.
+
+use bytes::Bytes;
+use configtx::decode::decode;
+use configtx::identity::{Certificate, IDEMIX_MSP, MspLevel};
+use configtx::tree::Key;
+use configtx::{Bundle, keys};
+use jiff::Timestamp;
+use protos::wire::common::msp_role::MspRoleType as Role;
+use protos::wire::msp::IdemixMspConfig;
+
+use super::definition::{is_same_ca, msp_config, revocation_key_id};
+use super::{Definition, Impact, Known};
+use crate::config_change::facts::plain;
+
+pub(super) fn check(current: &Bundle, new: &Bundle, known: &Known, impact: &mut Impact) {
+    for after in Definition::all(new) {
+        let before = Definition::find(current, after.msp.name());
+        check_new_defects(before.as_ref(), &after, impact);
+        let Some(before) = before.filter(|before| !before.is_same(&after)) else {
+            continue;
+        };
+        let has_admin = known.has_admin(new, after.msp.name());
+        for ca in before.cas.iter().filter(|ca| !before.has_subordinate(ca)) {
+            let name = before.name(ca);
+            if let Some(successor) = successor(&before, &after, ca) {
+                if let Some(loss) = loss((&before, ca), (&after, successor)) {
+                    impact.lock_out(&format!("{name}: {loss}"));
+                }
+            } else {
+                // Removing the old CA is the last step of a replacement, which an administrator of the new CA signs.
+                impact.add(
+                    !has_admin,
+                    &format!("{name} is removed, so its identities become invalid"),
+                );
+            }
+        }
+        check_settings(&before, &after, impact);
+    }
+    for key in new.tree().keys().filter(|key| key.path.ends_with(keys::MSP)) {
+        if let (Some(before), Some(after)) = (idemix_issuer(current, key), idemix_issuer(new, key))
+            && before != after
+        {
+            impact.lock_out(&format!(
+                "the Idemix issuer in {key} changes, so all existing identities become invalid"
+            ));
+        }
+    }
+}
+
+/// Returns the issuer's public key, which is empty for an X.509 MSP.
+fn idemix_issuer(config: &Bundle, key: &Key) -> Option<Bytes> {
+    let msp = msp_config(&config.tree().get(key)?.content)?;
+    match msp.r#type {
+        IDEMIX_MSP => Some(decode::<IdemixMspConfig>(msp.config).ok()?.ipk),
+        _ => Some(Bytes::new()),
+    }
+}
+
+fn check_new_defects(before: Option<&Definition>, after: &Definition, impact: &mut Impact) {
+    let was_fatal = before.and_then(Definition::fatal_revocation_list).is_some();
+    if let Some(text) = after.fatal_revocation_list().filter(|_| !was_fatal) {
+        impact.lock_out(&text);
+    }
+    let existing = before.map(Definition::unusable_cas).unwrap_or_default();
+    for text in after
+        .unusable_cas()
+        .iter()
+        .filter(|text| !existing.contains(text))
+    {
+        impact.warn(text);
+    }
+}
+
+/// Returns `ca` itself if it remains, or else the renewed certificate that the update adds for it.
+fn successor<'a>(before: &Definition, after: &'a Definition, ca: &Certificate) -> Option<&'a Certificate> {
+    let is_added = |new: &Certificate| before.cas.iter().all(|old| old.der() != new.der());
+    let renewed = || after.cas.iter().find(|new| is_same_ca(ca, new) && is_added(new));
+    after
+        .cas
+        .iter()
+        .find(|new| new.der() == ca.der())
+        .or_else(renewed)
+}
+
+/// Describes the identities that a CA loses although it remains in the MSP.
+fn loss(
+    (before, old): (&Definition, &Certificate),
+    (after, new): (&Definition, &Certificate),
+) -> Option<String> {
+    if new.valid_from() > old.valid_from() {
+        let [old, new] = [old, new].map(|ca| Timestamp::try_from(ca.valid_from()).unwrap_or(Timestamp::MAX));
+        return Some(format!(
+            "its new certificate is valid from {new}, so identities issued earlier become invalid. Renew the CA with \
+             its original start date, {old}"
+        ));
+    }
+    if after.has_subordinate(new) {
+        return Some(
+            "it gets an intermediate CA, so the identities that it issued directly become invalid".to_owned(),
+        );
+    }
+    if new.uses_ed25519() && before.msp.level() >= MspLevel::V3_0 && after.msp.level() < MspLevel::V3_0 {
+        return Some("identities with Ed25519 keys need channel capability V3_0".to_owned());
+    }
+    let (kept, requires_unit) = (
+        after.units_of(new),
+        !after.settings.organizational_unit_identifiers.is_empty(),
+    );
+    let mut lost = before.units_of(old);
+    lost.retain(|unit| !kept.contains(unit) && (unit.0 != Role::Member || requires_unit));
+    let lost: Vec<_> = lost.into_iter().map(|(_, unit)| unit).collect();
+    (!lost.is_empty()).then(|| {
+        format!(
+            "its identities with the OU {} lose their role. Check the MSP's config.yaml and the channel capability",
+            lost.join(" or ")
+        )
+    })
+}
+
+fn check_settings(before: &Definition, after: &Definition, impact: &mut Impact) {
+    let id = after.msp.name();
+    if before.msp.hash_family() != after.msp.hash_family() {
+        impact.lock_out(&format!(
+            "signature_hash_family of {id} changes, so the ECDSA signatures of its members no longer verify"
+        ));
+    }
+    let requires_unit = |msp: &Definition| !msp.settings.organizational_unit_identifiers.is_empty();
+    if (before.roles().is_empty() && !after.roles().is_empty())
+        || (!requires_unit(before) && requires_unit(after))
+    {
+        impact.warn(&format!(
+            "identities of {id} without one of the new OUs become invalid"
+        ));
+    }
+    let [old, new] = [before, after].map(|one| [one.msp.tls_roots(), one.msp.tls_intermediates()].concat());
+    for ca in old
+        .iter()
+        .filter(|ca| !new.iter().any(|kept| is_same_ca(ca, kept)))
+    {
+        let text = format!(
+            "TLS {} is removed, so the channel no longer trusts its certificates",
+            before.name(ca)
+        );
+        impact.add(new.is_empty(), &text);
+    }
+}
+
+/// Describes a revocation list that `new` adds to an existing MSP, and that nodes would ignore.
+pub fn ineffective_revocation(current: &Bundle, new: &Bundle) -> Option<String> {
+    Definition::all(new).find_map(|after| {
+        let (id, msp) = (after.msp.name(), &after.msp);
+        let existing = Definition::find(current, id)?.settings.revocation_list;
+        let is_known = |key_id: Vec<u8>| {
+            let tls = msp.tls_roots().iter().chain(msp.tls_intermediates());
+            let mut cas = after.cas.iter().chain(tls.map(AsRef::as_ref));
+            cas.any(|ca| ca.subject_key_id() == Some(&key_id))
+        };
+        let lists = after.settings.revocation_list.iter().enumerate();
+        lists
+            .filter(|(_, list)| !existing.contains(list))
+            .find_map(|(index, list)| {
+                let cause = if !msp.has_signed_revocation_list(list) {
+                    "no CA of the organisation has validly signed it"
+                } else if !revocation_key_id(list).is_none_or(is_known) {
+                    "its authority key identifier is not the subject key identifier of its CA"
+                } else {
+                    return None;
+                };
+                Some(plain(&format!(
+                    "revocation_list[{index}] of {id} would revoke no certificate: {cause}"
+                )))
+            })
+    })
+}

@@ -1,0 +1,190 @@
+//! Checks the result of a config update. Every command runs this check before it writes or sends an update.
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use client::config_change::facts::plain;
+use client::config_update::UpdateEnvelope;
+use client::consenters::{RunningNodes, UpdateError, are_affected, check_update};
+use client::lockout::{Impact, ineffective_revocation};
+use client::{ConnectionFile, administrators};
+use configtx::bundle::BundleError;
+use configtx::validator::consenters::{entries, quorum};
+use configtx::{Bundle, StructureError, known_good};
+use protos::wire::common::Config;
+
+use super::session::Session;
+use crate::consenters::{refusal, survey};
+use crate::{Failure, output};
+
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub(crate) struct Preflight {
+    /// Continue even if the update locks out identities, organisations or administrators.
+    #[arg(long, help_heading = None)]
+    pub(super) allow_lockout: bool,
+}
+
+/// A command's access to the channel's nodes.
+#[derive(Clone, Copy)]
+pub(super) enum Access<'a> {
+    None,
+    /// Only the admin listeners and TLS handshakes.
+    File(&'a ConnectionFile),
+    Session(&'a Session),
+}
+
+impl Preflight {
+    /// Checks `update` with its signers, and prints warnings.
+    pub(super) async fn check(
+        self,
+        current: &Bundle,
+        update: &UpdateEnvelope,
+        access: Access<'_>,
+    ) -> Result<(), Failure> {
+        let new = new_config(current, update.applied_to(current)?)?;
+        check_entries(current, &new, update)?;
+        output::warn(&check_update(current, &new, SystemTime::now()).map_err(|error| refusal(&error))?);
+        let mut impact = Impact::new(current, &new, update, &access.identities(update));
+        Box::pin(access.check_nodes(current, &new, &mut impact)).await?;
+        self.decide(&impact)
+    }
+
+    /// Like [`check`](Self::check), for a command that uses only admin listeners.
+    pub(crate) async fn check_as_operator(
+        self,
+        current: &Bundle,
+        update: &UpdateEnvelope,
+        file: Option<&ConnectionFile>,
+    ) -> Result<(), Failure> {
+        self.check(current, update, file.map_or(Access::None, Access::File))
+            .await
+    }
+
+    /// Runs the checks that need no config. `cause` is the reason that the config is not available.
+    pub(crate) fn check_without_config(
+        self,
+        update: &UpdateEnvelope,
+        cause: &Failure,
+    ) -> Result<(), Failure> {
+        output::warn(&[format!(
+            "cannot check the update against the channel's config: {cause}"
+        )]);
+        self.decide(&Impact::without_config(update))
+    }
+
+    fn decide(self, impact: &Impact) -> Result<(), Failure> {
+        output::warn(&impact.warnings);
+        if self.allow_lockout || impact.lockouts.is_empty() {
+            output::warn(&impact.lockouts);
+            return Ok(());
+        }
+        let list = impact.lockouts.join("\n  - ");
+        Err(Failure::new(format!("the update would lock out members of the channel:\n  - {list}"))
+            .hint("correct the update, or pass --allow-lockout if this is intended; a config block cannot be undone"))
+    }
+}
+
+/// Fails if nodes of this version could not run `config`.
+pub(super) fn new_config(current: &Bundle, config: Config) -> Result<Bundle, Failure> {
+    let invalid =
+        |error: &dyn std::fmt::Display| Failure::new(format!("the new config is not valid: {error}"));
+    let new = Bundle::new(current.channel_id().clone(), config).map_err(|error| match &error {
+        BundleError::Structure(StructureError::EndpointsMissing { org }) => invalid(&error).hint(format!(
+            "capability V3_0 replaces the global orderer addresses with per-organisation endpoints: ordain \
+             config set-endpoints {org} HOST:PORT..."
+        )),
+        _ => invalid(&error),
+    })?;
+    new.check_supported().map_err(|error| invalid(&error))?;
+    Ok(new)
+}
+
+/// Applies the nodes' intake check, and rejects revocations that would have no effect. No flag overrides this check.
+fn check_entries(current: &Bundle, new: &Bundle, update: &UpdateEnvelope) -> Result<(), Failure> {
+    let mut faults = known_good::new_faults(current, new);
+    let creators = update.creators();
+    faults.extend(
+        creators
+            .iter()
+            .filter_map(|creator| known_good::check_signer(current, creator).err()),
+    );
+    refuse_faults("the update", &faults)?;
+    ineffective_revocation(current, new).map_or(Ok(()), |cause| {
+        Err(Failure::new(cause).hint("have the CA that issued the certificates create the list"))
+    })
+}
+
+/// Fails if the intake check has found `faults` in `subject`.
+pub(crate) fn refuse_faults(subject: &str, faults: &[known_good::Fault]) -> Result<(), Failure> {
+    if faults.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<_> = faults.iter().map(|fault| plain(&fault.to_string())).collect();
+    Err(Failure::new(format!(
+        "{subject} could halt peers or orderers: {}",
+        lines.join("\n  and ")
+    ))
+    .hint("correct the entry; docs/spec/rules.md §8.6 lists the accepted forms"))
+}
+
+impl<'a> Access<'a> {
+    fn file(self) -> Option<&'a ConnectionFile> {
+        match self {
+            Self::None => None,
+            Self::File(file) => Some(file),
+            Self::Session(session) => Some(&session.file),
+        }
+    }
+
+    /// Returns the connection's identity and, for an unsigned update, the administrators that sign by default.
+    fn identities(self, update: &UpdateEnvelope) -> Vec<Bytes> {
+        let Self::Session(session) = self else {
+            return Vec::new();
+        };
+        let origin = session.origin.iter().filter(|_| update.signatures() == 0);
+        let admins = origin.flat_map(|file| {
+            [
+                administrators::of_own_organisation(file),
+                administrators::of_nodes(file, None),
+            ]
+        });
+        let admins = admins.filter_map(|files| Some(files?.load().ok()?.serialized().clone()));
+        admins.chain([session.identity.serialized().clone()]).collect()
+    }
+
+    /// Checks the consenters against the running nodes. Nodes that cannot be reached are not checked.
+    async fn check_nodes(self, current: &Bundle, new: &Bundle, impact: &mut Impact) -> Result<(), Failure> {
+        let Some(file) = self.file().filter(|_| are_affected(current, new)) else {
+            return Ok(());
+        };
+        let mut nodes = survey(file, current, new).await?;
+        if let Self::Session(session) = self
+            && !new.orderer().is_bft()
+            && entries(current) == entries(new)
+        {
+            // Without access to a node's admin listener, its newest block shows its enrolment certificate.
+            let (tls, newest) = (file.targets()?.remove(0).tls, session.config().await?.newest);
+            nodes.read_signers(tls.as_ref(), &session.signer, newest).await;
+        }
+        match nodes.check_update(current, new) {
+            Ok(warnings) => impact.warnings.extend(warnings),
+            Err(error @ UpdateError::Signer { .. }) => impact.lockouts.push(format!(
+                "{error}. The node's enrolment certificate must be valid in an orderer organisation, and satisfy the \
+                 policies /Channel/Orderer/Writers and BlockValidation"
+            )),
+            Err(error) => return Err(refusal(&error)),
+        }
+        impact.lockouts.extend(lost_quorum(&nodes, current, new));
+        Ok(())
+    }
+}
+
+fn lost_quorum(nodes: &RunningNodes, current: &Bundle, new: &Bundle) -> Option<String> {
+    let (valid, needed) = (nodes.possible_signers(new), quorum(new));
+    (valid < needed && nodes.possible_signers(current) >= quorum(current)).then(|| {
+        format!(
+            "only {valid} nodes could sign blocks, but a quorum requires {needed}. Give the nodes new enrolment \
+             certificates first"
+        )
+    })
+}
