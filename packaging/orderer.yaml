@@ -52,8 +52,8 @@ General:
   # Timeout for a TLS handshake.
   ConnectionTimeout: 5s
 
-  # Maximum size of an incoming gRPC message, in bytes. It must exceed every channel's AbsoluteMaxBytes by 1 KiB and its
-  # PreferredMaxBytes by 2%, or a Raft channel can halt on a large block.
+  # Maximum size of an incoming gRPC message, in bytes. It must exceed every channel's AbsoluteMaxBytes by 1 KiB. Other
+  # consenters may send larger messages if a channel config allows them.
   MaxRecvMsgSize: 104857600
   # No effect: a block is sent regardless of its size.
   MaxSendMsgSize: 104857600

@@ -41,6 +41,8 @@
 //!
 //! The ledger, signatures, filters and policies are provided by the support.
 
+#![cfg_attr(test, allow(clippy::disallowed_types, reason = "tests build configs"))]
+
 mod backlog;
 mod backlog_limit;
 mod batch_timer;

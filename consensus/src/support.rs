@@ -6,12 +6,12 @@ use std::time::Duration;
 use blockcutter::BatchLimits;
 use bytes::Bytes;
 use configtx::Bundle;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use protos::wire::common::Block;
-use protos::{BlockNumber, ChannelId, ConfigSeq, Envelope, Height};
+use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope, Height};
 
 use crate::block_source::BlockSource;
-use crate::chain::ChainFailure;
+use crate::chain::{ChainFailure, Submission, SubmissionKind};
 use crate::consenter::{ConsenterMetadata, Members};
 use crate::member::{Member, MemberIdentity};
 use crate::meter::{ChainMeter, NoMeter};
@@ -123,6 +123,31 @@ pub trait ConsenterSupport: Keys {
     /// # Errors
     /// Returns the reason why this node must not vote for the block.
     fn check_entries(&self, entries: Vec<Bytes>, members: Members) -> BoxFuture<'static, Result<(), String>>;
+
+    /// Validates envelopes that member `from` has forwarded, and returns one result for each. They must be valid in a
+    /// proposal, and also pass the admission checks for clients, such as expiry and maintenance mode.
+    ///
+    /// The orderer runs these checks within the sender's CPU budget, and apart from proposals. The default has no budget.
+    fn check_forwarded(
+        &self,
+        _from: ConsenterId,
+        submissions: Vec<Submission>,
+        members: Members,
+    ) -> BoxFuture<'_, Vec<Result<(), String>>> {
+        let check = move |Submission { envelope, kind, .. }| {
+            let members = members.clone();
+            async move {
+                self.check_entries(vec![envelope.entry().clone()], members.clone())
+                    .await?;
+                let admitted = match kind {
+                    SubmissionKind::Normal => self.revalidate_normal(&envelope),
+                    SubmissionKind::Config => self.revalidate_config(&envelope, &members).map(drop),
+                };
+                admitted.map_err(|error| error.reason)
+            }
+        };
+        Box::pin(join_all(submissions.into_iter().map(check)))
+    }
 
     /// Creates the block that follows the last one *accepted* by a write method, which need not be durable yet. Sets
     /// the number, previous hash and data hash. The chain must pass it to a write method before creating another block.

@@ -38,6 +38,15 @@ pub enum ClusterMessage {
 }
 
 impl ClusterMessage {
+    /// Returns a message that uses up the number of a dropped envelope, so that the leader accepts the next number.
+    pub fn placeholder(mark: ForwardMark) -> Self {
+        Self::Submit {
+            envelope: Envelope::from_received(Bytes::new()).expect("an empty message is a valid envelope"),
+            config_seq: ConfigSeq(u64::MAX),
+            mark: Some(mark),
+        }
+    }
+
     /// Returns true for an envelope that the sender does not retain and therefore cannot resend.
     pub fn is_forgotten(&self) -> bool {
         matches!(self, Self::Submit { mark: None, .. })

@@ -26,6 +26,7 @@
 
 // A module with submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
+#![cfg_attr(test, allow(clippy::disallowed_types, reason = "tests build configs"))]
 
 pub mod api;
 pub mod cause;

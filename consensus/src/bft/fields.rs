@@ -2,13 +2,19 @@
 //! encoded size.
 
 use bytes::Bytes;
-use prost::encoding::{DecodeContext, decode_key, skip_field};
+use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use prost::{DecodeError, Message};
+use protos::limits::LimitError;
 
 /// Returns the number of the first field, which must be complete.
 pub(super) fn first_field(message: &Bytes) -> Result<u32, DecodeError> {
     let mut rest = message.clone();
     let (number, wire_type) = decode_key(&mut rest)?;
+    LimitError::check(
+        usize::from(wire_type == WireType::StartGroup),
+        0,
+        "protobuf groups",
+    )?;
     skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
     Ok(number)
 }
@@ -23,13 +29,17 @@ pub(super) fn inner(payload: &Bytes) -> Bytes {
     read.map_or(Bytes::new(), |()| content)
 }
 
+/// Returns false for a message with a protobuf group, which is one field that can hold any number of others.
 pub(super) fn has_fields_up_to(max: usize, mut rest: Bytes) -> bool {
     for _ in 0..max {
         if rest.is_empty() {
             return true;
         }
-        let skipped = decode_key(&mut rest)
-            .and_then(|(tag, wire_type)| skip_field(wire_type, tag, &mut rest, DecodeContext::default()));
+        let skipped = match decode_key(&mut rest) {
+            Ok((_, WireType::StartGroup)) => return false,
+            Ok((tag, wire_type)) => skip_field(wire_type, tag, &mut rest, DecodeContext::default()),
+            Err(error) => Err(error),
+        };
         if skipped.is_err() {
             return true; // decoding will report the error
         }

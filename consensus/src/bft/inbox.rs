@@ -2,9 +2,9 @@
 //! its own messages.
 //!
 //! Each member's messages stay in order. Consensus messages and envelopes are queued separately, because envelopes wait
-//! while validation is at capacity.
+//! while the sender's previous batch is validated.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::Mutex;
@@ -31,6 +31,8 @@ const KINDS: RangeInclusive<u32> = 1..=10;
 
 /// Maximum number of consensus messages dequeued per member in one batch.
 const MESSAGES_TAKEN_MAX: usize = 32;
+/// A batch of one member's envelopes ends when it reaches this size.
+const BATCH_BYTES: usize = 256 << 10;
 
 /// Shared by the chain, which puts messages in, and the driver, which takes them out.
 #[derive(Debug, Default)]
@@ -112,9 +114,9 @@ impl Inbox {
         }
     }
 
-    /// Waits for messages; envelopes count only if they are `wanted`.
-    pub(super) async fn ready(&self, wanted: bool) {
-        while lock(&self.waiting).is_empty(wanted) {
+    /// Waits for a consensus message, or for an envelope from a member that is not `busy`.
+    pub(super) async fn ready(&self, busy: &BTreeSet<ConsenterId>) {
+        while lock(&self.waiting).is_empty(busy) {
             self.arrived.notified().await;
         }
     }
@@ -124,13 +126,16 @@ impl Inbox {
         take(&mut lock(&self.waiting).messages, MESSAGES_TAKEN_MAX, taken);
     }
 
-    /// Dequeues about `count` envelopes, shared equally among the members.
-    pub(super) fn take_envelopes(&self, count: usize) -> Vec<(ConsenterId, IdentifiedSubmission)> {
-        let mut taken = Vec::new();
-        let mut waiting = lock(&self.waiting);
-        let senders = waiting.envelopes.len();
-        if senders > 0 {
-            take(&mut waiting.envelopes, count.div_ceil(senders), &mut taken);
+    /// Dequeues a batch of envelopes from each member that is not `busy`.
+    pub(super) fn take_envelopes(
+        &self,
+        busy: &BTreeSet<ConsenterId>,
+    ) -> Vec<(ConsenterId, Vec<IdentifiedSubmission>)> {
+        let queues = &mut lock(&self.waiting).envelopes;
+        let idle = queues.iter_mut().filter(|(from, _)| !busy.contains(from));
+        let taken: Vec<_> = idle.map(|(from, queue)| (*from, queue.pop_batch())).collect();
+        queues.retain(|_, queue| !queue.is_empty());
+        if !taken.is_empty() {
             self.emptied.notify_waiters();
         }
         taken
@@ -168,7 +173,7 @@ impl PeerQueues {
                 queue.push(payload, bytes, MESSAGES_BYTES_MAX)
             }
             Received::Envelope(forwarded) => {
-                let bytes = forwarded.submission.envelope.size();
+                let bytes = forwarded.submission.envelope.entry().len();
                 let queue = self.envelopes.entry(from).or_default();
                 queue.push(forwarded, bytes, ENVELOPES_BYTES_MAX)
             }
@@ -180,8 +185,8 @@ impl PeerQueues {
         }
     }
 
-    fn is_empty(&self, wants_envelopes: bool) -> bool {
-        self.messages.is_empty() && (!wants_envelopes || self.envelopes.is_empty())
+    fn is_empty(&self, busy: &BTreeSet<ConsenterId>) -> bool {
+        self.messages.is_empty() && self.envelopes.keys().all(|from| busy.contains(from))
     }
 }
 
@@ -203,6 +208,14 @@ impl<T> Queue<T> {
             self.bytes += bytes;
         }
         has_capacity
+    }
+
+    fn pop_batch(&mut self) -> Vec<T> {
+        let (rest, mut batch) = (self.bytes.saturating_sub(BATCH_BYTES), Vec::new());
+        while self.bytes > rest {
+            batch.extend(self.pop());
+        }
+        batch
     }
 
     pub(super) fn pop(&mut self) -> Option<T> {
@@ -266,11 +279,10 @@ mod tests {
         }
     }
 
-    fn names(taken: &[(ConsenterId, IdentifiedSubmission)]) -> Vec<(u64, String)> {
-        let name = |(from, taken): &(ConsenterId, IdentifiedSubmission)| {
-            (from.0, crate::testing::name(taken.submission.envelope.entry()))
-        };
-        taken.iter().map(name).collect()
+    /// Returns the sender and the length of each batch.
+    fn batches(inbox: &Inbox, busy: &BTreeSet<ConsenterId>) -> Vec<(ConsenterId, usize)> {
+        let taken = inbox.take_envelopes(busy).into_iter();
+        taken.map(|(from, batch)| (from, batch.len())).collect()
     }
 
     #[test]
@@ -284,8 +296,8 @@ mod tests {
         inbox.put(ONE, consensus(heartbeat(1))).unwrap();
         inbox.put(TWO, submit("late", 10_000)).unwrap();
         inbox.put(TWO, consensus(heartbeat(2))).unwrap();
-        let expected = [(1, "flood".to_owned()), (2, "late".to_owned())];
-        assert_eq!(names(&inbox.take_envelopes(2)), expected);
+        assert_eq!(batches(&inbox, &[ONE].into()), [(TWO, 1)]);
+        assert_eq!(batches(&inbox, &[].into()), [(ONE, BATCH_BYTES / 10_000)]);
         let mut messages = Vec::new();
         inbox.take_messages(&mut messages);
         assert_eq!(messages, [(ONE, heartbeat(1)), (TWO, heartbeat(2))]);
@@ -306,7 +318,7 @@ mod tests {
             inbox.put(ONE, consensus(payload.clone())).unwrap();
         }
         let mut taken = Vec::new();
-        while inbox.ready(true).now_or_never().is_some() {
+        while inbox.ready(&[].into()).now_or_never().is_some() {
             inbox.take_messages(&mut taken);
         }
         let taken: Vec<_> = taken.into_iter().map(|(_, payload)| payload).collect();
@@ -330,7 +342,7 @@ mod tests {
             let refused = inbox.put(ONE, consensus(Bytes::from_static(payload)));
             assert!(matches!(refused, Err(ReceiveError::Bad { .. })), "{refused:?}");
         }
-        assert!(inbox.ready(true).now_or_never().is_none());
+        assert!(inbox.ready(&[].into()).now_or_never().is_none());
     }
 
     #[test]
@@ -339,11 +351,11 @@ mod tests {
         inbox.put(ONE, submit("first", ENVELOPES_BYTES_MAX)).unwrap();
         let mut late = Box::pin(inbox.put_or_wait(ONE, submit("late", 10)));
         assert_eq!((&mut late).now_or_never(), None);
-        assert!(inbox.ready(false).now_or_never().is_none());
-        assert_eq!(inbox.take_envelopes(10).len(), 1);
+        assert!(inbox.ready(&[ONE].into()).now_or_never().is_none());
+        assert_eq!(inbox.take_envelopes(&[].into()).len(), 1);
         assert_eq!(late.now_or_never(), Some(Ok(())));
         inbox.close();
         assert_eq!(inbox.put(ONE, submit("later", 10)), Err(ReceiveError::Stopped));
-        assert!(inbox.take_envelopes(10).is_empty());
+        assert!(inbox.take_envelopes(&[].into()).is_empty());
     }
 }

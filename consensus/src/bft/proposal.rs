@@ -15,7 +15,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use protos::block::{self, Hash, IllFormed, METADATA_SLOTS, SLOT_LAST_CONFIG, SLOT_SIGNATURES};
 use protos::der::{self, OCTET_STRING, Reader, SEQUENCE};
-use protos::envelope::Opened;
+use protos::envelope::{Opened, check_entry};
 use protos::hash::Sha256;
 use protos::wire::common::{
     Block, BlockData, BlockHeader, BlockMetadata, HeaderType, LastConfig, Metadata, OrdererBlockMetadata,
@@ -31,6 +31,19 @@ use crate::bft::signature;
 const ENTRY_BYTES_MIN: usize = 8;
 /// A generous upper bound on the number of block metadata slots.
 const SLOTS_MAX: usize = 64;
+/// Allowance for block metadata, headers and the other fields of a proposal besides its requests.
+const PROPOSAL_OVERHEAD: usize = 64 << 10;
+/// Encoding overhead per request in a proposal.
+const REQUEST_OVERHEAD: usize = 32;
+/// Valid view metadata has three numbers. Its list field takes eight times its size when it is decoded.
+pub(super) const METADATA_BYTES_MAX: usize = 1 << 10;
+
+/// Returns the maximum encoded size of a proposal with up to `count_max` requests of `bytes_max` bytes in total.
+pub fn encoded_bytes_max(count_max: usize, bytes_max: usize) -> usize {
+    let count = count_max.min(bytes_max / ENTRY_BYTES_MIN);
+    let requests = bytes_max.saturating_add(count.saturating_mul(REQUEST_OVERHEAD));
+    requests.saturating_add(PROPOSAL_OVERHEAD)
+}
 
 /// The expected values and limits for a proposal of the next block.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,6 +169,10 @@ pub fn build(expected: &ExpectedBlock, entries: Vec<Bytes>) -> Proposal {
 pub fn check(proposal: &Proposal, expected: &ExpectedBlock) -> Result<CheckedProposal, BadProposal> {
     let data = check_block(proposal, expected)?;
     let is_config = block::is_config_data(&data);
+    if is_config {
+        // Committed config blocks are exempt from this rule, because a genesis block is unsigned.
+        check_entry(&data.data[0]).map_err(|reason| IllFormed::Entry { index: 0, reason })?;
+    }
     Ok(CheckedProposal {
         requests: check_requests(&data.data, is_config, expected)?,
         entries: data.data,
@@ -163,9 +180,14 @@ pub fn check(proposal: &Proposal, expected: &ExpectedBlock) -> Result<CheckedPro
     })
 }
 
-/// Checks that the proposal is the next block and is canonically encoded, without checking its requests. Returns the
-/// block data.
+/// Checks that the proposal is the next block, is canonically encoded and fits into view data, without checking its
+/// requests. Returns the block data.
 pub(super) fn check_block(proposal: &Proposal, expected: &ExpectedBlock) -> Result<BlockData, BadProposal> {
+    let found = proposal.encoded_len();
+    let max = encoded_bytes_max(expected.count_max, expected.bytes_max);
+    if found > max {
+        return Err(BadProposal::Bytes { found, max });
+    }
     let Parts {
         header,
         data,
@@ -281,6 +303,9 @@ pub fn into_block(proposal: &Proposal, signatures: &[Signature]) -> Result<Block
 
 /// Returns the view and sequence of a proposal. Both are 0 for blocks that were not ordered by BFT.
 pub fn view_metadata(proposal: &Proposal) -> ViewMetadata {
+    if proposal.metadata.len() > METADATA_BYTES_MAX {
+        return ViewMetadata::default();
+    }
     ViewMetadata::decode(proposal.metadata.clone()).unwrap_or_default()
 }
 
@@ -395,7 +420,7 @@ fn read_metadata(bytes: Bytes) -> Result<BlockMetadata, BadProposal> {
 /// Returns the value of slot 0, which the block signatures cover.
 fn slot_value(metadata: &BlockMetadata) -> Result<Bytes, BadProposal> {
     let slot = metadata.metadata.get(SLOT_SIGNATURES);
-    let slot = slot.and_then(|slot| Metadata::decode(slot.clone()).ok());
+    let slot = slot.and_then(|slot| protos::limits::decode::<Metadata>(slot.clone()).ok());
     let value = slot.map(|slot| slot.value);
     value.ok_or(BadProposal::Unreadable { part: "metadata" })
 }

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
+use configtx::outline;
 use prost::Message;
 use protos::TxId;
 use protos::block::Hash;
 use protos::envelope::Opened;
 use protos::hash::Sha256;
-use protos::wire::common::{ConfigEnvelope, HeaderType};
+use protos::wire::common::HeaderType;
 
 use crate::chain::{Submission, SubmissionKind};
 
@@ -89,7 +90,7 @@ impl Identity {
 
     fn from_opened(request: &Opened) -> Option<Self> {
         if request.channel_header.r#type == HeaderType::Config as i32 {
-            let update = ConfigEnvelope::decode(request.data.clone()).ok()?.last_update?;
+            let update = outline::last_update(request.data.clone()).ok()??;
             return Self::from_update(update.encode_to_vec().into());
         }
         let signer = request.signature_header().ok()?;

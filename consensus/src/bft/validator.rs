@@ -8,10 +8,13 @@ use configtx::consensus_metadata::BFT;
 use configtx::identity::Certificate;
 use configtx::keys::{BLOCK_VALIDATION, BLOCK_VALIDATION_PATH, ORDERER};
 use configtx::validator::consenters::{address, new_shared_key};
+use protos::BlockNumber;
 use protos::wire::common::{Consenter, Policy};
 use protos::wire::orderer::smartbft::options::Rotation;
 
+use super::options::BftConfig;
 use crate::consenter::{ConfigChange, MetadataError, MetadataValidator};
+use crate::member::Member;
 
 /// Checks configs of BFT channels.
 #[derive(Clone, Copy, Debug, Default)]
@@ -95,6 +98,9 @@ impl MetadataValidator for BftValidator {
     fn validate_proposal(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         check_ids(change.new)?;
         check_agreement(change.new)?;
+        // The chain makes the same call after it has written the block.
+        BftConfig::new(change.new, BlockNumber::GENESIS, Member::listed(change.new), None)
+            .map_err(BftMetadataError::Options)?;
         Ok(check_keys(change)?)
     }
 }

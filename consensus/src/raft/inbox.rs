@@ -1,4 +1,4 @@
-//! The chain's inbox for messages from other consenters. Each kind of message has its own size limit in bytes.
+//! The chain's inbox for messages from other consenters. Each sender has a limit in bytes for each kind of message.
 //!
 //! Small urgent messages (heartbeats, votes, responses) are never queued behind entries, and entries are never queued
 //! behind envelopes. Each kind stays in order, because raft treats out-of-order entries as lost. Senders retransmit
@@ -14,13 +14,13 @@ use tokio::sync::Notify;
 use crate::chain::ReceiveError;
 use crate::transport::ClusterMessage;
 
-/// Maximum bytes of queued urgent messages.
+/// Maximum bytes of queued urgent messages per sender.
 const URGENT_BYTES_MAX: usize = 1 << 20;
-/// Maximum bytes of queued entries and snapshots. An empty queue accepts a larger message.
+/// Maximum bytes of queued entries and snapshots per sender.
 const ENTRIES_BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes of queued envelopes per sender. Matches the sender's limit on forwarded envelopes in flight.
 const SUBMITTED_BYTES_MAX: usize = 32 << 20;
-/// Maximum bytes of queued unmarked envelopes, across all senders.
+/// Maximum bytes of queued unmarked envelopes per sender.
 const UNMARKED_BYTES_MAX: usize = 8 << 20;
 /// Overhead in bytes that is added to the size of each queued message.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
@@ -51,8 +51,6 @@ struct Queues {
     urgent: Queue,
     entries: Queue,
     submitted: Queue,
-    /// Bytes in `submitted`, by sender.
-    submitted_bytes: BTreeMap<ConsenterId, usize>,
     /// Envelopes without a mark.
     unmarked: Queue,
     is_closed: bool,
@@ -61,25 +59,30 @@ struct Queues {
 #[derive(Debug, Default)]
 struct Queue {
     messages: VecDeque<InboxMessage>,
-    bytes: usize,
+    /// Queued bytes, by sender.
+    bytes: BTreeMap<ConsenterId, usize>,
 }
 
 impl Queue {
-    fn push(&mut self, received: InboxMessage, bytes: usize) {
+    /// A sender with nothing queued may exceed `bytes_max` with one message.
+    fn push(&mut self, received: InboxMessage, bytes_max: usize) -> Result<(), ReceiveError> {
+        let (waiting, bytes) = (self.bytes.entry(received.0).or_default(), size(&received.1));
+        if *waiting > 0 && *waiting + bytes > bytes_max {
+            return Err(ReceiveError::Full);
+        }
+        *waiting += bytes;
         self.messages.push_back(received);
-        self.bytes += bytes;
+        Ok(())
     }
 
-    fn pop(&mut self) -> Option<(InboxMessage, usize)> {
-        let received = self.messages.pop_front()?;
-        let bytes = size(&received.1);
-        self.bytes -= bytes;
-        Some((received, bytes))
+    fn pop(&mut self) -> Option<InboxMessage> {
+        let (from, message) = self.messages.pop_front()?;
+        *self.bytes.entry(from).or_default() -= size(&message);
+        Some((from, message))
     }
 
-    /// An empty queue accepts a message of any size.
-    fn has_capacity(waiting: usize, bytes: usize, bytes_max: usize) -> bool {
-        waiting == 0 || waiting + bytes <= bytes_max
+    fn drain(&mut self) -> impl Iterator<Item = InboxMessage> {
+        std::iter::from_fn(|| self.pop())
     }
 }
 
@@ -116,29 +119,17 @@ impl Inbox {
     /// `wanted` is true.
     pub(super) fn take(&self, taken: &mut Vec<InboxMessage>, wanted: bool) {
         let mut waiting = self.lock();
-        let waiting = &mut *waiting;
-        taken.extend(waiting.urgent.messages.drain(..));
-        waiting.urgent.bytes = 0;
+        taken.extend(waiting.urgent.drain());
         let mut bytes_taken = 0;
-        while bytes_taken < ENTRIES_TAKEN_BYTES {
-            let Some((received, bytes)) = waiting.entries.pop() else {
-                break;
-            };
-            bytes_taken += bytes;
+        while bytes_taken < ENTRIES_TAKEN_BYTES
+            && let Some(received) = waiting.entries.pop()
+        {
+            bytes_taken += size(&received.1);
             taken.push(received);
         }
-        for _ in 0..SUBMITTED_TAKEN_MAX {
-            let Some((received, bytes)) = waiting.submitted.pop() else {
-                break;
-            };
-            if let Some(sender_bytes) = waiting.submitted_bytes.get_mut(&received.0) {
-                *sender_bytes -= bytes;
-            }
-            taken.push(received);
-        }
+        taken.extend(waiting.submitted.drain().take(SUBMITTED_TAKEN_MAX));
         if wanted && !waiting.unmarked.messages.is_empty() {
-            let unmarked = std::iter::from_fn(|| waiting.unmarked.pop());
-            taken.extend(unmarked.take(SUBMITTED_TAKEN_MAX).map(|(received, _)| received));
+            taken.extend(waiting.unmarked.drain().take(SUBMITTED_TAKEN_MAX));
             self.emptied.notify_waiters();
         }
     }
@@ -171,43 +162,16 @@ impl Queues {
         if self.is_closed {
             return Err(ReceiveError::Stopped);
         }
-        let bytes = size(&message);
         let (queue, bytes_max) = match &message {
-            ClusterMessage::Submit { mark: Some(_), .. } => {
-                let sender_bytes = self.submitted_bytes.entry(from).or_default();
-                let received = (from, message);
-                return put(
-                    &mut self.submitted,
-                    sender_bytes,
-                    SUBMITTED_BYTES_MAX,
-                    received,
-                    bytes,
-                );
-            }
+            ClusterMessage::Submit { mark: Some(_), .. } => (&mut self.submitted, SUBMITTED_BYTES_MAX),
             ClusterMessage::Submit { mark: None, .. } => (&mut self.unmarked, UNMARKED_BYTES_MAX),
             ClusterMessage::Consensus { payload, .. } if is_urgent(payload) => {
                 (&mut self.urgent, URGENT_BYTES_MAX)
             }
             ClusterMessage::Consensus { .. } => (&mut self.entries, ENTRIES_BYTES_MAX),
         };
-        let mut waiting = queue.bytes;
-        put(queue, &mut waiting, bytes_max, (from, message), bytes)
+        queue.push((from, message), bytes_max)
     }
-}
-
-fn put(
-    queue: &mut Queue,
-    waiting: &mut usize,
-    bytes_max: usize,
-    received: InboxMessage,
-    bytes: usize,
-) -> Result<(), ReceiveError> {
-    if !Queue::has_capacity(*waiting, bytes, bytes_max) {
-        return Err(ReceiveError::Full);
-    }
-    *waiting += bytes;
-    queue.push(received, bytes);
-    Ok(())
 }
 
 fn is_urgent(payload: &[u8]) -> bool {
@@ -218,7 +182,7 @@ fn size(message: &ClusterMessage) -> usize {
     MESSAGE_OVERHEAD_BYTES
         + match message {
             ClusterMessage::Consensus { payload, metadata } => payload.len() + metadata.len(),
-            ClusterMessage::Submit { envelope, .. } => envelope.size(),
+            ClusterMessage::Submit { envelope, .. } => envelope.entry().len(),
         }
 }
 
@@ -287,7 +251,7 @@ mod tests {
     fn full_queue_drops_only_its_own_kind() {
         let inbox = Inbox::default();
         inbox.put(ONE, consensus(APPEND, 2 * ENTRIES_BYTES_MAX)).unwrap();
-        assert_eq!(inbox.put(TWO, consensus(APPEND, 1)), Err(ReceiveError::Full));
+        assert_eq!(inbox.put(ONE, consensus(APPEND, 1)), Err(ReceiveError::Full));
         inbox
             .put(ONE, submit(SUBMITTED_BYTES_MAX - 1000, Some(MARK)))
             .unwrap();
@@ -306,6 +270,21 @@ mod tests {
     }
 
     #[test]
+    fn flooding_member_loses_only_its_own_messages() {
+        let bytes = 100_000;
+        for message in [
+            consensus(5, bytes),
+            consensus(APPEND, bytes),
+            submit(bytes, Some(MARK)),
+            submit(bytes, None),
+        ] {
+            let inbox = Inbox::default();
+            while inbox.put(ONE, message.clone()).is_ok() {}
+            assert_eq!(inbox.put(TWO, message), Ok(()));
+        }
+    }
+
+    #[test]
     fn entries_are_read_in_bounded_batches() {
         let inbox = Inbox::default();
         for _ in 0..5 {
@@ -320,7 +299,7 @@ mod tests {
     fn sender_of_unmarked_envelope_waits_for_capacity() {
         let inbox = Inbox::default();
         inbox.put(ONE, submit(UNMARKED_BYTES_MAX, None)).unwrap();
-        let mut late = Box::pin(inbox.put_or_wait(TWO, submit(10, None)));
+        let mut late = Box::pin(inbox.put_or_wait(ONE, submit(10, None)));
         assert_eq!((&mut late).now_or_never(), None);
         let mut taken = Vec::new();
         inbox.take(&mut taken, false);
@@ -328,7 +307,7 @@ mod tests {
         assert_eq!((&mut late).now_or_never(), None, "nothing was taken");
         assert_eq!(take(&inbox).len(), 1);
         assert_eq!(late.now_or_never(), Some(Ok(())));
-        assert_eq!(inbox.close(), [(TWO, submit(10, None))], "nobody else has it");
+        assert_eq!(inbox.close(), [(ONE, submit(10, None))], "nobody else has it");
     }
 
     #[test]

@@ -17,7 +17,7 @@ pub enum RefusalReason {
     Undecodable,
     /// The message is neither a consensus message nor an envelope.
     NeitherKind,
-    /// The message exceeds `General.MaxRecvMsgSize`.
+    /// The message exceeds the receive limit, or a forwarded envelope exceeds the limits of its channel.
     TooLarge,
     /// The consenter rejected the message.
     Bad,

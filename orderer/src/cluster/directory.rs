@@ -143,6 +143,15 @@ impl Directory {
         self.channels.read().contains_key(channel)
     }
 
+    /// Returns the channels in which a peer has this key, with the peer's ID in each.
+    pub(super) fn channels_of(&self, key: &CallerKey) -> Vec<(ChannelId, ConsenterId)> {
+        let channels = self.channels.read();
+        let found = channels
+            .iter()
+            .filter_map(|(channel, callers)| Some((channel.clone(), callers.peers.get(key)?.id)));
+        found.collect()
+    }
+
     /// Whether a peer of any channel has this key.
     pub(super) fn knows(&self, key: &CallerKey) -> bool {
         let channels = self.channels.read();

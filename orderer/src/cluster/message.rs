@@ -59,21 +59,38 @@ pub enum MessageError {
 /// The metadata of a Raft message lists consenter IDs, each of which can take eight times its size when it is decoded.
 const METADATA_BYTES_MAX: usize = 1 << 20;
 
-fn consensus_message(payload: Bytes, metadata: Bytes) -> Result<ClusterMessage, prost::DecodeError> {
+fn consensus_message(
+    payload: Bytes,
+    metadata: &[u8],
+    received: usize,
+) -> Result<ClusterMessage, prost::DecodeError> {
     LimitError::check(metadata.len(), METADATA_BYTES_MAX, "bytes of metadata")?;
-    Ok(ClusterMessage::Consensus { payload, metadata })
+    Ok(ClusterMessage::Consensus {
+        payload: unpadded(payload, received),
+        metadata: Bytes::copy_from_slice(metadata),
+    })
 }
 
-/// Decodes a `StepRequest` into its channel and message. The message shares memory with `bytes`.
+/// Copies `part` of a message of `received` bytes, unless it is nearly all of a buffer of its own. Queues count only the
+/// part, so it must not keep padding or other messages in memory.
+fn unpadded(part: Bytes, received: usize) -> Bytes {
+    if part.len() > codec::budget::LARGE_BYTES_MIN && received - part.len() < COPIED_BYTES_MAX {
+        return part;
+    }
+    Bytes::copy_from_slice(&part)
+}
+
+/// Decodes a `StepRequest` into its channel and message.
 pub fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageError> {
+    let received = bytes.len();
     match StepRequest::decode(bytes)?.payload {
         Some(Payload::ConsensusRequest(request)) => Ok((
             request.channel,
-            consensus_message(request.payload, request.metadata)?,
+            consensus_message(request.payload, &request.metadata, received)?,
         )),
         Some(Payload::SubmitRequest(request)) => {
             let message = ClusterMessage::Submit {
-                envelope: Envelope::from_received(request.payload)?,
+                envelope: Envelope::from_received(unpadded(request.payload, received))?,
                 config_seq: ConfigSeq(request.last_validation_seq),
                 mark: request.mark.map(mark_from_wire),
             };
@@ -84,11 +101,13 @@ pub fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageError> {
 }
 
 /// Decodes a `ClusterNodeServiceStepRequest` that follows the authentication message.
-pub(super) fn decode_node(bytes: Bytes) -> Result<ClusterMessage, MessageError> {
+pub fn decode_node(bytes: Bytes) -> Result<ClusterMessage, MessageError> {
     match ClusterNodeServiceStepRequest::decode(bytes.clone())?.payload {
-        Some(NodePayload::NodeConrequest(request)) => {
-            Ok(consensus_message(request.payload, request.metadata)?)
-        }
+        Some(NodePayload::NodeConrequest(request)) => Ok(consensus_message(
+            request.payload,
+            &request.metadata,
+            bytes.len(),
+        )?),
         Some(NodePayload::NodeTranrequest(_)) => {
             let request = OrderStep::decode(bytes)?.request.unwrap_or_default();
             // Copy the envelope: it may be queued for a long time and must not retain padding added by a Byzantine

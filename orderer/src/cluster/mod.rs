@@ -12,6 +12,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`ingress`] | the services: authorise each message and pass it on |
+//! | `limits` | block size limits, and the budgets of each caller |
 //! | `refusal` | reasons for closing a stream |
 //! | `directory` | which peers may call for which channel |
 //! | `transport` | one channel's peers and their lanes |
@@ -43,6 +44,7 @@ mod directory;
 mod expiry;
 pub mod ingress;
 mod lane;
+mod limits;
 mod link;
 pub mod message;
 mod node_auth;

@@ -89,11 +89,6 @@ impl ReceiveBudget {
             .map_err(|_| Status::unavailable("the node is stopping"))
     }
 
-    /// Whether another clone exists.
-    pub fn is_shared(&self) -> bool {
-        Arc::strong_count(&self.waiting) > 1
-    }
-
     /// Returns true if any message is waiting for memory.
     pub fn is_wanted(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0

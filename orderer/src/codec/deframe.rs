@@ -59,6 +59,8 @@ pub struct Deframer {
     buffered: usize,
     /// Length of the message whose prefix was read.
     announced: Option<usize>,
+    /// Length of the message that was rejected as too large.
+    oversized: Option<usize>,
 }
 
 impl Deframer {
@@ -69,12 +71,20 @@ impl Deframer {
             chunks: VecDeque::new(),
             buffered: 0,
             announced: None,
+            oversized: None,
         }
     }
 
     /// Sets the size limit for subsequent messages.
     pub fn set_bytes_max(&mut self, bytes_max: usize) {
         self.bytes_max = bytes_max;
+    }
+
+    /// Continues after [`FrameError::TooLarge`] if that message has at most `bytes_max()` bytes. Returns whether it did.
+    pub(super) fn admit_oversized(&mut self, bytes_max: impl FnOnce() -> usize) -> bool {
+        let admitted = self.oversized.take().filter(|bytes| *bytes <= bytes_max());
+        self.announced = admitted.or(self.announced);
+        admitted.is_some()
     }
 
     /// Adds the next chunk of the body.
@@ -136,6 +146,7 @@ impl Deframer {
         }
         let bytes = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
         if bytes > self.bytes_max {
+            self.oversized = Some(bytes);
             return Err(FrameError::TooLarge {
                 bytes,
                 bytes_max: self.bytes_max,

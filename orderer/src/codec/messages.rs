@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use tonic::Status;
 
-use super::budget::{ReceiveBudget, hold};
+use super::budget::{MemoryPermit, ReceiveBudget, hold};
 use super::deframe::{Deframed, Deframer, FrameError};
 use crate::metrics::Counter;
 
@@ -19,6 +19,8 @@ pub struct MessageStream<B> {
     budget: ReceiveBudget,
     /// Whether a large message keeps its memory reservation after it has been received.
     keeps_memory: bool,
+    /// The reservation of the last large message, unless the message keeps it.
+    reservation: Option<MemoryPermit>,
     ended: bool,
     received: Counter,
 }
@@ -62,6 +64,7 @@ where
             deframer: Deframer::new(bytes_max),
             budget,
             keeps_memory: true,
+            reservation: None,
             ended: false,
             received: Counter::default(),
         }
@@ -74,8 +77,8 @@ where
         self
     }
 
-    /// Releases a large message's reservation on receipt, instead of when its last reference is dropped. Intended for
-    /// receivers that have their own limits and must not wait for other receivers.
+    /// Keeps a large message's reservation only until [`release`](Self::release) or the next read, instead of until its
+    /// last reference is dropped. Intended for receivers that have their own limits and must not wait for other receivers.
     #[must_use]
     pub fn with_memory_while_receiving(mut self) -> Self {
         self.keeps_memory = false;
@@ -85,6 +88,17 @@ where
     /// Sets the size limit for subsequent messages.
     pub fn set_bytes_max(&mut self, bytes_max: usize) {
         self.deframer.set_bytes_max(bytes_max);
+    }
+
+    /// Releases the reservation of the last large message.
+    pub fn release(&mut self) {
+        self.reservation = None;
+    }
+
+    /// After a read has failed on the size limit, lets the next read return that message if it has at most `bytes_max()`
+    /// bytes. Returns whether the stream can continue.
+    pub(crate) fn admit_oversized(&mut self, bytes_max: impl FnOnce() -> usize) -> bool {
+        self.deframer.admit_oversized(bytes_max)
     }
 
     /// Sets the budget for subsequent large messages.
@@ -149,6 +163,7 @@ where
         count_max: usize,
         bytes_max: usize,
     ) -> Result<(), Status> {
+        self.release();
         let before = batch.len();
         let read = self.read_batch(batch, count_max, bytes_max).await;
         let arrived = batch.len() - before;
@@ -228,6 +243,7 @@ where
                 return Ok(if self.keeps_memory {
                     hold(message, share)
                 } else {
+                    self.reservation = Some(share);
                     Bytes::from(message)
                 });
             }
@@ -336,6 +352,8 @@ mod tests {
         let body = body_of(vec![framed(&vec![6; bytes])]);
         let mut stream = MessageStream::new(body, usize::MAX, budget.clone()).with_memory_while_receiving();
         let held = stream.next().await.unwrap().unwrap();
+        assert!(budget.take(bytes).now_or_never().is_none());
+        stream.release();
         assert!(budget.take(bytes).now_or_never().is_some());
         assert_eq!(held.len(), bytes);
     }

@@ -1,18 +1,23 @@
-//! Validates entries proposed by other consenters on dedicated threads, so that votes do not queue behind client
-//! envelopes.
+//! Schedules the validation of proposals and forwarded envelopes, so that neither queues behind the other or behind
+//! client envelopes.
 
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use consensus::Members;
+use consensus::{Members, Submission};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
+use parking_lot::Mutex;
+use protos::ConsenterId;
 use protos::envelope::header_type;
 use protos::wire::common::HeaderType;
 use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
 
 use super::node_context::NodeContext;
+use crate::processor::cpu_budget::CpuBudget;
 use crate::processor::verify_pool::{VerifyPool, Work};
 use crate::processor::{ProcessError, Rules};
 
@@ -23,10 +28,14 @@ const VERIFIER: &str = "orderer.consensus.smartbft.verifier";
 /// Number of entries that a thread checks at a time. Checking them takes at most a few milliseconds.
 const ENTRIES_PER_CHECK: usize = 32;
 
-/// The validation threads, started with the first proposal. The queue is bounded by the number of proposals that a
-/// chain validates concurrently.
 #[derive(Default)]
-pub struct ProposalChecks(OnceLock<Option<VerifyPool<Check>>>);
+pub struct ProposalChecks {
+    /// The validation threads, started with the first proposal. The queue is bounded by the number of proposals that a
+    /// chain validates concurrently.
+    pool: OnceLock<Option<VerifyPool<Check>>>,
+    /// The budgets for forwarded envelopes, by the sender's enrolment certificate. One budget covers all channels.
+    senders: Mutex<HashMap<Bytes, Arc<CpuBudget>>>,
+}
 
 type Verdict = Result<(), ProcessError>;
 
@@ -45,14 +54,25 @@ impl Work for Check {
 
 impl Check {
     fn run(self) {
-        // Fails if another part was refused meanwhile.
-        let _ = self.done.send((self.run)());
+        // Closed if another part was refused meanwhile.
+        if !self.done.is_closed() {
+            let _ = self.done.send((self.run)());
+        }
     }
 }
 
 impl ProposalChecks {
+    fn budget(&self, rules: &Rules, sender: ConsenterId) -> Arc<CpuBudget> {
+        let mut consenters = rules.bundle().orderer().consenters.iter();
+        let sender = consenters.find(|one| u64::from(one.id) == sender.0);
+        let certificate = sender.map(|one| one.identity.clone()).unwrap_or_default();
+        let mut budgets = self.senders.lock();
+        budgets.retain(|_, budget| Arc::strong_count(budget) > 1 || !budget.is_full());
+        Arc::clone(budgets.entry(certificate).or_default())
+    }
+
     fn put(&self, check: Check) {
-        match self.0.get_or_init(start) {
+        match self.pool.get_or_init(start) {
             Some(pool) => pool.put(check),
             None => check.run(),
         }
@@ -96,6 +116,29 @@ impl NodeContext {
         try_join_all(parts).map(|verdict| verdict.map(drop)).boxed()
     }
 
+    /// Validates envelopes that `from` has forwarded. Only a batch with an invalid envelope is charged to the sender,
+    /// because a correct member may forward the whole load of a channel.
+    pub(super) async fn check_forwarded(
+        self: &Arc<Self>,
+        rules: Arc<Rules>,
+        from: ConsenterId,
+        submissions: Vec<Submission>,
+        members: Members,
+    ) -> Vec<Verdict> {
+        let (node, count) = (Arc::clone(self), submissions.len());
+        let budget = self.proposals.budget(&rules, from);
+        let check = move || {
+            let proposer = node.proposer(&members, SystemTime::now());
+            let verdicts = rules.check_forwarded(&submissions, &proposer, &node.signatures);
+            for verdict in &verdicts {
+                log_denial(&rules, verdict);
+            }
+            verdicts
+        };
+        let verdicts = budget.spawn(check, |verdicts| verdicts.iter().any(Result::is_err));
+        verdicts.await.unwrap_or_else(|_| vec![panicked(); count])
+    }
+
     fn check_config(
         self: &Arc<Self>,
         rules: Arc<Rules>,
@@ -109,36 +152,39 @@ impl NodeContext {
             "Applying filters for config update of type CONFIG to channel {channel}"
         );
         let check = move || rules.check_config(&entry, &node.proposer(&members, SystemTime::now()));
-        self.put(1, check)
+        // A config can take seconds, which the proposals of other channels must not wait for.
+        async { spawn_blocking(check).await.unwrap_or_else(|_| panicked()) }.boxed()
     }
 
     fn check_normal(&self, rules: &Arc<Rules>, entries: Vec<Bytes>) -> BoxFuture<'static, Verdict> {
         let (rules, signatures) = (Arc::clone(rules), Arc::clone(&self.signatures));
-        self.put(entries.len(), move || {
-            let verdict = rules.check_entries(&entries, &signatures);
-            if let Err(ProcessError::Denied { path, .. }) = &verdict {
-                tracing::debug!(
-                    target: VERIFIER, channel = %rules.bundle().channel_id(),
-                    "SigFilter evaluation failed: implicit policy evaluation failed - 0 sub-policies were satisfied, but \
-                     this policy requires 1 of the 'Writers' sub-policies to be satisfied, policyName: {path}"
-                );
-            }
-            verdict
-        })
-    }
-
-    fn put(
-        &self,
-        entries: usize,
-        run: impl FnOnce() -> Verdict + Send + 'static,
-    ) -> BoxFuture<'static, Verdict> {
         let (done, verdict) = oneshot::channel();
-        let run = Box::new(run);
-        self.proposals.put(Check { entries, run, done });
-        let broken = |_| {
-            let reason = "validation of the proposal's entries panicked".to_owned();
-            Err(ProcessError::Unavailable { reason })
-        };
-        verdict.map(move |verdict| verdict.unwrap_or_else(broken)).boxed()
+        self.proposals.put(Check {
+            entries: entries.len(),
+            run: Box::new(move || {
+                let verdict = rules.check_entries(&entries, &signatures);
+                log_denial(&rules, &verdict);
+                verdict
+            }),
+            done,
+        });
+        verdict
+            .map(|verdict| verdict.unwrap_or_else(|_| panicked()))
+            .boxed()
+    }
+}
+
+fn panicked() -> Verdict {
+    let reason = "validation of the entries panicked".to_owned();
+    Err(ProcessError::Unavailable { reason })
+}
+
+fn log_denial(rules: &Rules, verdict: &Verdict) {
+    if let Err(ProcessError::Denied { path, .. }) = verdict {
+        tracing::debug!(
+            target: VERIFIER, channel = %rules.bundle().channel_id(),
+            "SigFilter evaluation failed: implicit policy evaluation failed - 0 sub-policies were satisfied, but \
+             this policy requires 1 of the 'Writers' sub-policies to be satisfied, policyName: {path}"
+        );
     }
 }

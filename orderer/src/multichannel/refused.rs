@@ -4,6 +4,11 @@
 //! The channel is quarantined, and both configs are written to the report `quarantine/<channel>-block-<number>.txt` in
 //! the data folder.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "formats configs that `configtx` has decoded"
+)]
+
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -14,9 +14,10 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use configtx::encode::encode_config_envelope;
 use configtx::identity::SigningIdentity;
+use configtx::update::Update;
 use configtx::validator::consenters::{self, ConsenterError};
-use configtx::validator::{Proposal, ProposeError, propose_config_update};
-use configtx::{Bundle, limits, maintenance, outline};
+use configtx::validator::{IntakeRefusal, Proposal, ProposeError, propose_config_update};
+use configtx::{Bundle, limits, maintenance, outline, transition};
 use consensus::{
     ConfigChange, ConsenterTable, Members, MetadataError, MetadataValidator, NotAvailable, Requirements,
     SubmissionKind,
@@ -58,7 +59,7 @@ pub struct AdmittedUpdate {
 /// The reason an update does not produce a config. Reported as a bad request.
 #[derive(Debug, thiserror::Error)]
 pub enum UpdateRefusal {
-    /// Checked only at intake.
+    /// Never checked for a committed block.
     #[error("config update {0}; split it, or remove unneeded signatures")]
     Limit(#[from] LimitError),
     /// The update does not apply, or the resulting config is invalid.
@@ -92,9 +93,9 @@ impl AdmittedUpdate {
 
     /// Creates the CONFIG envelope.
     pub fn propose(&self, proposer: &Proposer<'_>) -> Result<ValidEnvelope, ProcessError> {
-        limits::check_update_envelope(&self.opened.data).map_err(|error| self.refusal(error.into()))?;
+        self.check_limits()?;
         let current = self.rules.bundle();
-        let next = self.next_config(proposer)?;
+        let next = self.next_config(propose_config_update, proposer)?;
         let envelope = self.wrap(&next.bundle, proposer)?;
         self.check_maintenance(&next)?;
         self.validator(&next.bundle, proposer)?
@@ -123,7 +124,7 @@ impl AdmittedUpdate {
 
     /// Returns the resulting config, if another member may propose it. Omits the intake-only checks.
     pub(super) fn config(&self, proposer: &Proposer<'_>) -> Result<Bundle, ProcessError> {
-        let next = self.next_config(proposer)?;
+        let next = self.next_config(authorised_config, proposer)?;
         self.check_maintenance(&next)?;
         self.validator(&next.bundle, proposer)?
             .validate_proposal(&self.change(&next.bundle, proposer))
@@ -131,9 +132,18 @@ impl AdmittedUpdate {
         Ok(next.bundle)
     }
 
+    /// Checks the limits that bound the cost of decoding the update and verifying its signatures.
+    pub(super) fn check_limits(&self) -> Result<(), ProcessError> {
+        limits::check_update_envelope(&self.opened.data).map_err(|error| self.refusal(error.into()))
+    }
+
     /// Computes the config and has the consenter validate its metadata.
-    fn next_config(&self, proposer: &Proposer<'_>) -> Result<Proposal, ProcessError> {
-        let next = propose_config_update(self.rules.bundle(), self.opened.data.clone())
+    fn next_config(
+        &self,
+        compute: fn(&Bundle, Bytes) -> Result<Proposal, ProposeError>,
+        proposer: &Proposer<'_>,
+    ) -> Result<Proposal, ProcessError> {
+        let next = compute(self.rules.bundle(), self.opened.data.clone())
             .map_err(|error| self.refusal(error.into()))?;
         self.validator(self.rules.bundle(), proposer)?
             .validate(&self.change(&next.bundle, proposer))
@@ -183,6 +193,28 @@ impl AdmittedUpdate {
             .map_err(final_checks)?;
         Ok(opened.envelope)
     }
+}
+
+/// Applies an update that another member has accepted. A committed block may have lost elements and unknown fields, but
+/// a vote may not: lost elements need no signature, and peers would compute another config from an unknown field.
+fn authorised_config(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
+    let (update, outcome) = Update::read_and_apply(data, current)?;
+    if !outcome.lost.is_empty() {
+        return Err(IntakeRefusal::Lost {
+            elements: outcome.lost,
+        }
+        .into());
+    }
+    if let Some(field) = update
+        .unknown_field()
+        .or_else(|| current.unknown_field().cloned())
+    {
+        return Err(IntakeRefusal::UnknownField { field }.into());
+    }
+    let bundle = Bundle::new(current.channel_id().clone(), outcome.config)?;
+    bundle.check_supported()?;
+    transition::check(current, &bundle)?;
+    Ok(Proposal { update, bundle })
 }
 
 /// Builds the signed CONFIG envelope described in `docs/spec/rules.md` §4. `last_update` is preserved byte for byte.

@@ -106,6 +106,9 @@ pub enum ProcessError {
     /// A proposed config that cannot be read.
     #[error(transparent)]
     UnreadableConfig(#[from] ConfigBlockError),
+    /// The block writer would reject a proposed config.
+    #[error("the config block could not be written: {0}")]
+    Unwritable(Arc<dyn std::error::Error + Send + Sync>),
 }
 
 impl ProcessError {
@@ -132,6 +135,7 @@ impl ProcessError {
             | Self::NoLastUpdate
             | Self::OtherChannel { .. }
             | Self::OtherConfig
+            | Self::Unwritable(_)
             | Self::UnreadableConfig(_) => Status::BadRequest,
         }
     }
@@ -158,7 +162,7 @@ impl ProcessError {
             Self::Consensus(_) => "consensus",
             Self::NoLastUpdate => "no_last_update",
             Self::OtherChannel { .. } => "other_channel",
-            Self::OtherConfig | Self::UnreadableConfig(_) => "other_config",
+            Self::OtherConfig | Self::Unwritable(_) | Self::UnreadableConfig(_) => "other_config",
         }
     }
 }

@@ -17,13 +17,16 @@
 //! | [`config_update`] | computes the config that results from an update |
 //! | [`filter`] | the individual checks |
 //! | `proposal`, `verified` | validation of other consenters' BFT proposals, and its cache |
+//! | `forwarded`, `cpu_budget` | limits and checks for envelopes from other consenters, and the CPU time that each may use |
 //! | [`verify_pool`] | threads for the checks |
 //!
 //! The order of the checks and their error messages follow `docs/spec/behaviour.md` §1.2 and §1.3.
 
 pub mod config_update;
+pub(crate) mod cpu_budget;
 pub mod error;
 pub mod filter;
+mod forwarded;
 mod proposal;
 pub mod rules;
 mod verified;

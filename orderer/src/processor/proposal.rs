@@ -9,16 +9,17 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::config_block::{ConfigBlock, ConfigBlockError};
+use configtx::config_block::ConfigBlockError;
 use configtx::identity::{AnyIdentity, BatchVerifier};
 use configtx::outline;
 use configtx::policy::SignedData;
+use configtx::validator::{self, CommitError};
 use logging::Excerpt;
-use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::common::{Block, BlockData};
 
-use super::filter::{kind, size};
+use super::config_update::last_update;
+use super::filter::kind;
 use super::{AdmittedUpdate, ProcessError, Proposer, Rules};
 
 impl Rules {
@@ -52,16 +53,14 @@ impl Rules {
         let opened = super::open(entry.clone())?;
         self.check_channel(&opened)?;
         kind::check(&opened.channel_header, self.bundle().orderer())?;
-        size::check(
-            opened.envelope.size(),
-            self.bundle().orderer().batch_size.absolute_max_bytes,
-        )?;
+        self.check_size(&opened.envelope)?;
         let header = opened.signature_header().map_err(ProcessError::SignatureHeader)?;
         let signer = self.writers.signer(self.bundle(), &header.creator)?;
         Ok((opened, signer))
     }
 
-    /// Checks the only entry of a proposed config block, by computing the config from the update in it.
+    /// Checks the only entry of a proposed config block: its update must be an allowed change, and the block writer
+    /// must accept the block.
     pub fn check_config(
         self: &Arc<Self>,
         entry: &Bytes,
@@ -71,36 +70,40 @@ impl Rules {
         self.check_channel(&opened)?;
         // A later view may have to finish this proposal after the signer's certificate has expired.
         self.check_signed(&opened, SystemTime::UNIX_EPOCH)?;
-        // Decode the proposed config last, and only if every member in it also exists in the computed config.
-        let update = outline::last_update(opened.data.clone()).map_err(ConfigBlockError::from)?;
-        let update = super::open(update.ok_or(ProcessError::NoLastUpdate)?.encode_to_vec().into())?;
-        let config = AdmittedUpdate::new(update, Arc::clone(self)).config(proposer)?;
-        let root = config
-            .config()
-            .channel_group
-            .as_ref()
-            .ok_or(ProcessError::OtherConfig)?;
-        if outline::config(&opened.data, root)
-            .map_err(ConfigBlockError::from)?
-            .skipped
-            .is_some()
-        {
+        self.check_limits(&opened.envelope)?;
+        let update = super::open(last_update(&opened.envelope)?)?;
+        let allowed = AdmittedUpdate::new(update, Arc::clone(self)).config(proposer)?;
+        // The writer decodes the whole config, so it must contain only elements that the signers have authorised.
+        let root = allowed.config().channel_group.as_ref();
+        let outline = outline::config(&opened.data, root.ok_or(ProcessError::OtherConfig)?);
+        if outline.map_err(ConfigBlockError::from)?.skipped.is_some() {
             return Err(ProcessError::OtherConfig);
         }
-        let block = Block {
-            data: Some(BlockData {
-                data: vec![entry.clone()],
-            }),
-            ..Block::default()
-        };
-        let found = ConfigBlock::read(&block)?;
-        if found.unknown_field.is_some() || found.config != *config.config() {
-            return Err(ProcessError::OtherConfig);
-        }
-        Ok(())
+        self.check_writable(entry)
     }
 
-    fn check_channel(&self, opened: &Opened) -> Result<(), ProcessError> {
+    /// Runs the functions that the block writer runs on a config block.
+    fn check_writable(&self, entry: &Bytes) -> Result<(), ProcessError> {
+        let data = vec![entry.clone()];
+        let block = Block {
+            data: Some(BlockData { data }),
+            ..Block::default()
+        };
+        let next = validator::validate(self.bundle(), &block).map_err(|error| match error {
+            CommitError::Differs { .. } => ProcessError::OtherConfig,
+            error => ProcessError::Unwritable(Arc::new(error)),
+        })?;
+        // The writer ignores unknown fields, but peers compare them.
+        if next.unknown_field().is_some() {
+            return Err(ProcessError::OtherConfig);
+        }
+        let rules = Self::new(Arc::new(next), false);
+        rules
+            .map(drop)
+            .map_err(|error| ProcessError::Unwritable(Arc::new(error)))
+    }
+
+    pub(super) fn check_channel(&self, opened: &Opened) -> Result<(), ProcessError> {
         let found = &opened.channel_header.channel_id;
         if found == self.bundle().channel_id().as_str() {
             return Ok(());

@@ -149,11 +149,17 @@ impl Rules {
         }
     }
 
+    pub(super) fn check_size(&self, envelope: &Envelope) -> Result<(), ProcessError> {
+        size::check(
+            envelope.size(),
+            self.bundle.orderer().batch_size.absolute_max_bytes,
+        )
+    }
+
     /// Runs the filters that do not need signature verification, and returns the signer.
     fn filter(&self, opened: &Opened, now: SystemTime) -> Result<AnyIdentity, ProcessError> {
         empty::check(&opened.payload)?;
-        let limits = &self.bundle.orderer().batch_size;
-        size::check(opened.envelope.size(), limits.absolute_max_bytes)?;
+        self.check_size(&opened.envelope)?;
         // An unreadable header has no creator that could have expired. The signature filter refuses it.
         let header = opened.signature_header();
         let creator = header

@@ -5,22 +5,22 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use protos::limits::fields;
 use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{Message, Signature};
 
 use crate::bft::fields::{first_field, has_fields_up_to, inner};
 use crate::bft::options::BftConfig;
+use crate::bft::proposal::{METADATA_BYTES_MAX, encoded_bytes_max};
 
-/// Allowance for block metadata, headers and the other fields of a proposal besides its requests.
-const PROPOSAL_OVERHEAD: usize = 64 << 10;
-/// Encoding overhead per request in a proposal.
-const REQUEST_OVERHEAD: usize = 32;
 /// Maximum size of a vote, including its signature and the signed data.
 const VOTE_BYTES_MAX: usize = 16 << 10;
 const SMALL_BYTES_MAX: usize = 1 << 10;
 /// Maximum fields per message, in addition to one per member. A last decision may carry signatures from more members
 /// than the channel currently has.
 const FIELDS_MAX: usize = 256;
+/// Maximum fields of a proposal, a signature or signed view data. None of them has a list.
+const PART_FIELDS_MAX: usize = 16;
 /// Length of a hex-encoded digest.
 const DIGEST_BYTES: usize = 64;
 
@@ -54,11 +54,10 @@ pub(super) struct Limits {
 impl Limits {
     /// `last_payload` is the size of the last block, which may predate a config change that lowered the limit.
     pub(super) fn new(config: &BftConfig, last_payload: usize) -> Self {
-        let requests = config.batch_count_max.saturating_mul(REQUEST_OVERHEAD);
-        let next = config.batch_bytes_max.saturating_add(requests);
+        let next = encoded_bytes_max(config.batch_count_max, config.batch_bytes_max);
         Self {
             members: config.members.len(),
-            proposal_bytes: next.max(last_payload).saturating_add(PROPOSAL_OVERHEAD),
+            proposal_bytes: next.max(encoded_bytes_max(0, last_payload)),
         }
     }
 
@@ -69,7 +68,11 @@ impl Limits {
         if bytes > max {
             return Err(MessageError::TooLarge { bytes, max });
         }
-        if !has_fields_up_to(1, payload.clone()) || !self.may_decode(inner(payload)) {
+        let may_decode = match tag {
+            PRE_PREPARE | NEW_VIEW => self.may_decode(&inner(payload)),
+            _ => has_fields_up_to(FIELDS_MAX, inner(payload)),
+        };
+        if !has_fields_up_to(1, payload.clone()) || !may_decode {
             return Err(MessageError::TooManyFields);
         }
         let message = Message::decode(payload.clone())?;
@@ -107,21 +110,24 @@ impl Limits {
             Content::PrePrepare(message) => message
                 .proposal
                 .as_ref()
-                .is_some_and(|proposal| proposal.metadata.len() <= SMALL_BYTES_MAX),
+                .is_some_and(|proposal| proposal.metadata.len() <= METADATA_BYTES_MAX),
             Content::Prepare(vote) => vote.digest.len() == DIGEST_BYTES,
             Content::Commit(vote) => vote.digest.len() == DIGEST_BYTES && vote.signature.is_some(),
-            Content::ViewData(signed) => self.may_decode(signed.raw_view_data.clone()),
+            Content::ViewData(signed) => self.may_decode(&signed.raw_view_data),
             Content::NewView(message) => {
                 let mut signed = message.signed_view_data.iter();
-                signed.all(|signed| self.may_decode(signed.raw_view_data.clone()))
+                signed.all(|signed| self.may_decode(&signed.raw_view_data))
             }
             _ => true,
         };
         is_good.then_some(()).ok_or(MessageError::Malformed)
     }
 
-    /// Whether the message's field count is within the limit.
-    fn may_decode(&self, message: Bytes) -> bool {
-        has_fields_up_to(self.members.saturating_add(FIELDS_MAX), message)
+    /// Whether the field counts of the message and of the messages in it are within the limits. The driver's time to
+    /// decode it then does not depend on its size.
+    fn may_decode(&self, message: &Bytes) -> bool {
+        let mut parts = fields(message).flatten().filter_map(|field| field.content);
+        has_fields_up_to(self.members.saturating_add(FIELDS_MAX), message.clone())
+            && parts.all(|part| has_fields_up_to(PART_FIELDS_MAX, message.slice_ref(part)))
     }
 }

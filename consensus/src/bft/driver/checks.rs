@@ -1,9 +1,10 @@
 //! Validates proposals and forwarded envelopes outside the driver's task.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt};
-use futures::stream::{FuturesOrdered, FuturesUnordered, StreamExt};
+use futures::stream::{FuturesUnordered, StreamExt};
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::Proposal;
 use tokio::task::{JoinError, spawn_blocking};
@@ -11,23 +12,20 @@ use tokio::task::{JoinError, spawn_blocking};
 use crate::bft::core::Event;
 use crate::bft::proposal::{self, BadProposal, ExpectedBlock, ProposalSummary};
 use crate::bft::request::Request;
-use crate::chain::SubmissionKind;
 use crate::consenter::Members;
-use crate::support::{ConsenterSupport, RevalidateError};
+use crate::support::ConsenterSupport;
 
-/// Maximum number of forwarded envelopes that are validated concurrently.
-const FORWARDED_MAX: usize = 256;
+/// For each finished validation, the event for the core or the reason why a forwarded envelope is rejected.
+pub(super) type Results = Vec<Result<Event, String>>;
 
-/// Why a proposal or a forwarded envelope is rejected.
+/// Why a proposal is rejected.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CheckError {
+enum CheckError {
     #[error(transparent)]
     Proposal(#[from] BadProposal),
     /// The error returned by [`ConsenterSupport::check_entries`].
     #[error("{0}")]
     Entry(String),
-    #[error(transparent)]
-    Intake(#[from] RevalidateError),
     #[error(transparent)]
     Task(#[from] JoinError),
 }
@@ -35,8 +33,9 @@ pub(super) enum CheckError {
 pub(super) struct Checks {
     support: Arc<dyn ConsenterSupport>,
     proposals: FuturesUnordered<BoxFuture<'static, Event>>,
-    /// Pending validations of forwarded envelopes, in arrival order.
-    forwarded: FuturesOrdered<BoxFuture<'static, Result<Event, CheckError>>>,
+    forwarded: FuturesUnordered<BoxFuture<'static, (ConsenterId, Results)>>,
+    /// The senders in `forwarded`. Each has one batch there, so its envelopes stay in order and wait for no other member.
+    busy: BTreeSet<ConsenterId>,
 }
 
 impl Checks {
@@ -44,7 +43,8 @@ impl Checks {
         Self {
             support,
             proposals: FuturesUnordered::new(),
-            forwarded: FuturesOrdered::new(),
+            forwarded: FuturesUnordered::new(),
+            busy: BTreeSet::new(),
         }
     }
 
@@ -55,38 +55,34 @@ impl Checks {
         self.proposals.push(event.boxed());
     }
 
-    /// Returns the remaining capacity for forwarded envelopes.
-    pub(super) fn capacity(&self) -> usize {
-        FORWARDED_MAX.saturating_sub(self.forwarded.len())
+    /// Returns the members whose envelopes must stay in the inbox for now.
+    pub(super) fn busy(&self) -> &BTreeSet<ConsenterId> {
+        &self.busy
     }
 
-    /// A forwarded envelope must also pass the admission checks, such as expiry and maintenance mode. Proposals skip
-    /// these checks, because they depend on time and settings and could depose an honest leader.
-    pub(super) fn check_forwarded(&mut self, from: ConsenterId, request: Request, members: Members) {
-        let entry = request.submission.envelope.entry().clone();
-        let checked = self.support.check_entries(vec![entry], members.clone());
+    pub(super) fn check_forwarded(&mut self, from: ConsenterId, requests: Vec<Request>, members: Members) {
         let support = Arc::clone(&self.support);
-        let event = async move {
-            checked.await.map_err(CheckError::Entry)?;
-            let envelope = request.submission.envelope.clone();
-            match request.submission.kind {
-                // Cheap: the creator's identity is cached by now, and the signature is not verified again.
-                SubmissionKind::Normal => support.revalidate_normal(&envelope)?,
-                SubmissionKind::Config => {
-                    spawn_blocking(move || support.revalidate_config(&envelope, &members)).await??;
-                }
-            }
-            Ok(Event::Forwarded { from, request })
+        let results = async move {
+            let submissions = requests.iter().map(|one| one.submission.clone()).collect();
+            let verdicts = support.check_forwarded(from, submissions, members).await;
+            let results = verdicts.into_iter().zip(requests);
+            let results =
+                results.map(|(verdict, request)| verdict.map(|()| Event::Forwarded { from, request }));
+            (from, results.collect())
         };
-        self.forwarded.push_back(event.boxed());
+        self.busy.insert(from);
+        self.forwarded.push(results.boxed());
     }
 
-    /// Returns the next result, which is an error for a rejected forwarded envelope. Remains pending while no
-    /// validation is running.
-    pub(super) async fn next(&mut self) -> Result<Event, CheckError> {
+    /// Remains pending while no validation is running.
+    pub(super) async fn next(&mut self) -> Results {
         tokio::select! {
-            Some(validated) = self.proposals.next() => Ok(validated),
-            Some(request) = self.forwarded.next() => request,
+            biased;
+            Some(validated) = self.proposals.next() => vec![Ok(validated)],
+            Some((from, results)) = self.forwarded.next() => {
+                self.busy.remove(&from);
+                results
+            }
             else => std::future::pending().await,
         }
     }

@@ -30,7 +30,7 @@ use protos::ConsenterId;
 use tokio::task::yield_now;
 use tokio::time::{Instant, Interval};
 
-use self::checks::{CheckError, Checks};
+use self::checks::{Checks, Results};
 use self::forwards::Forwards;
 use self::pull::Pull;
 use super::chain::BftProtocol;
@@ -114,7 +114,7 @@ impl Driver {
         self.io.has_changed = true;
     }
 
-    fn receive(&mut self, wants_forwarded: bool) {
+    fn receive(&mut self) {
         self.has_received = true;
         let mut received = std::mem::take(&mut self.received);
         self.shared.protocol.inbox.take_messages(&mut received);
@@ -126,32 +126,41 @@ impl Driver {
             self.step(Event::Received { from, payload });
         }
         self.received = received; // reuse the allocation
-        if wants_forwarded {
-            let members = self.core.members();
-            let config_seq = self.io.support.config_seq();
-            for (from, mut forwarded) in self.shared.protocol.inbox.take_envelopes(self.checks.capacity()) {
-                self.notices.received_request(from);
-                forwarded.submission.config_seq = config_seq; // the sender's value is not trusted
-                match forwarded.into_request() {
-                    Ok(request) if self.core.knows(&request.id) => {}
-                    Ok(request) => self.checks.check_forwarded(from, request, members.clone()),
-                    Err(error) => self.notices.invalid_entry(&error.to_string()),
-                }
-            }
+        for (from, batch) in self.shared.protocol.inbox.take_envelopes(self.checks.busy()) {
+            self.check_forwarded(from, batch);
         }
     }
 
-    fn checked(&mut self, event: Result<Event, CheckError>) {
-        match event {
-            Ok(event) => {
-                if let Event::Validated { result, .. } = &event
-                    && let Err(reason) = result
-                {
-                    self.notices.invalid_entry(reason);
-                }
+    fn check_forwarded(&mut self, from: ConsenterId, batch: Vec<IdentifiedSubmission>) {
+        let (config_seq, mut requests) = (self.io.support.config_seq(), Vec::new());
+        for mut forwarded in batch {
+            self.notices.received_request(from);
+            forwarded.submission.config_seq = config_seq; // the sender's value is not trusted
+            match forwarded.into_request() {
+                Ok(request) if self.core.knows(&request.id) => {}
+                Ok(request) => requests.push(request),
+                Err(error) => self.notices.invalid_entry(&error.to_string()),
+            }
+        }
+        if !requests.is_empty() {
+            self.checks.check_forwarded(from, requests, self.core.members());
+        }
+    }
+
+    fn checked(&mut self, results: Results) {
+        for result in results {
+            if let Err(reason)
+            | Ok(Event::Validated {
+                result: Err(reason), ..
+            }) = &result
+            {
+                self.notices.invalid_entry(reason);
+            }
+            if let Ok(event) = result
+                && self.io.exit.is_none()
+            {
                 self.step(event);
             }
-            Err(error) => self.notices.invalid_entry(&error.to_string()),
         }
     }
 
@@ -194,8 +203,7 @@ impl ClusterDriver for Driver {
 
     async fn next_event(&mut self, ticks: &mut Interval) {
         let wants_more = self.accepts() && self.io.backlog.is_empty();
-        // The pool reserves capacity for each member's pending requests.
-        let wants_forwarded = self.checks.capacity() > 0;
+        let busy = self.checks.busy().clone();
         let has_received = std::mem::take(&mut self.has_received);
         tokio::select! {
             biased; // durable writes before new input, and ticks before messages
@@ -208,8 +216,8 @@ impl ClusterDriver for Driver {
             _ = ticks.tick() => self.tick(),
             event = self.io.builds.next() => self.step(event),
             token = self.io.timer.fired() => self.step(Event::BatchTimerFired { token }),
-            event = self.checks.next() => self.checked(event),
-            () = self.shared.protocol.inbox.ready(wants_forwarded), if !has_received => self.receive(wants_forwarded),
+            results = self.checks.next() => self.checked(results),
+            () = self.shared.protocol.inbox.ready(&busy), if !has_received => self.receive(),
             events = self.pull.next() => self.pulled(events),
             () = self.forwards.retry() => self.forwards.send_waiting(&*self.io.transport),
             () = self.io.backlog.fill(), if wants_more => {
@@ -217,7 +225,7 @@ impl ClusterDriver for Driver {
                     self.step(Event::AllSubmitted);
                 }
             }
-            () = self.shared.protocol.inbox.ready(wants_forwarded), if has_received => self.receive(wants_forwarded),
+            () = self.shared.protocol.inbox.ready(&busy), if has_received => self.receive(),
             () = yield_now(), if self.accepts() && !self.io.backlog.is_empty() => {}
         }
     }

@@ -1,21 +1,20 @@
 //! The parts of a config envelope that the core needs, decoded without validation.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use configtx::Severity;
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
+use configtx::keys::{CONSENSUS_TYPE, ORDERER};
+use configtx::{Severity, outline};
 use prost::Message;
 use protos::envelope::Opened;
-use protos::wire::common::{
-    Config, ConfigEnvelope, ConfigGroup, ConfigUpdate, ConfigUpdateEnvelope, ConfigValue, Envelope,
-    HeaderType, Payload,
-};
+use protos::limits::{check_elements, contents};
+use protos::wire::common::{ConfigValue, Envelope, HeaderType, Payload};
 use protos::wire::etcdraft::Consenter;
 use protos::wire::orderer::ConsensusType;
 
-const ORDERER: &str = "Orderer";
-const CONSENSUS_TYPE: &str = "ConsensusType";
+/// The field `config_update` of `common.ConfigUpdateEnvelope`.
+const UPDATE_FIELD: u32 = 1;
+/// Far more than any Raft group can have. A consenter takes up to 50 times its size when it is decoded.
+const CONSENTERS_MAX: usize = 100_000;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ConfigFacts {
@@ -36,14 +35,16 @@ impl ConfigFacts {
         if opened.channel_header.r#type != HeaderType::Config as i32 {
             return None;
         }
-        let envelope = ConfigEnvelope::decode(opened.data).ok()?;
-        let consensus = envelope.config.as_ref().and_then(consensus_type);
+        let config = outline::config(&opened.data, &outline::orderer_value(CONSENSUS_TYPE)).ok()?;
+        let consensus = consensus_value(&config.message);
+        let consensus = consensus.and_then(|value| ConsensusType::decode(value.value.clone()).ok());
         let is_raft = consensus
             .as_ref()
             .is_none_or(|consensus| consensus.r#type == ETCDRAFT);
         let metadata = consensus.filter(|_| is_raft).map(|consensus| consensus.metadata);
+        let metadata = metadata.filter(|metadata| check_elements(metadata, 1, CONSENTERS_MAX).is_ok());
         let read = metadata.and_then(|metadata| RaftMetadata::read(&metadata, Severity::Commit).ok());
-        let update = envelope.last_update;
+        let update = outline::last_update(opened.data).ok()?;
         Some(Self {
             is_raft,
             writes_consensus_type: update
@@ -57,22 +58,20 @@ impl ConfigFacts {
     }
 }
 
-fn consensus_type(config: &Config) -> Option<ConsensusType> {
-    let value = value(&config.channel_group.as_ref()?.groups)?;
-    ConsensusType::decode(value.value.clone()).ok()
-}
-
-fn value(groups: &BTreeMap<String, ConfigGroup>) -> Option<&ConfigValue> {
-    groups.get(ORDERER)?.values.get(CONSENSUS_TYPE)
+#[expect(clippy::disallowed_types, reason = "`outline` has decoded the group")]
+fn consensus_value(root: &protos::wire::common::ConfigGroup) -> Option<&ConfigValue> {
+    root.groups.get(ORDERER)?.values.get(CONSENSUS_TYPE)
 }
 
 /// Whether the update writes `ConsensusType`. A value counts as written only if its version differs from its version in
 /// the read set.
 fn update_writes_consensus_type(update: &Envelope) -> Option<bool> {
     let payload = Payload::decode(update.payload.clone()).ok()?;
-    let update = ConfigUpdateEnvelope::decode(payload.data).ok()?.config_update;
-    let update = ConfigUpdate::decode(update).ok()?;
-    let written = update.write_set.as_ref().and_then(|set| value(&set.groups))?;
-    let read = update.read_set.as_ref().and_then(|set| value(&set.groups));
+    let update = payload
+        .data
+        .slice_ref(contents(&payload.data, UPDATE_FIELD).last()?);
+    let update = outline::update(&update, &outline::orderer_value(CONSENSUS_TYPE)).ok()?;
+    let written = update.message.write_set.as_ref().and_then(consensus_value)?;
+    let read = update.message.read_set.as_ref().and_then(consensus_value);
     Some(written.version != read.map_or(0, |value| value.version))
 }

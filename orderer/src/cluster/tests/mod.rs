@@ -2,6 +2,7 @@
 
 mod egress;
 mod ingress;
+mod limits;
 mod node_service;
 mod support;
 

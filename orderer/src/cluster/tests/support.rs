@@ -30,6 +30,7 @@ use crate::cluster::{Cluster, Receivers, Step};
 use crate::codec::ReceiveBudget;
 use crate::config::{Config, Environment, General, Keepalive, Listen};
 use crate::metrics::Counter;
+use crate::processor::Rules;
 use crate::server::connections::{self, Http2};
 use crate::server::guarded::ClientLimits;
 use crate::server::routes::ClusterRoutes;
@@ -302,6 +303,20 @@ impl Chains {
         *self.chain_of(&channel(name)).result.lock() = response;
     }
 
+    /// Gives the channel `ch` a config with this sequence and `AbsoluteMaxBytes`.
+    pub(super) fn set_config(&self, sequence: u64, absolute_max_bytes: usize) {
+        let mut genesis = crate::testing::Genesis::solo("ch");
+        genesis.batch.absolute_max_bytes = absolute_max_bytes.try_into().unwrap();
+        let mut config = configtx::Bundle::from_block(&genesis.block())
+            .unwrap()
+            .config()
+            .clone();
+        config.sequence = sequence;
+        let bundle = configtx::Bundle::new(channel("ch"), config).unwrap();
+        *self.chain_of(&channel("ch")).rules.lock() =
+            Some(Arc::new(Rules::new(Arc::new(bundle), false).unwrap()));
+    }
+
     pub(super) fn set_message_bytes_max(&self, name: &str, bytes: usize) {
         *self.chain_of(&channel(name)).message_bytes_max.lock() = bytes;
     }
@@ -312,6 +327,10 @@ impl Receivers for Chains {
         let chain = self.0.lock().get(channel).cloned();
         chain.map(|chain| chain as _)
     }
+
+    fn rules(&self, channel: &ChannelId) -> Option<Arc<Rules>> {
+        self.chain_of(channel).rules.lock().clone()
+    }
 }
 
 /// A chain that records the messages it receives.
@@ -320,6 +339,7 @@ struct RecordingChain {
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Received>>>,
     result: Mutex<Result<(), ReceiveError>>,
     message_bytes_max: Mutex<usize>,
+    rules: Mutex<Option<Arc<Rules>>>,
 }
 
 impl Default for RecordingChain {
@@ -330,6 +350,7 @@ impl Default for RecordingChain {
             receiver: Mutex::new(Some(receiver)),
             result: Mutex::new(Ok(())),
             message_bytes_max: Mutex::new(0),
+            rules: Mutex::default(),
         }
     }
 }

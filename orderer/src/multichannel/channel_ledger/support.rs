@@ -9,13 +9,13 @@ use configtx::policy::SignedData;
 use consensus::meter::ChainMeter;
 use consensus::{
     BatchConfig, BlockSource, ConsenterMetadata, ConsenterSupport, Keys, Member, MemberIdentity, Members,
-    Requirements, Revalidate, RevalidateError, Transport, WriteError,
+    Requirements, Revalidate, RevalidateError, Submission, Transport, WriteError,
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use logging::Excerpt;
 use protos::wire::common::Block;
-use protos::{BlockNumber, ChannelId, ConfigSeq, Envelope, Height, block};
+use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope, Height, block};
 
 use super::ChannelLedger;
 use crate::cluster::catchup::Appender;
@@ -178,6 +178,22 @@ impl ConsenterSupport for ChannelLedger {
     fn check_entries(&self, entries: Vec<Bytes>, members: Members) -> BoxFuture<'static, Result<(), String>> {
         let checked = self.node.check_entries(&self.rules(), &entries, members);
         Box::pin(async move { checked.await.map_err(|error| Excerpt::message(error).into()) })
+    }
+
+    fn check_forwarded(
+        &self,
+        from: ConsenterId,
+        submissions: Vec<Submission>,
+        members: Members,
+    ) -> BoxFuture<'_, Vec<Result<(), String>>> {
+        let quote =
+            |verdict: Result<(), ProcessError>| verdict.map_err(|error| Excerpt::message(error).into());
+        let checked = self
+            .node
+            .check_forwarded(self.rules(), from, submissions, members);
+        checked
+            .map(move |verdicts| verdicts.into_iter().map(quote).collect())
+            .boxed()
     }
 
     fn create_next_block(&self, batch: Vec<Envelope>) -> Block {

@@ -181,6 +181,90 @@ async fn proposed_config_must_match_its_update() {
     assert_eq!(refused, Err("config envelope has no last update".to_owned()));
 }
 
+/// Returns the entry of block 2, with its update in an envelope of this type and with additional empty signatures.
+fn rewrapped_config(kind: HeaderType, signatures: usize) -> Bytes {
+    let (good, signer) = (ConfigBlock::read(&bft_block(1, 2)).unwrap(), bft_consenter(2));
+    let update = crate::processor::open(good.last_update.unwrap().encode_to_vec().into()).unwrap();
+    let data = [&update.data[..], &[0x12, 0].repeat(signatures)].concat();
+    let update = testing::signed(&signer, "bft-four", kind as i32, data);
+    let envelope = ConfigEnvelope {
+        config: Some(good.config),
+        last_update: Some(prost::Message::decode(update).unwrap()),
+    };
+    testing::signed(
+        &signer,
+        "bft-four",
+        HeaderType::Config as i32,
+        envelope.encode_to_vec(),
+    )
+}
+
+#[tokio::test]
+async fn unwritable_or_too_costly_config_gets_no_vote() {
+    let node = Node::for_consenter(1);
+    assert_eq!(
+        node.check(vec![rewrapped_config(HeaderType::ConfigUpdate, 1)])
+            .await,
+        Ok(())
+    );
+    for (kind, signatures, why) in [
+        (
+            HeaderType::EndorserTransaction,
+            0,
+            "last update has header type 3",
+        ),
+        (
+            HeaderType::ConfigUpdate,
+            1000,
+            "exceeds the limit of 1000 signatures",
+        ),
+    ] {
+        let refused = node
+            .check(vec![rewrapped_config(kind, signatures)])
+            .await
+            .unwrap_err();
+        assert!(refused.contains(why), "{refused}");
+    }
+}
+
+#[tokio::test]
+async fn each_forwarded_envelope_gets_its_own_verdict() {
+    use consensus::SubmissionKind::{Config, Normal};
+    let (node, client) = (Node::for_consenter(1), bft_client());
+    let valid = testing::message(&client, "bft-four", "valid");
+    let mut forged = valid.to_vec();
+    *forged.last_mut().unwrap() ^= 1;
+    let cases = [
+        (testing::message(&client, "other", "valid"), Normal, false),
+        (valid, Normal, true),
+        (forged.into(), Normal, false),
+        (
+            signed(&client, "bft-four", HeaderType::ConfigUpdate),
+            Normal,
+            false,
+        ),
+        (entries(2).remove(0), Config, true),
+        (
+            rewrapped_config(HeaderType::EndorserTransaction, 0),
+            Config,
+            false,
+        ),
+    ];
+    let submissions = cases.clone().map(|(entry, kind, _)| consensus::Submission {
+        envelope: protos::Envelope::from_received(entry).unwrap(),
+        kind,
+        config_seq: ConfigSeq(0),
+    });
+    let verdicts = node
+        .ledger
+        .check_forwarded(ConsenterId(2), submissions.into(), Members::default())
+        .await;
+    assert!(
+        verdicts.iter().map(Result::is_ok).eq(cases.map(|case| case.2)),
+        "{verdicts:?}"
+    );
+}
+
 #[tokio::test]
 async fn forwarded_config_request_skips_the_intake_only_checks() {
     let genesis = std::fs::read(testing::vectors().join("blocks/bft-four.block")).unwrap();

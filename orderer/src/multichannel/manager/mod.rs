@@ -34,6 +34,7 @@ use super::error::CleanupError;
 use super::join_files::JoinFiles;
 use super::node_context::NodeContext;
 use crate::cluster::Receivers;
+use crate::processor::Rules;
 use crate::processor::verify_pool::panic_text;
 
 pub use join::JoinedChannel;
@@ -176,6 +177,10 @@ impl Manager {
 impl Receivers for Manager {
     fn chain(&self, channel: &ChannelId) -> Option<Arc<dyn Chain>> {
         self.get(channel.as_str())?.chain()
+    }
+
+    fn rules(&self, channel: &ChannelId) -> Option<Arc<Rules>> {
+        Some(self.get(channel.as_str())?.view()?.rules())
     }
 }
 

@@ -9,6 +9,7 @@ mod forwarding;
 mod locks;
 mod ordering;
 mod others;
+mod oversized_config;
 mod replica;
 mod restarts;
 mod search;

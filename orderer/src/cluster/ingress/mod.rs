@@ -6,39 +6,39 @@
 //! message authenticates both caller and channel (`node_auth`). An error closes only the affected stream
 //! (`docs/spec/behaviour.md` §6.1).
 
-use std::collections::HashMap;
+mod receive;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use consensus::{Chain, ReceiveError};
+use consensus::Chain;
+use futures::FutureExt as _;
 use http::header::USER_AGENT;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Body;
 use logging::Excerpt;
-use parking_lot::Mutex;
-use protos::ChannelId;
+use protos::{ChannelId, ConsenterId};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
 use super::counters::RefusalReason;
 use super::directory::CallerKey;
-use super::message;
+use super::limits::{ANY_CONFIG_BLOCK_BYTES, CallerBudget, CallerBudgets, block_bytes_max};
 use super::refusal::Refusal;
 use super::tls_key::TlsKey;
 use super::{Cluster, LOGGER, node_auth};
 use crate::codec::budget::LARGE_BYTES_MIN;
 use crate::codec::{self, MessageStream, ReceiveBudget, ReplyBody};
 use crate::metrics::{Call, Metrics};
+use crate::processor::Rules;
 use crate::tasks;
 use crate::tls::Peer;
 
 /// Maximum number of messages per batch.
 const BATCH_COUNT_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Memory budget for incoming large messages from one BFT member. A message above the budget is received on its own.
-const MEMBER_BUDGET_BYTES: u32 = 64 << 20;
 /// Upper bound on the framing overhead of a consensus message, in bytes.
 const FRAMING_BYTES: usize = 64;
 
@@ -56,6 +56,11 @@ const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_mins(5);
 pub trait Receivers: Send + Sync {
     /// Returns the chain of `channel`, or `None` if this node does not order the channel.
     fn chain(&self, channel: &ChannelId) -> Option<Arc<dyn Chain>>;
+
+    /// Returns the current rules of `channel`, or `None` if it has no limits besides the node's.
+    fn rules(&self, _channel: &ChannelId) -> Option<Arc<Rules>> {
+        None
+    }
 }
 
 /// The services of one listener.
@@ -64,17 +69,15 @@ pub struct Step {
     cluster: Arc<Cluster>,
     receivers: Arc<dyn Receivers>,
     recv_bytes_max: usize,
-    budget: ReceiveBudget,
-    /// One budget per BFT member, since a Byzantine member could exhaust a shared budget with incomplete messages.
-    member_budgets: Arc<Mutex<HashMap<CallerKey, ReceiveBudget>>>,
+    budgets: CallerBudgets,
     stopping: watch::Receiver<bool>,
 }
 
 impl Step {
     /// Creates a service that runs until `stopping` is set. Messages are limited to `recv_bytes_max` bytes, unless a
-    /// BFT channel needs more.
+    /// channel needs more.
     ///
-    /// Large messages use a separate memory budget, and only while being received: replication frees the memory of
+    /// Large messages use a memory budget per caller, and only on arrival: replication frees the memory of
     /// client envelopes, so it must not wait for that memory. Once received, messages are bounded by each chain's
     /// inbox.
     pub fn new(
@@ -87,8 +90,7 @@ impl Step {
             cluster,
             receivers,
             recv_bytes_max,
-            budget: ReceiveBudget::default(),
-            member_budgets: Arc::default(),
+            budgets: CallerBudgets::default(),
             stopping,
         }
     }
@@ -119,14 +121,15 @@ impl Step {
         } else {
             self.recv_bytes_max.min(LARGE_BYTES_MIN)
         };
-        let messages = self.messages(request, bytes_max, &call);
+        let messages = Self::messages(request, bytes_max, &call);
         let stream = Stream {
+            budget: self.budgets.get(&key),
             step: self.clone(),
             origin,
             key,
             channel: None,
         };
-        self.serve(call, stream.run(messages))
+        self.serve(call, Arc::new(stream).run(messages))
     }
 
     /// Serves one call of `ClusterNodeService/Step`.
@@ -136,22 +139,23 @@ impl Step {
         B::Error: std::fmt::Display + Send,
     {
         let call = self.metrics().families().grpc.node_step.begin();
-        let mut messages = self.messages(request, self.recv_bytes_max.min(LARGE_BYTES_MIN), &call);
+        let mut messages = Self::messages(request, self.recv_bytes_max.min(LARGE_BYTES_MIN), &call);
         let (step, peer) = (self.clone(), peer.clone());
         self.serve(call, async move {
             match step.authenticate(&peer, &mut messages).await {
-                Ok(stream) => stream.run(messages).await,
+                Ok(stream) => Arc::new(stream).run(messages).await,
                 Err(status) => status,
             }
         })
     }
 
-    fn messages<B>(&self, request: Request<B>, bytes_max: usize, call: &Call) -> MessageStream<B>
+    fn messages<B>(request: Request<B>, bytes_max: usize, call: &Call) -> MessageStream<B>
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
     {
-        MessageStream::new(request.into_body(), bytes_max, self.budget.clone())
+        // The caller's own budget replaces this one before the first large message.
+        MessageStream::new(request.into_body(), bytes_max, ReceiveBudget::default())
             .with_memory_while_receiving()
             .counting(call.method().messages_received())
     }
@@ -190,22 +194,14 @@ impl Step {
             proven.map_err(|why| self.refuse(Refusal::access_denied(&why.to_string()), &origin))?;
         directory.record_call(&key, Instant::now());
         peer.window.widen();
-        messages.set_budget(self.budget_for(&key));
+        messages.set_bytes_max(self.recv_bytes_max);
         Ok(Stream {
+            budget: self.budgets.get(&key),
             step: self.clone(),
             origin,
             key,
             channel: Some(channel),
         })
-    }
-
-    fn budget_for(&self, member: &CallerKey) -> ReceiveBudget {
-        let mut budgets = self.member_budgets.lock();
-        budgets.retain(|_, budget| budget.is_shared());
-        let budget = budgets.entry(member.clone());
-        budget
-            .or_insert_with(|| ReceiveBudget::with_bytes(MEMBER_BUDGET_BYTES))
-            .clone()
     }
 
     /// Counts and logs a rejection, and returns the status that closes the stream.
@@ -280,13 +276,14 @@ struct Stream {
     step: Step,
     origin: Origin,
     key: CallerKey,
+    budget: Arc<CallerBudget>,
     /// `None` if each message names its channel.
     channel: Option<String>,
 }
 
 impl Stream {
     /// Forwards messages until the caller closes the stream or an error occurs.
-    async fn run<B>(self, mut messages: MessageStream<B>) -> Status
+    async fn run<B>(self: Arc<Self>, mut messages: MessageStream<B>) -> Status
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
@@ -295,12 +292,8 @@ impl Stream {
         let mut batch = Vec::new();
         let mut checked_at = None;
         let mut leaderless = None;
+        messages.set_budget(self.budget.memory.clone());
         loop {
-            // The config may have changed. A `ViewChange` precedes the large messages on the same stream, so the limit
-            // is refreshed before they arrive.
-            if let Some(channel) = &self.channel {
-                messages.set_bytes_max(self.bytes_max(channel));
-            }
             let read = tokio::select! {
                 biased;
                 read = messages.next_batch(&mut batch, BATCH_COUNT_MAX, BATCH_BYTES_MAX) => read,
@@ -309,7 +302,10 @@ impl Stream {
             };
             let half_closed = batch.is_empty() && read.is_ok();
             self.check_certificate(&mut checked_at);
-            match self.take_all(&mut batch).await {
+            match self
+                .take_within_budget(std::mem::take(&mut batch), || messages.release())
+                .await
+            {
                 Ok(()) => {}
                 // The sender has already acknowledged these envelopes to its clients, so forward all received messages
                 // before reporting the error.
@@ -319,7 +315,10 @@ impl Stream {
             if half_closed {
                 break;
             }
-            if let Err(status) = read {
+            // Look up the limits of the channels only now, because a config may change while the stream is idle.
+            if let Err(status) = read
+                && !messages.admit_oversized(|| self.bytes_max())
+            {
                 return self.step.broken(status, &self.origin);
             }
         }
@@ -329,77 +328,56 @@ impl Stream {
         )
     }
 
-    /// Returns the node's message size limit, or the chain's limit if its protocol needs larger messages.
-    fn bytes_max(&self, channel: &str) -> usize {
-        let caller = self.step.cluster.directory.caller(channel, &self.key).ok();
-        let chain = caller.and_then(|(channel, _)| self.step.receivers.chain(&channel));
-        let needed = chain.map_or(0, |chain| chain.message_bytes_max());
-        receive_limit(self.step.recv_bytes_max, needed)
+    /// Returns the size of the largest message that the caller may send on this stream; 0 if it is not a consenter.
+    fn bytes_max(&self) -> usize {
+        let channels = self.step.cluster.directory.channels_of(&self.key);
+        let is_addressed =
+            |channel: &ChannelId| self.channel.as_ref().is_none_or(|name| name == channel.as_str());
+        let addressed = channels.iter().filter(|(channel, _)| is_addressed(channel));
+        let limits = addressed.filter_map(|(channel, from)| self.channel_bytes_max(channel, *from));
+        limits.max().unwrap_or(0)
     }
 
-    /// Forwards a batch. A missing leader is reported only after the last message.
-    async fn take_all(&self, batch: &mut Vec<Bytes>) -> Result<(), Refusal> {
-        let mut leaderless = Ok(());
-        let mut batch = batch.drain(..);
-        while let Some(message) = batch.next() {
-            match self.take(message).await {
-                Ok(()) => {}
-                Err(refusal) if refusal.reason == RefusalReason::NoLeader => leaderless = Err(refusal),
-                Err(mut refusal) => {
-                    if refusal.lost > 0 {
-                        refusal.lost += batch.len();
-                    }
-                    return Err(refusal);
-                }
-            }
-        }
-        leaderless
+    fn channel_bytes_max(&self, channel: &ChannelId, from: ConsenterId) -> Option<usize> {
+        let (chain, rules) = (
+            self.step.receivers.chain(channel)?,
+            self.step.receivers.rules(channel),
+        );
+        let block = rules.map_or(0, |rules| block_bytes_max(rules.bundle()));
+        let limit = receive_limit(self.step.recv_bytes_max, block.max(chain.message_bytes_max()));
+        // The entries and snapshots for a lagging Raft member may have been ordered under any config.
+        let leader = chain.status().cluster.and_then(|cluster| cluster.leader);
+        let is_raft_leader = self.channel.is_none() && leader == Some(from);
+        Some(if is_raft_leader {
+            limit.max(ANY_CONFIG_BLOCK_BYTES)
+        } else {
+            limit
+        })
     }
 
-    async fn take(&self, message: Bytes) -> Result<(), Refusal> {
-        let (name, message) = match &self.channel {
-            None => message::decode(message),
-            Some(channel) => message::decode_node(message).map(|message| (channel.clone(), message)),
-        }
-        .map_err(|error| Refusal::undecodable(&error))?;
-        let directory = &self.step.cluster.directory;
-        let (channel, from) = directory
-            .caller(&name, &self.key)
-            .map_err(|reason| self.not_authorized(reason, &name))?;
-        let Some(chain) = self.step.receivers.chain(&channel) else {
-            return Err(self.not_authorized(RefusalReason::UnknownChannel, &name));
+    /// Forwards a batch, and charges the caller for the work until the batch is done or has to wait for a chain. Calls
+    /// `release` at that point, because the caller's other messages may be needed to end the wait.
+    async fn take_within_budget(
+        self: &Arc<Self>,
+        batch: Vec<Bytes>,
+        release: impl FnOnce(),
+    ) -> Result<(), Refusal> {
+        let is_large = batch.iter().any(|message| message.len() > LARGE_BYTES_MIN);
+        let mut taking = Arc::clone(self).take_all(batch).boxed();
+        let start = move || (&mut taking).now_or_never().ok_or(taking);
+        let started = if is_large {
+            // Millions of small fields would block a runtime thread for seconds.
+            let started = self.budget.cpu.spawn(start, |_| true).await;
+            started.map_err(|error| {
+                Refusal::broken(Status::internal(error.to_string()), &self.origin.certificate)
+            })?
+        } else {
+            self.budget.cpu.run(start).await
         };
-        if message.is_forgotten() {
-            // Reading pauses meanwhile, so HTTP/2 applies backpressure to the sender.
-            let taken = chain.receive_when_room(from, message).await;
-            // On BFT channels, the sender retains the envelope until it is in a block.
-            let is_kept = |error: &ReceiveError| {
-                self.channel.is_some() || matches!(error, ReceiveError::NoLeader { .. })
-            };
-            return taken.map_err(|error| Refusal {
-                lost: usize::from(!is_kept(&error)),
-                ..Refusal::rejected_by_chain(&error, from.0, name)
-            });
-        }
-        match chain.receive(from, message) {
-            Ok(()) => Ok(()),
-            Err(ReceiveError::Full) => {
-                self.step.cluster.counters().count_inbox_full();
-                Ok(())
-            }
-            Err(error) => Err(Refusal::rejected_by_chain(&error, from.0, name)),
-        }
-    }
-
-    fn not_authorized(&self, reason: RefusalReason, channel: &str) -> Refusal {
-        let certificate = &self.origin.certificate;
-        match &self.key {
-            _ if reason == RefusalReason::UnknownChannel => Refusal::unknown_channel(certificate, channel),
-            CallerKey::Enrolment(id, _) => Refusal::stale(id.0, channel),
-            CallerKey::Tls(_) => {
-                let known = self.step.cluster.directory.describe(channel);
-                Refusal::not_a_consenter(certificate, channel, &known)
-            }
+        release();
+        match started {
+            Ok(taken) => taken,
+            Err(waiting) => waiting.await,
         }
     }
 

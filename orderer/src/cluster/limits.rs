@@ -1,0 +1,79 @@
+//! The size of the blocks that other orderers may send, and the budgets of each caller.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use configtx::Bundle;
+use consensus::bft::proposal::encoded_bytes_max;
+use parking_lot::Mutex;
+use protos::{ChannelId, ConsenterId};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::directory::CallerKey;
+use crate::codec::ReceiveBudget;
+use crate::processor::cpu_budget::CpuBudget;
+
+/// The size limit for a block that may have been ordered under another config than the one that this node has.
+pub(super) const ANY_CONFIG_BLOCK_BYTES: usize = 100 << 20;
+/// Allowance for each signature on a block. The sender of a BFT vote chooses its size, up to this limit.
+const SIGNATURE_BYTES: usize = 16 << 10;
+/// Memory budget for incoming large messages from one BFT member. A message above the budget is received on its own.
+const BFT_BUDGET_BYTES: u32 = 64 << 20;
+/// Maximum number of a caller's streams that may wait for the inbox of one channel. A correct member has one, and
+/// briefly more after it reconnects.
+pub(super) const WAITING_STREAMS_MAX: usize = 4;
+
+/// Returns an upper bound on the size of a message with one block, or one Raft append, under `config`.
+pub(super) fn block_bytes_max(config: &Bundle) -> usize {
+    let orderer = config.orderer();
+    let size = &orderer.batch_size;
+    let bytes = size.absolute_max_bytes.max(size.preferred_max_bytes) as usize;
+    // An append holds entries of up to the preferred size in total, and frames each of them.
+    let framing = size.preferred_max_bytes as usize / 32;
+    encoded_bytes_max(size.max_message_count as usize, bytes)
+        + framing
+        + orderer.consenters.len() * SIGNATURE_BYTES
+}
+
+/// The budgets of one caller, for all its streams and channels.
+pub(super) struct CallerBudget {
+    /// For large messages, until their chain has them or they wait for its inbox.
+    pub(super) memory: ReceiveBudget,
+    /// For decoding messages and checking their limits.
+    pub(super) cpu: CpuBudget,
+    waiting: Mutex<HashMap<ChannelId, Arc<Semaphore>>>,
+}
+
+impl CallerBudget {
+    /// Returns `None` if too many of the caller's streams already wait for the inbox of `channel`.
+    pub(super) fn begin_to_wait(&self, channel: &ChannelId) -> Option<OwnedSemaphorePermit> {
+        let mut waiting = self.waiting.lock();
+        waiting.retain(|_, streams| Arc::strong_count(streams) > 1);
+        let new = || Arc::new(Semaphore::new(WAITING_STREAMS_MAX));
+        Arc::clone(waiting.entry(channel.clone()).or_insert_with(new))
+            .try_acquire_owned()
+            .ok()
+    }
+}
+
+/// The budgets of the callers that have an open stream or a debt.
+#[derive(Clone, Default)]
+pub(super) struct CallerBudgets(Arc<Mutex<HashMap<CallerKey, Arc<CallerBudget>>>>);
+
+impl CallerBudgets {
+    pub(super) fn get(&self, caller: &CallerKey) -> Arc<CallerBudget> {
+        let (key, memory) = match caller {
+            CallerKey::Tls(_) => (caller.clone(), ReceiveBudget::default()),
+            // A member may have a different ID in each channel.
+            CallerKey::Enrolment(_, key) => (
+                CallerKey::Enrolment(ConsenterId(0), Arc::clone(key)),
+                ReceiveBudget::with_bytes(BFT_BUDGET_BYTES),
+            ),
+        };
+        let mut budgets = self.0.lock();
+        budgets.retain(|_, budget| Arc::strong_count(budget) > 1 || !budget.cpu.is_full());
+        let (cpu, waiting) = Default::default();
+        let new = || Arc::new(CallerBudget { memory, cpu, waiting });
+        Arc::clone(budgets.entry(key).or_insert_with(new))
+    }
+}

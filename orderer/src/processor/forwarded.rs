@@ -1,0 +1,61 @@
+//! Applies the limits and checks for clients to envelopes from other consenters.
+
+use std::sync::Arc;
+
+use configtx::identity::BatchVerifier;
+use consensus::{Submission, SubmissionKind};
+use protos::Envelope;
+
+use super::config_update::last_update;
+use super::filter::kind;
+use super::{AdmittedUpdate, ProcessError, Proposer, Rules, UnverifiedEnvelope};
+
+impl Rules {
+    /// Checks the size of an envelope and, if it is a CONFIG envelope, the limits on its update. Decodes only headers.
+    pub fn check_limits(self: &Arc<Self>, envelope: &Envelope) -> Result<(), ProcessError> {
+        self.check_size(envelope)?;
+        match last_update(envelope).and_then(super::open) {
+            Ok(update) => AdmittedUpdate::new(update, Arc::clone(self)).check_limits(),
+            Err(_) => Ok(()), // no update that anything could decode
+        }
+    }
+
+    /// Validates forwarded envelopes, and returns one result for each.
+    pub(crate) fn check_forwarded(
+        self: &Arc<Self>,
+        submissions: &[Submission],
+        proposer: &Proposer<'_>,
+        signatures: &BatchVerifier,
+    ) -> Vec<Result<(), ProcessError>> {
+        let prepare = |submission| self.prepare_forwarded(submission, proposer);
+        let prepared: Vec<_> = submissions.iter().map(prepare).collect();
+        let unverified: Vec<_> = prepared.iter().flatten().collect();
+        let mut verified = UnverifiedEnvelope::verify_all(&unverified, signatures).into_iter();
+        let results = prepared
+            .into_iter()
+            .zip(submissions)
+            .map(|(prepared, submission)| {
+                prepared?.verdict(verified.next().unwrap_or(false))?;
+                match submission.kind {
+                    SubmissionKind::Normal => Ok(()),
+                    SubmissionKind::Config => self.check_config(submission.envelope.entry(), proposer),
+                }
+            });
+        results.collect()
+    }
+
+    /// Runs the filters on the envelope that the client has sent.
+    fn prepare_forwarded(
+        self: &Arc<Self>,
+        Submission { envelope, kind, .. }: &Submission,
+        proposer: &Proposer<'_>,
+    ) -> Result<UnverifiedEnvelope, ProcessError> {
+        if *kind == SubmissionKind::Config {
+            return self.prepare(super::open(last_update(envelope)?)?, proposer.now);
+        }
+        let opened = super::open(envelope.entry().clone())?;
+        self.check_channel(&opened)?;
+        kind::check(&opened.channel_header, self.bundle().orderer())?;
+        self.prepare(opened, proposer.now)
+    }
+}
