@@ -227,7 +227,8 @@ impl Fields {
         }
         let unknown = self.unknown.iter().map(|range| &received[range.clone()]);
         unknown.for_each(|fields| out.put_slice(fields));
-        out.freeze()
+        // Queues count the entry, so it must not keep the capacity of overwritten fields.
+        Vec::from(out).into_boxed_slice().into()
     }
 }
 

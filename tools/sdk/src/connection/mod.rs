@@ -206,6 +206,7 @@ pub async fn connect_first(targets: &[Target]) -> Result<(usize, Connection), Ve
 #[derive(Clone, Debug)]
 pub struct Connection {
     channel: Channel,
+    message_bytes_max: usize,
     certificate_hash: Option<Bytes>,
     server_certificate: Option<Bytes>,
     #[cfg(feature = "simulation")]
@@ -227,6 +228,7 @@ impl Target {
         self.check(response).await?;
         Ok(Connection {
             channel: channel?,
+            message_bytes_max: MESSAGE_BYTES_MAX,
             server_certificate,
             #[cfg(feature = "simulation")]
             simulated: None,
@@ -335,6 +337,13 @@ impl Target {
 }
 
 impl Connection {
+    /// Sets the size limit for received messages, such as blocks, on this clone. The default is 100 MiB.
+    #[must_use]
+    pub fn with_message_bytes_max(mut self, bytes: usize) -> Self {
+        self.message_bytes_max = bytes;
+        self
+    }
+
     /// SHA-256 of the client certificate for this connection.
     pub fn certificate_hash(&self) -> Option<&Bytes> {
         self.certificate_hash.as_ref()
@@ -362,7 +371,7 @@ impl Connection {
             return simulation::stream(address, path, Box::pin(request.into_inner()));
         }
         let mut grpc =
-            tonic::client::Grpc::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            tonic::client::Grpc::new(self.channel.clone()).max_decoding_message_size(self.message_bytes_max);
         grpc.ready()
             .await
             .map_err(|error| Status::unavailable(innermost(&error)))?;

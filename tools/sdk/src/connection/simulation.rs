@@ -77,6 +77,7 @@ pub(super) fn connect(host: &dyn Host, address: &Address) -> Result<Connection, 
     host.connect(address)
         .map_err(|source| unreachable(address, source))?;
     Ok(Connection {
+        message_bytes_max: MESSAGE_BYTES_MAX,
         channel: NO_CHANNEL.clone(),
         certificate_hash: None,
         server_certificate: None,
