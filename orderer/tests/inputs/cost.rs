@@ -23,7 +23,7 @@ static HEAP: PeakAlloc = PeakAlloc;
 const MEMORY_FACTOR: usize = 16;
 const MEMORY_ALLOWANCE: usize = 64 << 20;
 /// CPU time, in passes over the input. A pass hashes the input and reads it as two-byte fields.
-const PASSES: u32 = 100;
+const PASSES: u32 = 30;
 /// A vote verifies the signatures of an update twice. The third time is a margin for the noise of the measurement.
 const HASHED_BYTES_ALLOWANCE: usize = 3 * UPDATE_SIGNED_BYTES_MAX;
 

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
+use configtx::Bundle;
+use configtx::config_block::ConfigBlock;
 use configtx::identity::SigningIdentity;
-use configtx::outline;
+use configtx::update::Update;
 use consensus::bft::opening::{current_config, tip};
 use consensus::bft::proposal::{self, ExpectedBlock};
 use consensus::bft::signature::sign_block;
@@ -24,9 +26,10 @@ use orderer::multichannel::consenters::NodeConsenters;
 use orderer::multichannel::refused::Reports;
 use orderer::multichannel::{ChannelLedger, Manager, NodeContext};
 use prost::Message as _;
+use protos::block::block_data_hash;
 use protos::envelope::Opened;
-use protos::limits::contents;
 use protos::wire::common::{Block, HeaderType};
+use protos::wire::orderer::BatchSize;
 use protos::wire::smartbftprotos::{Proposal, Signature, ViewMetadata};
 use protos::{ChannelId, ConsenterId, SealedBlock};
 use tempfile::TempDir;
@@ -49,26 +52,61 @@ pub(crate) fn transaction() -> Bytes {
     testing::message(&FAULTY, BFT, "data")
 }
 
-fn committed_config() -> Bytes {
-    let entry = bft_block(1, 2).data.unwrap().data.remove(0);
-    Opened::open(entry).unwrap().data
+pub(crate) static GENESIS: LazyLock<Block> = LazyLock::new(|| with_usual_limits(bft_block(1, 0)));
+
+/// Raises the small batch limits of a test vector to the usual ones.
+fn with_usual_limits(mut genesis: Block) -> Block {
+    let ConfigBlock {
+        channel_id,
+        mut config,
+        ..
+    } = ConfigBlock::read(&genesis).unwrap();
+    let size = BatchSize {
+        max_message_count: 500,
+        absolute_max_bytes: 10 << 20,
+        preferred_max_bytes: 2 << 20,
+    };
+    let orderer = config
+        .channel_group
+        .as_mut()
+        .unwrap()
+        .groups
+        .get_mut("Orderer")
+        .unwrap();
+    orderer.values.get_mut("BatchSize").unwrap().value = size.encode_to_vec().into();
+    let (data, content) = (
+        genesis.data.as_mut().unwrap(),
+        element(1, &config.encode_to_vec()),
+    );
+    data.data = vec![testing::signed(
+        &FAULTY,
+        channel_id.as_str(),
+        HeaderType::Config as i32,
+        content,
+    )];
+    genesis.header.as_mut().unwrap().data_hash = block_data_hash(data).to_vec().into();
+    genesis
 }
 
-/// An authorised config update, in an envelope of the faulty member.
+fn authorised_update() -> Bytes {
+    let update = ConfigBlock::read(&bft_block(1, 2)).unwrap().last_update.unwrap();
+    Opened::open(update.encode_to_vec().into()).unwrap().data
+}
+
 pub(crate) fn update() -> Bytes {
-    let update = outline::last_update(committed_config()).unwrap().unwrap();
-    let data = Opened::open(update.encode_to_vec().into()).unwrap().data;
-    testing::signed(&FAULTY, BFT, HeaderType::ConfigUpdate as i32, data.to_vec())
-}
-
-pub(crate) fn config_entry() -> Bytes {
-    let config = element(1, contents(&committed_config(), 1).next().unwrap());
     testing::signed(
         &FAULTY,
         BFT,
-        HeaderType::Config as i32,
-        [config, element(2, &update())].concat(),
+        HeaderType::ConfigUpdate as i32,
+        authorised_update().to_vec(),
     )
+}
+
+pub(crate) fn config_entry() -> Bytes {
+    let current = Bundle::from_block(&GENESIS).unwrap();
+    let (_, outcome) = Update::read_and_apply(authorised_update(), &current).unwrap();
+    let content = [element(1, &outcome.config.encode_to_vec()), element(2, &update())].concat();
+    testing::signed(&FAULTY, BFT, HeaderType::Config as i32, content)
 }
 
 /// A consenter's ledger of the BFT channel, with only the genesis block.
@@ -86,9 +124,7 @@ impl Voter {
             LedgerFactory::open_on(&SimDisk::new(0).root(), index, LedgerOptions::at(folder.path())).unwrap();
         let channel = ChannelId::parse(BFT).unwrap();
         let mut store = ledgers.open_channel(&channel).unwrap();
-        store
-            .append(&SealedBlock::seal(&bft_block(1, 0)).unwrap())
-            .unwrap();
+        store.append(&SealedBlock::seal(&GENESIS).unwrap()).unwrap();
         store.sync().unwrap();
         let (identity, reports) = (Arc::new(bft_consenter(id)), Reports::below(folder.path()));
         let node = NodeContext::standalone(identity, reports, consensus::consenters(None));
@@ -167,7 +203,10 @@ impl Node {
         let manager =
             Arc::new(Manager::open(&LedgerOptions::at(folder.path().join("ledger")), node).unwrap());
         let raft = std::fs::read(testing::vectors().join("../ecdsa/blocks/raft-three.block")).unwrap();
-        for genesis in [bft_block(1, 0), Block::decode(&raft[..]).unwrap()] {
+        for genesis in [
+            GENESIS.clone(),
+            with_usual_limits(Block::decode(&raft[..]).unwrap()),
+        ] {
             manager.join(genesis).await.unwrap();
         }
         Self {
