@@ -39,6 +39,7 @@ const FOR_EVER = Number.MAX_SAFE_INTEGER;
  * @property {number} pendingUntil Until when an orderer may put it into a block; 0 if none can.
  * @property {string} doubt Why the outcome is unknown.
  * @property {boolean} isOrdered
+ * @property {boolean} [hasEarlierCopy] Whether an earlier attempt has ended without proof that it is in no block.
  */
 
 /**
@@ -69,7 +70,7 @@ class Client {
   constructor(connectionFile, { patience = 180_000 } = {}) {
     const { signer, addresses, genesis, tls } = readConnectionFile(connectionFile);
     this.#signer = signer;
-    this.#orderers = addresses.map((address) => new Orderer(address, tls));
+    this.#orderers = [...new Set(addresses)].map((address) => new Orderer(address, tls));
     this.#trust = new Trust(this.#orderers, genesis, (orderer, number) =>
       orderer.block(this.#seek(number, number, true), SILENCE),
     );
@@ -122,28 +123,45 @@ class Client {
     const transaction = typeof data === 'string' || data instanceof Uint8Array ? this.sign(data) : data;
     const deadline = Date.now() + this.#patience;
     transaction.firstBlock ??= await this.#height(deadline);
-    let refusals = 0;
+    try {
+      await this.#commit(transaction, deadline);
+    } catch (error) {
+      const deniesOrdering = error instanceof RefusedError || error instanceof UnavailableError;
+      if (deniesOrdering && transaction.hasEarlierCopy) throw new UnknownOutcomeError(transaction.txId, error.message);
+      throw error;
+    }
+    return transaction.txId;
+  }
+
+  /** @param {SignedTransaction} transaction @param {number} deadline */
+  async #commit(transaction, deadline) {
+    /** @type {Map<number, string>} */
+    const refusals = new Map();
+    let [node, isSent] = [this.#preferred, false];
     while (!transaction.isOrdered && !(await this.#finds(transaction, deadline))) {
-      const node = this.#preferred;
       const answer = await this.#send(node, transaction);
       if (answer.status === Status.SUCCESS && !this.#trust.isBft) {
         transaction.isOrdered = true;
         break;
       }
-      this.#preferred = (node + 1) % this.#orderers.length;
+      isSent ||= !answer.isUnsent;
       if (answer.status === Status.SUCCESS) {
         // A single member's response proves nothing, so wait for the block.
         transaction.pendingUntil = Date.now() + SETTLE;
         transaction.doubt = 'it was acknowledged but is not yet in a block signed by a quorum';
       } else if (answer.status !== Status.SERVICE_UNAVAILABLE) {
-        refusals += 1;
+        refusals.set(node, answer.reason);
         this.#checkRefusal(answer, transaction, refusals);
       } else if (!answer.pending) {
-        if (Date.now() >= deadline) throw new UnavailableError(answer.reason);
         await sleep(PAUSE);
       }
+      node = this.#preferred = (node + 1) % this.#orderers.length;
+      if (!transaction.pendingUntil && Date.now() >= deadline) {
+        // A faulty member may order a transaction that it has rejected.
+        transaction.hasEarlierCopy ||= isSent && this.#trust.isBft;
+        throw new UnavailableError(answer.reason);
+      }
     }
-    return transaction.txId;
   }
 
   /**
@@ -190,14 +208,18 @@ class Client {
    * Throws the rejection, unless another orderer or header type may succeed.
    * @param {import('./orderer.js').Answer} answer
    * @param {SignedTransaction} transaction
-   * @param {number} refusals
+   * @param {Map<number, string>} refusals The reasons so far, by orderer.
    */
   #checkRefusal({ reason, status }, transaction, refusals) {
     if (reason.includes('endorser transactions') && transaction.type === HeaderType.MESSAGE) {
       // A BFT channel orders only this type. The ID is unchanged because the nonce is.
       this.#type = transaction.type = HeaderType.ENDORSER_TRANSACTION;
       transaction.envelope = this.#signer.envelope(transaction.type, transaction.data, transaction.nonce);
-    } else if (!reason.includes('channel does not exist') || refusals >= this.#orderers.length) {
+      refusals.clear();
+      return;
+    }
+    const invalid = [...refusals.values()].filter((one) => !one.includes('channel does not exist'));
+    if (invalid.length >= this.#trust.witnesses || refusals.size === this.#orderers.length) {
       throw new RefusedError(`refused with ${statusName(status)}: ${reason}`);
     }
   }
@@ -211,6 +233,7 @@ class Client {
     /** @type {number | undefined} */
     let batchTimeout;
     while (transaction.pendingUntil) {
+      transaction.hasEarlierCopy = true;
       try {
         batchTimeout ??= await this.#batchTimeout();
         const isLastLook = Date.now() - PAUSE >= transaction.pendingUntil + batchTimeout;

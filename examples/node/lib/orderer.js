@@ -38,7 +38,7 @@ class NotFoundError extends RefusedError {}
 
 /**
  * The result of a broadcast. The envelope may still be ordered for `pending` milliseconds.
- * @typedef {{ status: number, reason: string, pending: number }} Answer
+ * @typedef {{ status: number, reason: string, pending: number, isUnsent?: boolean }} Answer
  */
 
 /** @param {Buffer} bytes */
@@ -99,7 +99,12 @@ class Orderer {
   async submit(envelope) {
     if (this.#isClosed) throw new ClosedError();
     if (!(await this.#isConnected())) {
-      return { status: Status.SERVICE_UNAVAILABLE, reason: `cannot connect to ${this.address}`, pending: 0 };
+      return {
+        status: Status.SERVICE_UNAVAILABLE,
+        reason: `cannot connect to ${this.address}`,
+        pending: 0,
+        isUnsent: true,
+      };
     }
     const metadata = new grpc.Metadata();
     metadata.set('x-acknowledge', 'committed');

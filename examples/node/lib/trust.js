@@ -2,7 +2,7 @@
 // Block verification. Raft orderers are trusted, but no single member of a BFT channel is.
 
 const { X509Certificate, verify } = require('node:crypto');
-const { UnavailableError, UntrustedError } = require('./errors.js');
+const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { Message, bftConsenters } = require('./messages.js');
 
 /** @typedef {import('./messages.js').Block} Block */
@@ -12,6 +12,8 @@ const { Message, bftConsenters } = require('./messages.js');
 const SIGNATURES_MAX_FLOOR = 64;
 /** Prefix of a nonce that identifies the view of its signature. */
 const MADE_FOR = Buffer.from('for view');
+/** How many hashes of verified blocks are kept. A block that links to none of them must be confirmed. */
+const RECENT_MAX = 256;
 
 /**
  * How many members of a BFT channel may be faulty.
@@ -44,6 +46,10 @@ class Trust {
   /** @type {Map<number, Consenters>} */
   #proven = new Map();
   #channel = '';
+  /** @type {Set<string>} */
+  #configHashes = new Set();
+  /** @type {string[]} */
+  #recentHashes = [];
 
   /**
    * @param {Node[]} nodes
@@ -60,6 +66,15 @@ class Trust {
   /** Whether the genesis block or any node has shown a BFT config. Once true, it stays true. */
   get isBft() {
     return this.#mostConsenters > 0;
+  }
+
+  /** How many nodes must agree: f + 1, or all listed nodes if there are fewer. One under Raft. */
+  get witnesses() {
+    const listed = this.#nodes.length;
+    const consenters = this.#proven.get(Math.max(...this.#proven.keys()))?.size;
+    // Any node can claim a number of consenters, so that number is the last resort.
+    const members = consenters || (listed >= 4 ? listed : this.#mostConsenters);
+    return this.isBft ? Math.min(faultyMax(Math.max(members, listed)) + 1, listed) : 1;
   }
 
   /**
@@ -108,18 +123,19 @@ class Trust {
       if (!hasQuorum(block, consenters)) {
         throw new UntrustedError(`block ${block.number} lacks the signatures of a quorum`);
       }
-      // Signatures do not name the channel, and the same consenters may sign for several.
       if (channelOf(block) !== this.#channel) {
         throw new UntrustedError(`block ${block.number} belongs to another channel`);
       }
+      await this.#proveInChain(block, source);
     } else if (block.number === 0 && this.#genesis) {
       if (!block.hash().equals(this.#genesis.hash())) {
         throw new UntrustedError('block 0 is not the genesis block of the connection file');
       }
     } else {
-      await this.#confirm(block);
+      await this.#confirm(block, source);
     }
     if (block.number === 0) this.#channel = channelOf(block);
+    if (this.#recentHashes.push(block.hash().toString('hex')) > RECENT_MAX) this.#recentHashes.shift();
   }
 
   /**
@@ -140,24 +156,67 @@ class Trust {
     }
     await this.#prove(config, source);
     const consenters = bftConsenters(config);
+    this.#configHashes.add(config.hash().toString('hex'));
     this.#proven.set(number, consenters);
     return consenters;
   }
 
   /**
-   * Block 0 and blocks from before a migration have no quorum signatures, so f + 1 nodes must confirm them.
+   * The same consenters may sign for several channels, so a block needs a hash link or confirmations.
    * @param {Block} block
+   * @param {Node} source
    */
-  async #confirm(block) {
-    const listed = this.#nodes.length;
-    const needed = Math.min(faultyMax(listed >= 4 ? listed : this.#mostConsenters) + 1, listed);
-    let [same, other] = [0, 0];
-    for (const node of this.#nodes) {
-      const theirs = await this.#fetch(node, block.number).catch(() => undefined);
-      if (theirs?.hash().equals(block.hash())) same += 1;
-      else if (theirs) other += 1;
-      if (same >= needed) return;
+  async #proveInChain(block, source) {
+    if (this.#isLinked(block)) return;
+    try {
+      await this.#confirm(block, source);
+    } catch (unconfirmed) {
+      if (!(unconfirmed instanceof UnavailableError)) throw unconfirmed;
+      await this.#linkBack(block, source).catch((error) => {
+        throw error instanceof RefusedError ? unconfirmed : error;
+      });
     }
+  }
+
+  /** @param {Block} block */
+  #isLinked(block) {
+    const hashes = [block.previousHash, block.hash()].map((hash) => hash.toString('hex'));
+    return hashes.some((hash) => this.#configHashes.has(hash) || this.#recentHashes.includes(hash));
+  }
+
+  /**
+   * Follows the hash links from `block` back to a verified block.
+   * @param {Block} block
+   * @param {Node} source
+   */
+  async #linkBack(block, source) {
+    for (let number = block.number - 1; number >= 0; number -= 1) {
+      const previous = await this.#fetch(source, number);
+      if (!previous.hash().equals(block.previousHash)) break;
+      if (this.#isLinked(previous)) return;
+      block = previous;
+    }
+    throw new UntrustedError(`block ${block.number} belongs to another channel`);
+  }
+
+  /**
+   * Waits until f + 1 nodes, including `source`, have the block.
+   * @param {Block} block
+   * @param {Node} source
+   */
+  async #confirm(block, source) {
+    const needed = this.witnesses;
+    let [same, other] = [1, 0];
+    const others = this.#nodes.filter((node) => node !== source && needed > 1);
+    await new Promise((resolve) => {
+      const requests = others.map(async (node) => {
+        if ((await this.#fetch(node, block.number)).hash().equals(block.hash())) same += 1;
+        else other += 1;
+        if (Math.max(same, other) >= needed) resolve(undefined);
+      });
+      Promise.allSettled(requests).then(resolve);
+    });
+    if (same >= needed) return;
     const Kind = other >= needed ? UntrustedError : UnavailableError;
     throw new Kind(`${same} orderers confirm block ${block.number}, but ${needed} are required`);
   }

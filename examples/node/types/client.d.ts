@@ -22,6 +22,10 @@ export type SignedTransaction = {
      */
     doubt: string;
     isOrdered: boolean;
+    /**
+     * Whether an earlier attempt has ended without proof that it is in no block.
+     */
+    hasEarlierCopy?: boolean | undefined;
 };
 /**
  * A transaction in a block, submitted by the organisation `mspId`.
@@ -45,6 +49,7 @@ export type Transaction = {
  * @property {number} pendingUntil Until when an orderer may put it into a block; 0 if none can.
  * @property {string} doubt Why the outcome is unknown.
  * @property {boolean} isOrdered
+ * @property {boolean} [hasEarlierCopy] Whether an earlier attempt has ended without proof that it is in no block.
  */
 /**
  * A transaction in a block, submitted by the organisation `mspId`.

@@ -5,6 +5,7 @@ export type Answer = {
     status: number;
     reason: string;
     pending: number;
+    isUnsent?: boolean;
 };
 /** Connection timeout. */
 export const CONNECT: 5000;

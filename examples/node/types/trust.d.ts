@@ -16,6 +16,8 @@ export class Trust<Node> {
     constructor(nodes: Node[], genesis: Block | undefined, fetch: (node: Node, number: number) => Promise<Block>);
     /** Whether the genesis block or any node has shown a BFT config. Once true, it stays true. */
     get isBft(): boolean;
+    /** How many nodes must agree: f + 1, or all listed nodes if there are fewer. One under Raft. */
+    get witnesses(): number;
     /**
      * Reads the configs that the nodes' newest blocks refer to. Up to `members` nodes may have the channel.
      * @param {{ orderer: Node, newest: Block }[]} found

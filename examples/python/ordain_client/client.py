@@ -45,6 +45,8 @@ class SignedTransaction:
     doubt: str = ""
     """Why the outcome is unknown."""
     is_ordered: bool = False
+    has_earlier_copy: bool = False
+    """Whether an earlier attempt has ended without proof that the transaction is in no block."""
 
 
 @dataclass(frozen=True)
@@ -70,7 +72,8 @@ class Client:
         """Reads a connection file. `patience` is the timeout in seconds for any call that makes no progress."""
         file = ConnectionFile.read(Path(connection_file))
         self._signer = file.signer
-        self._orderers = [Orderer(address, file.credentials, file.server_name) for address in file.addresses]
+        addresses = dict.fromkeys(file.addresses)
+        self._orderers = [Orderer(address, file.credentials, file.server_name) for address in addresses]
         self._trust = Trust(self._orderers, file.genesis, self._block)
         self._avoided_until: dict[Orderer, float] = {}
         self._patience = patience
@@ -115,26 +118,37 @@ class Client:
         deadline = time.monotonic() + self._patience
         if transaction.first_block is None:
             transaction.first_block = self._height(deadline)
-        refusals = 0
+        try:
+            self._commit(transaction, deadline)
+        except (RefusedError, UnavailableError) as error:
+            if transaction.has_earlier_copy:
+                raise UnknownOutcomeError(transaction.tx_id, str(error)) from error
+            raise
+        return transaction.tx_id
+
+    def _commit(self, transaction: SignedTransaction, deadline: float) -> None:
+        refusals: dict[int, Answer] = {}
+        node, is_sent = self._preferred, False
         while not transaction.is_ordered and not self._finds(transaction, deadline):
-            node = self._preferred
             answer = self._send(self._orderers[node], transaction)
             if answer.status == Status.SUCCESS and not self._trust.is_bft:
                 transaction.is_ordered = True
                 break
-            self._preferred = (node + 1) % len(self._orderers)
+            is_sent |= answer.is_sent
             if answer.status == Status.SUCCESS:
                 # A single member's response proves nothing, so wait for the block.
                 transaction.pending_until = time.monotonic() + SETTLE
                 transaction.doubt = "it was acknowledged but is not yet in a block signed by a quorum"
             elif answer.status != Status.SERVICE_UNAVAILABLE:
-                refusals += 1
+                refusals[node] = answer
                 self._check_refusal(answer, transaction, refusals)
             elif not answer.pending:
-                if time.monotonic() >= deadline:
-                    raise UnavailableError(answer.reason)
                 time.sleep(PAUSE)
-        return transaction.tx_id
+            node = self._preferred = (node + 1) % len(self._orderers)
+            if not transaction.pending_until and time.monotonic() >= deadline:
+                # A faulty member may order a transaction that it has rejected.
+                transaction.has_earlier_copy |= is_sent and self._trust.is_bft
+                raise UnavailableError(answer.reason)
 
     def follow(self, start: int | Cursor = 0) -> Iterator[Transaction]:
         """Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
@@ -163,19 +177,23 @@ class Client:
         transaction.doubt = answer.reason
         return answer
 
-    def _check_refusal(self, answer: Answer, transaction: SignedTransaction, refusals: int) -> None:
+    def _check_refusal(self, answer: Answer, transaction: SignedTransaction, refusals: dict[int, Answer]) -> None:
         """Raises the rejection, unless another orderer or header type may succeed."""
         if "endorser transactions" in answer.reason and transaction.kind is HeaderType.MESSAGE:
             # A BFT channel orders only this type. The ID is unchanged because the nonce is.
             self._kind = transaction.kind = HeaderType.ENDORSER_TRANSACTION
             transaction.envelope = self._signer.envelope(self._kind, transaction.data, transaction.nonce)
-        elif "channel does not exist" not in answer.reason or refusals >= len(self._orderers):
+            refusals.clear()
+            return
+        invalid = [one for one in refusals.values() if "channel does not exist" not in one.reason]
+        if len(invalid) >= self._trust.witnesses or len(refusals) == len(self._orderers):
             raise RefusedError(f"refused with {status_name(answer.status)}: {answer.reason}")
 
     def _finds(self, transaction: SignedTransaction, deadline: float) -> bool:
         """Searches the blocks for the transaction for as long as an earlier attempt may still be ordered."""
         batch_timeout: float | None = None
         while transaction.pending_until:
+            transaction.has_earlier_copy = True
             try:
                 if batch_timeout is None:
                     batch_timeout = self._batch_timeout()

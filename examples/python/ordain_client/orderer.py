@@ -55,6 +55,7 @@ class Answer:
     reason: str
     pending: float = 0.0
     """For how many seconds it may still be ordered."""
+    is_sent: bool = True
 
 
 class Orderer:
@@ -84,7 +85,7 @@ class Orderer:
         if self._is_closed:
             raise ClosedError
         if not self._is_connected():
-            return Answer(Status.SERVICE_UNAVAILABLE, f"cannot connect to {self.address}")
+            return Answer(Status.SERVICE_UNAVAILABLE, f"cannot connect to {self.address}", is_sent=False)
         committed = (("x-acknowledge", "committed"),)
         try:
             answer = Message(next(self._broadcast(iter([envelope]), timeout=SILENCE, metadata=committed)))

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import queue
+import threading
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Generic, TypeVar
 
 from cryptography.exceptions import InvalidSignature
@@ -10,13 +14,15 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509 import load_pem_x509_certificate
 
-from .errors import ClientError, UnavailableError, UntrustedError
+from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .messages import Block, Message, bft_consenters
 
 SIGNATURES_MAX_FLOOR = 64
 """A block may have this many signatures, or four per consenter."""
 MADE_FOR = b"for view"
 """Prefix of a nonce that identifies the view of its signature."""
+RECENT_MAX = 256
+"""How many hashes of verified blocks are kept. A block that links to none of them must be confirmed."""
 
 Node = TypeVar("Node")
 
@@ -38,11 +44,23 @@ class Trust(Generic[Node]):
         self._reported: dict[Node, int] = {}
         self._proven: dict[int, Mapping[int, bytes]] = {}
         self._channel = b""
+        self._lock = threading.Lock()
+        self._config_hashes: set[bytes] = set()
+        self._recent_hashes: deque[bytes] = deque(maxlen=RECENT_MAX)
 
     @property
     def is_bft(self) -> bool:
         """Whether the genesis block or any node has shown a BFT config. Once true, it stays true."""
         return self._most_consenters > 0
+
+    @property
+    def witnesses(self) -> int:
+        """How many nodes must agree: f + 1, or all listed nodes if there are fewer. One under Raft."""
+        proven, listed = self._proven.copy(), len(self._nodes)
+        consenters = len(proven[max(proven)]) if proven else 0
+        # Any node can claim a number of consenters, so that number is the last resort.
+        members = consenters or (listed if listed >= 4 else self._most_consenters)
+        return min(faulty_max(max(members, listed)) + 1, listed) if self.is_bft else 1
 
     def learn(self, newest: Mapping[Node, Block], members: int) -> None:
         """Reads the configs that the nodes' newest blocks refer to. Up to `members` nodes may have the channel."""
@@ -73,8 +91,11 @@ class Trust(Generic[Node]):
                     raise UntrustedError(f"block {number} is referenced as a config block but is not one")
                 unproven.append((config, self._signing_config(config, source)))
             for each, number in reversed(unproven):
-                self._prove(each, {} if number is None else self._proven[number])
+                self._prove(each, {} if number is None else self._proven[number], source)
+                with self._lock:
+                    self._recent_hashes.append(each.hash())
                 if each.is_config():
+                    self._config_hashes.add(each.hash())
                     self._proven[each.number] = bft_consenters(each)
         except ValueError as error:
             raise UntrustedError(f"block {block.number} cannot be verified: {error}") from error
@@ -87,39 +108,73 @@ class Trust(Generic[Node]):
             return block.last_config
         return min(self._fetch(source, block.number - 1).last_config, block.number - 1)
 
-    def _prove(self, block: Block, consenters: Mapping[int, bytes]) -> None:
+    def _prove(self, block: Block, consenters: Mapping[int, bytes], source: Node) -> None:
         if not block.has_its_data() or not block.is_well_formed():
             raise UntrustedError(f"block {block.number} does not match the data hash in its header")
         if consenters:
             if not _has_quorum(block, consenters):
                 raise UntrustedError(f"block {block.number} lacks the signatures of a quorum")
-            # Signatures do not name the channel, and the same consenters may sign for several.
             if _channel_of(block) != self._channel:
                 raise UntrustedError(f"block {block.number} belongs to another channel")
+            self._prove_in_chain(block, source)
         elif block.number == 0 and self._genesis:
             if block.hash() != self._genesis.hash():
                 raise UntrustedError("block 0 is not the genesis block of the connection file")
         else:
-            self._confirm(block)
+            self._confirm(block, source)
         if block.number == 0:
             self._channel = _channel_of(block)
 
-    def _confirm(self, block: Block) -> None:
-        """Block 0 and blocks from before a migration have no quorum signatures, so f + 1 nodes must confirm them."""
-        listed = len(self._nodes)
-        needed = min(faulty_max(listed if listed >= 4 else self._most_consenters) + 1, listed)
-        same = other = 0
-        for node in self._nodes:
+    def _prove_in_chain(self, block: Block, source: Node) -> None:
+        """The same consenters may sign for several channels, so a block needs a hash link or confirmations."""
+        if self._is_linked(block):
+            return
+        try:
+            self._confirm(block, source)
+        except UnavailableError as unconfirmed:
             try:
-                is_same = self._fetch(node, block.number).hash() == block.hash()
-            except ClientError:
-                continue
-            same, other = same + is_same, other + (not is_same)
-            if same >= needed:
+                self._link_back(block, source)
+            except RefusedError as pruned:
+                raise unconfirmed from pruned
+
+    def _is_linked(self, block: Block) -> bool:
+        hashes = (block.previous_hash, block.hash())
+        with self._lock:
+            return any(one in self._config_hashes or one in self._recent_hashes for one in hashes)
+
+    def _link_back(self, block: Block, source: Node) -> None:
+        """Follows the hash links from `block` back to a verified block."""
+        for number in reversed(range(block.number)):
+            previous = self._fetch(source, number)
+            if previous.hash() != block.previous_hash:
+                break
+            if self._is_linked(block := previous):
                 return
+        raise UntrustedError(f"block {block.number} belongs to another channel")
+
+    def _confirm(self, block: Block, source: Node) -> None:
+        """Waits until f + 1 nodes, including `source`, have the block."""
+        needed, same, other = self.witnesses, 1, 0
+        hashes: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+        others = [node for node in self._nodes if node != source and needed > 1]
+        for node in others:
+            threading.Thread(target=self._report_hash, args=(node, block.number, hashes), daemon=True).start()
+        for _ in others:
+            if max(same, other) < needed and (theirs := hashes.get()):
+                same, other = same + (theirs == block.hash()), other + (theirs != block.hash())
+        if same >= needed:
+            return
         raise (UntrustedError if other >= needed else UnavailableError)(
             f"{same} orderers confirm block {block.number}, but {needed} are required"
         )
+
+    def _report_hash(self, node: Node, number: int, hashes: queue.SimpleQueue[bytes | None]) -> None:
+        found = None
+        try:
+            with suppress(ClientError):
+                found = self._fetch(node, number).hash()
+        finally:
+            hashes.put(found)
 
 
 def _channel_of(block: Block) -> bytes:

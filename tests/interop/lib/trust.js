@@ -1,11 +1,14 @@
 'use strict';
-// trust.js : tests block verification in examples/node with four members, of which the first is faulty.
+// trust.js : tests block verification and refusals in examples/node with four members, of which the first is faulty.
 
 const assert = require('node:assert/strict');
-const { readFileSync, readdirSync } = require('node:fs');
+const { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { test } = require('node:test');
+const { Client, RefusedError, UnknownOutcomeError } = require('../../../examples/node/lib/index.js');
 const { Block, Message, encode, sha256 } = require('../../../examples/node/lib/messages.js');
+const { Orderer } = require('../../../examples/node/lib/orderer.js');
 const { Trust } = require('../../../examples/node/lib/trust.js');
 
 function chain(name) {
@@ -57,4 +60,38 @@ test('a block before a migration needs two of four', async () => {
   await believing.learn(found, 4);
   await assert.rejects(believing.check(forged, 0), /1 orderers confirm block 1/);
   await believing.check(raft[1], 1);
+});
+
+test('a block after a gap needs two of four', async () => {
+  const others = bft.map((block) => altered(block, { previousHash: Buffer.alloc(32) }));
+  await assert.rejects(trust(bft, others, bft[0]).check(bft[3], 0), /1 orderers confirm/);
+});
+
+test('the last running member needs hash links', async () => {
+  await trust(bft, [], bft[0]).check(bft[3], 0);
+  const unlinked = [bft[0], altered(bft[1], { previousHash: Buffer.alloc(32) }), ...bft.slice(2)];
+  await assert.rejects(trust(unlinked, [], bft[0]).check(bft[3], 0), /another channel/);
+});
+
+/** Submits to members that respond with `statuses` and order nothing. No connection is opened. */
+async function submit(context, statuses) {
+  const msp = join(__dirname, '../../vectors/ecdsa/crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test/msp');
+  const orderers = statuses.map((_, index) => ({ address: `127.0.0.1:${index + 1}` }));
+  const folder = mkdtempSync(join(tmpdir(), 'trust-'));
+  const file = join(folder, 'connection.json');
+  writeFileSync(file, JSON.stringify({ channel: 'bft-four', identity: { msp_id: 'OrdererMSP', msp }, orderers }));
+  const client = new Client(file, { patience: 2000 });
+  rmSync(folder, { recursive: true });
+  context.mock.method(Orderer.prototype, 'submit', async function () {
+    return { status: statuses[orderers.findIndex(({ address }) => address === this.address)], reason: '', pending: 0 };
+  });
+  context.mock.method(Orderer.prototype, 'block', async () => bft[0]);
+  context.mock.method(Orderer.prototype, 'deliver', () => [bft[0]]);
+  await client.submit('an order').finally(() => client.close());
+}
+
+test('a refusal needs two of four', async (context) => {
+  await assert.rejects(submit(context, [403, 403, 403, 403]), RefusedError);
+  await assert.rejects(submit(context, [403, 200, 200, 200]), UnknownOutcomeError);
+  await assert.rejects(submit(context, [403, 503, 503, 503]), UnknownOutcomeError);
 });

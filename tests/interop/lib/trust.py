@@ -1,12 +1,16 @@
-"""trust.py : tests the package's block verification with four members, of which the first is faulty."""
+"""trust.py : tests the package's block verification and refusals with four members, of which the first is faulty."""
 
 import hashlib
+import json
 import unittest
 from dataclasses import replace
 from pathlib import Path
+from tempfile import NamedTemporaryFile
+from unittest.mock import patch
 
-from ordain_client import UnavailableError, UntrustedError
+from ordain_client import Client, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError
 from ordain_client.messages import Block, Message, encode
+from ordain_client.orderer import Answer, Orderer
 from ordain_client.trust import Trust
 
 
@@ -57,6 +61,56 @@ class TrustTest(unittest.TestCase):
         with self.assertRaisesRegex(UntrustedError, "1 orderers confirm block 1"):
             believing.check(forged, 0)
         believing.check(RAFT[1], 1)
+
+    def test_block_after_a_gap_needs_two_of_four(self) -> None:
+        others = [BFT[0], *(replace(block, previous_hash=bytes(32)) for block in BFT[1:])]
+        with self.assertRaisesRegex(UntrustedError, "1 orderers confirm"):
+            trust(BFT, others, BFT[0]).check(BFT[3], 0)
+
+    def test_last_running_member_needs_hash_links(self) -> None:
+        served = list(BFT)
+
+        def fetch(node: int, number: int) -> Block:
+            if node:
+                raise UnavailableError
+            return served[number]
+
+        Trust(range(4), BFT[0], fetch).check(BFT[3], 0)
+        served[1] = replace(BFT[1], previous_hash=bytes(32))
+        with self.assertRaisesRegex(UntrustedError, "another channel"):
+            Trust(range(4), BFT[0], fetch).check(BFT[3], 0)
+
+
+FORBIDDEN, PAUSED, ACCEPTED = Answer(403, "forbidden"), Answer(503, "intake is paused"), Answer(200, "")
+
+
+def submit(*answers: Answer) -> None:
+    """Submits to members that respond with `answers` and order nothing. No connection is opened."""
+    vectors = (Path(__file__).parent / "../../vectors/ecdsa").resolve()
+    msp = vectors / "crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test/msp"
+    by_address = {f"127.0.0.1:{port}": answer for port, answer in enumerate(answers, 1)}
+    connection = {
+        "channel": "bft-four",
+        "identity": {"msp_id": "OrdererMSP", "msp": str(msp)},
+        "orderers": [{"address": address} for address in by_address],
+    }
+    with (
+        NamedTemporaryFile("w") as file,
+        patch.object(Orderer, "submit", lambda orderer, _: by_address[orderer.address]),
+        patch.object(Orderer, "deliver", lambda *_: iter(BFT[:1])),
+    ):
+        print(json.dumps(connection), file=file, flush=True)
+        with Client(file.name, patience=2) as client:
+            client.submit("an order")
+
+
+class RefusalTest(unittest.TestCase):
+    def test_refusal_needs_two_of_four(self) -> None:
+        with self.assertRaises(RefusedError):
+            submit(FORBIDDEN, FORBIDDEN, FORBIDDEN, FORBIDDEN)
+        for others in (ACCEPTED, PAUSED):
+            with self.assertRaises(UnknownOutcomeError):
+                submit(FORBIDDEN, others, others, others)
 
 
 unittest.main()
