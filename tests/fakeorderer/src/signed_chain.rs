@@ -10,9 +10,9 @@ use configtx::update::Update;
 use configtx::{Bundle, bft};
 use prost::Message;
 use protos::wire::common::{
-    Block, ChannelHeader, Config, ConfigEnvelope, ConfigGroup, ConfigSignature, ConfigUpdateEnvelope,
-    Envelope, Header, HeaderType, IdentifierHeader, MetadataSignature, OrdererAddresses, Orderers, Payload,
-    SignatureHeader,
+    Block, BlockHeader, ChannelHeader, Config, ConfigEnvelope, ConfigGroup, ConfigSignature,
+    ConfigUpdateEnvelope, Envelope, Header, HeaderType, IdentifierHeader, MetadataSignature,
+    OrdererAddresses, Orderers, Payload, SignatureHeader,
 };
 use protos::{BlockNumber, SealedBlock, block};
 
@@ -56,12 +56,20 @@ impl SignedChain {
         group.values.get_mut("ConsensusType").unwrap().value = raft.encode_to_vec().into();
         let any_writer = group.policies["Writers"].clone();
         group.policies.insert("BlockValidation".to_owned(), any_writer);
-        let mut genesis = block::next(BlockNumber::GENESIS, &[0; 32], vec![config_entry(config, None)]);
-        genesis.header.as_mut().unwrap().previous_hash = Bytes::new();
         Self {
-            blocks: vec![SealedBlock::seal(&genesis).unwrap()],
+            blocks: vec![genesis(config)],
             bft_config,
             migration: None,
+        }
+    }
+
+    /// Returns a new chain with the same consenters, whose genesis block has the type BFT.
+    #[must_use]
+    pub fn bft_from_genesis(&self) -> Self {
+        Self {
+            blocks: vec![genesis(self.bft_config.clone())],
+            bft_config: self.bft_config.clone(),
+            migration: Some(BlockNumber::GENESIS),
         }
     }
 
@@ -104,6 +112,31 @@ impl SignedChain {
         self
     }
 
+    /// Returns the blocks with each consenter's Raft signature, as if they were collected from the nodes of a Raft channel.
+    pub fn with_merged_raft_signatures(&self) -> Vec<SealedBlock> {
+        let sign = |sealed: &SealedBlock| {
+            let mut block = sealed.decode().unwrap();
+            let last_config = block::last_config(&block).unwrap();
+            let value = block::orderer_metadata_value(last_config, Bytes::new());
+            let signatures = (1..=4)
+                .map(|id| raft_signature(id, &value, sealed.header()))
+                .collect();
+            block::set_signatures(&mut block, last_config, value, signatures);
+            SealedBlock::seal(&block).unwrap()
+        };
+        self.blocks.iter().map(sign).collect()
+    }
+
+    /// Returns `blocks` without the signatures of block `number`.
+    pub fn without_signatures(blocks: &[SealedBlock], number: usize) -> Vec<SealedBlock> {
+        let (mut block, mut blocks) = (blocks[number].decode().unwrap(), blocks.to_vec());
+        let last_config = block::last_config(&block).unwrap();
+        let value = block::orderer_metadata_value(last_config, Bytes::new());
+        block::set_signatures(&mut block, last_config, value, Vec::new());
+        blocks[number] = SealedBlock::seal(&block).unwrap();
+        blocks
+    }
+
     /// Appends a single-entry block. The block has one signature under Raft, and three under BFT.
     pub fn append(&mut self, entry: Bytes) {
         let tip = self.blocks.last().unwrap();
@@ -124,19 +157,23 @@ impl SignedChain {
         let signatures = if self.migration.is_some_and(|migration| migration < number) {
             (1..=3).map(by_number).collect()
         } else {
-            let (signer, nonce) = (consenter(4), Bytes::from_static(b"nonce"));
-            let sign = |bytes: &[u8]| signer.sign(bytes).into();
-            vec![block::signature(
-                &value,
-                &header,
-                signer.serialized().clone(),
-                nonce,
-                sign,
-            )]
+            vec![raft_signature(4, &value, &header)]
         };
         block::set_signatures(&mut next, last_config, value, signatures);
         self.blocks.push(SealedBlock::seal(&next).unwrap());
     }
+}
+
+fn genesis(config: Config) -> SealedBlock {
+    let mut genesis = block::next(BlockNumber::GENESIS, &[0; 32], vec![config_entry(config, None)]);
+    genesis.header.as_mut().unwrap().previous_hash = Bytes::new();
+    SealedBlock::seal(&genesis).unwrap()
+}
+
+fn raft_signature(id: u32, value: &Bytes, header: &BlockHeader) -> MetadataSignature {
+    let (signer, nonce) = (consenter(id), Bytes::from_static(b"nonce"));
+    let sign = |bytes: &[u8]| signer.sign(bytes).into();
+    block::signature(value, header, signer.serialized().clone(), nonce, sign)
 }
 
 fn vectors() -> PathBuf {

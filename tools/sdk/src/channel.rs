@@ -17,7 +17,7 @@ use crate::deliver::{
     BlockReader, DeliverError, DeliverService, DeliverStream, Position, Resume, Seek, explanation,
 };
 use crate::envelope::EnvelopeSigner;
-use crate::history::{HistoryError, advance};
+use crate::history::HistoryError;
 use crate::{Backoff, Error, Options};
 
 /// Delays after rounds in which all orderers failed.
@@ -120,6 +120,14 @@ impl Channel {
         Ok(connected.map_err(|_| late())??)
     }
 
+    /// Returns the index of each orderer, skipping duplicate addresses.
+    pub(crate) fn distinct_nodes(&self) -> impl Iterator<Item = usize> {
+        (0..self.targets.len()).filter(|&node| {
+            let mut earlier = self.targets[..node].iter();
+            earlier.all(|target| target.address != self.targets[node].address)
+        })
+    }
+
     /// Returns the most recent error from any orderer.
     pub(crate) fn last_error(&self) -> String {
         self.last_error
@@ -166,8 +174,11 @@ impl Channel {
         let connection = self.connect(node).await?;
         let newest = self.newest(&connection, best_effort).await?.number();
         if let Some(mut chain) = trust.and_then(|trust| trust.before(newest.next())).cloned() {
-            let (reader, silence) = (self.reader(&connection), self.options.silence);
-            let proven = timeout(silence, advance(&mut chain, newest, &reader, silence)).await;
+            let proven = timeout(
+                self.options.silence,
+                self.advance(&mut chain, newest, &connection),
+            )
+            .await;
             proven.map_err(|_| NodeError::Temporary("timed out verifying the newest block".to_owned()))??;
         }
         Ok(newest.next().0)

@@ -13,8 +13,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use configtx::Bundle;
+use configtx::block_verify::verify_signatures;
 use configtx::chain_verify::{ChainError, ChainVerifier};
-use protos::block::{self, Hash};
+use prost::Message as _;
+use protos::block::{self, Hash, SLOT_SIGNATURES};
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 
@@ -42,7 +45,7 @@ pub enum HistoryError {
         /// The number of the trusted block.
         trusted: BlockNumber,
     },
-    /// A block that follows a gap contains envelopes from another channel.
+    /// A block that follows a gap belongs to another channel.
     #[error("block {number} belongs to another channel")]
     OtherChannel {
         /// The number of the block.
@@ -84,19 +87,30 @@ impl Milestones {
 
 /// Prepares `chain` to check `block`, which may follow a gap.
 ///
-/// Block signatures do not identify the channel, and the same consenters may sign for several channels. Under BFT, a
-/// block without a verified hash link must therefore specify the channel in its envelopes, which members check before
-/// they sign.
+/// Under BFT, rejects a block after a gap that was evidently signed for another channel. Passing this check does not
+/// prove that the block belongs to the chain: the caller must establish a hash link or the agreement of f + 1 members,
+/// as [`Client`](crate::Client) does.
 pub fn jump(chain: &mut ChainVerifier, block: &SealedBlock) -> Result<(), HistoryError> {
     let number = block.number();
-    if chain.is_bft() && number > chain.next() {
-        let expected = chain.channel().map(ToString::to_string);
-        if channel_of(block) != expected {
+    if let Some(config) = chain.bundle().filter(|_| chain.is_bft() && number > chain.next()) {
+        if channel_of(block).as_deref() != Some(config.channel_id().as_str()) {
             return Err(HistoryError::OtherChannel { number });
         }
+        verify_bft_signatures(block, config)?;
     }
     chain.jump_to(block);
     Ok(())
+}
+
+/// Counts only signatures by consenter ID. Raft nodes, which use the other form, sign envelopes that name any channel.
+fn verify_bft_signatures(block: &SealedBlock, config: &Bundle) -> Result<(), ChainError> {
+    let mut block = block.decode()?;
+    // This limits the number of signatures before they are decoded.
+    verify_signatures(&block, config)?;
+    let mut slot = block::metadata(&block, SLOT_SIGNATURES).unwrap_or_default();
+    slot.signatures.retain(|one| one.signature_header.is_empty());
+    block.metadata.get_or_insert_default().metadata = vec![slot.encode_to_vec().into()];
+    Ok(verify_signatures(&block, config)?)
 }
 
 /// Returns the channel ID in the first envelope of `block`.
@@ -106,6 +120,7 @@ fn channel_of(block: &SealedBlock) -> Option<String> {
 }
 
 /// Moves `chain` forward to block `last`. Fetches two blocks for each config in between, each within `timeout`.
+/// Gaps are crossed with [`jump`], so the caller must confirm the result.
 pub async fn advance(
     chain: &mut ChainVerifier,
     last: BlockNumber,
@@ -134,6 +149,21 @@ pub async fn advance(
     Ok(milestones)
 }
 
+/// Checks that headers link the blocks with these numbers and hashes.
+pub(crate) async fn check_link(
+    (number, hash): (BlockNumber, Hash),
+    later: (BlockNumber, Hash),
+    reader: &BlockReader,
+    timeout: Duration,
+) -> Result<(), HistoryError> {
+    let mut ancestry = Ancestry::new(later);
+    ancestry.trace(number, reader, timeout).await?;
+    if ancestry.hashes.get(&number) == Some(&hash) {
+        return Ok(());
+    }
+    Err(HistoryError::OtherChannel { number: later.0 })
+}
+
 /// Returns the last config block number recorded in `sealed`, without verification.
 pub(crate) fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, ChainError> {
     let number = sealed.number();
@@ -147,7 +177,7 @@ fn whole(number: BlockNumber) -> Seek {
     }
 }
 
-fn header(number: BlockNumber) -> Seek {
+pub(crate) fn header(number: BlockNumber) -> Seek {
     Seek {
         headers_only: true,
         ..whole(number)

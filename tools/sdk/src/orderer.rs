@@ -18,17 +18,12 @@ pub struct Orderer {
 impl Orderer {
     /// Returns the orderers in the order in which the connection file lists them, skipping duplicate addresses.
     pub(crate) fn all(channel: &Arc<Channel>) -> Vec<Self> {
-        let targets = &channel.targets;
-        let is_first = |node: &usize| {
-            let mut earlier = targets[..*node].iter();
-            earlier.all(|target| target.address != targets[*node].address)
-        };
         let orderer = |node| Self {
             channel: Arc::clone(channel),
             node,
             connection: None,
         };
-        (0..targets.len()).filter(is_first).map(orderer).collect()
+        channel.distinct_nodes().map(orderer).collect()
     }
 
     /// Returns the orderer's address in the connection file.

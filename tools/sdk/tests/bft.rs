@@ -123,12 +123,12 @@ async fn single_orderer_cannot_forge_consensus_type_or_height() {
 }
 
 #[tokio::test]
-async fn rejection_requires_two_of_four_orderers() {
+async fn envelope_is_refused_only_if_no_orderer_accepts_it() {
     let refusing = Faults {
         refuse_at: Some(0),
         ..Faults::default()
     };
-    for (bad, is_taken) in [(1, true), (2, false)] {
+    for bad in 1..=4 {
         let mut orderers = Vec::new();
         for index in 0..4 {
             let faults = if index < bad { refusing } else { Faults::default() };
@@ -138,10 +138,11 @@ async fn rejection_requires_two_of_four_orderers() {
         let sent = client(folder.path(), &orderers, Some(&chain()[0]))
             .send("an order")
             .await;
-        match sent {
-            Ok(_) => assert!(is_taken),
-            Err(error) => assert!(!is_taken && matches!(error, Error::Refused { .. }), "{error}"),
-        }
+        let is_expected = matches!(
+            (bad, &sent),
+            (1, Ok(_)) | (2 | 3, Err(Error::Unknown { .. })) | (4, Err(Error::Refused { .. }))
+        );
+        assert!(is_expected, "{bad} rejections: {sent:?}");
     }
 }
 
@@ -480,4 +481,121 @@ async fn endless_response_does_not_prolong_survey() {
     let client = client(folder.path(), &members.addresses, Some(&members.raft.blocks[0]));
     assert_eq!(client.bft_consenters().await, None);
     assert!((members.orderers[0].seeks.lock().len() as u64) < CLAIMS);
+}
+
+impl Members {
+    /// Another chain with the same consenters and last config index, whose envelopes name this channel.
+    fn foreign(&self) -> SignedChain {
+        let raft = self.raft.clone().with_data(3, "foreign");
+        raft.migrated().with_data(9, "foreign")
+    }
+
+    /// Serves ten blocks and returns them. The first member serves `foreign` from block 6 on.
+    fn serve_foreign(&self, foreign: &[SealedBlock]) -> Vec<SealedBlock> {
+        let real = self.migrated().with_data(2, "real").blocks;
+        self.serve(&[&real[..6], &foreign[6..]].concat(), &real);
+        real
+    }
+}
+
+#[tokio::test]
+async fn blocks_of_a_raft_channel_are_not_delivered() {
+    let members = Members::start(&[Faults::default(); 4]).await;
+    let real = members.serve_foreign(&members.foreign().with_merged_raft_signatures());
+    assert_delivers(&members.client(4, true, LONG_TIMEOUT), &real[8..]).await;
+    let alone = members.client(1, true, LONG_TIMEOUT).blocks(8).await;
+    assert!(matches!(alone, Err(Error::Untrusted { .. })), "{alone:?}");
+}
+
+#[tokio::test]
+async fn content_and_signatures_do_not_prove_a_block_after_a_gap() {
+    let members = Members::start(&[Faults::default(); 4]).await;
+    let real = members.serve_foreign(&members.foreign().blocks);
+    for listed in 2..=4 {
+        assert_delivers(&members.client(listed, true, LONG_TIMEOUT), &real[8..]).await;
+        assert_eq!(
+            members.client(listed, true, LONG_TIMEOUT).height().await.unwrap(),
+            10
+        );
+    }
+}
+
+#[tokio::test]
+async fn member_listed_twice_confirms_a_block_once() {
+    let mut members = Members::start(&[Faults::default(); 4]).await;
+    let real = members.serve_foreign(&members.foreign().blocks);
+    members.addresses.insert(0, members.addresses[0]);
+    assert_delivers(&members.client(5, true, LONG_TIMEOUT), &real[8..]).await;
+}
+
+#[tokio::test]
+async fn foreign_block_is_no_receipt() {
+    let members = Members::start(&[losing(); 4]).await;
+    let mut foreign = members.foreign();
+    members.serve_foreign(&foreign.blocks);
+    let client = members.client(2, true, LONG_TIMEOUT);
+    let (sender, mut responses) = client.bft_broadcast(COMMITTED).await.unwrap().unwrap();
+    let envelope = client.signer().transaction("an order".into()).bytes;
+    sender.send(envelope.clone()).await.unwrap();
+    foreign.append(envelope);
+    members.serve_foreign(&foreign.blocks);
+    timeout(SHORT_TIMEOUT, responses.next()).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn last_running_member_proves_blocks_by_hash_links() {
+    let members = Members::start(&[Faults::default(), down(), down(), down()]).await;
+    let real = members.serve_foreign(&members.foreign().blocks);
+    members
+        .client(4, true, SHORT_TIMEOUT)
+        .blocks(8)
+        .await
+        .unwrap_err();
+    members.serve(&real, &real);
+    assert_delivers(&members.client(4, true, LONG_TIMEOUT), &real[8..]).await;
+}
+
+#[tokio::test]
+async fn block_that_others_have_pruned_is_linked_to_a_later_one() {
+    let members = Members::start(&[pruned(5), pruned(7), pruned(7), pruned(7)]).await;
+    let real = members.migrated().with_data(2, "real").blocks;
+    members.serve(&real, &real);
+    let client = members.client(4, true, LONG_TIMEOUT);
+    assert_eq!(client.bft_consenters().await, Some(4));
+    client.orderers()[0].prefer();
+    let mut blocks = client.blocks(8).await.unwrap();
+    assert_eq!(blocks.next().await.unwrap().unwrap(), real[8]);
+    assert_eq!(blocks.orderer(), client.orderers()[0].address());
+}
+
+#[tokio::test]
+async fn paused_members_get_the_envelope_again_and_leave_it_unknown() {
+    let paused = Faults {
+        refuse_at: Some(0),
+        refuse_with: Some((503, "intake is paused")),
+        ..Faults::default()
+    };
+    let members = Members::start(&[paused; 4]).await;
+    let real = members.migrated().blocks;
+    members.serve(&real, &real);
+    let client = members.client(4, true, Duration::from_secs(3));
+    assert_eq!(client.bft_consenters().await, Some(4));
+    let sent = client.send("an order").await;
+    assert!(matches!(sent, Err(Error::Unknown { .. })), "{sent:?}");
+    assert!(members.orderers[0].acknowledge.lock().len() > 1);
+}
+
+#[tokio::test]
+async fn invalid_raft_block_is_read_from_another_node() {
+    let members = Members::start(&[Faults::default(); 4]).await;
+    let real = members.raft.clone().with_data(5, "real").blocks;
+    members.serve(&SignedChain::without_signatures(&real, 2), &real);
+    for first in [2, 3] {
+        let mut blocks = members
+            .client(3, true, LONG_TIMEOUT)
+            .blocks(first as u64)
+            .await
+            .unwrap();
+        assert_eq!(blocks.next().await.unwrap().unwrap(), real[first]);
+    }
 }

@@ -1,7 +1,7 @@
 //! Advice for refused envelopes, and for requests that an admin listener refuses.
 
 use cli::Failure;
-use client::broadcast::{BroadcastError, status_name};
+use client::broadcast::BroadcastError;
 use client::participation::AdminError;
 
 use super::unless_certificate_required;
@@ -76,12 +76,8 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
              channel. Usually clients and administrators may write, but peers may not; the role is taken \
              from a lower-case OU in the certificate",
         ),
-        // Avoid the word "refused": the user would send the envelope again.
-        BroadcastError::Refused { index, status, info } if error.is_outcome_unknown() => {
-            let status = status_name(*status);
-            failure
-                .with_message(format!("envelope {index} is not confirmed: {status} {info}"))
-                .hint("the envelope may still be ordered; look it up with ordain find before resending it")
+        BroadcastError::Refused { .. } if error.is_outcome_unknown() => {
+            failure.hint("the envelope may still be ordered; look it up with ordain find before resending it")
         }
         BroadcastError::Refused { status: 503, .. } => failure
             .hint("this node cannot order transactions on the channel at the moment: try another node, or retry shortly"),

@@ -7,8 +7,7 @@ use protos::{BlockNumber, SealedBlock};
 use crate::channel::{Channel, NodeError};
 use crate::connection::Connection;
 use crate::consensus::Trust;
-use crate::deliver::DeliverError;
-use crate::history::{Ancestry, HistoryError, advance};
+use crate::history::Ancestry;
 
 #[derive(Debug)]
 pub(super) struct BlockVerifier {
@@ -29,14 +28,14 @@ impl BlockVerifier {
         let Some(mut chain) = trust.before(first).cloned() else {
             return Ok(None);
         };
-        let (previous, reader) = (BlockNumber(first.0.saturating_sub(1)), channel.reader(connection));
-        match advance(&mut chain, previous, &reader, channel.options.silence).await {
-            // The previous block may be pruned, but a quorum's signatures are enough to verify the first block.
-            Err(HistoryError::Deliver(DeliverError::Refused { status: 404 })) if chain.is_bft() => {
-                advance(&mut chain, first, &reader, channel.options.silence).await?
+        let previous = BlockNumber(first.0.saturating_sub(1));
+        match channel.advance(&mut chain, previous, connection).await {
+            // The previous block may be pruned, but the members can confirm the first block itself.
+            Err(NodeError::Refused { status: 404, .. }) if chain.is_bft() => {
+                channel.advance(&mut chain, first, connection).await?;
             }
-            passed => passed?,
-        };
+            advanced => advanced?,
+        }
         let ancestry = chain.tip().map(Ancestry::new);
         Ok(ancestry.map(|ancestry| Self { ancestry, chain }))
     }

@@ -30,7 +30,7 @@ use crate::connection::{Connection, describe};
 
 pub use group::BroadcastGroup;
 // Not part of the API: exported for the simulation.
-pub(crate) use group::TOO_FEW;
+pub(crate) use group::{NONE_ACCEPTED, TOO_FEW};
 #[doc(hidden)]
 pub use {
     crate::submit::link::{SendOutcome, Verdicts},
@@ -94,7 +94,12 @@ impl Default for BroadcastOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum BroadcastError {
     /// The server rejected an envelope, and has not read the subsequent ones.
-    #[error("envelope {index} was refused: {} {info}", status_name(*status))]
+    /// The envelope is in no block, unless [`is_outcome_unknown`](Self::is_outcome_unknown) returns true.
+    #[error(
+        "envelope {index} {}: {} {info}",
+        if info.starts_with(OUTCOME_UNKNOWN) { "is not confirmed" } else { "was refused" },
+        status_name(*status)
+    )]
     Refused {
         /// Zero-based index of the envelope on this stream. All earlier envelopes were acknowledged.
         index: u64,

@@ -140,6 +140,14 @@ impl Channel {
         let genesis = self.verifier_after(genesis)?;
         let (mut chain, reader) = (genesis.clone(), self.reader(&connection));
         let passed = advance(&mut chain, newest.number(), &reader, self.options.silence).await?;
+        let first_quorum = passed.first_quorum.as_ref().filter(|_| !genesis.is_bft());
+        // The survey confirms a migration that no BFT block follows yet.
+        let last_config = passed
+            .last_config
+            .as_ref()
+            .filter(|_| passed.first_quorum.is_some());
+        self.confirm(&genesis, [first_quorum, last_config], &connection)
+            .await?;
         // `number` came from an unverified header, so use the number of the last verified config block instead.
         let number = passed.last_config.as_ref().and_then(ChainVerifier::tip);
         let number = number.map_or(BlockNumber::GENESIS, |(number, _)| number);

@@ -2,6 +2,7 @@
 //! trusted.
 
 mod config;
+mod confirm;
 mod survey;
 
 use std::sync::atomic::Ordering;

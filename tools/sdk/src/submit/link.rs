@@ -59,7 +59,7 @@ pub enum SendOutcome<P> {
 }
 
 /// Whether a refusal concerns the orderer and not the envelope.
-pub(super) fn concerns_orderer(reason: &str) -> bool {
+pub(crate) fn concerns_orderer(reason: &str) -> bool {
     reason.contains(NO_CHANNEL)
 }
 
@@ -184,6 +184,11 @@ impl Link {
             queue,
             _reader: task,
         }
+    }
+
+    /// Whether the stream goes to all orderers of a BFT channel.
+    pub(super) fn is_group(&self) -> bool {
+        self.node.is_none()
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {

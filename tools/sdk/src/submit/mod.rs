@@ -25,7 +25,7 @@ use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::Error;
-use crate::broadcast::{Acknowledge, status_name};
+use crate::broadcast::{Acknowledge, NONE_ACCEPTED, status_name};
 use crate::channel::Channel;
 use crate::envelope::{Nonce, SignedEnvelope};
 use link::{Links, SendOutcome};
@@ -89,7 +89,17 @@ impl Draft {
 #[derive(Default)]
 struct Progress {
     may_be_ordered: Arc<AtomicBool>,
+    /// Whether the envelope was sent again without proof that the previous copy is in no block.
+    has_earlier_copy: bool,
     reason: Option<String>,
+}
+
+impl Progress {
+    /// Records that the newest copy will not be ordered.
+    fn not_taken(&self) {
+        self.may_be_ordered
+            .store(self.has_earlier_copy, Ordering::Relaxed);
+    }
 }
 
 /// The outcome of an envelope that an orderer may have accepted.
@@ -165,7 +175,7 @@ impl Submissions {
     ) -> Result<(), Error> {
         let mut progress = Progress {
             may_be_ordered,
-            reason: None,
+            ..Progress::default()
         };
         let work = self.send_to_any(&self.accepted, signed, &mut progress);
         let outcome = timeout(self.channel.options.patience, work).await;
@@ -224,7 +234,7 @@ impl Submissions {
             if let Some(receipt) = settled(watch, &mut expected, signed.tx_id, settle).await {
                 return receipt;
             }
-            progress.may_be_ordered.store(false, Ordering::Relaxed);
+            progress.has_earlier_copy = true;
         }
     }
 
@@ -244,21 +254,34 @@ impl Submissions {
                     Outcome::Success,
                     "acknowledged, but not yet seen in a block".to_owned(),
                 ),
+                SendOutcome::MayBeCommitted(reason)
+                    if link.is_group() && reason.starts_with(NONE_ACCEPTED) =>
+                {
+                    (progress.has_earlier_copy, progress.reason) = (true, Some(reason));
+                    sleep(RETRY_DELAY).await;
+                    continue;
+                }
                 SendOutcome::MayBeCommitted(reason) => (Outcome::MayBeCommitted, reason),
                 SendOutcome::Lost { reason, process } => (Outcome::Lost(process), reason),
                 SendOutcome::NotTaken(reason) => {
-                    progress.may_be_ordered.store(false, Ordering::Relaxed);
+                    progress.not_taken();
                     progress.reason = Some(reason);
                     sleep(RETRY_DELAY).await;
                     continue;
                 }
                 SendOutcome::Refused { status, reason } => {
-                    progress.may_be_ordered.store(false, Ordering::Relaxed);
+                    progress.not_taken();
                     refusals += 1;
                     if link::concerns_orderer(&reason) && refusals < self.channel.targets.len() {
                         continue;
                     }
                     let status = status_name(status);
+                    if progress.has_earlier_copy && !reason.contains(ONLY_TRANSACTIONS) {
+                        return Err(Error::Unknown {
+                            tx_id: signed.tx_id,
+                            reason: format!("a later attempt failed with {status}: {reason}"),
+                        });
+                    }
                     return Err(Error::Refused { status, reason });
                 }
             };

@@ -15,6 +15,7 @@ mod tally;
 mod tests;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use configtx::bft;
@@ -22,6 +23,7 @@ use prost::Message as _;
 use protos::wire::common::Status;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
 
 use super::{BroadcastAnswers, BroadcastOptions, BroadcastSender, relay};
 use crate::connection::{ConnectError, Connection, Target};
@@ -31,6 +33,11 @@ pub use tally::Tally;
 
 /// Prefix of the rejection message for an envelope that was not sent to any orderer.
 pub(crate) const TOO_FEW: &str = "too few orderers can be reached";
+/// Prefix of the message for an envelope that can be sent again, although a faulty orderer may have kept it.
+pub(crate) const NONE_ACCEPTED: &str = "outcome unknown: no orderer has accepted the envelope";
+
+/// How long to wait for the remaining responses to an envelope that too many orderers object to.
+const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of responses waiting to be counted.
 const VOTES_MAX: usize = 1024;
@@ -82,7 +89,7 @@ impl BroadcastGroup {
     }
 
     /// Opens a stream to all orderers of a channel with `consenters` members. An envelope is acknowledged once a quorum
-    /// has it, including orderers that already had it, and rejected once more than f orderers reject it.
+    /// has it, including orderers that already had it, and rejected only if it cannot be ordered.
     ///
     /// At level [`Committed`](super::Acknowledge::Committed), more than f orderers must respond, regardless of the group's
     /// size. Otherwise the outcome is reported as unknown. [`Client::bft_broadcast`](crate::Client::bft_broadcast)
@@ -144,8 +151,17 @@ async fn run(
         members.spawn(member.run());
     }
     let (mut counting, mut has_ended) = (Vec::new(), false);
+    let (mut failing, mut deadline) = (None, Instant::now());
     while !(has_ended && tally.is_empty()) {
+        if failing != tally.failing() {
+            (failing, deadline) = (tally.failing(), Instant::now() + LATE_RESPONSE_TIMEOUT);
+        }
         tokio::select! {
+            () = sleep_until(deadline), if failing.is_some() => {
+                // The tally must know of every copy that was sent.
+                members.shutdown().await;
+                return give_up(tally, received, &responses);
+            }
             envelope = envelopes.recv(), if !has_ended => match envelope {
                 Some(envelope) => {
                     tally.add();
@@ -163,6 +179,18 @@ async fn run(
                 }
             }
         }
+    }
+}
+
+/// Counts the remaining votes, and fails the oldest envelope that they do not decide.
+fn give_up(mut tally: Tally, mut votes: mpsc::Receiver<Vote>, responses: &mpsc::Sender<Bytes>) {
+    while let Ok(vote) = votes.try_recv() {
+        count(&mut tally, vote);
+    }
+    if forward_responses(&mut tally, responses)
+        && let Some(response) = tally.give_up()
+    {
+        let _ = responses.try_send(response.encode_to_vec().into()); // the receiver may have been dropped
     }
 }
 

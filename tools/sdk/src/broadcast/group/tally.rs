@@ -1,4 +1,7 @@
 //! Counts the responses of a group's orderers, as Fabric's gateways do: an envelope is accepted once a quorum has it.
+//!
+//! One member is enough to get an envelope ordered, and a faulty member may order an envelope that it has rejected. A
+//! rejection is therefore reported only if no member has accepted the envelope and correct members find it invalid.
 
 use std::collections::VecDeque;
 
@@ -6,8 +9,9 @@ use configtx::bft;
 use protos::wire::common::Status;
 use protos::wire::orderer::BroadcastResponse;
 
-use super::TOO_FEW;
+use super::{NONE_ACCEPTED, TOO_FEW};
 use crate::broadcast::{Acknowledge, OUTCOME_UNKNOWN};
+use crate::submit::link::concerns_orderer;
 
 /// The reason why an orderer is not counted as having the envelope.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,8 +30,7 @@ pub struct Tally {
     orderers: usize,
     /// The number of orderers that must accept an envelope.
     needed: usize,
-    /// The maximum number of orderers that can reject an envelope without failing it.
-    refusals_max: usize,
+    consenters: usize,
     /// Index of the oldest envelope without a response.
     first: u64,
     open: VecDeque<Votes>,
@@ -52,6 +55,26 @@ impl Votes {
         let has_objected = |orderer: &usize| self.objections.iter().any(|(of, _)| of == orderer);
         self.accepted > 0 || self.objections.iter().any(broke_off) || !self.sent_to.iter().all(has_objected)
     }
+
+    fn refusals(&self) -> impl Iterator<Item = &BroadcastResponse> + Clone {
+        self.objections
+            .iter()
+            .filter_map(|(_, non_acceptance)| match non_acceptance {
+                NonAcceptance::Refused(response) => Some(response),
+                NonAcceptance::NoResponse(_) | NonAcceptance::Unreachable(_) => None,
+            })
+    }
+
+    /// Returns the most common rejection, so that a faulty orderer cannot choose the reported one.
+    fn common_refusal(&self) -> Option<&BroadcastResponse> {
+        self.refusals().max_by_key(|one| {
+            let alike = self.refusals().filter(|other| other.status == one.status);
+            (
+                alike.clone().count(),
+                alike.filter(|other| other.info == one.info).count(),
+            )
+        })
+    }
 }
 
 impl Tally {
@@ -63,7 +86,7 @@ impl Tally {
         Self {
             orderers,
             needed,
-            refusals_max: orderers.saturating_sub(needed),
+            consenters,
             first: 0,
             open: VecDeque::new(),
         }
@@ -142,42 +165,57 @@ impl Tally {
                 info: String::new(),
             });
         }
-        let spare = self.orderers.saturating_sub(self.needed);
         let have_all_voted = votes.accepted + votes.objections.len() == self.orderers;
-        if votes.objections.len() <= spare && !have_all_voted {
-            return None;
-        }
-        let mut refusals = votes
-            .objections
-            .iter()
-            .filter_map(|(_, non_acceptance)| match non_acceptance {
-                NonAcceptance::Refused(response) => Some(response),
-                NonAcceptance::NoResponse(_) | NonAcceptance::Unreachable(_) => None,
-            });
-        if refusals.clone().count() > self.refusals_max {
-            return refusals.next_back().cloned();
-        }
-        // An orderer that has neither received the envelope nor objected is still connecting, and may receive it
-        // shortly.
-        let is_certain = votes.may_be_ordered() || votes.objections.len() == self.orderers;
-        is_certain.then(|| self.unreachable_response(votes))
+        // Otherwise the remaining responses decide whether the envelope can be ordered.
+        let is_unknown = votes.accepted > 0 || (votes.may_be_ordered() && votes.refusals().count() == 0);
+        (have_all_voted || (self.lacks_quorum(votes) && is_unknown)).then(|| self.failure(votes))
     }
 
-    /// Builds the response when too many orderers have neither accepted nor rejected the envelope.
-    fn unreachable_response(&self, votes: &Votes) -> BroadcastResponse {
-        let reason = votes
-            .objections
-            .last()
-            .map_or(
-                "too few orderers are listed",
-                |(_, non_acceptance)| match non_acceptance {
-                    NonAcceptance::Refused(response) => &response.info,
-                    NonAcceptance::NoResponse(reason) | NonAcceptance::Unreachable(reason) => reason,
-                },
-            );
-        let Self { orderers, needed, .. } = self;
-        let info = if votes.may_be_ordered() {
-            let accepted = votes.accepted;
+    fn lacks_quorum(&self, votes: &Votes) -> bool {
+        votes.objections.len() > self.orderers.saturating_sub(self.needed)
+    }
+
+    /// Returns the index of the oldest pending envelope, if too many orderers object to it.
+    pub(super) fn failing(&self) -> Option<u64> {
+        self.lacks_quorum(self.open.front()?).then_some(self.first)
+    }
+
+    /// Fails the oldest pending envelope without waiting for further responses. Sending must have stopped.
+    pub(super) fn give_up(self) -> Option<BroadcastResponse> {
+        self.open.front().map(|votes| self.failure(votes))
+    }
+
+    /// Whether the rejections show that the envelope is in no block.
+    fn is_refused(&self, votes: &Votes) -> bool {
+        let permanent = votes
+            .refusals()
+            .filter(|one| one.status() != Status::ServiceUnavailable);
+        let count = permanent.clone().count();
+        let invalid = permanent.filter(|one| !concerns_orderer(&one.info)).count();
+        let is_invalid = invalid > bft::faulty_max(self.consenters) || count == self.orderers;
+        // After a temporary rejection, the envelope is sent again.
+        let is_nowhere = !votes.may_be_ordered() && count == votes.refusals().count();
+        // A silent orderer may have the envelope, but cannot get the votes for it if a quorum has rejected it.
+        votes.accepted == 0 && (count >= bft::quorum(self.consenters) || (is_invalid && is_nowhere))
+    }
+
+    /// Builds the response for an envelope that too few orderers have accepted.
+    fn failure(&self, votes: &Votes) -> BroadcastResponse {
+        let refusal = votes.common_refusal();
+        let reason = match (refusal, votes.objections.last()) {
+            (Some(refusal), _) if self.is_refused(votes) => return refusal.clone(),
+            (Some(refusal), _) => &refusal.info,
+            (None, Some((_, NonAcceptance::NoResponse(reason) | NonAcceptance::Unreachable(reason)))) => {
+                reason
+            }
+            (None, _) => "too few orderers are listed",
+        };
+        let (Self { orderers, needed, .. }, accepted) = (self, votes.accepted);
+        let is_rejected_by_quorum = votes.refusals().count() >= bft::quorum(self.consenters);
+        let info = if accepted == 0 && refusal.is_some() && (is_rejected_by_quorum || !votes.may_be_ordered())
+        {
+            format!("{NONE_ACCEPTED}: {reason}")
+        } else if votes.may_be_ordered() || !votes.sent_to.is_empty() {
             format!(
                 "{OUTCOME_UNKNOWN}: {accepted} of {orderers} orderers have accepted the envelope, but \
                  {needed} must accept it: {reason}"
@@ -250,18 +288,46 @@ mod tests {
         assert!(next_response(&mut single).unwrap().1.starts_with(OUTCOME_UNKNOWN));
     }
 
+    /// Returns the final response of four orderers: Accepts, Forbids, Lies about the reason, is Paused, has No channel,
+    /// is Silent, or is Down.
+    fn outcome(orderers: &str) -> String {
+        let mut tally = new_tally(orderers.len(), 4);
+        for (orderer, kind) in orderers.chars().enumerate().filter(|(_, kind)| *kind != 'D') {
+            tally.sent(orderer, 0);
+            let paused = BroadcastResponse {
+                status: Status::ServiceUnavailable as i32,
+                info: "intake is paused".to_owned(),
+            };
+            match kind {
+                'A' => tally.accept(orderer, 0),
+                'F' => tally.object(orderer, 0, refused("forbidden")),
+                'L' => tally.object(orderer, 0, refused("a false reason")),
+                'N' => tally.object(orderer, 0, refused("channel does not exist")),
+                'P' => tally.object(orderer, 0, NonAcceptance::Refused(paused)),
+                _ => {}
+            }
+            if let Some(response) = tally.next_answer() {
+                return response.info;
+            }
+        }
+        assert_eq!(tally.failing(), Some(0));
+        tally.give_up().unwrap().info
+    }
+
     #[test]
-    fn more_than_f_rejections_reject_envelope() {
-        let mut tally = new_tally(4, 4);
-        tally.accept(0, 0);
-        tally.object(1, 0, refused("a"));
-        tally.object(1, 0, refused("a again"));
-        assert_eq!(next_response(&mut tally), None);
-        tally.object(2, 0, refused("b"));
-        assert_eq!(
-            next_response(&mut tally),
-            Some((Status::Forbidden, "b".to_owned()))
-        );
+    fn envelope_that_correct_members_find_invalid_is_refused() {
+        for orderers in ["FFFF", "FFFL", "FFFS", "FFFP", "FFDD", "FFD", "F"] {
+            assert_eq!(outcome(orderers), "forbidden", "{orderers}");
+        }
+    }
+
+    #[test]
+    fn envelope_that_may_be_ordered_is_not_refused() {
+        for orderers in [
+            "AAPP", "PPAA", "AFFD", "FFFA", "FFSS", "PPPL", "PPPP", "NLDD", "FLPP", "NNAA",
+        ] {
+            assert!(outcome(orderers).starts_with(OUTCOME_UNKNOWN), "{orderers}");
+        }
     }
 
     #[test]

@@ -152,6 +152,22 @@ async fn rejection_by_two_of_four_ends_stream() {
     let (one, third) = orderer(refusing).await;
     let (_, fourth) = orderer(refusing).await;
     let refused = submit([first, second, third, fourth]).await;
+    assert!(refused.as_ref().is_err_and(BroadcastError::is_outcome_unknown));
+    let message = refused.unwrap_err().to_string();
+    assert!(message.starts_with("envelope 7 is not confirmed"), "{message}");
+    assert_eq!(ordered(&one).len(), 7, "nothing behind it is ordered there");
+}
+
+#[tokio::test]
+async fn rejection_by_all_running_members_is_a_refusal() {
+    let refusing = Faults {
+        refuse_at: Some(7),
+        ..Faults::default()
+    };
+    let (one, first) = orderer(refusing).await;
+    let (_, second) = orderer(refusing).await;
+    let (_, third) = orderer(refusing).await;
+    let refused = submit([first, second, third, unused_address()]).await;
     let Err(BroadcastError::Refused { index, status, info }) = refused else {
         panic!("not refused: {refused:?}")
     };

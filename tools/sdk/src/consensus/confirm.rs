@@ -1,0 +1,133 @@
+//! Decides whether a BFT block after a gap belongs to the channel. Its signatures cannot show that, because the same
+//! consenters may sign for several channels. Only a hash link or the agreement of f + 1 members does.
+
+use std::time::Duration;
+
+use configtx::bft;
+use configtx::chain_verify::ChainVerifier;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use protos::BlockNumber;
+use protos::block::Hash;
+use tokio::time::{sleep, timeout};
+
+use super::HEDGE_DELAY;
+use crate::Backoff;
+use crate::channel::{Channel, NodeError};
+use crate::connection::Connection;
+use crate::history::{self, HistoryError};
+
+/// Delays between requests to an orderer that is unreachable or does not have a block yet.
+const HEADER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+
+/// The number and header hash of a block.
+type BlockId = (BlockNumber, Hash);
+
+impl Channel {
+    /// Moves `chain` forward to block `last` of the orderer `source`. On error, `chain` is unchanged.
+    pub(crate) async fn advance(
+        &self,
+        chain: &mut ChainVerifier,
+        last: BlockNumber,
+        source: &Connection,
+    ) -> Result<(), NodeError> {
+        let (mut claimed, reader) = (chain.clone(), self.reader(source));
+        let passed = history::advance(&mut claimed, last, &reader, self.options.silence).await?;
+        self.confirm(chain, [passed.last_config.as_ref(), Some(&claimed)], source)
+            .await?;
+        *chain = claimed;
+        Ok(())
+    }
+
+    /// Checks that the `claimed` states, which were verified with blocks from `source`, continue `trusted`.
+    pub(super) async fn confirm(
+        &self,
+        trusted: &ChainVerifier,
+        claimed: [Option<&ChainVerifier>; 2],
+        source: &Connection,
+    ) -> Result<(), NodeError> {
+        let mut known = trusted.tip().unwrap_or_default();
+        for chain in claimed.into_iter().flatten() {
+            let (block, needed) = (chain.tip().unwrap_or_default(), self.confirmations_needed(chain));
+            if needed > 1 && block.0 > known.0.next() {
+                tokio::select! {
+                    Some(agreed) = self.agreement(block, needed) => agreed?,
+                    linked = Box::pin(self.hash_link(known, block, needed, source)) => linked?,
+                }
+            }
+            known = known.max(block);
+        }
+        Ok(())
+    }
+
+    /// Returns f + 1, or the number of listed orderers if that is smaller. Under Raft, each orderer is trusted.
+    fn confirmations_needed(&self, chain: &ChainVerifier) -> usize {
+        let listed = self.distinct_nodes().count();
+        chain.bundle().filter(|_| chain.is_bft()).map_or(1, |config| {
+            let members = config.orderer().consenters.len().max(listed);
+            (bft::faulty_max(members) + 1).min(listed)
+        })
+    }
+
+    /// Waits until `needed` orderers confirm the block, or as many have another one. Returns `None` if too few respond.
+    async fn agreement(&self, (number, hash): BlockId, needed: usize) -> Option<Result<(), NodeError>> {
+        let ask = |node| timeout(self.options.silence, self.hash_at(node, number));
+        let mut requests: FuturesUnordered<_> = self.distinct_nodes().map(ask).collect();
+        let (mut same, mut different) = (0, 0);
+        while same < needed && different < needed {
+            match requests.next().await? {
+                Ok(theirs) if theirs == hash => same += 1,
+                Ok(_) => different += 1,
+                Err(_) => {}
+            }
+        }
+        let outvoted =
+            || NodeError::Untrusted(format!("{different} orderers have a different block {number}"));
+        Some((same >= needed).then_some(()).ok_or_else(outvoted))
+    }
+
+    /// Asks an orderer for a header until it responds with one.
+    async fn hash_at(&self, node: usize, number: BlockNumber) -> Hash {
+        let mut backoff = HEADER_BACKOFF;
+        loop {
+            if let Ok(connection) = self.group.connection(node).await
+                && let Ok(header) = self.block(&connection, history::header(number)).await
+            {
+                return *header.hash();
+            }
+            backoff.wait().await;
+        }
+    }
+
+    /// Links `block` to the earlier block `known` or, if the headers in between are pruned, to a later block that the
+    /// orderers agree on.
+    async fn hash_link(
+        &self,
+        known: BlockId,
+        block: BlockId,
+        needed: usize,
+        source: &Connection,
+    ) -> Result<(), NodeError> {
+        // There may be millions of headers, so the other orderers get time to respond first.
+        sleep(HEDGE_DELAY).await;
+        let (reader, silence) = (self.reader(source), self.options.silence);
+        match history::check_link(known, block, &reader, silence).await {
+            Err(HistoryError::Deliver(_)) => {}
+            linked => return Ok(linked?),
+        }
+        let unconfirmed = || {
+            NodeError::Temporary(format!(
+                "cannot verify block {}: fewer than {needed} of the listed orderers confirm it, and the headers \
+                 that link it to block {} are unavailable; list all members in the connection file",
+                block.0, known.0
+            ))
+        };
+        let newest = self.newest(source, true).await?;
+        let newest = (newest.number(), *newest.hash());
+        self.agreement(newest, needed).await.ok_or_else(unconfirmed)??;
+        match history::check_link(block, newest, &reader, silence).await {
+            Err(HistoryError::Deliver(_)) => self.agreement(block, needed).await.ok_or_else(unconfirmed)?,
+            linked => Ok(linked?),
+        }
+    }
+}
