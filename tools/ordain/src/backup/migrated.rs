@@ -1,7 +1,7 @@
 //! Keeps forged blocks out of the copy of a channel that has migrated to BFT. Blocks before the migration carry a
 //! single signature, which any member can produce.
 
-use protos::SealedBlock;
+use protos::{BlockNumber, SealedBlock};
 use sdk::{Blocks, Client};
 
 use crate::Failure;
@@ -16,9 +16,8 @@ pub(super) enum ProvenBlocks {
 }
 
 impl ProvenBlocks {
-    /// Checks that `block` belongs to the channel. Must be called for consecutive blocks.
-    pub(super) async fn check(&mut self, block: &SealedBlock) -> Result<(), Failure> {
-        let number = block.number();
+    /// Returns block `number`, or `None` if the channel does not use BFT. Must be called for consecutive blocks.
+    pub(super) async fn get(&mut self, number: BlockNumber) -> Result<Option<SealedBlock>, Failure> {
         let next = async {
             if let Self::Unopened(client) = self {
                 *self = client
@@ -27,22 +26,23 @@ impl ProvenBlocks {
                     .map_or(Self::NotNeeded, Self::Open);
             }
             match self {
-                Self::Open(blocks) => Ok(blocks
-                    .next()
-                    .await?
-                    .is_some_and(|proven| proven.hash() == block.hash())),
-                Self::Unopened(_) | Self::NotNeeded => Ok::<_, sdk::Error>(true),
+                Self::Open(blocks) => blocks.next().await,
+                Self::Unopened(_) | Self::NotNeeded => Ok(None),
             }
         };
-        if Wait::default()
-            .until(format_args!("verification of block {number}"), next)
-            .await??
-        {
-            return Ok(());
-        }
-        Err(Failure::new(format!(
-            "block {number} from this node is not part of the chain signed by a quorum"
-        ))
-        .hint("the node is faulty; select another one with --orderer"))
+        let what = format!("verification of block {number}");
+        Ok(Wait::default().until(what, next).await??)
     }
+}
+
+/// Checks that `block` has the header of the `proven` block, if there is one.
+pub(super) fn check_proven(proven: Option<&SealedBlock>, block: &SealedBlock) -> Result<(), Failure> {
+    if proven.is_none_or(|proven| proven.hash() == block.hash()) {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "block {} from this node is not part of the chain signed by a quorum",
+        block.number()
+    ))
+    .hint("the node is faulty; select another one with --orderer"))
 }

@@ -6,7 +6,7 @@ mod pruned;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use client::backup::BlockCopy;
+use client::backup::{AppendError, BlockCopy};
 use client::connection_file::ConnectionFile;
 use client::deliver::{DeliverService, Position, Seek};
 use protos::{BlockNumber, SealedBlock};
@@ -14,9 +14,10 @@ use sdk::blocks::{BlockSource, FailoverStream, Timeouts};
 use serde::Serialize;
 
 use super::connect::{ConnectionArgs, Wait, choose};
+use super::deliver::failover::{on_any_node, valid_copy};
 use super::deliver::read_block;
 use super::{Failure, output};
-use migrated::ProvenBlocks;
+use migrated::{ProvenBlocks, check_proven};
 
 /// Number of bytes between syncs, which bounds the data lost in a crash.
 const SYNC_BYTES: u64 = 32 << 20;
@@ -34,7 +35,7 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 /// with read access to the channel can back it up. If no node is ordering the channel, the existing blocks are copied.
 /// `orderer ledger import` loads the backup into a node's data folder. The file uses Fabric's block file format.
 ///
-/// If a node fails or is missing a block, the command continues with the next node in the connection file. Nodes serve
+/// If a node fails, is missing a block or sends an invalid one, the command continues with the next node. Nodes serve
 /// pruned blocks from their archives. If no node can serve the block, the command fails and reports the first available
 /// block, which you can pass to --from.
 #[derive(Debug, clap::Args)]
@@ -87,9 +88,12 @@ impl Args {
         } else {
             // Verifying a partial copy requires the channel's config blocks.
             choose(&nodes.source).await?;
-            let configs = nodes
-                .configs(&nodes.one(Position::Newest).await?, genesis.as_ref())
-                .await?;
+            let configs = async |_| {
+                nodes
+                    .configs(&nodes.one(Position::Newest).await?, genesis.as_ref())
+                    .await
+            };
+            let configs = on_any_node(&nodes.source, configs).await?;
             BlockCopy::open_from(&self.output, BlockNumber(self.from), configs)?
         };
         if copy.cut_bytes() > 0 {
@@ -230,18 +234,25 @@ impl Nodes {
             return Ok(0);
         }
         let bar = cli::progress::bar(last.0 - first.0 + 1, BAR);
-        let mut stream = self.stream(Seek::range(Position::Number(first), Position::Number(last)));
+        let stream_from = |first| self.stream(Seek::range(Position::Number(first), Position::Number(last)));
+        let mut stream = stream_from(first);
         let (mut synced, mut wait) = (copy.bytes(), Wait::default());
         let mut proven = ProvenBlocks::Unopened(self.client.clone());
         while copy.next() <= last {
             let block = self
                 .next(&mut stream, Position::Number(copy.next()), &mut wait)
                 .await?;
-            check_genesis(genesis, &block)?;
-            if !copy.needs_quorum() {
-                proven.check(&block).await?;
+            let expected = if copy.needs_quorum() {
+                None
+            } else {
+                // A wrong genesis file gets the more specific error.
+                let expected = proven.get(block.number()).await;
+                expected.or_else(|failure| check_genesis(genesis, &block).and(Err(failure)))?
+            };
+            self.append(copy, &block, expected.as_ref(), genesis).await?;
+            if stream.node() != self.source.preferred() {
+                stream = stream_from(copy.next());
             }
-            copy.append(&block)?;
             bar.inc(1);
             if copy.bytes() - synced >= SYNC_BYTES {
                 sync(copy)?;
@@ -251,6 +262,30 @@ impl Nodes {
         sync(copy)?;
         bar.finish_and_clear();
         Ok(last.0 - first.0 + 1)
+    }
+
+    /// Appends `block` or, if it is invalid, another node's copy of it.
+    async fn append(
+        &self,
+        copy: &mut BlockCopy,
+        block: &SealedBlock,
+        proven: Option<&SealedBlock>,
+        genesis: Option<&SealedBlock>,
+    ) -> Result<(), Failure> {
+        let mut written = Ok(());
+        let mut append = |block: &SealedBlock| {
+            check_genesis(genesis, block)?;
+            check_proven(proven, block)?;
+            match copy.append(block) {
+                Err(error @ AppendError::Verify(_)) => return Err(error.into()),
+                result => written = result,
+            }
+            Ok(())
+        };
+        if let Err(failure) = append(block) {
+            valid_copy(&self.source, block.number(), failure, append).await?;
+        }
+        Ok(written?)
     }
 }
 

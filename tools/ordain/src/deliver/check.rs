@@ -39,14 +39,14 @@ fn check_same(known: &SealedBlock, got: &SealedBlock) -> Result<(), Failure> {
 }
 
 /// Explains why the block before `first` cannot be fetched; most often the chain is shorter.
-async fn missing_block(node: &Node, first: BlockNumber, error: DeliverError) -> Failure {
+pub(super) async fn missing_block(node: &Node, first: BlockNumber, failure: Failure) -> Failure {
     match node.one(Position::Newest).await {
         Ok(newest) if newest.number().next() < first => Failure::new(format!(
             "block {first} does not exist yet: the newest block is {}",
             newest.number()
         ))
         .hint("pass --from next --follow to wait for new blocks"),
-        _ => error.into(),
+        _ => failure,
     }
 }
 
@@ -58,6 +58,7 @@ pub(super) struct Check {
 
 enum State {
     Off,
+    BySource,
     /// Block 0 has not arrived yet.
     Waiting(Option<SealedBlock>),
     Running(Box<ChainVerifier>),
@@ -68,15 +69,14 @@ impl Check {
     pub(super) async fn prepare(
         node: &Node,
         first: BlockNumber,
-        genesis: Option<&Path>,
+        known: Option<SealedBlock>,
     ) -> Result<Self, Failure> {
-        let known = genesis.map(read_block).transpose()?;
         if first == BlockNumber::GENESIS {
             return Ok(Self::from_genesis(known));
         }
         let previous = match node.one(Position::Number(BlockNumber(first.0 - 1))).await {
             Err(error @ DeliverError::Refused { status: 404 }) => {
-                return Err(missing_block(node, first, error).await);
+                return Err(missing_block(node, first, error.into()).await);
             }
             previous => previous?,
         };
@@ -115,6 +115,14 @@ impl Check {
         }
     }
 
+    /// For a source that verifies its blocks itself, starting from the genesis block.
+    pub(super) fn by_source(known: Option<SealedBlock>) -> Self {
+        Self {
+            state: State::BySource,
+            ..Self::from_genesis(known)
+        }
+    }
+
     fn from_genesis(known: Option<SealedBlock>) -> Self {
         let trust = match known {
             Some(_) => "block 0 matches the genesis file",
@@ -132,7 +140,7 @@ impl Check {
 
     pub(super) fn next(&mut self, block: &SealedBlock) -> Result<(), Failure> {
         match &mut self.state {
-            State::Off => Ok(()),
+            State::Off | State::BySource => Ok(()),
             State::Running(verifier) => Ok(verifier.check(block)?),
             State::Waiting(known) => {
                 if let Some(known) = known {

@@ -1,6 +1,7 @@
 //! `ordain deliver`
 
 mod check;
+pub(crate) mod failover;
 mod source;
 
 use std::io::IsTerminal as _;
@@ -10,16 +11,18 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use client::connection::Connection;
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use client::deliver::{DeliverError, DeliverService, DeliverStream, Position, Resume, Seek};
 use client::envelope::EnvelopeSigner;
 use protos::{BlockNumber, SealedBlock};
+use sdk::blocks::BlockSource;
 
 use super::Failure;
-use super::connect::{ConnectionArgs, Wait, connect_to_read};
+use super::connect::{ConnectionArgs, Wait, choose};
 use super::genesis::duration;
 use super::output;
 use super::show::BlockView;
-use check::Check;
+use check::{Check, missing_block};
+use failover::{on_any_node, valid_copy};
 use source::Source;
 
 pub(super) use check::read_block;
@@ -28,7 +31,7 @@ pub(super) use check::read_block;
 ///
 /// Verifies each block's link to its predecessor, its data hash and its orderer signatures against the config active at
 /// that block, starting from the genesis block if the connection file specifies one. The last line reports what was
-/// verified. If verification fails, the command exits with status 1.
+/// verified. If no node has a valid copy of a block, the command exits with status 1.
 ///
 /// Blocks are read from a node that is ordering the channel. If no such node is available, for example after quorum
 /// loss, they are read from any node that stores them, with a warning that newer blocks may exist. --follow then waits
@@ -138,32 +141,54 @@ impl Args {
         let targets = file.targets()?;
         // Read the files first, so that errors in them are reported without contacting a node.
         let signer = file.signer()?;
-        let reached = connect_to_read(&targets, &signer).await?;
+        let genesis = file.genesis.as_deref().filter(|_| !self.no_verify);
+        let genesis = genesis.map(read_block).transpose()?;
+        let nodes = BlockSource::new(&targets, signer.clone(), DeliverService::Orderer);
+        let reached = choose(&nodes).await?;
         let node = Node {
             connection: reached.connection.clone(),
             signer,
         };
         let mut wait = Wait::at_most(self.timeout);
-        let begin = async {
-            let (first, last) = node.range(self.from, self.to, self.follow).await?;
-            let check = if self.no_verify {
-                Check::none()
-            } else {
-                Check::prepare(&node, first, file.genesis.as_deref()).await?
-            };
-            Ok::<_, Failure>((first, last, check))
-        };
         let response = format!("a response from {}", reached.address);
-        let (first, last, mut check) = wait.until(response, begin).await??;
+        let range = node.range(self.from, self.to, self.follow);
+        let (first, last) = wait.until(&response, range).await??;
+        let opened = Source::open(
+            &file,
+            &reached,
+            first,
+            genesis.is_some(),
+            Wait::at_most(self.timeout),
+        );
+        let mut source = match opened.await {
+            Ok(source) => source,
+            Err(failure) => {
+                return Err(wait
+                    .until(&response, missing_block(&node, first, failure))
+                    .await?);
+            }
+        };
+        let mut check = if self.no_verify {
+            Check::none()
+        } else if source.is_verified {
+            Check::by_source(genesis)
+        } else {
+            let prepare = async |index| {
+                let (connection, signer) = (nodes.connect(index).await?, node.signer.clone());
+                Check::prepare(&Node { connection, signer }, first, genesis.clone()).await
+            };
+            wait.until(&response, on_any_node(&nodes, prepare)).await??
+        };
         let mut printer = Printer {
             format,
             save: self.save,
         };
-        let mut source = Source::open(&file, &reached, first, check.is_on(), wait).await?;
         let (mut due, mut count) = (first, 0);
         while last.is_none_or(|last| due <= last) {
-            let block = source.next(due).await?;
-            check.next(&block)?;
+            let mut block = source.next(due).await?;
+            if let Err(failure) = check.next(&block) {
+                block = valid_copy(&nodes, due, failure, |copy| check.next(copy)).await?;
+            }
             printer.print(&block, check.is_on())?;
             (due, count) = (due.next(), count + 1);
         }

@@ -13,6 +13,8 @@ use crate::{Failure, admin_tls};
 pub(super) struct Source {
     file: ConnectionFile,
     blocks: Blocks,
+    /// Whether the blocks need no further verification.
+    pub(super) is_verified: bool,
     /// The orderer last reported to the user.
     from: Address,
     /// Whether the last notice reported that no orderer is ordering the channel.
@@ -33,22 +35,24 @@ impl Source {
     ) -> Result<Self, Failure> {
         let mut file = file.clone();
         file.orderers.rotate_left(reached.index);
+        file.genesis.take_if(|_| !uses_genesis);
         let open = async {
-            if uses_genesis && file.genesis.is_some() {
-                let client = Client::new(&file, Options::default())?;
-                if let Some(blocks) = client.bft_blocks(first.0).await? {
-                    return Ok(blocks);
-                }
+            let mut client = Client::new(&file, Options::default())?;
+            if let Some(blocks) = client.bft_blocks(first.0).await? {
+                return Ok((blocks, true));
             }
-            file.genesis = None;
-            Client::new(&file, Options::default())?.blocks(first.0).await
+            if file.genesis.take().is_some() {
+                client = Client::new(&file, Options::default())?;
+            }
+            client.blocks(first.0).await.map(|blocks| (blocks, false))
         };
-        let blocks = wait.until("a connection", open).await??;
+        let (blocks, is_verified) = wait.until("a connection", open).await??;
         Ok(Self {
             from: blocks.orderer().clone(),
             is_stale: reached.is_stale,
             file,
             blocks,
+            is_verified,
             wait,
         })
     }

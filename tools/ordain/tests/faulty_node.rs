@@ -1,0 +1,113 @@
+//! Reads a channel whose first node serves invalid or foreign blocks.
+
+mod program;
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use fakeorderer::{FakeOrderer, Faults, SignedChain};
+use program::{ordain, succeed};
+use protos::SealedBlock;
+use serde_json::json;
+use tempfile::TempDir;
+
+struct Network {
+    folder: TempDir,
+    orderers: Vec<Arc<FakeOrderer>>,
+    raft: SignedChain,
+}
+
+impl Network {
+    async fn start() -> Self {
+        let (mut orderers, mut addresses) = (Vec::new(), Vec::new());
+        for _ in 0..4 {
+            let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+            orderers.push(orderer);
+            addresses.push(address);
+        }
+        let msp = Path::new(env!("CARGO_MANIFEST_DIR")).join(
+            "../../tests/vectors/ecdsa/crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test/msp",
+        );
+        let listed: Vec<_> = addresses
+            .iter()
+            .map(|address| json!({ "address": address }))
+            .collect();
+        let file = json!({
+            "channel": SignedChain::CHANNEL,
+            "genesis": "genesis.block",
+            "identity": { "msp_id": "OrdererMSP", "msp": msp },
+            "orderers": listed,
+        });
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("connection.json"), file.to_string()).unwrap();
+        let raft = SignedChain::raft(&addresses);
+        Self {
+            folder,
+            orderers,
+            raft,
+        }
+    }
+
+    fn serve(&self, first: &[SealedBlock], others: &[SealedBlock]) {
+        fs::write(self.folder.path().join("genesis.block"), others[0].bytes()).unwrap();
+        for (index, orderer) in self.orderers.iter().enumerate() {
+            orderer.set_blocks(SignedChain::CHANNEL, if index == 0 { first } else { others });
+        }
+    }
+
+    /// Asserts that `deliver` and `backup` read these blocks.
+    fn assert_reads(&self, expected: &[SealedBlock]) {
+        let (folder, first) = (self.folder.path(), expected[0].number());
+        succeed(
+            folder,
+            &format!("deliver -c connection.json --from {first} --save {{}}.block"),
+        );
+        for block in expected {
+            let saved = fs::read(folder.join(format!("{}.block", block.number()))).unwrap();
+            assert_eq!(saved, block.bytes()[..], "block {}", block.number());
+        }
+        let report = succeed(
+            folder,
+            &format!("backup -c connection.json --from {first} -o {first}.blocks"),
+        );
+        assert!(
+            report.contains(&hex::encode(expected.last().unwrap().hash())),
+            "{report}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_block_is_read_from_another_node() {
+    let network = Network::start().await;
+    let real = network.raft.clone().with_data(5, "real").blocks;
+    let invalid = SignedChain::without_signatures(&real, 2);
+    network.serve(&invalid, &real);
+    for first in [0, 2, 3] {
+        network.assert_reads(&real[first..]);
+    }
+    network.serve(&invalid, &invalid);
+    for command in [
+        "deliver -c connection.json",
+        "backup -c connection.json -o invalid.blocks",
+    ] {
+        assert_eq!(
+            ordain(network.folder.path(), command).status.code(),
+            Some(1),
+            "{command}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_of_another_channel_are_not_read() {
+    let network = Network::start().await;
+    let real = network.raft.bft_from_genesis().with_data(6, "real").blocks;
+    let mut foreign = network.raft.bft_from_genesis().with_data(6, "foreign");
+    foreign.blocks[1] = real[1].clone();
+    for (first, foreign) in [(3, foreign.with_merged_raft_signatures()), (4, foreign.blocks)] {
+        network.serve(&foreign, &real);
+        network.assert_reads(&real[first..]);
+    }
+}
