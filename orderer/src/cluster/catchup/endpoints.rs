@@ -14,7 +14,7 @@ use sdk::Address;
 pub struct Endpoint {
     /// Address of the orderer's Deliver service.
     pub address: Address,
-    /// DER-encoded TLS CA certificates of the orderer's organisation.
+    /// DER-encoded TLS CA certificates of the organisations that list the address.
     pub root_cas: Vec<Bytes>,
 }
 
@@ -40,9 +40,7 @@ pub fn sources(config: &Bundle, consenters: &ConsenterTable) -> Vec<Endpoint> {
     let members = consenters.members(config, &ConsenterMetadata::default());
     let members = members.ok().flatten().unwrap_or_default();
     for endpoint in members.iter().filter_map(|member| endpoint_of(member, config)) {
-        if found.iter().all(|known| known.address != endpoint.address) {
-            found.push(endpoint);
-        }
+        merge(&mut found, endpoint);
     }
     found
 }
@@ -61,10 +59,20 @@ fn add(found: &mut Vec<Endpoint>, addresses: &[String], root_cas: &[Bytes]) {
             tracing::warn!("ignoring an invalid orderer endpoint in the channel config: {text:?}");
             continue;
         };
-        if found.iter().all(|known| known.address != address) {
-            let root_cas = root_cas.to_vec();
-            found.push(Endpoint { address, root_cas });
+        let root_cas = root_cas.to_vec();
+        merge(found, Endpoint { address, root_cas });
+    }
+}
+
+/// An address that is listed several times gets the CAs of every listing, because an organisation may list the nodes of
+/// another one.
+fn merge(found: &mut Vec<Endpoint>, mut endpoint: Endpoint) {
+    match found.iter_mut().find(|known| known.address == endpoint.address) {
+        Some(known) => {
+            endpoint.root_cas.retain(|ca| !known.root_cas.contains(ca));
+            known.root_cas.extend(endpoint.root_cas);
         }
+        None => found.push(endpoint),
     }
 }
 
@@ -72,6 +80,17 @@ fn add(found: &mut Vec<Endpoint>, addresses: &[String], root_cas: &[Bytes]) {
 mod tests {
     use super::*;
     use crate::testing::Genesis;
+
+    #[test]
+    fn address_listed_by_several_organisations_gets_all_their_cas() {
+        let (addresses, cas) = (["a:1", "b:1"].map(str::to_owned), ["A", "B"].map(Bytes::from));
+        let mut found = Vec::new();
+        add(&mut found, &addresses, &cas[..1]);
+        add(&mut found, &addresses[1..], &cas[1..]);
+        add(&mut found, &addresses[1..], &cas);
+        let trusted: Vec<_> = found.iter().map(|endpoint| &endpoint.root_cas[..]).collect();
+        assert_eq!(trusted, [&cas[..1], &cas[..]]);
+    }
 
     #[test]
     fn organisation_endpoints_include_their_cas() {

@@ -179,6 +179,11 @@ impl Link {
     }
 }
 
+/// Returns how many of `sources` to use concurrently for the same work, so that at least one is neither faulty nor slow.
+pub(crate) fn redundancy(sources: usize) -> usize {
+    configtx::bft::faulty_max(sources).max(1) + 1
+}
+
 /// Awaits `request`, and reports a stall after `time`.
 pub async fn with_timeout<T>(
     time: Duration,
@@ -214,6 +219,7 @@ impl From<HistoryError> for SourceError {
 fn source_error(error: DeliverError) -> SourceError {
     match &error {
         DeliverError::Refused { status } => match Status::try_from(*status) {
+            Ok(Status::BadRequest) => SourceError::BadRequest,
             Ok(Status::Forbidden) => SourceError::Forbidden,
             Ok(Status::NotFound) => SourceError::NotFound,
             Ok(other) => SourceError::Status(other.as_str_name()),
@@ -232,4 +238,16 @@ fn source_error(error: DeliverError) -> SourceError {
 /// Returns true if `status` reports that a message exceeded the gRPC size limit.
 fn is_too_large(status: &tonic::Status) -> bool {
     matches!(status.code(), Code::OutOfRange)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bad_request_names_the_clock() {
+        let status = Status::BadRequest as i32;
+        let reason = source_error(DeliverError::Refused { status }).to_string();
+        assert!(reason.contains("clocks"), "{reason}");
+    }
 }

@@ -30,6 +30,10 @@ pub(crate) fn log(channel: &ChannelId, source: &Address, error: Option<&SourceEr
             target: LOGGER, %channel,
             "Received status:FORBIDDEN from {source}: forbidden pulling the channel"
         ),
+        Some(error @ SourceError::BadRequest) => tracing::warn!(
+            target: LOGGER, %channel,
+            "Received status:BAD_REQUEST from {source}: cannot pull blocks: {error}"
+        ),
         Some(SourceError::NotFound) => tracing::info!(
             target: LOGGER, %channel,
             "Received status:NOT_FOUND from {source}: it does not serve the channel, or has no such block"

@@ -85,7 +85,7 @@ pub(super) enum ProofError {
     #[error("the orderer's block {number} has hash {}", hex::encode(.hash))]
     OtherHash { number: BlockNumber, hash: Hash },
     #[error("only {agreeing} of {consenters} consenters confirm the orderer's block {number} with hash {} ({report})", hex::encode(.hash))]
-    NoMajority {
+    Unconfirmed {
         agreeing: usize,
         consenters: usize,
         number: BlockNumber,

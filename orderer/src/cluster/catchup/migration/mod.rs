@@ -7,13 +7,13 @@ use std::time::Duration;
 use configtx::bft;
 use configtx::chain_verify::ChainVerifier;
 use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
+use futures::stream::{self, FuturesUnordered};
 use protos::block::{self, Hash, SLOT_SIGNATURES};
 use protos::{BlockNumber, SealedBlock};
 use sdk::history::{Ancestry, advance};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::link::{Link, with_timeout};
+use super::link::{Link, redundancy, with_timeout};
 use super::plan::{Limits, SourceError};
 use super::report;
 
@@ -82,9 +82,20 @@ async fn first_quorum_block(
 pub(super) async fn trace(links: &[Arc<Link>], ancestry: &mut Ancestry, next: BlockNumber, limits: Limits) {
     let mut is_first_round = true;
     while ancestry.needs_trace(next) {
-        for link in links {
-            match trace_at(link, ancestry, next).await {
-                Ok(()) => return,
+        let known = ancestry.clone();
+        let ask = |index: usize| {
+            let (link, known) = (&links[index], known.clone());
+            async move { (link, trace_at(link, known, next).await) }
+        };
+        let mut requests = stream::iter(0..links.len())
+            .map(ask)
+            .buffer_unordered(redundancy(links.len()));
+        while let Some((link, traced)) = requests.next().await {
+            match traced {
+                Ok(traced) => {
+                    *ancestry = traced;
+                    return;
+                }
                 Err(SourceError::IsSelf) => {}
                 Err(error) => {
                     if is_first_round {
@@ -99,9 +110,10 @@ pub(super) async fn trace(links: &[Arc<Link>], ancestry: &mut Ancestry, next: Bl
     }
 }
 
-async fn trace_at(link: &Link, ancestry: &mut Ancestry, next: BlockNumber) -> Result<(), SourceError> {
+async fn trace_at(link: &Link, mut ancestry: Ancestry, next: BlockNumber) -> Result<Ancestry, SourceError> {
     let reader = with_timeout(link.pull_timeout(), link.reader()).await?;
-    Ok(ancestry.trace(next, &reader, link.pull_timeout()).await?)
+    ancestry.trace(next, &reader, link.pull_timeout()).await?;
+    Ok(ancestry)
 }
 
 #[cfg(test)]

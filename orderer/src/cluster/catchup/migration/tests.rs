@@ -9,11 +9,13 @@ use configtx::Bundle;
 use consensus::{BlockSource as _, Member};
 use fakeorderer::{FakeOrderer, Faults, SignedChain};
 use protos::{BlockNumber, ConsenterId, SealedBlock};
+use sdk::history::Ancestry;
 use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::cluster::catchup::driver::{Job, NoWatcher, drive};
 use crate::cluster::catchup::holder::{self, BlockRange};
+use crate::cluster::catchup::link::Link;
 use crate::cluster::catchup::plan::{Goal, Limits};
 use crate::cluster::catchup::testing::{MemoryLedger, in_time, limits};
 use crate::cluster::catchup::verifier::Anchor;
@@ -212,4 +214,43 @@ async fn quorum_block_proves_a_fork_only_after_the_same_block() {
         let fork = in_time(source.find_fork(members.first.clone())).await;
         assert_eq!(fork.map(|fork| fork.number), expected);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_source_does_not_delay_the_headers() {
+    let members = Members::start().await;
+    // The first source never sends block 20, and never times out.
+    members.serve(0..1, &members.real[..20]);
+    let limits = Limits {
+        pull_timeout: Duration::from_hours(1),
+        ..limits()
+    };
+    let puller = Arc::new(Puller::plain(Arc::new(testing::orderer()), limits));
+    let config = Bundle::from_block(&members.real[0].decode().unwrap()).unwrap();
+    let link = |endpoint| {
+        Arc::new(Link::new(
+            Arc::clone(&puller),
+            endpoint,
+            config.channel_id().clone(),
+        ))
+    };
+    let links: Vec<_> = puller.sources(&config).into_iter().map(link).collect();
+    let mut ancestry = Ancestry::new((BlockNumber(41), *members.real[41].hash()));
+    in_time(super::trace(&links, &mut ancestry, BlockNumber(1), limits)).await;
+    ancestry.check(&members.real[1]).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_invalid_block_is_fetched_from_another_source() {
+    let members = Members::start().await;
+    for index in 0..4 {
+        members.serve(
+            index..index + 1,
+            &SignedChain::without_signatures(&members.real, 5 + index),
+        );
+    }
+    let ledger = MemoryLedger::with_blocks(&members.real[..1]);
+    let source = ChannelSource::new(puller(), ledger.clone());
+    in_time(source.catch_up(BlockNumber(42))).await.unwrap();
+    assert_eq!(ledger.blocks(), members.real);
 }

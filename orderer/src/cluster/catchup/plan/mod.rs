@@ -17,6 +17,9 @@
 //! source with no more blocks than this node. The other sources are probed periodically for their heights to detect a
 //! stalled tail.
 //!
+//! When verification waits for a range that takes much longer than another source needs, that source sends it too, so
+//! a slow source does not set the pace.
+//!
 //! If a source sends an unexpected or invalid block, all its unverified blocks are discarded and it is retried with
 //! increasing backoff. No source is abandoned permanently.
 //!
@@ -224,6 +227,7 @@ impl Plan {
         fetch.reading = None;
         fetch.progress = now;
         if fetch.last.is_some_and(|last| expected >= last) {
+            source.range_time = Some(now.saturating_sub(fetch.opened));
             source.state = State::Idle;
             self.actions.push(Action::Close(id));
         }
@@ -309,7 +313,12 @@ impl Plan {
                 [since.saturating_add(pull_timeout), hedge]
             }
         });
-        let later = due.chain(self.newest_due()).filter(|due| *due > now).min();
+        let hedges = self.sources.iter().filter_map(|source| self.hedge_due(source));
+        let later = due
+            .chain(hedges)
+            .chain(self.newest_due())
+            .filter(|due| *due > now)
+            .min();
         let at_most = now.saturating_add(POLL_INTERVAL_MAX);
         later.unwrap_or(at_most).min(at_most)
     }

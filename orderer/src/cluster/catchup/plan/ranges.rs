@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use protos::{BlockNumber, Height};
 
-use super::source::{Fetch, State};
+use super::source::{Fetch, Source, State};
 use super::{Action, Goal, Plan, SourceError, SourceId};
 
 /// The block size assumed until the first block is received.
@@ -14,8 +14,10 @@ const RANGE_BLOCKS_MAX: u64 = 1024;
 /// Grace period before another source's greater height counts against the tail, since new blocks normally reach every
 /// source shortly.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
-/// After this fraction of the pull timeout, the head-of-line block is also requested from a second source.
+/// After this fraction of the pull timeout at the latest, the head-of-line range is also requested from other sources.
 const HEDGE_PART: u32 = 5;
+/// The time that a source is assumed to need for a range until it has sent one.
+const RANGE_TIME_GUESS: Duration = Duration::from_millis(100);
 
 /// An inclusive range of blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +64,24 @@ impl Plan {
             self.update_tail(now);
         }
         self.free_head(now);
+        self.redirect_blocked(now);
+    }
+
+    /// Gives an overdue head-of-line range to the sources that cannot continue because the buffer is full.
+    fn redirect_blocked(&mut self, now: Duration) {
+        if self.held_bytes + (self.reading_count() + 1) * self.block_bytes <= self.limits.buffer_bytes {
+            return;
+        }
+        for id in (0..self.sources.len()).map(SourceId) {
+            let source = &self.sources[id.0];
+            let is_blocked = |fetch: &Fetch| fetch.reading.is_none() && fetch.next > self.missing;
+            if source.fetch().is_some_and(is_blocked)
+                && let Some(range) = self.hedge(source, now)
+            {
+                self.actions.push(Action::Close(id));
+                self.open(id, range.first, Some(range.last), now);
+            }
+        }
     }
 
     /// Cancels a source's request if the buffer is full of later blocks and that source is needed for the next block.
@@ -110,7 +130,7 @@ impl Plan {
     }
 
     pub(super) fn tail(&self) -> Option<SourceId> {
-        let found = self.sources.iter().position(super::Source::is_tail);
+        let found = self.sources.iter().position(Source::is_tail);
         found.map(SourceId)
     }
 
@@ -120,6 +140,7 @@ impl Plan {
             last,
             reading: None,
             progress: now,
+            opened: now,
         });
         self.actions.push(Action::Open {
             source: id,
@@ -143,7 +164,7 @@ impl Plan {
         if follows && now.saturating_sub(source.height_at) < GRACE {
             return None;
         }
-        self.free_range(last).or_else(|| self.hedge(last, now))
+        self.free_range(last).or_else(|| self.hedge(source, now))
     }
 
     /// Returns the lowest range of missing blocks, up to `last`, that no source is sending. The range is limited by the
@@ -174,7 +195,7 @@ impl Plan {
         if let Some((number, _)) = self.received.range(first..).next() {
             stop = stop.min(number.0 - 1);
         }
-        let starts = self.sources.iter().filter_map(super::Source::fetch);
+        let starts = self.sources.iter().filter_map(Source::fetch);
         let starts = starts.filter(|fetch| fetch.last.is_some() && fetch.next > first);
         let next_start = starts.map(|fetch| fetch.next.0).min();
         stop = next_start.map_or(stop, |start| stop.min(start - 1));
@@ -190,23 +211,21 @@ impl Plan {
         (blocks as u64).clamp(1, RANGE_BLOCKS_MAX)
     }
 
-    /// Returns the head-of-line range if its source is slow, so that a second source can send it too.
-    fn hedge(&self, last: BlockNumber, now: Duration) -> Option<Range> {
-        let slow = |fetch: &&Fetch| {
-            fetch.covers(self.missing)
-                && fetch.reading.is_some()
-                && now.saturating_sub(fetch.progress) >= self.hedge_after()
-        };
-        let fetches = self.sources.iter().filter_map(super::Source::fetch);
-        let covering: Vec<_> = fetches.filter(|fetch| fetch.covers(self.missing)).collect();
-        let [only] = covering[..] else {
-            return None;
-        };
+    /// Returns the head-of-line range if it is overdue, so that `source` can send it too.
+    fn hedge(&self, source: &Source, now: Duration) -> Option<Range> {
         let first = self.missing;
-        (slow(&only) && first <= last).then(|| Range {
-            first,
-            last: only.last.unwrap_or(first).min(last),
-        })
+        let last = self.covered_until(first)?.min(source.height.tip()?);
+        (first <= last && self.hedge_due(source)? <= now).then_some(Range { first, last })
+    }
+
+    /// Returns when the range that verification waits for has taken twice as long as `source` needs for a range. Single
+    /// blocks do not postpone this time, because a slow source could send just enough of them.
+    pub(super) fn hedge_due(&self, source: &Source) -> Option<Duration> {
+        let fetches = self.sources.iter().filter_map(Source::fetch);
+        let awaited = fetches.filter(|fetch| fetch.covers(self.next) && fetch.reading.is_some());
+        let opened = awaited.map(|fetch| fetch.opened).min()?;
+        let delay = source.range_time.unwrap_or(RANGE_TIME_GUESS).saturating_mul(2);
+        (self.missing == self.next).then(|| opened.saturating_add(delay.min(self.hedge_after())))
     }
 
     pub(super) fn hedge_after(&self) -> Duration {
@@ -219,7 +238,7 @@ impl Plan {
 
     /// The end of the requested range that includes `number`.
     fn covered_until(&self, number: BlockNumber) -> Option<BlockNumber> {
-        let fetches = self.sources.iter().filter_map(super::Source::fetch);
+        let fetches = self.sources.iter().filter_map(Source::fetch);
         let covering = fetches.filter(|fetch| fetch.covers(number));
         covering.filter_map(|fetch| fetch.last).max()
     }
@@ -244,7 +263,7 @@ impl Plan {
     pub(super) fn read(&mut self, now: Duration) {
         let mut expected = self.held_bytes + self.reading_count() * self.block_bytes;
         for id in (0..self.sources.len()).map(SourceId) {
-            let is_head = |fetch: &Fetch| fetch.next == self.next && self.verifying.is_empty();
+            let is_head = |fetch: &Fetch| fetch.next <= self.next && self.verifying.is_empty();
             let Some(fetch) = self.sources[id.0].fetch() else {
                 continue;
             };
@@ -265,7 +284,7 @@ impl Plan {
     }
 
     fn reading_count(&self) -> usize {
-        let fetches = self.sources.iter().filter_map(super::Source::fetch);
+        let fetches = self.sources.iter().filter_map(Source::fetch);
         fetches.filter(|fetch| fetch.reading.is_some()).count()
     }
 

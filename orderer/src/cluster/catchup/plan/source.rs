@@ -25,6 +25,12 @@ pub struct SourceId(pub usize);
 pub enum SourceError {
     #[error("{0}")]
     Unreachable(#[source] Cause),
+    /// A node's requests are well-formed, so the source has rejected their timestamp or their TLS binding.
+    #[error(
+        "the source returned BAD_REQUEST: the clocks of the two nodes differ by more than its \
+         General.Authentication.TimeWindow, or a proxy between them terminates TLS; check both clocks"
+    )]
+    BadRequest,
     /// The source denies this node access.
     #[error("the source returned FORBIDDEN: this node is not authorized to read the channel")]
     Forbidden,
@@ -122,6 +128,8 @@ pub(super) struct Fetch {
     pub(super) reading: Option<Duration>,
     /// The time when the stream's last block was received, or when the stream was requested.
     pub(super) progress: Duration,
+    /// The time when the stream was requested.
+    pub(super) opened: Duration,
 }
 
 /// The current activity of a source.
@@ -150,6 +158,8 @@ pub(super) struct Source {
     height_max: Height,
     /// Time of the next probe, if the source is idle.
     pub(super) probe_at: Duration,
+    /// How long the source took to send its last complete range.
+    pub(super) range_time: Option<Duration>,
     /// Number of failures since the source's last valid block.
     strikes: u32,
     /// Consecutive probes that found no new blocks.
@@ -165,6 +175,7 @@ impl Source {
             height_at: Duration::ZERO,
             height_max: Height::EMPTY,
             probe_at: Duration::ZERO,
+            range_time: None,
             strikes: 0,
             empty_probes: 0,
             last_error: None,

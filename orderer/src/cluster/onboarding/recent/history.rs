@@ -5,10 +5,9 @@ use std::sync::Arc;
 use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
 use consensus::Requirements;
-use protos::envelope::Opened;
 use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock, block};
-use sdk::history::HistoryError;
+use sdk::history::jump;
 
 use super::newest;
 use crate::cluster::catchup::link::{Link, with_timeout};
@@ -34,6 +33,16 @@ pub(super) struct History {
     pub(super) config: Arc<Bundle>,
     /// True if the channel rejects duplicates and the orderer is missing some of the channel's [newest] blocks.
     pub(super) is_missing_newest: bool,
+}
+
+impl History {
+    /// Returns the last block of each run of consecutive blocks. The first run starts at block 0.
+    pub(super) fn run_ends(&self) -> Vec<&SealedBlock> {
+        let runs = self
+            .blocks
+            .chunk_by(|block, next| block.number().next() == next.number());
+        runs.filter_map(<[_]>::last).collect()
+    }
 }
 
 pub(super) async fn fetch(
@@ -109,15 +118,7 @@ fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, Proo
     };
     for block in later {
         let has_quorum = requires_quorum(&chain);
-        // Signatures do not cover the channel ID, so a block without a hash link must name the channel in its
-        // envelopes.
-        if has_quorum && block.number() > chain.next() && !is_in_channel(&block, &history.config) {
-            return Err(HistoryError::OtherChannel {
-                number: block.number(),
-            }
-            .into());
-        }
-        chain.jump_to(&block);
+        jump(&mut chain, &block)?;
         let (block, _) = chain.check_for_storage(&block)?;
         if !has_quorum {
             history.singly_signed.push(block.clone());
@@ -156,13 +157,4 @@ fn has_consenter_metadata(sealed: &SealedBlock) -> bool {
     let decoded = sealed.decode().ok();
     let metadata = decoded.and_then(|decoded| block::orderer_metadata(&decoded).ok().flatten());
     metadata.is_some_and(|metadata| !metadata.consenter_metadata.is_empty())
-}
-
-fn is_in_channel(block: &SealedBlock, config: &Bundle) -> bool {
-    let first = block
-        .decode()
-        .ok()
-        .and_then(|block| block.data?.data.into_iter().next());
-    let first = first.and_then(|entry| Opened::open(entry).ok());
-    first.is_some_and(|first| first.channel_header.channel_id == config.channel_id().as_str())
 }

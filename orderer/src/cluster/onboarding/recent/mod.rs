@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `history` | the blocks from one orderer, each verified under the preceding config |
 //! | `newest` | the additional blocks that a BFT member needs to detect duplicates |
-//! | `proof` | proves that the tip belongs to the channel, even if it has a single signature |
+//! | `proof` | proves that the blocks after gaps belong to the channel |
 
 mod history;
 mod newest;
@@ -26,15 +26,15 @@ use std::time::Duration;
 
 use configtx::Bundle;
 use consensus::Requirements;
-use futures::stream::FuturesUnordered;
+use futures::stream::{self, FuturesUnordered};
 use futures::{Stream, StreamExt as _};
 use protos::{BlockNumber, SealedBlock};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::error::{FetchError, ProofError};
 use super::{JoinBlock, LOGGER, genesis};
 use crate::cluster::catchup::Puller;
-use crate::cluster::catchup::link::{Link, with_timeout};
+use crate::cluster::catchup::link::{Link, redundancy, with_timeout};
 use crate::cluster::catchup::plan::SourceError;
 use crate::cluster::catchup::verifier::Anchor;
 
@@ -42,6 +42,8 @@ use crate::cluster::catchup::verifier::Anchor;
 const TIMEOUT: Duration = Duration::from_secs(100);
 /// How long to wait after the first response for other orderers, which may have more blocks.
 const COMPARE_TIME: Duration = Duration::from_millis(500);
+/// How long the orderer with the most blocks is used alone. A faulty orderer may claim any height and then be slow.
+const HEAD_START: Duration = Duration::from_secs(2);
 
 /// The initial blocks of a ledger.
 #[derive(Debug)]
@@ -84,9 +86,11 @@ pub async fn fetch(
     let link = |endpoint| Link::new(Arc::clone(&puller), endpoint, channel.clone());
     let links: Vec<_> = puller.sources(join.config()).into_iter().map(link).collect();
     let mut search = Search {
-        puller: &puller,
-        join: &join,
-        at,
+        request: Request {
+            puller: &puller,
+            join: &join,
+            at,
+        },
         failures: BTreeMap::new(),
         incomplete: None,
     };
@@ -98,57 +102,14 @@ pub async fn fetch(
     }
 }
 
-struct Search<'a> {
+#[derive(Clone, Copy)]
+struct Request<'a> {
     puller: &'a Arc<Puller>,
     join: &'a JoinBlock,
     at: Option<Anchor>,
-    /// The failed orderers, grouped by reason.
-    failures: BTreeMap<String, Vec<String>>,
-    /// The best result that lacks some of the newest blocks. It is used if no orderer has them.
-    incomplete: Option<RecentBlocks>,
 }
 
-impl Search<'_> {
-    async fn run(&mut self, links: &[Link]) -> Option<RecentBlocks> {
-        let genesis = self.genesis(links).await?;
-        let ask = |index: usize| async move {
-            let link = &links[index];
-            (
-                index,
-                with_timeout(link.pull_timeout(), link.newest())
-                    .await
-                    .map(|newest| newest.number()),
-            )
-        };
-        let mut requests: FuturesUnordered<_> = (0..links.len()).map(ask).collect();
-        while !requests.is_empty() {
-            let mut responses = next_responses(&mut requests).await;
-            responses.sort_by_key(|(_, newest)| Reverse(newest.as_ref().ok().copied()));
-            for (index, newest) in responses {
-                match self.try_source(&links[index], newest, &genesis).await {
-                    Ok(found) if found.is_missing_newest => self.note_incomplete(found),
-                    Ok(found) => return Some(found),
-                    Err(error) => self.note(&links[index], &error),
-                }
-            }
-        }
-        None
-    }
-
-    async fn genesis(&mut self, links: &[Link]) -> Option<SealedBlock> {
-        if self.join.number() == BlockNumber::GENESIS {
-            return Some(self.join.block().clone());
-        }
-        let channel = self.join.config().channel_id();
-        let round = genesis::query_sources(links, channel, self.puller.limits().pull_timeout).await;
-        if round.chosen.is_none() {
-            for (index, error) in round.errors {
-                self.note(&links[index], &error.into());
-            }
-        }
-        round.chosen.map(|genesis| genesis.block)
-    }
-
+impl Request<'_> {
     async fn try_source(
         &self,
         link: &Link,
@@ -169,7 +130,7 @@ impl Search<'_> {
         {
             return Err(ProofError::NoJoinBlock);
         }
-        let proof = proof::prove(self.puller, &history, self.at).await?;
+        let proof = proof::prove(self.puller, link, &history, self.at).await?;
         tracing::info!(
             target: LOGGER,
             channel = %history.config.channel_id(),
@@ -183,6 +144,68 @@ impl Search<'_> {
             config: history.config,
             is_missing_newest: history.is_missing_newest,
         })
+    }
+}
+
+struct Search<'a> {
+    request: Request<'a>,
+    /// The failed orderers, grouped by reason.
+    failures: BTreeMap<String, Vec<String>>,
+    /// The best result that lacks some of the newest blocks. It is used if no orderer has them.
+    incomplete: Option<RecentBlocks>,
+}
+
+impl Search<'_> {
+    async fn run(&mut self, links: &[Link]) -> Option<RecentBlocks> {
+        let genesis = self.genesis(links).await?;
+        let ask = |index: usize| async move {
+            let link = &links[index];
+            (
+                index,
+                with_timeout(link.pull_timeout(), link.newest())
+                    .await
+                    .map(|newest| newest.number()),
+            )
+        };
+        let requests: FuturesUnordered<_> = (0..links.len()).map(ask).collect();
+        let candidates = stream::unfold(requests, |mut requests| async move {
+            let mut responses = next_responses(&mut requests).await;
+            responses.sort_by_key(|(_, newest)| Reverse(newest.as_ref().ok().copied()));
+            (!responses.is_empty()).then(|| (stream::iter(responses), requests))
+        });
+        let (request, genesis, others_start) = (self.request, &genesis, Instant::now() + HEAD_START);
+        let attempts = candidates
+            .flatten()
+            .enumerate()
+            .map(|(turn, (index, newest))| async move {
+                if turn > 0 && newest.is_ok() {
+                    sleep_until(others_start).await;
+                }
+                (index, request.try_source(&links[index], newest, genesis).await)
+            });
+        let mut attempts = attempts.buffer_unordered(redundancy(links.len())).boxed();
+        while let Some((index, result)) = attempts.next().await {
+            match result {
+                Ok(found) if found.is_missing_newest => self.note_incomplete(found),
+                Ok(found) => return Some(found),
+                Err(error) => self.note(&links[index], &error),
+            }
+        }
+        None
+    }
+
+    async fn genesis(&mut self, links: &[Link]) -> Option<SealedBlock> {
+        if self.request.join.number() == BlockNumber::GENESIS {
+            return Some(self.request.join.block().clone());
+        }
+        let channel = self.request.join.config().channel_id();
+        let round = genesis::query_sources(links, channel, self.request.puller.limits().pull_timeout).await;
+        if round.chosen.is_none() {
+            for (index, error) in round.errors {
+                self.note(&links[index], &error.into());
+            }
+        }
+        round.chosen.map(|genesis| genesis.block)
     }
 
     fn note_incomplete(&mut self, found: RecentBlocks) {
@@ -200,7 +223,7 @@ impl Search<'_> {
     fn unproven(&self, mut report: String) -> FetchError {
         let failures = self.failures.iter();
         report.extend(failures.map(|(reason, sources)| format!("; {}: {reason}", sources.join(", "))));
-        let next = if self.at.is_some() {
+        let next = if self.request.at.is_some() {
             "compare the block number and hash with a node that you trust"
         } else {
             "start a majority of the consenters, or specify a trusted block with --at NUMBER@HASH"

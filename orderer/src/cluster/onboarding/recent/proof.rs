@@ -1,15 +1,16 @@
-//! Proves that a verified block belongs to the channel. A Raft block has only one orderer's signature, and no later
-//! block is available to link to it.
+//! Proves that verified blocks belong to the channel. Signatures are not enough: a Raft block has only one, and the
+//! consenters of a BFT channel may sign for other channels too.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use configtx::Bundle;
+use configtx::{Bundle, bft};
 use consensus::{Member, Requirements};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use protos::SealedBlock;
+use sdk::history::Ancestry;
 
 use super::history::{History, last_config};
 use crate::cluster::TlsKey;
@@ -22,9 +23,9 @@ use crate::cluster::onboarding::error::ProofError;
 pub(super) enum Proof {
     /// An operator supplied the block's hash.
     Trusted,
-    /// A quorum of BFT consenters has signed the block.
+    /// A quorum of BFT consenters has signed the block, and hashes link it to a proven block.
     Signatures,
-    Majority {
+    Agreement {
         agreeing: usize,
         consenters: usize,
     },
@@ -35,36 +36,73 @@ impl fmt::Display for Proof {
         match self {
             Self::Trusted => f.write_str("the hash in the request"),
             Self::Signatures => f.write_str("the signatures of a quorum"),
-            Self::Majority { agreeing, consenters } => write!(f, "{agreeing} of {consenters} consenters"),
+            Self::Agreement { agreeing, consenters } => write!(f, "{agreeing} of {consenters} consenters"),
         }
     }
 }
 
 pub(super) async fn prove(
     puller: &Arc<Puller>,
+    source: &Link,
     history: &History,
     at: Option<Anchor>,
 ) -> Result<Proof, ProofError> {
     let tip = &history.tip;
-    // After a migration, any member could forge these blocks, and no hash chain links them to the tip. Every node
-    // retains them.
-    if at.is_none() && Requirements::for_config(&history.signers).signature_quorum {
-        for block in &history.singly_signed {
-            by_majority(puller, block, &history.config).await?;
-        }
-    }
     match at {
         Some(at) if at.hash == *tip.hash() => Ok(Proof::Trusted),
         Some(_) => Err(ProofError::OtherHash {
             number: tip.number(),
             hash: *tip.hash(),
         }),
-        None if Requirements::for_config(&history.signers).signature_quorum => Ok(Proof::Signatures),
+        None if Requirements::for_config(&history.signers).signature_quorum => {
+            under_bft(puller, source, history).await
+        }
         None => by_majority(puller, tip, &history.config).await,
     }
 }
 
-async fn by_majority(puller: &Arc<Puller>, tip: &SealedBlock, config: &Bundle) -> Result<Proof, ProofError> {
+async fn under_bft(puller: &Arc<Puller>, source: &Link, history: &History) -> Result<Proof, ProofError> {
+    // After a migration, any member could forge these blocks, and no hash chain links them to the tip. Every node
+    // retains them.
+    for block in &history.singly_signed {
+        by_majority(puller, block, &history.config).await?;
+    }
+    let mut proof = Proof::Signatures;
+    for ends in history.run_ends().windows(2) {
+        proof = match by_agreement(puller, ends[1], &history.config, bft::faulty_max).await {
+            Ok(agreement) => agreement,
+            Err(unconfirmed) => by_link(source, ends[0], ends[1]).await.or(Err(unconfirmed))?,
+        };
+    }
+    Ok(proof)
+}
+
+/// Reads all headers from the `proven` block to `block`.
+async fn by_link(source: &Link, proven: &SealedBlock, block: &SealedBlock) -> Result<Proof, ProofError> {
+    let reader = with_timeout(source.pull_timeout(), source.reader()).await?;
+    let mut ancestry = Ancestry::new((block.number(), *block.hash()));
+    ancestry
+        .trace(proven.number(), &reader, source.pull_timeout())
+        .await?;
+    ancestry.check(proven)?;
+    Ok(Proof::Signatures)
+}
+
+async fn by_majority(
+    puller: &Arc<Puller>,
+    block: &SealedBlock,
+    config: &Bundle,
+) -> Result<Proof, ProofError> {
+    by_agreement(puller, block, config, |consenters| consenters / 2).await
+}
+
+/// Requires that more than `threshold(consenters)` consenters have `tip`.
+async fn by_agreement(
+    puller: &Arc<Puller>,
+    tip: &SealedBlock,
+    config: &Bundle,
+    threshold: fn(usize) -> usize,
+) -> Result<Proof, ProofError> {
     let members = puller.members(config);
     let ask = |index: usize| {
         let member = &members[index];
@@ -80,12 +118,12 @@ async fn by_majority(puller: &Arc<Puller>, tip: &SealedBlock, config: &Bundle) -
             Err(reason) => failures.push(format!("{}: {reason}", members[index].address())),
         }
         let agreeing = keys.len();
-        if 2 * agreeing > consenters {
-            return Ok(Proof::Majority { agreeing, consenters });
+        if agreeing > threshold(consenters) {
+            return Ok(Proof::Agreement { agreeing, consenters });
         }
     }
     failures.sort();
-    Err(ProofError::NoMajority {
+    Err(ProofError::Unconfirmed {
         agreeing: keys.len(),
         consenters,
         number: tip.number(),

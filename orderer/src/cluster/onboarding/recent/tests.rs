@@ -1,6 +1,9 @@
+use fakeorderer::{FakeOrderer, Faults, SignedChain};
+
 use super::*;
 use crate::cluster::NEXT;
-use crate::cluster::catchup::testing::{Chain, Fault, TestOrderer, in_time, orderers, puller};
+use crate::cluster::catchup::plan::Limits;
+use crate::cluster::catchup::testing::{Chain, Fault, TestOrderer, in_time, limits, orderers, puller};
 use crate::testing;
 
 /// Builds a chain of 100 blocks, of which 20, 21 and 60 are config blocks. No block has consenter metadata.
@@ -90,4 +93,57 @@ async fn mismatched_block_is_rejected_with_the_reason() {
         let refused = join(join_block, at).await.unwrap_err().to_string();
         assert!(refused.contains(reason) && refused.contains(NEXT), "{refused}");
     }
+}
+
+/// Starts four orderers without blocks, and returns a chain whose config lists them.
+async fn fake_orderers(faults: Faults) -> (SignedChain, Vec<Arc<FakeOrderer>>) {
+    let (mut orderers, mut addresses) = (Vec::new(), Vec::new());
+    for _ in 0..4 {
+        let (orderer, address) = FakeOrderer::start(faults, 1, None).await;
+        orderers.push(orderer);
+        addresses.push(address);
+    }
+    (SignedChain::raft(&addresses), orderers)
+}
+
+fn puller_without_timeout() -> Arc<Puller> {
+    let limits = Limits {
+        pull_timeout: Duration::from_hours(1),
+        ..limits()
+    };
+    Arc::new(Puller::plain(Arc::new(testing::orderer()), limits))
+}
+
+#[tokio::test]
+async fn foreign_blocks_after_a_gap_are_not_stored() {
+    let pruned = Faults {
+        pruned_below: Some(5),
+        ..Faults::default()
+    };
+    let (raft, orderers) = fake_orderers(pruned).await;
+    let real = raft.bft_from_genesis().with_data(4, "real").blocks;
+    let foreign = raft.bft_from_genesis().with_data(30, "foreign");
+    for orderer in &orderers {
+        orderer.set_blocks(SignedChain::CHANNEL, &real[..2]);
+    }
+    for foreign in [foreign.with_merged_raft_signatures(), foreign.blocks] {
+        orderers[0].set_blocks(SignedChain::CHANNEL, &[&real[..], &foreign[5..]].concat());
+        let join = JoinBlock::read(&real[0].decode().unwrap()).unwrap();
+        let found = in_time(Box::pin(fetch(puller_without_timeout(), join, None))).await;
+        assert_eq!(found.unwrap().blocks, real[..2]);
+    }
+}
+
+#[tokio::test]
+async fn slow_orderer_with_the_greatest_height_does_not_block_the_join() {
+    let (raft, orderers) = fake_orderers(Faults::default()).await;
+    let blocks = raft.bft_from_genesis().with_data(9, "real").blocks;
+    for orderer in &orderers {
+        orderer.set_blocks(SignedChain::CHANNEL, &blocks[..4]);
+    }
+    // This orderer reports block 9 as its newest, and never responds to a request for it.
+    orderers[0].set_blocks(SignedChain::CHANNEL, &blocks[9..]);
+    let join = JoinBlock::read(&blocks[0].decode().unwrap()).unwrap();
+    let found = in_time(Box::pin(fetch(puller_without_timeout(), join, None))).await;
+    assert_eq!(found.unwrap().blocks, blocks[..4]);
 }

@@ -28,6 +28,8 @@ pub(super) enum Behaviour {
     /// Sends nothing from this block onwards, but still reports the full height.
     SilentFrom(u64),
     Refuses,
+    /// Waits this many milliseconds before each block.
+    Slow(u64),
 }
 
 enum Event {
@@ -114,7 +116,7 @@ impl World {
         let mut behaviours = vec![Behaviour::Honest];
         for _ in 0..next(&mut random) % 6 {
             let percent = 1 + next(&mut random) % 60;
-            behaviours.push(match next(&mut random) % 9 {
+            behaviours.push(match next(&mut random) % 10 {
                 0 => Behaviour::Byzantine(percent),
                 1 => Behaviour::Stalls(percent),
                 2 => Behaviour::Dies(percent),
@@ -123,6 +125,7 @@ impl World {
                 5 => Behaviour::Jumps(percent),
                 6 => Behaviour::SilentFrom(percent),
                 7 => Behaviour::Refuses,
+                8 => Behaviour::Slow(percent * 20),
                 _ => Behaviour::Honest,
             });
         }
@@ -280,7 +283,11 @@ impl World {
             _ => Event::Block(id, good),
         };
         self.opened[id.0].0 = number.next();
-        self.later(Some(id), Duration::from_millis(1), event);
+        let delay = match behaviour {
+            Behaviour::Slow(delay) => delay,
+            _ => 1,
+        };
+        self.later(Some(id), Duration::from_millis(delay), event);
     }
 
     fn happen(&mut self, plan: &mut Plan, generation: u64, event: Event) {
