@@ -228,6 +228,7 @@ impl Plan {
         fetch.progress = now;
         if fetch.last.is_some_and(|last| expected >= last) {
             source.range_time = Some(now.saturating_sub(fetch.opened));
+            source.range_blocks_max = source.range_blocks_max.saturating_mul(2);
             source.state = State::Idle;
             self.actions.push(Action::Close(id));
         }

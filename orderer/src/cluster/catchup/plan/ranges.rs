@@ -28,7 +28,7 @@ struct Range {
 
 impl Plan {
     /// Closes streams whose blocks were all received from other sources. A silent source counts as stalled; a merely
-    /// slower source does not.
+    /// slower source only gets shorter ranges.
     pub(super) fn end_overtaken(&mut self, now: Duration) {
         for id in (0..self.sources.len()).map(SourceId) {
             let Some(fetch) = self.sources[id.0].fetch() else {
@@ -38,7 +38,11 @@ impl Plan {
                 continue;
             }
             let silent = now.saturating_sub(fetch.progress);
-            if fetch.reading.is_some() && silent >= self.hedge_after() {
+            let has_stalled = fetch.reading.is_some() && silent >= self.hedge_after();
+            if !fetch.is_hedge {
+                self.sources[id.0].range_blocks_max = 1;
+            }
+            if has_stalled {
                 self.failed(id, SourceError::Stalled(silent), now);
             } else {
                 self.sources[id.0].state = State::Idle;
@@ -141,6 +145,7 @@ impl Plan {
             reading: None,
             progress: now,
             opened: now,
+            is_hedge: self.is_covered(first),
         });
         self.actions.push(Action::Open {
             source: id,
@@ -164,12 +169,13 @@ impl Plan {
         if follows && now.saturating_sub(source.height_at) < GRACE {
             return None;
         }
-        self.free_range(last).or_else(|| self.hedge(source, now))
+        self.free_range(last, source.range_blocks_max)
+            .or_else(|| self.hedge(source, now))
     }
 
     /// Returns the lowest range of missing blocks, up to `last`, that no source is sending. The range is limited by the
     /// buffer size.
-    fn free_range(&self, last: BlockNumber) -> Option<Range> {
+    fn free_range(&self, last: BlockNumber, blocks_max: u64) -> Option<Range> {
         let mut first = self.missing;
         loop {
             if first > last {
@@ -189,7 +195,7 @@ impl Plan {
         if first.0 >= end && first != self.next {
             return None;
         }
-        let blocks = self.range_length(per_block);
+        let blocks = self.range_length(per_block).min(blocks_max);
         let mut stop = first.0.saturating_add(blocks - 1).min(last.0);
         stop = stop.min(end.saturating_sub(1).max(first.0));
         if let Some((number, _)) = self.received.range(first..).next() {

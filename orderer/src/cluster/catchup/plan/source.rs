@@ -130,6 +130,8 @@ pub(super) struct Fetch {
     pub(super) progress: Duration,
     /// The time when the stream was requested.
     pub(super) opened: Duration,
+    /// Whether another source was asked for these blocks first.
+    pub(super) is_hedge: bool,
 }
 
 /// The current activity of a source.
@@ -160,6 +162,8 @@ pub(super) struct Source {
     pub(super) probe_at: Duration,
     /// How long the source took to send its last complete range.
     pub(super) range_time: Option<Duration>,
+    /// Limits the ranges of a source that was overtaken. Doubles with each complete range.
+    pub(super) range_blocks_max: u64,
     /// Number of failures since the source's last valid block.
     strikes: u32,
     /// Consecutive probes that found no new blocks.
@@ -176,6 +180,7 @@ impl Source {
             height_max: Height::EMPTY,
             probe_at: Duration::ZERO,
             range_time: None,
+            range_blocks_max: u64::MAX,
             strikes: 0,
             empty_probes: 0,
             last_error: None,
