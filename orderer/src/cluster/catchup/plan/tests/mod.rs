@@ -51,19 +51,19 @@ fn honest_sources_share_the_work_and_fill_the_ledger_in_order() {
 #[test]
 fn slow_sources_do_not_delay_catch_up() {
     let time = |seed, behaviours: &[Behaviour]| {
-        let mut world = World::new(seed, 600, behaviours);
-        world.run(Goal::Through(BlockNumber(599)), Duration::from_hours(1));
-        assert_eq!(world.appended(), 600);
+        let mut world = World::new(seed, 3000, behaviours);
+        world.run(Goal::Through(BlockNumber(2999)), Duration::from_hours(1));
+        assert_eq!(world.appended(), 3000);
         world.check_bound(seed);
         world.now
     };
-    for seed in 0..4 {
+    for seed in 0..2 {
         let alone = time(seed, &[Behaviour::Honest; 2]);
         for (count, delay) in [(1, 40), (1, 400), (1, 900), (2, 400), (1, 4000)] {
             let behaviours = [vec![Behaviour::Slow(delay); count], vec![Behaviour::Honest; 2]].concat();
             let took = time(seed, &behaviours);
             assert!(
-                took < alone * 3 / 2,
+                took < alone * 6 / 5,
                 "seed {seed}, {behaviours:?}: {took:?} instead of {alone:?}"
             );
         }
