@@ -189,6 +189,7 @@ pub fn accepts_signer(bundle: &Bundle, identity: &SigningIdentity) -> Result<(),
     let policy = bundle.policy(BLOCK_VALIDATION_PATH).ok_or_else(unknown)?;
     match bundle.identify(identity.serialized()) {
         Ok(identity) => policy.evaluate_identities(&[identity]),
+        Err(_) if policy.evaluate_identities(&[]).is_ok() => Ok(()),
         Err(error) => Err(PolicyError::NotSatisfied {
             policy: BLOCK_VALIDATION_PATH.to_owned(),
             reason: error.to_string(),
