@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fakeorderer::{FakeOrderer, Faults, SignedChain};
-use program::{ordain, succeed};
+use program::{ordain, stderr, succeed};
 use protos::SealedBlock;
 use serde_json::json;
 use tempfile::TempDir;
@@ -20,9 +20,13 @@ struct Network {
 
 impl Network {
     async fn start() -> Self {
+        Self::with_faults(&[Faults::default(); 4]).await
+    }
+
+    async fn with_faults(faults: &[Faults; 4]) -> Self {
         let (mut orderers, mut addresses) = (Vec::new(), Vec::new());
-        for _ in 0..4 {
-            let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+        for &faults in faults {
+            let (orderer, address) = FakeOrderer::start(faults, 1, None).await;
             orderers.push(orderer);
             addresses.push(address);
         }
@@ -110,4 +114,24 @@ async fn blocks_of_another_channel_are_not_read() {
         network.serve(&foreign, &real);
         network.assert_reads(&real[first..]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn future_block_is_reported_while_a_member_is_broken() {
+    let lacking = Faults {
+        pruned: Some(998),
+        ..Faults::default()
+    };
+    let broken = Faults {
+        break_deliver_after: Some(0),
+        ..Faults::default()
+    };
+    let network = Network::with_faults(&[lacking, lacking, lacking, broken]).await;
+    let real = network.raft.bft_from_genesis().blocks;
+    network.serve(&real, &real);
+    let error = stderr(&ordain(
+        network.folder.path(),
+        "deliver -c connection.json --from 999 --timeout 60s",
+    ));
+    assert!(error.contains("block 999 does not exist yet"), "{error}");
 }

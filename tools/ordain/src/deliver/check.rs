@@ -38,15 +38,23 @@ fn check_same(known: &SealedBlock, got: &SealedBlock) -> Result<(), Failure> {
     .hint("the node serves a different channel with the same name, or the connection file belongs to another network"))
 }
 
+/// Fetches the block before `first`, which must not be block 0.
+pub(super) async fn block_before(node: &Node, first: BlockNumber) -> Result<SealedBlock, Failure> {
+    match node.one(Position::Number(BlockNumber(first.0 - 1))).await {
+        Err(error @ DeliverError::Refused { status: 404 }) => Err(missing_block(node, first, error).await),
+        previous => Ok(previous?),
+    }
+}
+
 /// Explains why the block before `first` cannot be fetched; most often the chain is shorter.
-pub(super) async fn missing_block(node: &Node, first: BlockNumber, failure: Failure) -> Failure {
+async fn missing_block(node: &Node, first: BlockNumber, error: DeliverError) -> Failure {
     match node.one(Position::Newest).await {
         Ok(newest) if newest.number().next() < first => Failure::new(format!(
             "block {first} does not exist yet: the newest block is {}",
             newest.number()
         ))
         .hint("pass --from next --follow to wait for new blocks"),
-        _ => failure,
+        _ => error.into(),
     }
 }
 
@@ -74,12 +82,7 @@ impl Check {
         if first == BlockNumber::GENESIS {
             return Ok(Self::from_genesis(known));
         }
-        let previous = match node.one(Position::Number(BlockNumber(first.0 - 1))).await {
-            Err(error @ DeliverError::Refused { status: 404 }) => {
-                return Err(missing_block(node, first, error.into()).await);
-            }
-            previous => previous?,
-        };
+        let previous = block_before(node, first).await?;
         let number = last_config(&previous)?;
         let config = if number == previous.number() {
             previous.clone()

@@ -21,7 +21,7 @@ use super::connect::{ConnectionArgs, Wait, choose};
 use super::genesis::duration;
 use super::output;
 use super::show::BlockView;
-use check::{Check, missing_block};
+use check::{Check, block_before};
 use failover::{on_any_node, valid_copy};
 use source::Source;
 
@@ -148,35 +148,33 @@ impl Args {
         let node = Node {
             connection: reached.connection.clone(),
             signer,
+            resume: Resume::default(),
         };
         let mut wait = Wait::at_most(self.timeout);
         let response = format!("a response from {}", reached.address);
         let range = node.range(self.from, self.to, self.follow);
         let (first, last) = wait.until(&response, range).await??;
-        let opened = Source::open(
-            &file,
-            &reached,
-            first,
-            genesis.is_some(),
-            Wait::at_most(self.timeout),
-        );
-        let mut source = match opened.await {
-            Ok(source) => source,
-            Err(failure) => {
-                return Err(wait
-                    .until(&response, missing_block(&node, first, failure))
-                    .await?);
-            }
+        let node_at = async |index| {
+            let (connection, signer) = (nodes.connect(index).await?, node.signer.clone());
+            Ok::<_, Failure>(Node {
+                connection,
+                signer,
+                resume: Resume::NEVER,
+            })
         };
+        if !self.no_verify && first != BlockNumber::GENESIS {
+            // The source would wait for unreachable nodes before it reports a missing block.
+            let find = async |index| block_before(&node_at(index).await?, first).await;
+            wait.until(&response, on_any_node(&nodes, find)).await??;
+        }
+        let block_wait = Wait::at_most(self.timeout);
+        let mut source = Source::open(&file, &reached, first, genesis.is_some(), block_wait).await?;
         let mut check = if self.no_verify {
             Check::none()
         } else if source.is_verified {
             Check::by_source(genesis)
         } else {
-            let prepare = async |index| {
-                let (connection, signer) = (nodes.connect(index).await?, node.signer.clone());
-                Check::prepare(&Node { connection, signer }, first, genesis.clone()).await
-            };
+            let prepare = async |index| Check::prepare(&node_at(index).await?, first, genesis.clone()).await;
             wait.until(&response, on_any_node(&nodes, prepare)).await??
         };
         let mut printer = Printer {
@@ -249,6 +247,7 @@ impl Printer {
 struct Node {
     connection: Connection,
     signer: EnvelopeSigner,
+    resume: Resume,
 }
 
 impl Node {
@@ -287,7 +286,7 @@ impl Node {
             best_effort: true,
             ..Seek::one(position)
         };
-        let mut stream = DeliverStream::new(&self.connection, signer, seek, Resume::default());
+        let mut stream = DeliverStream::new(&self.connection, signer, seek, self.resume);
         stream.next().await?.ok_or_else(|| DeliverError::Malformed {
             reason: "the orderer sent no block".to_owned(),
         })
