@@ -38,6 +38,14 @@ fn check_same(known: &SealedBlock, got: &SealedBlock) -> Result<(), Failure> {
     .hint("the node serves a different channel with the same name, or the connection file belongs to another network"))
 }
 
+/// Fetches the block before `first`, which must not be block 0.
+pub(super) async fn block_before(node: &Node, first: BlockNumber) -> Result<SealedBlock, Failure> {
+    match node.one(Position::Number(BlockNumber(first.0 - 1))).await {
+        Err(error @ DeliverError::Refused { status: 404 }) => Err(missing_block(node, first, error).await),
+        previous => Ok(previous?),
+    }
+}
+
 /// Explains why the block before `first` cannot be fetched; most often the chain is shorter.
 async fn missing_block(node: &Node, first: BlockNumber, error: DeliverError) -> Failure {
     match node.one(Position::Newest).await {
@@ -58,6 +66,7 @@ pub(super) struct Check {
 
 enum State {
     Off,
+    BySource,
     /// Block 0 has not arrived yet.
     Waiting(Option<SealedBlock>),
     Running(Box<ChainVerifier>),
@@ -68,18 +77,12 @@ impl Check {
     pub(super) async fn prepare(
         node: &Node,
         first: BlockNumber,
-        genesis: Option<&Path>,
+        known: Option<SealedBlock>,
     ) -> Result<Self, Failure> {
-        let known = genesis.map(read_block).transpose()?;
         if first == BlockNumber::GENESIS {
             return Ok(Self::from_genesis(known));
         }
-        let previous = match node.one(Position::Number(BlockNumber(first.0 - 1))).await {
-            Err(error @ DeliverError::Refused { status: 404 }) => {
-                return Err(missing_block(node, first, error).await);
-            }
-            previous => previous?,
-        };
+        let previous = block_before(node, first).await?;
         let number = last_config(&previous)?;
         let config = if number == previous.number() {
             previous.clone()
@@ -115,6 +118,14 @@ impl Check {
         }
     }
 
+    /// For a source that verifies its blocks itself, starting from the genesis block.
+    pub(super) fn by_source(known: Option<SealedBlock>) -> Self {
+        Self {
+            state: State::BySource,
+            ..Self::from_genesis(known)
+        }
+    }
+
     fn from_genesis(known: Option<SealedBlock>) -> Self {
         let trust = match known {
             Some(_) => "block 0 matches the genesis file",
@@ -132,7 +143,7 @@ impl Check {
 
     pub(super) fn next(&mut self, block: &SealedBlock) -> Result<(), Failure> {
         match &mut self.state {
-            State::Off => Ok(()),
+            State::Off | State::BySource => Ok(()),
             State::Running(verifier) => Ok(verifier.check(block)?),
             State::Waiting(known) => {
                 if let Some(known) = known {
