@@ -9,10 +9,31 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, encode_varint, skip_field};
 
+use crate::Height;
 use crate::wire::common::{ChannelHeader, Payload, SignatureHeader};
 
 const PAYLOAD_FIELD: u32 = 1;
 const SIGNATURE_FIELD: u32 = 2;
+
+/// The bytes around the height in a [`height_prefix`]: a signature field of 16 bytes, and an empty one that resets it.
+const BEFORE_HEIGHT: &[u8] = b"\x12\x10x-height";
+const AFTER_HEIGHT: &[u8] = b"\x12\x00";
+
+/// Returns the bytes with which a sender states that the envelope after them is in no block below `height`
+/// (`docs/spec/bft.md` §1.6). Protobuf keeps the last value of a field, so other receivers decode the same envelope.
+pub fn height_prefix(height: Height) -> Bytes {
+    [BEFORE_HEIGHT, &height.0.to_be_bytes(), AFTER_HEIGHT]
+        .concat()
+        .into()
+}
+
+/// Removes a [`height_prefix`] from a message, and returns its height.
+fn take_height(message: &mut Bytes) -> Option<Height> {
+    let (height, rest) = message.strip_prefix(BEFORE_HEIGHT)?.split_first_chunk()?;
+    let height = Height(u64::from_be_bytes(*height));
+    *message = message.slice_ref(rest.strip_prefix(AFTER_HEIGHT)?);
+    Some(height)
+}
 
 /// One block entry: the canonical bytes of an envelope and its size.
 ///
@@ -21,12 +42,29 @@ const SIGNATURE_FIELD: u32 = 2;
 pub struct Envelope {
     entry: Bytes,
     size: usize,
+    absent_below: Option<Height>,
 }
 
 impl Envelope {
     /// Parses a received `common.Envelope`, and re-encodes it if it is not canonical.
-    pub fn from_received(received: Bytes) -> Result<Self, prost::DecodeError> {
-        Ok(Fields::read(&received)?.into_envelope(received))
+    pub fn from_received(mut received: Bytes) -> Result<Self, prost::DecodeError> {
+        let absent_below = take_height(&mut received);
+        Ok(Fields::read(&received)?.into_envelope(received, absent_below))
+    }
+
+    /// Returns the height below which no block contains the envelope, according to the sender of this copy. The height
+    /// is neither signed nor part of the entry.
+    pub fn absent_below(&self) -> Option<Height> {
+        self.absent_below
+    }
+
+    /// Returns a copy that states another height.
+    #[must_use]
+    pub fn with_absent_below(&self, height: Height) -> Self {
+        Self {
+            absent_below: Some(height),
+            ..self.clone()
+        }
     }
 
     /// Returns the bytes that are stored in a block.
@@ -86,7 +124,8 @@ pub enum OpenError {
 
 impl Opened {
     /// Opens a received `common.Envelope`.
-    pub fn open(received: Bytes) -> Result<Self, OpenError> {
+    pub fn open(mut received: Bytes) -> Result<Self, OpenError> {
+        let absent_below = take_height(&mut received);
         let fields = Fields::read(&received).map_err(OpenError::Envelope)?;
         let (payload, signature) = (fields.payload.clone(), fields.signature.clone());
         if payload.is_empty() {
@@ -100,7 +139,7 @@ impl Opened {
         let channel_header =
             ChannelHeader::decode(header.channel_header).map_err(OpenError::ChannelHeader)?;
         Ok(Self {
-            envelope: fields.into_envelope(received),
+            envelope: fields.into_envelope(received, absent_below),
             payload,
             signature,
             channel_header,
@@ -205,7 +244,7 @@ impl Fields {
         }
     }
 
-    fn into_envelope(self, received: Bytes) -> Envelope {
+    fn into_envelope(self, received: Bytes, absent_below: Option<Height>) -> Envelope {
         let unknown: usize = self.unknown.iter().map(ExactSizeIterator::len).sum();
         let size = self.payload.len() + self.signature.len() + unknown;
         let entry = if self.canonical {
@@ -213,7 +252,11 @@ impl Fields {
         } else {
             self.encode(&received)
         };
-        Envelope { entry, size }
+        Envelope {
+            entry,
+            size,
+            absent_below,
+        }
     }
 
     fn encode(&self, received: &[u8]) -> Bytes {
@@ -279,6 +322,20 @@ mod tests {
             let envelope = Envelope::from_received(bytes(received)).unwrap();
             assert_eq!(envelope.entry()[..], canonical, "{received:x?}");
         }
+    }
+
+    #[test]
+    fn stated_height_is_not_part_of_the_envelope() {
+        let (prefix, entry) = (height_prefix(Height(258)), bytes(&[0x0a, 1, b'p', 0x12, 1, b's']));
+        assert_eq!(prefix[..], *b"\x12\x10x-height\0\0\0\0\0\0\x01\x02\x12\0");
+        let received = bytes(&[prefix, entry.clone()].concat());
+        let envelope = Envelope::from_received(received.clone()).unwrap();
+        assert_eq!(
+            (envelope.entry(), envelope.absent_below()),
+            (&entry, Some(Height(258)))
+        );
+        assert_eq!(check_entry(&received), Err(EntryError::NotCanonical));
+        assert_eq!(common::Envelope::decode(received).unwrap().encode_to_vec(), entry);
     }
 
     #[test]

@@ -6,7 +6,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { readConnectionFile } = require('./connection-file.js');
 const { Cursor } = require('./cursor.js');
 const { ClosedError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError } = require('./errors.js');
-const { HeaderType, Message, Status, batchTimeout, encode, statusName } = require('./messages.js');
+const { HeaderType, Message, Status, batchTimeout, encode, statusName, withHeight } = require('./messages.js');
 const { CONNECT, IdleError, NotFoundError, Orderer, SETTLE, SILENCE } = require('./orderer.js');
 const { transactionId } = require('./signer.js');
 const { Trust, faultyMax } = require('./trust.js');
@@ -175,7 +175,8 @@ class Client {
     // Recorded before sending, because a caller that interrupts this may resubmit the transaction.
     transaction.pendingUntil = Date.now() + SILENCE + SETTLE;
     transaction.doubt = 'the submission was interrupted';
-    const answer = await this.#orderer(node).submit(transaction.envelope);
+    const { envelope, firstBlock = 0 } = transaction;
+    const answer = await this.#orderer(node).submit(this.#trust.isBft ? withHeight(envelope, firstBlock) : envelope);
     transaction.pendingUntil = answer.pending && Date.now() + answer.pending;
     transaction.doubt = answer.reason;
     return answer;

@@ -60,6 +60,17 @@ function encode(fields) {
   return Buffer.concat(parts);
 }
 
+/**
+ * Prefixes an envelope with the statement that it is in no block below `height`.
+ * @param {Buffer} envelope
+ * @param {number} height
+ */
+function withHeight(envelope, height) {
+  const statement = Buffer.alloc(16, 'x-height');
+  statement.writeBigUInt64BE(BigInt(height), 8);
+  return Buffer.concat([encode({ 2: statement }), encode({ 2: '' }), envelope]);
+}
+
 /** A decoded message. The constructor throws if the bytes are malformed. */
 class Message {
   /** @type {Map<number, (number | Buffer)[]>} */
@@ -247,4 +258,15 @@ function entry(message, field, key) {
   return found ? found.message(2) : new Message(Buffer.alloc(0));
 }
 
-module.exports = { Block, HeaderType, Message, Status, batchTimeout, bftConsenters, encode, sha256, statusName };
+module.exports = {
+  Block,
+  HeaderType,
+  Message,
+  Status,
+  batchTimeout,
+  bftConsenters,
+  encode,
+  sha256,
+  statusName,
+  withHeight,
+};

@@ -15,7 +15,7 @@ from typing import TypeVar
 from .connection_file import ConnectionFile
 from .cursor import Cursor, Place
 from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError
-from .messages import Block, HeaderType, Message, Status, batch_timeout, encode, status_name
+from .messages import Block, HeaderType, Message, Status, batch_timeout, encode, height_prefix, status_name
 from .orderer import CONNECT, SETTLE, SILENCE, Answer, IdleError, NotFoundError, Orderer, only_block
 from .signer import transaction_id
 from .trust import Trust, faulty_max
@@ -158,7 +158,8 @@ class Client:
         # Recorded before sending, because a caller that interrupts this may resubmit the transaction.
         transaction.pending_until = time.monotonic() + SILENCE + SETTLE
         transaction.doubt = "the submission was interrupted"
-        answer = orderer.submit(transaction.envelope)
+        prefix = height_prefix(transaction.first_block or 0) if self._trust.is_bft else b""
+        answer = orderer.submit(prefix + transaction.envelope)
         transaction.pending_until = time.monotonic() + answer.pending if answer.pending else 0.0
         transaction.doubt = answer.reason
         return answer

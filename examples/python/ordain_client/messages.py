@@ -53,6 +53,11 @@ def encode(fields: Mapping[int, int | str | bytes]) -> bytes:
     return b"".join(parts)
 
 
+def height_prefix(height: int) -> bytes:
+    """Returns the bytes which state that the envelope after them is in no block below `height`."""
+    return encode({2: b"x-height" + height.to_bytes(8, "big")}) + encode({2: b""})
+
+
 def _varint(value: int) -> bytes:
     digits = []
     while value > 0x7F:

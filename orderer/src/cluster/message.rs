@@ -5,6 +5,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use consensus::transport::{ClusterMessage, ForwardMark, VectoredMessage};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
+use protos::envelope::height_prefix;
 use protos::limits::LimitError;
 use protos::wire::orderer::cluster_node_service_step_request::Payload as NodePayload;
 use protos::wire::orderer::step_request::Payload;
@@ -189,11 +190,12 @@ impl Outgoing {
             // Other implementations send no config sequence either, and their receivers verify every envelope.
             QueuedMessage::Submit { envelope, .. } => {
                 let rest = NodeTransactionOrderRequest::default();
+                let prefix = envelope.absent_below().map(height_prefix).unwrap_or_default();
                 self.push_request(
                     SUBMIT_REQUEST,
                     &rest,
                     NODE_SUBMIT_PAYLOAD,
-                    &[envelope.into_entry()],
+                    &[prefix, envelope.into_entry()],
                 );
             }
         }
@@ -372,7 +374,9 @@ mod tests {
     fn forwarded_envelope_keeps_unknown_fields() {
         let received = Bytes::from_static(&[0x0a, 1, b'p', 0x12, 1, b's', 0x1a, 1, b'u']);
         let message = ClusterMessage::Submit {
-            envelope: Envelope::from_received(received).unwrap(),
+            envelope: Envelope::from_received(received)
+                .unwrap()
+                .with_absent_below(protos::Height(7)),
             config_seq: ConfigSeq(0),
             mark: None,
         };

@@ -74,6 +74,8 @@ pub struct FakeOrderer {
     pub is_idle: AtomicBool,
     /// The `x-acknowledge` request metadata from each broadcast stream.
     pub acknowledge: Mutex<Vec<Option<String>>>,
+    /// The heights that clients have stated with their envelopes.
+    pub heights: Mutex<Vec<protos::Height>>,
     /// Channel headers of deliver requests.
     pub seeks: Mutex<Vec<ChannelHeader>>,
 }
@@ -142,6 +144,7 @@ impl FakeOrderer {
             received: AtomicU64::new(0),
             is_idle: AtomicBool::new(false),
             acknowledge: Mutex::default(),
+            heights: Mutex::default(),
             seeks: Mutex::default(),
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -223,6 +226,11 @@ impl FakeOrderer {
             return Some(response(status, info));
         }
         let opened = Opened::open(envelope.clone());
+        let copy = opened.as_ref().ok().map(|opened| &opened.envelope);
+        self.heights
+            .lock()
+            .extend(copy.and_then(protos::Envelope::absent_below));
+        let envelope = copy.map_or(envelope, |copy| copy.entry().clone());
         let chain = self.chain(&opened.map_or(CHANNEL.to_owned(), |opened| opened.channel_header.channel_id));
         let count = self.received.fetch_add(1, Ordering::SeqCst);
         if self.faults.lose != Some(count) {

@@ -36,11 +36,11 @@ impl Client {
 
     /// Creates a client from a parsed connection file, with custom limits.
     pub fn new(file: &ConnectionFile, options: Options) -> Result<Self, Error> {
-        let targets = file.targets()?;
+        let (targets, signer) = (file.targets()?, file.signer()?);
         let channel = Arc::new(Channel {
-            group: BroadcastGroup::new(targets.clone()),
+            group: BroadcastGroup::new(targets.clone()).stating_heights([signer.clone()]),
             targets,
-            signer: file.signer()?,
+            signer,
             genesis: file.genesis.as_deref().map(read_genesis).transpose()?,
             options,
             learned: ChannelCache::default(),

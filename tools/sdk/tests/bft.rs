@@ -107,6 +107,15 @@ async fn block_requires_quorum_signatures() {
 }
 
 #[tokio::test]
+async fn client_states_the_height_with_each_copy() {
+    let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain()).await;
+    let folder = tempfile::tempdir().unwrap();
+    let client = client(folder.path(), &[address], Some(&chain()[0]));
+    client.send("a").await.unwrap();
+    assert_eq!(*orderer.heights.lock(), [protos::Height(chain().len() as u64)]);
+}
+
+#[tokio::test]
 async fn single_orderer_cannot_forge_consensus_type_or_height() {
     let chain = chain();
     let raft = chain_of("raft-three").remove(0);

@@ -150,6 +150,7 @@ impl Route {
     }
 
     async fn broadcast(mut self, envelope: Bytes) -> Result<Bytes, Status> {
+        let envelope = Opened::open(envelope).unwrap().envelope.into_entry();
         sleep(COMMIT_TIME).await;
         self.reach().await?;
         if !matches!(self.fault(), Some(Fault::Censoring(_) | Fault::Forging)) {

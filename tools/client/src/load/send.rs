@@ -107,6 +107,8 @@ pub(super) async fn all(
     lines: Vec<Line>,
 ) -> Outcome {
     let targets: Arc<[Target]> = spec.targets.clone().into();
+    let group =
+        BroadcastGroup::new(spec.targets.clone()).stating_heights(spec.channels().into_iter().cloned());
     let streams = lines.into_iter().enumerate().map(|(number, line)| {
         let stream = Stream {
             work: StreamWorkload {
@@ -117,7 +119,7 @@ pub(super) async fn all(
             },
             targets: targets.clone(),
             // Each stream has its own connections.
-            group: consenters.map(|count| (BroadcastGroup::new(spec.targets.clone()), count)),
+            group: consenters.map(|count| (group.with_new_connections(), count)),
             options: BroadcastOptions {
                 acknowledge: spec.acknowledge,
                 in_flight_max: spec.in_flight_max,

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-/// How long envelopes that a quorum has accepted are still sent to a slow orderer. Orderers deduplicate only their most
-/// recent transactions, so an older envelope would be ordered twice.
+/// How long envelopes that a quorum has accepted are still sent to a slow orderer. An orderer that ignores stated
+/// heights could order an older envelope twice.
 const LATE_SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]

@@ -23,8 +23,8 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 const DIAL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Delay after a stream breaks, or after an orderer closes it because it temporarily cannot accept an envelope.
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
-/// Time without a response after which sending to an orderer pauses. A stalled orderer would later process envelopes
-/// that the other orderers have committed and no longer deduplicate, so those envelopes would be ordered twice.
+/// Time without a response after which sending to an orderer pauses. A stalled orderer that ignores stated
+/// heights could later repeat envelopes that the other orderers have committed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Suffixes of rejections from BFT orderers that already have the envelope in their pool or in a block
 /// (`docs/spec/bft.md` §3.2).

@@ -9,11 +9,13 @@
 //! Members do not wait for each other, so a slow, crashed or Byzantine orderer does not block the others.
 
 mod backlog;
+mod heights;
 mod member;
 mod tally;
 #[cfg(test)]
 mod tests;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,10 +24,14 @@ use prost::Message as _;
 use protos::wire::common::Status;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, StreamExt as _};
 
 use super::{BroadcastAnswers, BroadcastOptions, BroadcastSender, relay};
 use crate::connection::{ConnectError, Connection, Target};
+use crate::envelope::EnvelopeSigner;
 use backlog::Backlog;
+use heights::Heights;
 use member::{DeliveryState, Member, Vote};
 pub use tally::Tally;
 
@@ -36,10 +42,17 @@ pub(crate) const TOO_FEW: &str = "too few orderers can be reached";
 const VOTES_MAX: usize = 1024;
 /// Maximum number of accepted envelopes kept for orderers that lag slightly behind the others.
 const ACCEPTED_MAX: usize = 256;
+/// Maximum number of envelopes that wait for a quorum. In a longer queue, their stated heights would become too old.
+const OPEN_MAX: u64 = 4096;
 
 /// The orderers of a BFT channel. Cheap to clone; clones share connections.
 #[derive(Clone, Debug)]
-pub struct BroadcastGroup(Arc<[Arc<Orderer>]>);
+pub struct BroadcastGroup {
+    orderers: Orderers,
+    heights: Heights,
+}
+
+type Orderers = Arc<[Arc<Orderer>]>;
 
 #[derive(Debug)]
 struct Orderer {
@@ -73,12 +86,33 @@ impl BroadcastGroup {
                 connection: Mutex::default(),
             })
         };
-        Self(orderers.into_iter().map(orderer).collect())
+        Self {
+            orderers: orderers.into_iter().map(orderer).collect(),
+            heights: Heights::default(),
+        }
+    }
+
+    /// Makes the group state a recent height with each envelope for the channels of `readers`, so that no correct member
+    /// orders a late copy again. Without a height, members recognise a copy only among their newest 200,000 envelopes.
+    #[must_use]
+    pub fn stating_heights(self, readers: impl IntoIterator<Item = EnvelopeSigner>) -> Self {
+        // Backpressure on envelopes must not delay the requests for heights.
+        let heights = Heights::new(&self.with_new_connections().orderers, readers);
+        Self { heights, ..self }
+    }
+
+    /// Returns a clone that sends its envelopes over separate connections.
+    #[must_use]
+    pub fn with_new_connections(&self) -> Self {
+        Self {
+            heights: self.heights.clone(),
+            ..Self::new(self.orderers.iter().map(|orderer| orderer.target.clone()))
+        }
     }
 
     /// Returns the current connection to the orderer at this index.
     pub(crate) async fn connection(&self, index: usize) -> Result<Connection, ConnectError> {
-        self.0[index].connection().await
+        self.orderers[index].connection().await
     }
 
     /// Opens a stream to all orderers of a channel with `consenters` members. An envelope is acknowledged once a quorum
@@ -90,8 +124,8 @@ impl BroadcastGroup {
     ///
     /// Must be called within a tokio runtime, which drives the stream.
     pub fn open(&self, consenters: usize, options: BroadcastOptions) -> (BroadcastSender, BroadcastAnswers) {
-        let tally = Tally::for_level(self.0.len(), consenters, options.acknowledge);
-        self.open_with(tally, options)
+        let tally = Tally::for_level(self.orderers.len(), consenters, options.acknowledge);
+        self.open_with(tally, consenters, options)
     }
 
     /// Like [`open`](Self::open), for callers that verify the blocks. At any level, an acknowledgement might be backed
@@ -101,34 +135,41 @@ impl BroadcastGroup {
         consenters: usize,
         options: BroadcastOptions,
     ) -> (BroadcastSender, BroadcastAnswers) {
-        self.open_with(Tally::new(self.0.len(), consenters), options)
+        self.open_with(Tally::new(self.orderers.len(), consenters), consenters, options)
     }
 
     /// Whether the group has enough correct orderers for their responses alone to prove a commit.
     pub(crate) fn outnumbers_faulty(&self, consenters: usize) -> bool {
-        self.0.len() > 2 * bft::faulty_max(consenters)
+        self.orderers.len() > 2 * bft::faulty_max(consenters)
     }
 
-    fn open_with(&self, tally: Tally, options: BroadcastOptions) -> (BroadcastSender, BroadcastAnswers) {
+    fn open_with(
+        &self,
+        tally: Tally,
+        consenters: usize,
+        options: BroadcastOptions,
+    ) -> (BroadcastSender, BroadcastAnswers) {
         let options = BroadcastOptions {
             in_flight_max: options.window(),
             ..options
         };
-        relay(options, |envelopes, responses| {
-            run(self.clone(), tally, options, envelopes, responses)
+        let Self { orderers, heights } = self.clone();
+        relay(options, |envelopes, responses| async move {
+            let envelopes =
+                ReceiverStream::new(envelopes).then(|envelope| heights.state(envelope, consenters));
+            run(orderers, tally, options, pin!(envelopes), responses).await;
         })
     }
 }
 
 /// Forwards envelopes and responds to them, until the first rejection.
 async fn run(
-    group: BroadcastGroup,
+    orderers: Orderers,
     mut tally: Tally,
     options: BroadcastOptions,
-    mut envelopes: mpsc::Receiver<Bytes>,
+    mut envelopes: impl Stream<Item = Bytes> + Unpin,
     responses: mpsc::Sender<Bytes>,
 ) {
-    let orderers = group.0;
     let (backlog, reader) = watch::channel(Backlog::new(ACCEPTED_MAX));
     let (votes, mut received) = mpsc::channel(VOTES_MAX);
     let mut members = JoinSet::new();
@@ -145,8 +186,9 @@ async fn run(
     }
     let (mut counting, mut has_ended) = (Vec::new(), false);
     while !(has_ended && tally.is_empty()) {
+        let has_capacity = backlog.borrow().end() - tally.first() < OPEN_MAX;
         tokio::select! {
-            envelope = envelopes.recv(), if !has_ended => match envelope {
+            envelope = envelopes.next(), if !has_ended && has_capacity => match envelope {
                 Some(envelope) => {
                     tally.add();
                     backlog.send_modify(|backlog| backlog.push(envelope));
