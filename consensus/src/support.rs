@@ -100,6 +100,11 @@ pub trait ConsenterSupport: Keys {
     /// Returns an error message if the block cannot be read.
     fn block(&self, number: BlockNumber) -> Result<Option<Block>, String>;
 
+    /// Returns the oldest block from which [`block`](Self::block) needs no archive.
+    fn first_unpruned(&self) -> BlockNumber {
+        BlockNumber::GENESIS
+    }
+
     /// Returns this node's index in `members`, if any. A member matches if its server certificate has the public key of
     /// this node's cluster listener or, for members with an [identity](Member::identity), if its enrolment certificate
     /// has this node's enrolment key. Validity periods are ignored (`docs/spec/rules.md` §12).

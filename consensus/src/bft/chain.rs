@@ -1,6 +1,6 @@
 //! The BFT-specific part of a chain. Submissions are accepted even without a leader or a quorum, and wait in the pool.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use protos::{ConsenterId, Envelope};
@@ -10,7 +10,7 @@ use super::driver::Driver;
 use super::identified::{IdentifiedSubmission, submitted_id};
 use super::inbox::Inbox;
 use super::opening::InitialState;
-use super::ordered::{ALREADY_PROCESSED, OrderedRequests};
+use super::ordered::{ALREADY_PROCESSED, OrderedRequests, TOO_OLD};
 use crate::chain::ReceiveError;
 use crate::cluster_driver;
 use crate::consenter::HandleChainError;
@@ -25,6 +25,8 @@ pub(super) struct BftProtocol {
     pub(super) inbox: Inbox,
     pub(super) message_bytes_max: AtomicUsize,
     pub(super) ordered: OrderedRequests,
+    /// See [`BftCore::horizon`].
+    pub(super) horizon: AtomicU64,
     pub(super) state: Mutex<BftState>,
 }
 
@@ -39,6 +41,7 @@ pub(super) fn open(
         inbox: Inbox::default(),
         message_bytes_max: AtomicUsize::new(core.message_bytes_max()),
         ordered: OrderedRequests::default(),
+        horizon: AtomicU64::new(core.horizon().0),
         state: Mutex::new(core.state()),
     };
     Ok(ChainShell::new(protocol, |link| {
@@ -53,7 +56,11 @@ impl Protocol for BftProtocol {
 
     fn refusal(&self, envelope: &Envelope) -> Option<&'static str> {
         let request = submitted_id(envelope)?;
-        self.ordered.contains(&request).then_some(ALREADY_PROCESSED)
+        if self.ordered.contains(&request) {
+            return Some(ALREADY_PROCESSED);
+        }
+        // At level `accepted`, the client would not learn that the core has dropped the envelope.
+        (envelope.absent_below()?.0 < self.horizon.load(Ordering::Relaxed)).then_some(TOO_OLD)
     }
 
     fn receive(

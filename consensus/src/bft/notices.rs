@@ -128,6 +128,9 @@ impl Notices {
                     "Heartbeat timeout ({timeout}) from {leader} expired; it has sent nothing since");
                 log!(self warn CONSENSUS: "Heartbeat timeout expired, complaining about leader: {leader}");
             }
+            Notice::LeaderSlow { leader, delay } => log!(self warn CONSENSUS:
+                "Leader {leader} has delayed pending requests by {delay:.0?} in total, complaining about it; next: \
+                 if its links or its disk are slow, raise RequestComplainTimeout"),
             Notice::ViewChangeStarted { last_view } => {
                 log!(self debug CONSENSUS: "Node {own} started view change, last view is {last_view}");
             }

@@ -17,7 +17,7 @@ use protos::block::{MetadataError, header_hash, is_config_block, last_config};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConsenterId, Height};
 
-use super::core::{Start, Tip};
+use super::core::{BlockRequests, HistoryLimits, RequestHistory, Start, Tip};
 use super::ledger_only::{
     self, VoteHistory, is_marked_lost, is_truncated, kept, mark_incomplete, next_record,
 };
@@ -27,12 +27,17 @@ use super::request::{Request, RequestId};
 use crate::chain::Submission;
 use crate::consenter::HandleChainError;
 use crate::member::Member;
-use crate::requirements::{HISTORY_BYTES, HistoryWindow};
+use crate::requirements::HistoryWindow;
 use crate::support::{BlockReadError, ConsenterSupport, Keys};
 use crate::wal::{EnvelopeState, LogError, LogState, LogWrite, SavedEnvelopes, Wal};
 
 /// Time limit for ordering accepted envelopes during a shutdown, if other members can continue.
 const HALT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// At a start, the history extends beyond the common window up to this multiple of its size, and up to this number of
+/// blocks. Both limits bound the startup time.
+const RELOADED_WINDOWS_MAX: usize = 16;
+const RELOADED_BLOCKS_MAX: usize = 256;
 
 /// The read-only part of [`ConsenterSupport`], whose documentation applies to these methods.
 pub trait StoredChannel: Keys {
@@ -41,10 +46,10 @@ pub trait StoredChannel: Keys {
     fn ledger_height(&self) -> Height;
     fn stored_block(&self, number: BlockNumber) -> Result<Option<Block>, String>;
     fn own_index(&self, members: &[Member]) -> Option<usize>;
+    fn first_local_block(&self) -> BlockNumber;
 
-    /// The size of the duplicate window. A simulation reduces it, so that short chains can be pruned.
-    fn history_bytes(&self) -> usize {
-        HISTORY_BYTES
+    fn history_limits(&self) -> HistoryLimits {
+        HistoryLimits::default()
     }
 }
 
@@ -67,6 +72,10 @@ impl StoredChannel for dyn ConsenterSupport + '_ {
 
     fn own_index(&self, members: &[Member]) -> Option<usize> {
         self.own_place(members)
+    }
+
+    fn first_local_block(&self) -> BlockNumber {
+        self.first_unpruned()
     }
 }
 
@@ -133,8 +142,7 @@ pub fn initial_state(
         },
         next_record: next_record(&found),
         may_have_forgotten,
-        newest_blocks,
-        history_bytes: support.history_bytes(),
+        history: history(support, &newest_blocks),
         waiting: waiting(support, found.saved),
         halt_time: HALT_TIMEOUT,
         seed,
@@ -180,10 +188,26 @@ fn was_member_before(support: &(impl StoredChannel + ?Sized), newest: &Block) ->
     Ok(index.is_some())
 }
 
-/// Returns the recent blocks whose requests the core remembers.
+/// Rebuilds the history from the blocks of the common window, and from the readable blocks before them.
+fn history(support: &(impl StoredChannel + ?Sized), common: &[Block]) -> RequestHistory {
+    let limits = support.history_limits();
+    let mut window = HistoryWindow::new(limits.common_bytes * (RELOADED_WINDOWS_MAX - 1));
+    let end = common.first().map_or(0, |block| number_of(block).0);
+    let older: Vec<_> = (support.first_local_block().0.max(1)..end)
+        .rev()
+        .take(RELOADED_BLOCKS_MAX.saturating_sub(common.len()))
+        .map_while(|number| read(support, BlockNumber(number)).ok())
+        .take_while(|block| window.includes(block))
+        .map(|block| BlockRequests::from_block(&block))
+        .collect();
+    let common = common.iter().map(BlockRequests::from_block);
+    RequestHistory::new(limits, older.into_iter().rev().chain(common))
+}
+
+/// Returns the blocks of the common window, oldest first.
 fn newest_blocks(support: &(impl StoredChannel + ?Sized)) -> Vec<Block> {
     let mut blocks = Vec::new();
-    let mut window = HistoryWindow::new(support.history_bytes());
+    let mut window = HistoryWindow::new(support.history_limits().common_bytes);
     for number in (1..support.ledger_height().0).rev() {
         let block = match support.stored_block(BlockNumber(number)) {
             Ok(Some(block)) => block,
@@ -196,8 +220,7 @@ fn newest_blocks(support: &(impl StoredChannel + ?Sized)) -> Vec<Block> {
                 );
                 break;
             }
-            // The block is corrupt, and is repaired while the chain runs. At worst one of its requests is ordered
-            // again.
+            // The block is corrupt, and is repaired while the chain runs. The history records the gap.
             Err(_) => continue,
         };
         if !window.includes(&block) {

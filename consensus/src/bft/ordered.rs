@@ -12,6 +12,10 @@ use crate::shell::lock;
 /// Clients match on this text.
 pub(super) const ALREADY_PROCESSED: &str = "failed to submit request: request already processed";
 
+/// The response to a copy that may be in a forgotten block. Clients match on its first two words.
+pub(super) const TOO_OLD: &str = "outcome unknown: the envelope was sent before the oldest block that this node \
+    remembers, so it may be ordered already; next: search the blocks for it before you resend it";
+
 const REMEMBERED_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]

@@ -1,5 +1,7 @@
 //! A hash map for the lookups that the driver makes for every request.
 
+use std::hash::Hash;
+
 use foldhash::fast::RandomState;
 
 use super::request::RequestId;
@@ -10,28 +12,28 @@ use super::request::RequestId;
     clippy::disallowed_types,
     reason = "the order of the entries is not observable"
 )]
-pub(super) struct RequestMap<V>(std::collections::HashMap<RequestId, V, RandomState>);
+pub(super) struct RequestMap<V, K = RequestId>(std::collections::HashMap<K, V, RandomState>);
 
-impl<V> Default for RequestMap<V> {
+impl<V, K: Eq + Hash> Default for RequestMap<V, K> {
     fn default() -> Self {
         Self(std::iter::empty().collect())
     }
 }
 
-impl<V> RequestMap<V> {
-    pub(super) fn get(&self, id: &RequestId) -> Option<&V> {
+impl<V, K: Eq + Hash> RequestMap<V, K> {
+    pub(super) fn get(&self, id: &K) -> Option<&V> {
         self.0.get(id)
     }
 
-    pub(super) fn contains_key(&self, id: &RequestId) -> bool {
+    pub(super) fn contains_key(&self, id: &K) -> bool {
         self.0.contains_key(id)
     }
 
-    pub(super) fn insert(&mut self, id: RequestId, value: V) -> Option<V> {
+    pub(super) fn insert(&mut self, id: K, value: V) -> Option<V> {
         self.0.insert(id, value)
     }
 
-    pub(super) fn remove(&mut self, id: &RequestId) -> Option<V> {
+    pub(super) fn remove(&mut self, id: &K) -> Option<V> {
         self.0.remove(id)
     }
 

@@ -124,6 +124,8 @@ pub enum Notice {
     },
     /// `Heartbeat timeout (T) from N expired; ...`, `Heartbeat timeout expired, complaining about leader: N`.
     LeaderSilent { leader: ConsenterId, timeout: Duration },
+    /// The leader orders far less than is pending.
+    LeaderSlow { leader: ConsenterId, delay: Duration },
     /// `Node N started view change, last view is V`.
     ViewChangeStarted { last_view: u64 },
     /// `Node N got a view change timeout, ...`.

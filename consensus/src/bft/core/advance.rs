@@ -55,7 +55,7 @@ impl BftCore {
             || self.log.is_initialized() && !self.ledger.is_writing() && self.sync.start_if_due(ctx)
     }
 
-    fn may_vote(&self) -> bool {
+    pub(super) fn may_vote(&self) -> bool {
         let state = self.snapshot();
         !self.ledger.is_writing() && !state.is_silent && !state.is_missing_blocks
     }

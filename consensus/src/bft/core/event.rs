@@ -8,6 +8,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ConsenterId};
 
 use super::batcher::Draft;
+use super::history::RequestHistory;
 use crate::bft::options::BftConfig;
 use crate::bft::proposal::{Decision, ProposalSummary};
 use crate::bft::records::Record;
@@ -88,11 +89,8 @@ pub struct Start {
     /// votes that it has no record of. The member sends no votes until the other members have decided the next sequence
     /// or view.
     pub may_have_forgotten: bool,
-    /// The most recent blocks, oldest first, up to a total of `history_bytes`. Their requests are not ordered again.
-    pub newest_blocks: Vec<Block>,
-    /// Size of the duplicate window in bytes. All members must use the same value; nodes use
-    /// [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES).
-    pub history_bytes: usize,
+    /// The requests in the newest blocks, up to `tip`.
+    pub history: RequestHistory,
     /// Requests that were accepted in the previous run and are not yet in a block.
     pub waiting: Vec<Request>,
     /// Time limit for a graceful shutdown.

@@ -10,11 +10,11 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use protos::ConsenterId;
+use protos::{ConsenterId, Height};
 
 use super::membership::Membership;
 use super::pool::Pool;
-use super::queue::Timer;
+use super::queue::{Share, Timer};
 use super::step::{Snapshot, Step, ticks};
 use super::{Action, Notice};
 use crate::bft::options::BftConfig;
@@ -33,8 +33,8 @@ pub(super) struct Forwarder {
     /// first.
     held: VecDeque<(RequestId, u64)>,
     probe: Option<RequestId>,
-    /// The other members have decided later blocks, which probably contain the held requests. The leader may no longer
-    /// remember those requests and would order them again, so they are held until the forward timeout.
+    /// The other members have decided later blocks, which probably contain the held requests. A leader that ignores
+    /// stated heights might order them again, so they are held until the forward timeout.
     is_lagging: bool,
     has_overdue: bool,
 }
@@ -53,6 +53,10 @@ impl Forwarder {
         self.held.push_back((id, now));
     }
 
+    pub(super) fn is_lagging(&self) -> bool {
+        self.is_lagging
+    }
+
     pub(super) fn set_lagging(&mut self, is_lagging: bool) {
         self.is_lagging = is_lagging;
     }
@@ -65,8 +69,9 @@ impl Forwarder {
 
     /// A proposal with free capacity shows that the leader has no other requests.
     pub(super) fn note_proposal(&mut self, requests: &[RequestId], bytes: usize, config: &BftConfig) {
-        let is_full = requests.len() >= config.batch_count_max || bytes > config.batch_bytes_max / 2;
-        if !is_full && !self.held.is_empty() {
+        let count = requests.len();
+        let batch = Share { count, bytes };
+        if !batch.is_full_batch(config) && !self.held.is_empty() {
             let proposed: BTreeSet<_> = requests.iter().collect();
             self.held.retain(|(id, _)| !proposed.contains(id));
             self.release_all();
@@ -107,21 +112,25 @@ impl Forwarder {
             return self.unsent.clear();
         }
         self.release_probe(pool);
+        let height = pool.history().height();
         for id in std::mem::take(&mut self.unsent) {
             if let Some((request, _, timer)) = pool.timer(&id)
                 && timer.forwarded_at.is_none()
             {
                 timer.forwarded_at = Some(ctx.now);
+                timer.first_forwarded_at.get_or_insert(ctx.now);
                 ctx.counts.forwarded += 1;
-                forward(state.leader, request, ctx);
+                forward(state.leader, request, height, ctx);
             }
         }
     }
 
-    /// Checks the request timeouts. They are suspended during a view change.
+    /// Checks the request timeouts. They are suspended during a view change. Under a slow leader, the oldest
+    /// request is overdue immediately.
     pub(super) fn tick(
         &mut self,
         state: Snapshot,
+        is_leader_slow: bool,
         pool: &mut Pool,
         members: &Membership,
         ctx: &mut Step<'_>,
@@ -141,7 +150,7 @@ impl Forwarder {
                 expired.push(request.id);
                 continue;
             }
-            if age >= complain {
+            if age >= complain || is_leader_slow && !self.has_overdue {
                 self.has_overdue = true;
                 if !std::mem::replace(&mut timer.is_overdue, true) {
                     overdue.push(request.id);
@@ -181,25 +190,26 @@ fn share_overdue(
     let overdue = overdue.iter().filter_map(|id| pool.queue().get(id));
     for pending in overdue.filter(|pending| pending.origin == members.own()) {
         for to in members.others().filter(|to| *to != leader) {
-            forward(to, &pending.request, ctx);
+            forward(to, &pending.request, pool.history().height(), ctx);
         }
     }
 }
 
 /// Sends this member's requests to all other members during a view change, because they may already have a leader.
 fn share_between_views(pool: &mut Pool, members: &Membership, ctx: &mut Step<'_>) {
+    let height = pool.history().height();
     let interval = ticks(members.config().complain_timeout);
     for (request, origin, timer) in pool.timers() {
         if origin == members.own() && ctx.now - timer.forwarded_at.unwrap_or(timer.since) >= interval {
             timer.forwarded_at = Some(ctx.now);
-            members.others().for_each(|to| forward(to, request, ctx));
+            members.others().for_each(|to| forward(to, request, height, ctx));
         }
     }
 }
 
-fn forward(to: ConsenterId, request: &Request, ctx: &mut Step<'_>) {
+fn forward(to: ConsenterId, request: &Request, height: Height, ctx: &mut Step<'_>) {
     let message = ClusterMessage::Submit {
-        envelope: request.submission.envelope.clone(),
+        envelope: request.submission.envelope.with_absent_below(height),
         config_seq: request.submission.config_seq,
         mark: None,
     };

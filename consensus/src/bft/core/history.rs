@@ -1,33 +1,61 @@
-//! The requests in recent blocks, kept so that they are not ordered again.
+//! The requests in recent blocks, which decide whether a copy of a request may still be ordered (`docs/spec/bft.md` §3.2).
 //!
-//! All members remember the requests of the same blocks, even after a restart. Otherwise a follower could wait for a
-//! request that its leader considers ordered.
+//! ```text
+//!  forgotten      first        horizon         common window      height
+//! ──────────────────┼─────────────┼──────────────────┼──────────────┤
+//! ```
 //!
-//! On a fast channel this window is shorter than the time for which followers hold requests back. Blocks that have left
-//! the window therefore still filter forwarded requests for a short time.
+//! A copy states a height below which its request is in no block. The copy is new only if the history reaches back to that
+//! height and lacks the request. A copy without a height is new if the history lacks the request.
 
 use std::collections::VecDeque;
 
-use protos::BlockNumber;
 use protos::wire::common::Block;
+use protos::{BlockNumber, Height};
 
-use crate::bft::request::RequestId;
+use crate::bft::request::{Request, RequestId};
 use crate::bft::request_map::RequestMap;
-use crate::requirements::data_bytes;
+use crate::requirements::{HISTORY_BYTES, data_bytes};
 
-/// Bounds the memory for requests outside the window to about 25 MB.
-const RECENT_REQUESTS_MAX: usize = 100_000;
+/// Forty times the pool of a channel that `ordain` creates. A full history takes about 26 MB.
+const REQUESTS_MAX: usize = 200_000;
+
+/// The size of a [`RequestHistory`]. A simulation reduces it, so that short chains exceed it.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct HistoryLimits {
+    /// Size of the *common window*: the newest blocks, which every member remembers even after a restart. All members
+    /// must use the same value.
+    pub common_bytes: usize,
+    /// Older blocks are remembered while the history has at most this number of requests.
+    pub requests: usize,
+}
+
+impl HistoryLimits {
+    pub fn new(common_bytes: usize, requests: usize) -> Self {
+        Self {
+            common_bytes,
+            requests,
+        }
+    }
+}
+
+impl Default for HistoryLimits {
+    fn default() -> Self {
+        Self::new(HISTORY_BYTES, REQUESTS_MAX)
+    }
+}
 
 /// The requests contained in one block.
 #[derive(Clone, Debug)]
-pub(super) struct BlockRequests {
+pub(in crate::bft) struct BlockRequests {
     pub(super) number: BlockNumber,
     pub(super) ids: Vec<RequestId>,
-    bytes: usize,
+    pub(super) bytes: usize,
 }
 
 impl BlockRequests {
-    pub(super) fn from_block(block: &Block) -> Self {
+    pub(in crate::bft) fn from_block(block: &Block) -> Self {
         let entries = block.data.as_ref().map_or(&[][..], |data| &data.data);
         Self::new(block, RequestId::from_entries(entries))
     }
@@ -42,73 +70,130 @@ impl BlockRequests {
     }
 }
 
+/// 96 bits of each hash of a [`RequestId`]. Matching the key of another client requires a second preimage.
+type Key = [u8; 24];
+
+fn key(request: &RequestId) -> Key {
+    let mut key = Key::default();
+    key[..12].copy_from_slice(&request.id[..12]);
+    key[12..].copy_from_slice(&request.client[..12]);
+    key
+}
+
+/// The result of searching the history for a copy of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lookup {
+    New,
+    Ordered(BlockNumber),
+    /// The request may be in a forgotten block.
+    TooOld,
+}
+
+/// The requests in a member's newest blocks. The default is the history of a ledger with only a genesis block.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RequestHistory {
-    newest: RequestMap<BlockNumber>,
+pub struct RequestHistory {
+    limits: HistoryLimits,
+    newest: RequestMap<BlockNumber, Key>,
     /// Oldest first.
-    blocks: VecDeque<BlockRequests>,
-    /// Blocks that have left the window, each with the number of ticks since then. Oldest first.
-    recent: VecDeque<(BlockRequests, u64)>,
-    recent_requests: usize,
-    bytes: usize,
-    bytes_max: usize,
+    requests: VecDeque<(Key, BlockNumber)>,
+    /// The blocks of the common window with their sizes, oldest first.
+    common: VecDeque<(BlockNumber, usize)>,
+    common_bytes: usize,
+    /// The history is complete from this height on.
+    first: Height,
 }
 
 impl RequestHistory {
-    pub(super) fn new(bytes_max: usize) -> Self {
-        Self {
-            bytes_max,
+    /// `blocks` are in ascending order, and end with the ledger's last block.
+    pub(in crate::bft) fn new(
+        limits: HistoryLimits,
+        blocks: impl IntoIterator<Item = BlockRequests>,
+    ) -> Self {
+        let mut history = Self {
+            limits,
             ..Self::default()
-        }
+        };
+        blocks.into_iter().for_each(|block| history.add(&block));
+        history
     }
 
-    /// Returns the newest block of the window that contains the request.
+    /// The number of the next block to be added.
+    pub(super) fn height(&self) -> Height {
+        Height(self.common.back().map_or(1, |(number, _)| number.next().0))
+    }
+
+    /// The lowest height that a client may state. It leaves a quarter of the history for the blocks that are added while
+    /// an acknowledged envelope waits for the core.
+    pub(super) fn horizon(&self) -> Height {
+        let reserved = self.requests.iter().nth_back(self.limits.requests / 4 * 3);
+        let after = reserved.map_or(0, |(_, number)| number.next().min(self.common_start()).0);
+        self.first.max(Height(after))
+    }
+
+    fn common_start(&self) -> BlockNumber {
+        self.common
+            .front()
+            .map_or(BlockNumber::GENESIS, |(number, _)| *number)
+    }
+
+    /// Returns the newest remembered block that contains the request.
     pub(super) fn block_of(&self, id: &RequestId) -> Option<BlockNumber> {
-        let first = self.blocks.front()?.number;
-        self.newest.get(id).copied().filter(|number| *number >= first)
+        self.newest.get(&key(id)).copied()
     }
 
-    /// Whether the request is in the window or has left it recently.
-    pub(super) fn contains(&self, id: &RequestId) -> bool {
-        self.newest.contains_key(id)
+    pub(super) fn is_in_common_window(&self, id: &RequestId) -> bool {
+        self.block_of(id) >= Some(self.common_start())
     }
 
-    pub(super) fn add(&mut self, block: BlockRequests) {
-        for id in &block.ids {
-            self.newest.insert(*id, block.number);
+    pub(super) fn look_up(&self, copy: &Request) -> Lookup {
+        match (self.block_of(&copy.id), copy.submission.envelope.absent_below()) {
+            (Some(number), _) => Lookup::Ordered(number),
+            (None, Some(height)) if height < self.first => Lookup::TooOld,
+            (None, _) => Lookup::New,
         }
-        self.bytes += block.bytes;
-        self.blocks.push_back(block);
-        while self.bytes > self.bytes_max
-            && self.blocks.len() > 1
-            && let Some(oldest) = self.blocks.pop_front()
+    }
+
+    /// Whether a forwarded copy must be ordered. A sender that has passed the request's block has forgotten that block,
+    /// and has accepted a resubmission. Ignoring it would make the sender complain about a correct leader.
+    pub(super) fn admits_forwarded(&self, copy: &Request) -> bool {
+        match self.look_up(copy) {
+            Lookup::New => true,
+            Lookup::TooOld => false,
+            Lookup::Ordered(number) => {
+                let passed = self.first.max(Height(number.next().0));
+                number < self.common_start() && copy.submission.envelope.absent_below() >= Some(passed)
+            }
+        }
+    }
+
+    pub(super) fn add(&mut self, block: &BlockRequests) {
+        if block.number > self.height().next_number() {
+            self.first = Height(block.number.0);
+        }
+        for key in block.ids.iter().map(key) {
+            self.newest.insert(key, block.number);
+            self.requests.push_back((key, block.number));
+        }
+        self.common_bytes += block.bytes;
+        self.common.push_back((block.number, block.bytes));
+        while self.common_bytes > self.limits.common_bytes
+            && self.common.len() > 1
+            && let Some((_, bytes)) = self.common.pop_front()
         {
-            self.bytes -= oldest.bytes;
-            self.recent_requests += oldest.ids.len();
-            self.recent.push_back((oldest, 0));
+            self.common_bytes -= bytes;
         }
-        while self.recent_requests > RECENT_REQUESTS_MAX {
-            self.forget_oldest();
-        }
-    }
-
-    /// Forgets the blocks that left the window `age_max` ticks ago.
-    pub(super) fn tick(&mut self, age_max: u64) {
-        self.recent.iter_mut().for_each(|(_, age)| *age += 1);
-        while self.recent.front().is_some_and(|(_, age)| *age >= age_max) {
-            self.forget_oldest();
-        }
+        self.forget_oldest();
     }
 
     fn forget_oldest(&mut self) {
-        let Some((oldest, _)) = self.recent.pop_front() else {
-            return;
-        };
-        self.recent_requests -= oldest.ids.len();
-        for id in oldest.ids {
+        let common_start = self.common_start();
+        while self.requests.len() > self.limits.requests
+            && let Some((key, number)) = self.requests.pop_front_if(|(_, number)| *number < common_start)
+        {
+            self.first = self.first.max(Height(number.next().0));
             // A later block may contain the same request.
-            if self.newest.get(&id) == Some(&oldest.number) {
-                self.newest.remove(&id);
+            if self.newest.get(&key) == Some(&number) {
+                self.newest.remove(&key);
             }
         }
     }
@@ -117,7 +202,6 @@ impl RequestHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::requirements::HISTORY_BYTES;
 
     fn block(number: u64, ids: &[u8], bytes: usize) -> BlockRequests {
         let id = |byte: &u8| RequestId {
@@ -133,27 +217,31 @@ mod tests {
 
     #[test]
     fn old_requests_are_evicted_unless_in_later_block() {
-        let mut history = RequestHistory::new(HISTORY_BYTES);
-        history.add(block(1, &[1, 2], HISTORY_BYTES / 2));
-        history.add(block(2, &[2, 3], HISTORY_BYTES / 2));
-        history.add(block(3, &[4], 1));
+        let blocks = [block(1, &[1, 2], 5), block(2, &[2, 3], 5), block(3, &[4], 1)];
+        let history = RequestHistory::new(HistoryLimits::new(10, 0), blocks);
         let of = |byte| {
             history
                 .block_of(&block(0, &[byte], 0).ids[0])
                 .map(|number| number.0)
         };
         assert_eq!([1, 2, 3, 4].map(of), [None, Some(2), Some(2), Some(3)]);
+        assert_eq!(history.first, Height(2));
     }
 
     #[test]
-    fn oversized_block_evicts_all_earlier_blocks() {
-        let mut history = RequestHistory::new(HISTORY_BYTES);
-        history.add(block(1, &[1], 1));
-        history.add(block(2, &[2], 2 * HISTORY_BYTES));
-        assert_eq!(history.blocks.len(), 1);
-        history.tick(2);
-        assert_eq!(history.newest.len(), 2);
-        history.tick(2);
-        assert_eq!(history.newest.len(), 1);
+    fn oversized_blocks_are_remembered_by_request_count() {
+        let blocks = (1..=20).map(|number| block(number.into(), &[number], 2 * HISTORY_BYTES));
+        let history = RequestHistory::new(HistoryLimits::new(HISTORY_BYTES, 8), blocks);
+        assert_eq!((history.common.len(), history.newest.len()), (1, 8));
+        assert_eq!((history.first, history.horizon()), (Height(13), Height(15)));
+    }
+
+    #[test]
+    fn history_is_complete_only_after_a_gap() {
+        let mut history = RequestHistory::default();
+        history.add(&block(1, &[1], 1));
+        assert_eq!(history.horizon(), Height(0));
+        history.add(&block(3, &[3], 1));
+        assert_eq!((history.horizon(), history.height()), (Height(3), Height(4)));
     }
 }

@@ -37,6 +37,7 @@ pub mod evidence;
 mod forwarder;
 mod history;
 pub mod in_flight;
+mod lag;
 mod ledger;
 mod limits;
 mod log;
@@ -44,6 +45,7 @@ mod membership;
 mod monitor;
 mod new_view;
 mod nonces;
+mod pace;
 mod pool;
 mod queue;
 mod receive;
@@ -62,6 +64,8 @@ mod votes;
 pub use action::{Action, Notice};
 pub use batcher::{Draft, ProposalJob};
 pub use event::{Event, Start, Tip};
+pub(super) use history::BlockRequests;
+pub use history::{HistoryLimits, RequestHistory};
 pub use status::ViewStatus;
 
 use crate::bft::options::BftConfig;
@@ -73,13 +77,15 @@ use crate::meter::BftCounts;
 use crate::support::Keys;
 use batcher::Batcher;
 use forwarder::Forwarder;
-use history::BlockRequests;
+use lag::Lag;
 use ledger::Ledger;
 use log::{Log, Replay};
 use membership::Membership;
 use monitor::{Monitor, send_heartbeat};
 use new_view::NewViewExchange;
+use pace::Pace;
 use pool::Pool;
+use queue::Share;
 use round::Round;
 use shutdown::{RunState, Shutdown};
 use silence::Silence;
@@ -105,7 +111,9 @@ pub struct BftCore {
     views: ViewChanger,
     new_view: NewViewExchange,
     monitor: Monitor,
+    pace: Pace,
     sync: Synchronizer,
+    lag: Lag,
     silence: Option<Silence>,
     shutdown: Shutdown,
     // These three fields carry the fields of `Step` from one step to the next.
@@ -125,7 +133,7 @@ impl BftCore {
             members: Membership::new(start.config),
             ledger,
             log: Log::new(start.next_record, start.may_have_forgotten, reach, replay.decided),
-            pool: Pool::new(start.history_bytes),
+            pool: Pool::new(start.history),
             forwarder: Forwarder::default(),
             batcher: Batcher::default(),
             verifier: Verifier::default(),
@@ -133,16 +141,15 @@ impl BftCore {
             views: ViewChanger::new(replay.running, replay.current),
             new_view: NewViewExchange::default(),
             monitor: Monitor::default(),
+            pace: Pace::default(),
             sync: Synchronizer::default(),
+            lag: Lag::default(),
             silence: start.may_have_forgotten.then(Silence::default),
             shutdown: Shutdown::new(start.halt_time),
             now: 0,
             counts: BftCounts::default(),
             heartbeat_at: 0,
         };
-        for block in &start.newest_blocks {
-            core.pool.remember(BlockRequests::from_block(block));
-        }
         let mut actions = Vec::new();
         core.run(keys, &mut actions, |core, ctx| {
             if core.members.is_evicted() {
@@ -246,12 +253,12 @@ impl BftCore {
         if !self.shutdown.is_active() {
             return;
         }
-        let state = self.snapshot();
-        self.pool.tick(self.members.config());
-        self.forwarder.tick(state, &mut self.pool, &self.members, ctx);
+        self.tick_requests(ctx);
         self.tick_silence(ctx);
         self.tick_view_change(ctx);
         let (state, members, config) = (self.snapshot(), &self.members, self.members.config());
+        self.lag
+            .tick(state, self.round.votes(), members, &mut self.sync, ctx);
         self.sync
             .tick(state, self.monitor.is_leader_late(config, ctx.now), members, ctx);
         let is_idle = !self.ledger.is_writing() && !self.verifier.is_pending();
@@ -269,6 +276,15 @@ impl BftCore {
         if !self.forwarder.has_overdue() {
             send_heartbeat(state, members, ctx);
         }
+    }
+
+    fn tick_requests(&mut self, ctx: &mut Step<'_>) {
+        let state = self.snapshot();
+        let is_busy = !self.may_vote() || self.verifier.is_pending() || self.forwarder.is_lagging();
+        let awaits_leader = !is_busy && self.round.awaits_leader(state);
+        self.pace.tick(self.pool.queue(), awaits_leader, ctx.now);
+        self.forwarder
+            .tick(state, self.pace.is_slow(), &mut self.pool, &self.members, ctx);
     }
 
     fn tick_silence(&mut self, ctx: &mut Step<'_>) {
@@ -307,7 +323,7 @@ impl BftCore {
 
     fn on_written(&mut self, number: BlockNumber, ctx: &mut Step<'_>) {
         if let Some((tip, requests)) = self.ledger.finish_write(number) {
-            self.pool.remove_ordered(requests, ctx);
+            self.remove_ordered(&requests, ctx);
             self.set_tip(tip, ctx);
             self.views.note_decision();
             self.enter_tip_view(ctx);
@@ -323,7 +339,20 @@ impl BftCore {
             self.pool.give_up_all(MAYBE_PRUNED, ctx);
         }
         self.detect_lost_votes(block, ctx);
-        self.pool.remove_fetched(requests, ctx);
+        self.remove_ordered(&requests, ctx);
+    }
+
+    fn remove_ordered(&mut self, block: &BlockRequests, ctx: &mut Step<'_>) {
+        self.pool.remove_ordered(block, ctx);
+        let (count, bytes) = (block.ids.len(), block.bytes);
+        let (queue, config) = (self.pool.queue(), self.members.config());
+        if let Some(delay) = self
+            .pace
+            .note_block(Share { count, bytes }, queue, config, ctx.now)
+        {
+            let leader = self.snapshot().leader;
+            ctx.notice(Notice::LeaderSlow { leader, delay });
+        }
     }
 
     fn on_synced(&mut self, tip: Tip, config: BftConfig, ctx: &mut Step<'_>) {
@@ -386,13 +415,14 @@ impl BftCore {
         if config == *self.members.config() {
             return;
         }
+        self.round.reconfigure(self.members.config(), &config);
         let restarts_view = self.members.reconfigure(config, ctx);
         if self.members.is_evicted() {
             let number = self.ledger.tip().number;
             ctx.notice(Notice::Evicted { number });
             return self.shutdown.end(Ended::NotMember, ctx);
         }
-        self.round.retain_members(&self.members);
+        self.lag.retain_members(&self.members);
         self.monitor.retain_members(&self.members);
         self.sync.retain_members(&self.members);
         self.views.retain_members(&self.members);
@@ -425,6 +455,7 @@ impl BftCore {
     fn start_view(&mut self, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         self.monitor.restart(ctx.now);
+        self.pace.restart(ctx.now);
         self.views.clear_resignation();
         self.forwarder.restart(state.own, &mut self.pool, ctx.now);
         ctx.notice(Notice::ViewStarted {

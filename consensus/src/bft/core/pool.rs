@@ -1,14 +1,16 @@
 //! The request pool: admission, deduplication and revalidation of requests until they are in a block (`docs/spec/bft.md` §3.2).
 
+use std::collections::BTreeSet;
+
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::Proposal;
 
 use super::Notice;
-use super::history::{BlockRequests, RequestHistory};
+use super::history::{BlockRequests, Lookup, RequestHistory};
 use super::log::Log;
 use super::membership::Membership;
 use super::queue::{RequestQueue, TimedRequest};
-use super::step::{Step, ticks};
+use super::step::Step;
 use crate::bft::options::BftConfig;
 use crate::bft::proposal::into_block;
 use crate::bft::request::{Request, RequestId};
@@ -17,6 +19,9 @@ use crate::support::RevalidateError;
 use crate::ticket::{TicketError, TicketId};
 use crate::wal::LogWrite;
 
+const FORGOTTEN: &str = "the envelope may be in a block that this node no longer remembers";
+
+/// Each pending request is in no block below the height of the history.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pool {
     queue: RequestQueue,
@@ -40,9 +45,9 @@ pub(super) enum RequestError {
 }
 
 impl Pool {
-    pub(super) fn new(history_bytes: usize) -> Self {
+    pub(super) fn new(history: RequestHistory) -> Self {
         Self {
-            history: RequestHistory::new(history_bytes),
+            history,
             ..Self::default()
         }
     }
@@ -72,13 +77,11 @@ impl Pool {
     }
 
     pub(super) fn knows(&self, id: &RequestId) -> bool {
-        self.queue.contains(id) || self.history.contains(id)
+        self.queue.contains(id) || self.history.is_in_common_window(id)
     }
 
-    /// A client may resubmit a request that has left the duplicate window. The request must then be accepted when it is
-    /// forwarded again.
-    pub(super) fn tick(&mut self, config: &BftConfig) {
-        self.history.tick(ticks(config.forward_timeout));
+    pub(super) fn history(&self) -> &RequestHistory {
+        &self.history
     }
 
     /// Adds a request from a local client. Returns whether the request is now pending.
@@ -90,9 +93,13 @@ impl Pool {
         ctx: &mut Step<'_>,
     ) -> bool {
         let id = request.id;
-        let outcome = match self.history.block_of(&id) {
-            Some(number) => Ok(number),
-            None => match self.admit(request, members.own(), members, ctx) {
+        let outcome = match self.history.look_up(&request) {
+            Lookup::Ordered(number) => Ok(number),
+            Lookup::TooOld if !self.queue.contains(&id) => {
+                let reason = FORGOTTEN.to_owned();
+                Err(TicketError::Unknown { reason })
+            }
+            Lookup::New | Lookup::TooOld => match self.admit(request, members.own(), members, ctx) {
                 Ok(()) => {
                     self.queue.add_ticket(&id, ticket);
                     return true;
@@ -115,7 +122,8 @@ impl Pool {
         members: &Membership,
         ctx: &mut Step<'_>,
     ) -> Result<bool, RequestError> {
-        if self.knows(&request.id) || !self.queue.has_capacity(from, members.config()) {
+        let is_new = !self.queue.contains(&request.id) && self.history.admits_forwarded(&request);
+        if !is_new || !self.queue.has_capacity(from, members.config()) {
             return Ok(false);
         }
         self.admit(request, from, members, ctx).map(|()| true)
@@ -140,7 +148,7 @@ impl Pool {
     }
 
     /// Removes the requests of a new block, and resolves their tickets.
-    pub(super) fn remove_ordered(&mut self, block: BlockRequests, ctx: &mut Step<'_>) {
+    pub(super) fn remove_ordered(&mut self, block: &BlockRequests, ctx: &mut Step<'_>) {
         let (mut tickets, mut removed) = (Vec::new(), Vec::new());
         for pending in block.ids.iter().filter_map(|id| self.queue.remove(id)) {
             removed.push(pending.request.info());
@@ -152,13 +160,11 @@ impl Pool {
         if !removed.is_empty() {
             ctx.notice(Notice::RequestsRemoved(removed));
         }
+        if !self.restored.is_empty() {
+            let ordered: BTreeSet<_> = block.ids.iter().collect();
+            self.restored.retain(|request| !ordered.contains(&request.id));
+        }
         self.history.add(block);
-    }
-
-    /// A fetched block may also contain requests saved by the previous run.
-    pub(super) fn remove_fetched(&mut self, block: BlockRequests, ctx: &mut Step<'_>) {
-        self.restored.retain(|request| !block.ids.contains(&request.id));
-        self.remove_ordered(block, ctx);
     }
 
     pub(super) fn revalidate_all(&mut self, members: &Membership, ctx: &mut Step<'_>) {
@@ -226,10 +232,6 @@ impl Pool {
         let requests = self.queue.iter().map(|pending| &pending.request).chain(&restored);
         let ids: Vec<_> = requests.map(|request| request.id).collect();
         self.give_up(&ids, reason, ctx);
-    }
-
-    pub(super) fn remember(&mut self, block: BlockRequests) {
-        self.history.add(block);
     }
 
     /// Restores the requests saved by the previous run.

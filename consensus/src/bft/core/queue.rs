@@ -33,6 +33,11 @@ pub(super) struct Share {
 }
 
 impl Share {
+    /// Whether a batch of this size may have had no capacity for the next request.
+    pub(super) fn is_full_batch(self, config: &BftConfig) -> bool {
+        self.count >= config.batch_count_max || self.bytes > config.batch_bytes_max / 2
+    }
+
     fn add(&mut self, pending: &Pending) {
         self.count += 1;
         self.bytes += pending.size();
@@ -60,6 +65,7 @@ pub(super) struct Timer {
     pub(super) since: u64,
     /// When the request was last forwarded to the current leader.
     pub(super) forwarded_at: Option<u64>,
+    pub(super) first_forwarded_at: Option<u64>,
     /// The complain timeout has expired, and the request was sent to the other members.
     pub(super) is_overdue: bool,
 }
@@ -72,6 +78,7 @@ impl Timer {
         Self {
             since,
             forwarded_at: None,
+            first_forwarded_at: None,
             is_overdue: false,
         }
     }
@@ -175,6 +182,12 @@ impl RequestQueue {
     /// Iterates over the requests, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Pending> {
         self.pending.values()
+    }
+
+    /// Iterates over the requests that were forwarded to the current leader before `tick`, oldest first.
+    pub(super) fn forwarded_before(&self, tick: u64) -> impl Iterator<Item = &Pending> {
+        let older = self.iter().take_while(move |pending| pending.timer.since < tick);
+        older.filter(move |pending| pending.timer.first_forwarded_at.is_some_and(|at| at < tick))
     }
 
     pub(super) fn timers(&mut self) -> impl Iterator<Item = TimedRequest<'_>> {

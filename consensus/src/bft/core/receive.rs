@@ -138,6 +138,7 @@ impl BftCore {
     fn receive_state(&mut self, from: ConsenterId, reported: Position, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         self.note_dissent(from, reported, None);
+        self.lag.receive_state(from, reported.sequence);
         if let Some(silence) = &mut self.silence {
             silence.receive_state(state, from, reported, &self.sync);
         }

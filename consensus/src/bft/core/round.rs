@@ -94,8 +94,18 @@ impl Round {
         (self.accepted, self.previous) = (None, None);
     }
 
-    pub(super) fn retain_members(&mut self, members: &Membership) {
-        self.votes.retain_members(|id| members.contains(id));
+    pub(super) fn reconfigure(&mut self, old: &BftConfig, new: &BftConfig) {
+        self.votes.reconfigure(old, new);
+    }
+
+    /// Whether the leader's message for the current phase is missing.
+    pub(super) fn awaits_leader(&self, state: Snapshot) -> bool {
+        let (leader, at) = (state.leader, state.position());
+        self.accepted_at(at).is_none_or(|accepted| match accepted.phase {
+            Phase::Preparing => !self.votes.is_prepared_by(leader, at, &accepted.digest),
+            Phase::Committing => !self.votes.is_committed_by(leader, at),
+            Phase::LoggingProposal(_) | Phase::LoggingCommit(_) => false,
+        })
     }
 
     /// Buffers a leader's proposal for the current view or the one after it.

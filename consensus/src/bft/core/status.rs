@@ -1,13 +1,14 @@
 //! Read-only queries on the core.
 
-use protos::ConsenterId;
+use protos::{ConsenterId, Height};
 
 use super::BftCore;
 use super::accepted::Phase;
+use super::history::Lookup;
 use super::shutdown::RunState;
 use super::step::Snapshot;
 use crate::backlog_limit::BacklogState;
-use crate::bft::request::RequestId;
+use crate::bft::request::{Request, RequestId};
 use crate::chain::{ClusterStatus, Ended, Submission};
 use crate::consenter::Members;
 use crate::meter::{BftCounts, BftState, ChainLoad};
@@ -55,6 +56,15 @@ impl BftCore {
         self.pool.knows(id)
     }
 
+    /// The lowest height that a client may state with an envelope.
+    pub fn horizon(&self) -> Height {
+        self.pool.history().horizon()
+    }
+
+    pub(crate) fn height(&self) -> Height {
+        Height(self.ledger.tip().number.next().0)
+    }
+
     /// The size of the largest consensus message that members can send under the current config.
     pub fn message_bytes_max(&self) -> usize {
         self.ledger.limits(self.members.config()).message_bytes_max()
@@ -89,8 +99,27 @@ impl BftCore {
         }
         // Right after startup, no member has sent a message yet.
         let is_known = self.now > self.members.activity_ticks();
-        (is_known && active < quorum)
-            .then(|| format!("{active} of {all} consenters are responding, {quorum} are needed"))
+        if is_known && active < quorum {
+            return Some(format!(
+                "{active} of {all} consenters are responding, {quorum} are needed"
+            ));
+        }
+        (!self.lag.has_caught_up(&self.members)).then(|| match self.behind() {
+            0 => format!(
+                "comparing this member's height with the other consenters, which requires {quorum} of {all}"
+            ),
+            behind => format!(
+                "fetching {behind} blocks that other consenters have; next: if this persists, check this \
+                 node's log for failed fetches"
+            ),
+        })
+    }
+
+    fn behind(&self) -> u64 {
+        let behind = self
+            .lag
+            .behind(self.snapshot(), self.round.votes(), &self.members);
+        behind.max(self.ledger.is_writing().into())
     }
 
     /// Member ids in the order of the current config, and the members known to be active.
@@ -104,7 +133,7 @@ impl BftCore {
             mailbox_bytes: 0,
             pending: (own.count + self.pool.restored().len()) as u64,
             pending_bytes: own.bytes as u64,
-            behind: u64::from(self.ledger.is_writing()),
+            behind: self.behind(),
         }
     }
 
@@ -178,6 +207,12 @@ impl BftCore {
             pending.filter(|one| one.origin == self.members.own() && !written.contains(&one.request.id));
         let accepted = own.map(|one| &one.request).chain(self.pool.restored());
         let accepted = accepted.map(|request| request.submission.clone());
+        // The next run searches only the blocks after `tip`.
+        let rest = rest
+            .into_iter()
+            .filter_map(|submission| Request::new(submission).ok());
+        let rest = rest.filter(|request| self.pool.history().look_up(request) == Lookup::New);
+        let rest = rest.map(|request| request.submission);
         let envelopes = accepted.chain(rest).map(|submission| SavedEnvelope {
             envelope: submission.envelope,
             kind: submission.kind,

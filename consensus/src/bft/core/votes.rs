@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Signature};
 
+use crate::bft::options::BftConfig;
+
 /// Maximum buffered messages per type and sender.
 const KEPT_MAX: usize = 16;
 
@@ -165,6 +167,24 @@ impl Votes {
         signatures
     }
 
+    /// Whether a member has sent the Prepare for this proposal.
+    pub(super) fn is_prepared_by(&self, from: ConsenterId, at: Position, digest: &str) -> bool {
+        let mut votes = self.prepares.get(&from).into_iter().flatten();
+        votes.any(|vote| vote.position() == at && vote.digest == digest)
+    }
+
+    /// Whether a member's Commit for this proposal has passed verification.
+    pub(super) fn is_committed_by(&self, from: ConsenterId, at: Position) -> bool {
+        let mut votes = self.commits.get(&from).into_iter().flatten();
+        votes.any(|vote| vote.position() == at && vote.is_valid == Some(true))
+    }
+
+    /// The highest undecided sequence for which a member has sent a Commit, or 0.
+    pub(super) fn newest_commit(&self, from: ConsenterId) -> u64 {
+        let votes = self.commits.get(&from).into_iter().flatten();
+        votes.map(|vote| vote.commit.seq).max().unwrap_or(0)
+    }
+
     /// Counts the members whose latest Commit is for a later sequence or view than `at`.
     pub(super) fn ahead_of(&self, at: Position) -> usize {
         let newest = self.commits.values().filter_map(VecDeque::back);
@@ -197,6 +217,20 @@ impl Votes {
         for votes in self.prepares.values_mut() {
             votes.retain(|vote| vote.view >= view);
         }
+    }
+
+    /// Drops the messages whose senders have lost their role with a new config.
+    pub(super) fn reconfigure(&mut self, old: &BftConfig, new: &BftConfig) {
+        let stays = |id| {
+            let [before, after] =
+                [old, new].map(|config| Some(&config.member(id)?.identity.as_ref()?.certificate));
+            before == after
+        };
+        self.proposals.retain(|kept| {
+            let sender = old.leader(kept.view);
+            sender == new.leader(kept.view) && stays(sender)
+        });
+        self.retain_members(stays);
     }
 
     /// Drops the votes of removed members.

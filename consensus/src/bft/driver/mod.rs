@@ -257,7 +257,13 @@ impl ClusterDriver for Driver {
         if std::mem::replace(&mut self.leader, status.leader) != status.leader {
             self.io.stopwatch.meter().leader_changed();
         }
-        self.shared.publish(status, self.core.members(), self.core.load());
+        // The core learns of fetched blocks only when the fetch ends.
+        let fetched = self.io.support.height().0.saturating_sub(self.core.height().0);
+        let mut load = self.core.load();
+        load.behind = load.behind.saturating_sub(fetched);
+        self.shared.publish(status, self.core.members(), load);
+        let horizon = self.core.horizon().0;
+        self.shared.protocol.horizon.store(horizon, Ordering::Relaxed);
         let bytes_max = self.core.message_bytes_max();
         self.shared
             .protocol

@@ -124,7 +124,9 @@ async fn stale_raft_log_prevents_voting_after_migration() {
     world.start(4);
     let cluster = until("its status", || world.chain(4).status().cluster).await;
     assert!(
-        cluster.trouble.is_some(),
+        cluster
+            .trouble
+            .is_some_and(|problem| problem.contains("accept-copy")),
         "4 votes immediately, although its log lacks its votes"
     );
 }

@@ -1,6 +1,7 @@
 //! Tests of complete chains in four-node clusters with real logs.
 
 mod after_raft;
+mod late_copies;
 mod repairs;
 mod world;
 
@@ -204,8 +205,9 @@ async fn invalid_signature_does_not_silence_member() {
     world.append(4, block);
 
     world.start(4);
-    let cluster = until("its status", || world.chain(4).status().cluster).await;
-    assert_eq!(cluster.trouble, None, "the log of 4 is complete");
+    // On an idle channel, a silence would not end.
+    let is_ready = || world.chain(4).status().cluster?.trouble.is_none().then_some(());
+    until("member 4 to be ready", is_ready).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -53,9 +53,16 @@ async fn wiped_member_is_silent_across_restarts_until_vouched_for() {
     world.wipe(4);
     for _ in 0..2 {
         world.start(4);
-        let problem = || world.chain(4).status().cluster?.trouble;
-        let advice = until("its silence", problem).await;
-        assert!(advice.contains("accept-copy"), "{advice}");
+        let is_silent = || {
+            let problem = world
+                .chain(4)
+                .status()
+                .cluster?
+                .trouble
+                .expect("it is never ready");
+            problem.contains("accept-copy").then_some(())
+        };
+        until("its silence", is_silent).await;
         world.stop(4).await;
     }
     assert!(accept_copy_on(&world, 4));

@@ -158,6 +158,10 @@ impl ConsenterSupport for ChannelLedger {
         decoded.map_err(|error| error.to_string())
     }
 
+    fn first_unpruned(&self) -> BlockNumber {
+        self.view.reader().first()
+    }
+
     fn own_place(&self, members: &[Member]) -> Option<usize> {
         self.node.own_index(members).ok().flatten()
     }

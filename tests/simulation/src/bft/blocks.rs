@@ -26,7 +26,7 @@ impl World<Bft> {
             ledger: self.ledger(node),
             checks: self.state_of(node).expect("a running process"),
             oldest_key: self.nodes[node].state.oldest_key,
-            history_bytes: self.protocol.options.history_bytes,
+            history: self.protocol.options.history,
         }
     }
 

@@ -1,9 +1,11 @@
 //! Clients that trust no single orderer. They run the SDK's acknowledgement tally and its block checks.
 
+use bytes::Bytes;
 use consensus::bft::request::RequestId;
 use protos::block::header_hash;
+use protos::envelope::height_prefix;
 use protos::wire::common::Status;
-use protos::{BlockNumber, SealedBlock};
+use protos::{BlockNumber, Height, SealedBlock};
 use sdk::broadcast::{Acknowledge, Tally};
 
 use super::invariants::requests_of;
@@ -11,6 +13,26 @@ use super::{Bft, NODES};
 use crate::kernel::{Material, SimResult, World, violation};
 
 impl World<Bft> {
+    /// Sends an envelope with the current height to all nodes. Some copies arrive many blocks or a restart later.
+    pub(super) fn send_late_copies(&mut self) -> SimResult {
+        let prefix = height_prefix(Height(self.invariants.no_fork.chain().len() as u64));
+        let copy = Bytes::from([prefix, Material::get().envelopes[self.next_envelope()].clone()].concat());
+        for node in 0..NODES {
+            if self.rng.chance(500) {
+                self.submit_bytes(node, &copy)?;
+                continue;
+            }
+            let (delay, copy) = (self.rng.millis(1, 8_000), copy.clone());
+            self.schedule_on(node, delay, move |world| {
+                if world.in_fault_phase {
+                    world.submit_bytes(node, &copy)?;
+                }
+                Ok(())
+            });
+        }
+        Ok(())
+    }
+
     /// Tallies the responses to the newest envelope from a random subset of the members. Byzantine members acknowledge
     /// everything.
     pub(super) fn tally_responses(&mut self) -> SimResult {

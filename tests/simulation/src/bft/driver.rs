@@ -34,6 +34,10 @@ impl From<Input> for Event {
 
 impl World<Bft> {
     pub(super) fn step_core(&mut self, run: Run, event: Event) -> Vec<Action> {
+        let is_tick = matches!(event, Event::Tick);
+        if let Event::Submitted { ticket, request } = &event {
+            self.note_submitted(run, *ticket, request);
+        }
         let mut actions = Vec::new();
         if let Some(Process {
             member: Some(member),
@@ -47,6 +51,9 @@ impl World<Bft> {
             member.core.step(event, state, &mut actions);
             let view = member.core.view();
             self.trace.record((view.view, view.sequence));
+        }
+        if is_tick {
+            self.allow_removals(run, &actions);
         }
         actions
     }

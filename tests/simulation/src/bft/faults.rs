@@ -55,6 +55,9 @@ pub(super) struct CutOff {
 
 /// Returns up to f honest members.
 pub(super) fn draw_minority(rng: &mut Rng, honest: &[usize], faulty_max: usize) -> Vec<usize> {
+    if faulty_max == 0 {
+        return Vec::new();
+    }
     let size = 1 + rng.index(faulty_max).max(rng.index(faulty_max));
     let order = rng.permutation(honest.len());
     order[..size].iter().map(|index| honest[*index]).collect()
@@ -110,7 +113,7 @@ impl World<Bft> {
         if *self.protocol.pruner.get_or_insert(node) == node {
             let window = self
                 .ledger(node)
-                .window_start(self.protocol.options.history_bytes);
+                .window_start(self.protocol.options.history.common_bytes);
             let below = window.min(self.lowest_honest_height());
             self.log(node, || format!("prunes below block {below}"));
             let ledger = &mut self.nodes[node].state.ledger;

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use consensus::bft::core::{Action, Notice};
 use consensus::bft::opening::tip;
 use consensus::bft::proposal::{self, Decision};
 use consensus::bft::records::Record;
-use consensus::bft::request::RequestId;
+use consensus::bft::request::{Request, RequestId};
 use consensus::bft::signature::check_view_data;
+use consensus::ticket::TicketId;
 use consensus::wal::LogEntry;
 use prost::Message as _;
 use protos::block::{Hash, header_hash, is_config_block, read_header_bytes};
@@ -24,18 +27,20 @@ use super::{Bft, NODES};
 use crate::invariants::acknowledged::{Acknowledged, identity};
 use crate::invariants::bft::decided::{Decided, SignedBlock};
 use crate::invariants::bft::one_vote::{OneVote, counts_in};
+use crate::invariants::bft::ordered_once::OrderedOnce;
 use crate::invariants::bft::requests::Requests;
 use crate::invariants::bft::view_data::Leader;
 use crate::invariants::bft::{signed, view_metadata};
 use crate::invariants::durable_first::DurableFirst;
 use crate::invariants::no_fork::NoFork;
-use crate::kernel::{Invariants, Run, SimResult, World, violation};
+use crate::kernel::{Invariants, Run, SimResult, World, block_number, violation};
 
 #[derive(Default)]
 pub(super) struct BftInvariants {
     pub(super) one_vote: OneVote,
     pub(super) decided: Decided,
     requests: Requests,
+    ordered_once: OrderedOnce,
     /// The last checked message, its sender, and whether it is a vote. A broadcast is checked only once.
     last_sent: (Bytes, usize, bool),
 }
@@ -104,6 +109,10 @@ impl World<Bft> {
         no_fork.written(run.node, block)?;
         signed::check(block, config, &checks)?;
         if is_new {
+            self.protocol
+                .invariants
+                .ordered_once
+                .written(number, &requests_of(block));
             if self
                 .protocol
                 .invariants
@@ -132,6 +141,40 @@ impl World<Bft> {
         }
         let requests = &mut self.protocol.invariants.requests;
         requests.written(run, number, &requests_of(block))
+    }
+
+    /// A member may report an unknown outcome for a copy that states a height below its common window.
+    pub(super) fn note_submitted(&mut self, run: Run, ticket: TicketId, request: &Request) {
+        let stated = request.submission.envelope.absent_below();
+        self.protocol
+            .invariants
+            .ordered_once
+            .submitted(request.id, stated);
+        let common_bytes = self.protocol.options.history.common_bytes;
+        if stated.is_some_and(|height| height.0 < self.ledger(run.node).window_start(common_bytes)) {
+            self.invariants.acknowledged.allow_expiry(run, ticket);
+        }
+    }
+
+    /// A tick may drop requests only if the run has lasted for the auto-remove timeout.
+    pub(super) fn allow_removals(&mut self, run: Run, actions: &[Action]) {
+        let has_passed =
+            |rules: &Arc<Rules>| rules.core().remove_timeout <= Duration::from_micros(self.now.0);
+        if !self.protocol.configs.iter().any(has_passed) {
+            return;
+        }
+        let acknowledged = &mut self.invariants.acknowledged;
+        for action in actions {
+            match action {
+                Action::Resolve { tickets, .. } => {
+                    for ticket in tickets {
+                        acknowledged.allow_expiry(run, *ticket);
+                    }
+                }
+                Action::Notice(Notice::GivenUp { .. }) => acknowledged.left_is_lost(run.node),
+                _ => {}
+            }
+        }
     }
 
     /// Returns the number of honest members that form a quorum with the Byzantine members.
@@ -213,8 +256,11 @@ impl World<Bft> {
                 let proposal = message.proposal.ok_or("a PrePrepare has no proposal")?;
                 let block = proposal::into_block(&proposal, &[]).map_err(violation)?;
                 let ledger = &self.nodes[run.node].state.ledger;
-                let window = BlockNumber(ledger.window_start(self.protocol.options.history_bytes));
+                let window = BlockNumber(ledger.window_start(self.protocol.options.history.common_bytes));
                 invariants.requests.proposed(run, window, &requests_of(&block))?;
+                invariants
+                    .ordered_once
+                    .proposed(run.node, block_number(&block), &requests_of(&block))?;
             }
             Content::ViewData(signed) => self.check_view_data(run, &signed)?,
             _ => {}

@@ -13,8 +13,12 @@ use super::config::MemberEntry;
 use crate::Bug;
 use crate::kernel::{Member, Micros, Process, Run, SimLog, SimResult, World, has_pending};
 
-/// How long a halting node waits for the others. The short timeout leaves more requests for the next run.
-const HALT_TIMEOUTS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(10)];
+/// How long a halting node waits for the others. A short timeout leaves more requests for the next run.
+const HALT_TIMEOUTS: [Duration; 3] = [
+    Duration::ZERO,
+    Duration::from_millis(500),
+    Duration::from_secs(10),
+];
 
 impl World<Bft> {
     pub(super) fn start_process(&mut self, node: usize) -> SimResult {
@@ -78,7 +82,7 @@ impl World<Bft> {
         self.set_member(run, Some(member));
         let window = self
             .ledger(node)
-            .window_start(self.protocol.options.history_bytes);
+            .window_start(self.protocol.options.history.common_bytes);
         let mut configs = self.protocol.configs.iter();
         let listed = configs.find(|rules| rules.entry_of(node) == entry);
         let first_signed = listed.ok_or("the config is in no block")?.number.0 + 1;

@@ -202,6 +202,11 @@ impl Protocol for Bft {
         }
         world.repeat(Micros::secs(1), CLIENT_INTERVAL, World::tally_responses);
         world.repeat(Micros::secs(1), CLIENT_INTERVAL, World::read_block);
+        world.repeat(
+            Micros::secs(1),
+            Micros(world.options.burst_interval.0 * 2),
+            World::send_late_copies,
+        );
         if world.protocol.options.byzantine > 0 {
             world.schedule_plan();
         }

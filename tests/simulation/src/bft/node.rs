@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
+use consensus::bft::core::HistoryLimits;
 use consensus::bft::opening::StoredChannel;
 use consensus::bft::proposal::ExpectedBlock;
 use consensus::bft::request::RequestId;
@@ -166,7 +167,7 @@ pub(super) struct Channel<'a> {
     pub(super) ledger: &'a Ledger,
     pub(super) checks: &'a Checks,
     pub(super) oldest_key: usize,
-    pub(super) history_bytes: usize,
+    pub(super) history: HistoryLimits,
 }
 
 impl StoredChannel for Channel<'_> {
@@ -196,8 +197,12 @@ impl StoredChannel for Channel<'_> {
         members.iter().position(is_own)
     }
 
-    fn history_bytes(&self) -> usize {
-        self.history_bytes
+    fn first_local_block(&self) -> BlockNumber {
+        BlockNumber(self.ledger.pruned_below)
+    }
+
+    fn history_limits(&self) -> HistoryLimits {
+        self.history
     }
 }
 

@@ -2,13 +2,18 @@
 //! seed.
 
 use configtx::bft::faulty_max;
-use consensus::requirements::HISTORY_BYTES;
+use consensus::bft::core::HistoryLimits;
 use protos::wire::orderer::{BatchSize, smartbft};
 
 use super::config::Settings;
 use super::data_loss::Wipe;
 use super::faults::BftFault;
-use crate::kernel::{Fault, LinkQuality, Micros, Options, Rng};
+use crate::kernel::{Fault, LinkQuality, Material, Micros, Options, Rng};
+
+/// Rate at which each setting takes its smallest valid value.
+const SMALLEST_RATE: u64 = 40;
+/// An auto-remove timeout that no run reaches, in milliseconds.
+const NO_REMOVAL: u64 = 24 * 3_600_000;
 
 #[derive(Debug)]
 pub(super) struct BftOptions {
@@ -22,8 +27,8 @@ pub(super) struct BftOptions {
     pub(super) validation: (Micros, Micros),
     /// The kinds of data loss. Empty in seeds without data loss.
     pub(super) wipes: Vec<Wipe>,
-    /// The size of the duplicate window. Seeds with pruning use a small window, because only older blocks are pruned.
-    pub(super) history_bytes: usize,
+    /// Seeds with pruning always use a small common window, because only older blocks are pruned.
+    pub(super) history: HistoryLimits,
     /// Whether a Byzantine node floods a member at the end of the fault phase.
     pub(super) flood: bool,
     /// Rate of fetches that reach no source.
@@ -49,6 +54,8 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
     let has_small_batches = updates.is_none() && rng.chance(600);
     if has_small_batches {
         settings.batch = draw_small_batch(rng);
+        let largest = Material::get().envelopes.iter().map(|one| one.len() as u64).max();
+        settings.options.request_max_bytes = rng.pick(&[0, largest.unwrap_or(0)]);
     }
     let (byzantine, fault_duration) = if is_steady {
         // Several consecutive view changes must fit into the fault phase.
@@ -89,16 +96,12 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         settings,
         validation,
         wipes,
-        history_bytes: if prunes {
-            rng.pick(&[1, 4_000, 20_000])
-        } else {
-            HISTORY_BYTES
-        },
+        history: draw_history(rng, prunes),
         flood: byzantine > 0 && rng.chance(100),
         fetch_failures: rng.pick(&[0, 300, 700]),
         crash_in_fetch: rng.maybe_rate(300, 100),
         is_migrated: rng.chance(200),
-        receive_bytes_max: rng.pick(&[2_000, 100 << 20]),
+        receive_bytes_max: rng.pick(&[1, 2_000, 100 << 20]),
     };
     // Some channels are mostly idle, so that a recovery can complete before the next block.
     let is_quiet = rng.chance(if is_fault_free { 800 } else { 50 });
@@ -125,6 +128,23 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
     (common, bft)
 }
 
+fn draw_history(rng: &mut Rng, prunes: bool) -> HistoryLimits {
+    if prunes || rng.chance(500) {
+        HistoryLimits::new(rng.pick(&[1, 4_000, 20_000]), rng.pick(&[0, 4, 40]))
+    } else {
+        HistoryLimits::default()
+    }
+}
+
+/// Returns a value in `low..=high`, or occasionally 1 or another value below that range.
+fn draw_limit(rng: &mut Rng, low: u64, high: u64) -> u64 {
+    match rng.between(0, 999) / SMALLEST_RATE {
+        0 => 1,
+        1 => rng.between(1, low),
+        _ => rng.between(low, high),
+    }
+}
+
 fn draw_wipes(rng: &mut Rng) -> Vec<Wipe> {
     let kinds = [Wipe::Log, Wipe::All, Wipe::RestoreDisk, Wipe::RestoreDisk];
     if rng.chance(400) {
@@ -139,7 +159,7 @@ fn draw_wipes(rng: &mut Rng) -> Vec<Wipe> {
 fn draw_small_batch(rng: &mut Rng) -> BatchSize {
     BatchSize {
         max_message_count: 20,
-        absolute_max_bytes: rng.between_u32(10_240, 14_000),
+        absolute_max_bytes: rng.between_u32(9_500, 14_000).max(10_240),
         preferred_max_bytes: 10_000,
     }
 }
@@ -175,6 +195,8 @@ fn draw_members(rng: &mut Rng, is_steady: bool, is_calm: bool) -> usize {
     let large = 8 + rng.index(3);
     if is_steady || is_calm && rng.chance(300) {
         rng.pick(&[4, 5, 7, 7, 7, 7, 7, large])
+    } else if !is_calm && rng.chance(2 * SMALLEST_RATE) {
+        1 + rng.index(3)
     } else {
         rng.pick(&[4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 6, 7, 7, 7, 7, large])
     }
@@ -188,8 +210,11 @@ fn millis(millis: u64) -> String {
 /// leaders.
 pub(super) fn draw_settings(rng: &mut Rng) -> Settings {
     let shortest = rng.pick(&[500, 1_500, 1_500]);
-    let forward_timeout = rng.between(500, 1_500);
-    let resend_interval = rng.between(500, 1_500);
+    let complain_timeout = draw_limit(rng, shortest, 4_000);
+    let forward_timeout = draw_limit(rng, 500, 1_500).min(complain_timeout);
+    let view_change_timeout = draw_limit(rng, shortest + 500, 5_000);
+    let resend_interval = draw_limit(rng, 500, 1_500).min(view_change_timeout);
+    let pool_size = rng.pick(&[40, 400]);
     Settings {
         batch: BatchSize {
             max_message_count: rng.between_u32(1, 12),
@@ -198,16 +223,18 @@ pub(super) fn draw_settings(rng: &mut Rng) -> Settings {
             preferred_max_bytes: 10_000,
         },
         options: smartbft::Options {
-            request_batch_max_interval: millis(rng.between(10, 300)),
-            request_pool_size: rng.pick(&[40, 400]),
+            request_batch_max_interval: millis(draw_limit(rng, 10, 300)),
+            request_pool_size: draw_limit(rng, pool_size, pool_size),
             request_forward_timeout: millis(forward_timeout),
-            request_complain_timeout: millis(rng.between(shortest, 4_000).max(forward_timeout)),
-            request_auto_remove_timeout: "24h".to_owned(),
+            request_complain_timeout: millis(complain_timeout),
+            request_auto_remove_timeout: millis(
+                draw_limit(rng, NO_REMOVAL, NO_REMOVAL).max(complain_timeout),
+            ),
             view_change_resend_interval: millis(resend_interval),
-            view_change_timeout: millis(rng.between(shortest + 500, 5_000).max(resend_interval)),
-            leader_heartbeat_timeout: millis(rng.between(shortest, 4_000)),
-            leader_heartbeat_count: rng.between(3, 6),
-            collect_timeout: millis(rng.between(250, 1_000)),
+            view_change_timeout: millis(view_change_timeout),
+            leader_heartbeat_timeout: millis(draw_limit(rng, shortest, 4_000)),
+            leader_heartbeat_count: draw_limit(rng, 3, 6),
+            collect_timeout: millis(draw_limit(rng, 250, 1_000)),
             sync_on_start: rng.chance(300),
             speed_up_view_change: rng.chance(300),
             ..configtx::genesis::bft_options()

@@ -44,7 +44,7 @@ impl<P: Protocol> World<P> {
     }
 
     /// Returns the index of an unused envelope, or occasionally of a used one.
-    fn next_envelope(&mut self) -> usize {
+    pub fn next_envelope(&mut self) -> usize {
         let used = self.envelopes;
         if used == QUORUM_ENVELOPES.start || (used > 0 && self.rng.chance(self.options.repeats)) {
             return self.rng.index(used);

@@ -82,7 +82,7 @@ fn with_lagging_follower(loses: fn(u64, u64, &Content) -> bool) -> World {
         ..config(1..=4)
     });
     world.loses = loses;
-    world.node(1).core.as_mut().unwrap().pool = Pool::new(1);
+    world.node(1).core.as_mut().unwrap().pool = Pool::new(RequestHistory::new(HistoryLimits::new(1, 0), []));
     world.node(4).is_ledger_slow = true;
     for name in ["a", "b", "c"] {
         world.submit(1, request(name));

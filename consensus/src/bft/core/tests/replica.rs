@@ -54,8 +54,10 @@ impl Replica {
             records: records.map(Result::unwrap).collect(),
             next_record: log.entries.last().map_or(1, |entry| entry.index + 1),
             may_have_forgotten: false,
-            newest_blocks: blocks.clone(),
-            history_bytes: crate::requirements::HISTORY_BYTES,
+            history: RequestHistory::new(
+                HistoryLimits::default(),
+                blocks.iter().map(BlockRequests::from_block),
+            ),
             waiting: Vec::new(),
             halt_time: Duration::from_secs(10),
             seed: id,

@@ -58,6 +58,8 @@ pub(super) struct Node {
     pub(super) timer: Option<TimerToken>,
     pub(super) may_have_forgotten: bool,
     pub(super) can_sign: bool,
+    /// Applies from the next start.
+    pub(super) history: HistoryLimits,
     tickets: u64,
 }
 
@@ -176,8 +178,7 @@ impl World {
             records: node.records(),
             next_record: node.log.entries.last().map_or(1, |entry| entry.index + 1),
             may_have_forgotten: node.may_have_forgotten,
-            newest_blocks: node.blocks.clone(),
-            history_bytes: crate::requirements::HISTORY_BYTES,
+            history: RequestHistory::new(node.history, node.blocks.iter().map(BlockRequests::from_block)),
             waiting: waiting.collect(),
             halt_time: Duration::from_secs(10),
             seed: id,
@@ -305,7 +306,8 @@ impl World {
                 } else {
                     SubmissionKind::Normal
                 };
-                let request = request_of(envelope.into_entry(), kind);
+                let mut request = request_of(envelope.entry().clone(), kind);
+                request.submission.envelope = envelope;
                 Event::Forwarded { from, request }
             }
         };
@@ -456,6 +458,7 @@ impl Node {
             timer: None,
             may_have_forgotten: false,
             can_sign: true,
+            history: HistoryLimits::default(),
             tickets: 0,
         }
     }

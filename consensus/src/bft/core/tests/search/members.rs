@@ -263,7 +263,8 @@ fn forget_received(core: &mut BftCore) {
     core.new_view = NewViewExchange::default();
     core.sync = Synchronizer::default();
     core.monitor = Monitor::default();
-    core.pool = Pool::new(crate::requirements::HISTORY_BYTES);
+    core.pool = Pool::default();
+    (core.pace, core.lag) = (Pace::default(), Lag::default());
     core.forwarder = Forwarder::default();
     (core.now, core.heartbeat_at) = (0, 0);
 }

@@ -1,0 +1,102 @@
+//! Copies of a request that arrive after its block (`docs/spec/bft.md` §3.2).
+
+use protos::Height;
+
+use super::world::*;
+
+/// Restarts a member with a common window of one block, and a history of `requests` requests.
+fn remember(world: &mut World, id: u64, requests: usize) {
+    world.crash(id);
+    world.node(id).history = HistoryLimits::new(1, requests);
+    world.start(id);
+}
+
+fn remembering(requests: usize) -> World {
+    let mut world = World::running(1..=4);
+    (1..=4).for_each(|id| remember(&mut world, id, requests));
+    world
+}
+
+/// Orders "a", "b" and "c" in blocks 1 to 3, and lets the forward timeout pass.
+fn order_three(world: &mut World) {
+    for name in ["a", "b", "c"] {
+        world.submit(1, request(name));
+        world.ticks(1);
+    }
+    world.ticks(3 * SECOND);
+    assert_eq!(world.node(1).height(), 4);
+}
+
+fn stating(height: u64, name: &'static str) -> Request {
+    let mut copy = request(name);
+    copy.submission.envelope = copy.submission.envelope.with_absent_below(Height(height));
+    copy
+}
+
+#[test]
+fn copy_from_before_the_history_has_an_unknown_outcome() {
+    let mut world = remembering(2);
+    order_three(&mut world);
+    let tickets = [(1, "a"), (1, "b"), (2, "d")].map(|(height, name)| world.submit(2, stating(height, name)));
+    world.ticks(SECOND);
+    let [a, b, d] = tickets.map(|ticket| world.node(2).outcomes[&ticket].clone());
+    assert!(matches!(a, Err(TicketError::Unknown { .. })), "{a:?}");
+    assert_eq!([b, d], [Ok(BlockNumber(2)), Ok(BlockNumber(4))]);
+}
+
+#[test]
+fn copy_without_height_is_recognised_beyond_the_common_window() {
+    let mut world = remembering(3);
+    order_three(&mut world);
+    let ticket = world.submit(2, request("a"));
+    let (from, request) = (ConsenterId(3), request("a"));
+    world.step(1, Event::Forwarded { from, request });
+    world.ticks(SECOND);
+    assert_eq!(world.node(2).outcomes[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(1).height(), 4);
+}
+
+#[test]
+fn partitioned_member_gets_only_new_requests_ordered() {
+    let mut world = remembering(0);
+    world.cut_off(4);
+    world.node(4).is_fetching_slow = true;
+    let tickets = ["a", "d"].map(|name| world.submit(4, request(name)));
+    order_three(&mut world);
+    world.cut.clear();
+    world.ticks(10 * SECOND);
+    assert_eq!(world.node(1).height(), 4);
+    world.node(4).is_fetching_slow = false;
+    world.ticks(10 * SECOND);
+    let outcomes = tickets.map(|ticket| world.node(4).outcomes[&ticket].clone());
+    assert_eq!(outcomes, [Ok(BlockNumber(1)), Ok(BlockNumber(4))]);
+    assert_eq!(world.core(1).view().view, 0);
+}
+
+#[test]
+fn resubmission_to_members_with_short_histories_keeps_the_leader() {
+    let mut world = remembering(3);
+    order_three(&mut world);
+    for id in [3, 4] {
+        remember(&mut world, id, 0);
+        world.submit(id, request("a"));
+    }
+    world.ticks(20 * SECOND);
+    assert_eq!((world.node(1).height(), world.core(1).view().view), (5, 0));
+}
+
+#[test]
+fn late_copies_in_the_mailbox_are_not_saved() {
+    let mut world = remembering(2);
+    order_three(&mut world);
+    let mut core = world.core(2).clone();
+    core.step(
+        Event::AllSubmitted,
+        &crate::bft::testing::TestKeys(2),
+        &mut Vec::new(),
+    );
+    let rest = [stating(1, "a"), request("b"), request("d")].map(|copy| copy.submission);
+    let saved = core.last_write(rest.to_vec()).unwrap().saved.unwrap();
+    let saved: Vec<_> = saved.envelopes.iter().map(|one| &one.envelope).collect();
+    assert_eq!(saved, [&rest[2].envelope]);
+}
