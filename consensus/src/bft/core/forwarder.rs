@@ -145,12 +145,11 @@ impl Forwarder {
         let (mut late, mut overdue, mut expired) = (Vec::new(), Vec::new(), Vec::new());
         self.has_overdue = false;
         for (request, _, timer) in pool.timers() {
-            let age = ctx.now - timer.since;
-            if age >= remove {
+            if ctx.now - timer.since >= remove {
                 expired.push(request.id);
                 continue;
             }
-            if age >= complain || is_leader_slow && !self.has_overdue {
+            if ctx.now - timer.waiting_since >= complain || is_leader_slow && !self.has_overdue {
                 self.has_overdue = true;
                 if !std::mem::replace(&mut timer.is_overdue, true) {
                     overdue.push(request.id);
@@ -171,6 +170,16 @@ impl Forwarder {
                 ctx.notice(Notice::ForwardingLate { request, to });
             }
             self.enqueue(late);
+        }
+    }
+}
+
+/// Restarts the complain timeouts after a full block. An overloaded leader has a backlog of two batches from each member,
+/// so only a request that has waited for more blocks than that indicates censorship.
+pub(super) fn note_full_block(pool: &mut Pool, config: &BftConfig, now: u64) {
+    for (_, _, timer) in pool.timers() {
+        if timer.restarts < 2 * config.members.len() {
+            (timer.waiting_since, timer.restarts) = (now, timer.restarts + 1);
         }
     }
 }

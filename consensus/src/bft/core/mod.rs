@@ -345,11 +345,11 @@ impl BftCore {
     fn remove_ordered(&mut self, block: &BlockRequests, ctx: &mut Step<'_>) {
         self.pool.remove_ordered(block, ctx);
         let (count, bytes) = (block.ids.len(), block.bytes);
-        let (queue, config) = (self.pool.queue(), self.members.config());
-        if let Some(delay) = self
-            .pace
-            .note_block(Share { count, bytes }, queue, config, ctx.now)
-        {
+        let (batch, config) = (Share { count, bytes }, self.members.config());
+        if batch.is_full_batch(config) {
+            forwarder::note_full_block(&mut self.pool, config, ctx.now);
+        }
+        if let Some(delay) = self.pace.note_block(batch, self.pool.queue(), config, ctx.now) {
             let leader = self.snapshot().leader;
             ctx.notice(Notice::LeaderSlow { leader, delay });
         }

@@ -113,7 +113,16 @@ fn leader_that_proposes_tiny_batches_is_replaced() {
 #[test]
 fn distant_or_overloaded_leader_is_kept() {
     assert!(!Load::new(&[2, 3, 4], 1).replaces_leader(2));
-    assert!(!Load::new(ALL, 60).replaces_leader(SECOND));
+    // Each request waits for 15 s, which exceeds the complain timeout.
+    assert!(!Load::new(ALL, 150).replaces_leader(SECOND));
+}
+
+#[test]
+fn full_blocks_do_not_hide_censorship() {
+    let mut load = Load::new(ALL, 20);
+    load.configure(1, |config| config.request_bytes_max = 500);
+    load.world.submit(2, request("censored".repeat(100).leak()));
+    assert!(load.replaces_leader(1));
 }
 
 /// Fabric's leaders wait for the batch interval even on an idle channel.
