@@ -35,4 +35,6 @@ pub enum Bug {
     UncheckedSignatures,
     /// BFT: Byzantine nodes can impersonate other members.
     UncheckedSenders,
+    /// A forwarded envelope loses its stated height.
+    HeightsNotForwarded,
 }

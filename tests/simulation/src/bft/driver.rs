@@ -9,8 +9,8 @@ use consensus::bft::request::{Request, RequestId};
 use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, MessageKind};
 use orderer::cluster::ingress::receive_limit;
-use protos::ConsenterId;
 use protos::wire::smartbftprotos::Proposal;
+use protos::{ConsenterId, Envelope};
 
 use super::Bft;
 use super::config::owner;
@@ -196,7 +196,10 @@ impl World<Bft> {
                 self.step(run, Event::Received { from, payload })
             }
             // The driver validates a forwarded envelope before the core sees it.
-            ClusterMessage::Submit { envelope, .. } => {
+            ClusterMessage::Submit { mut envelope, .. } => {
+                if self.has_bug(Bug::HeightsNotForwarded) {
+                    envelope = Envelope::from_received(envelope.into_entry()).map_err(violation)?;
+                }
                 let checked = self.state(run).check_forwarded(envelope);
                 match checked.and_then(|submission| Request::new(submission).map_err(violation)) {
                     Ok(request) => self.step(run, Event::Forwarded { from, request })?,

@@ -134,6 +134,7 @@ impl Protocol for Bft {
         Bug::UncheckedProposals,
         Bug::UncheckedSignatures,
         Bug::UncheckedSenders,
+        Bug::HeightsNotForwarded,
         Bug::PendingNotSaved,
     ];
 
