@@ -33,6 +33,11 @@ pub(super) struct Share {
 }
 
 impl Share {
+    /// Whether a batch of this size may have had no capacity for the next request.
+    pub(super) fn is_full_batch(self, config: &BftConfig) -> bool {
+        self.count >= config.batch_count_max || self.bytes > config.batch_bytes_max / 2
+    }
+
     fn add(&mut self, pending: &Pending) {
         self.count += 1;
         self.bytes += pending.size();
@@ -58,8 +63,12 @@ pub(super) struct Pending {
 #[derive(Clone, Debug)]
 pub(super) struct Timer {
     pub(super) since: u64,
+    /// Start of the complain timeout, and the number of full blocks that have restarted it.
+    pub(super) waiting_since: u64,
+    pub(super) restarts: usize,
     /// When the request was last forwarded to the current leader.
     pub(super) forwarded_at: Option<u64>,
+    pub(super) first_forwarded_at: Option<u64>,
     /// The complain timeout has expired, and the request was sent to the other members.
     pub(super) is_overdue: bool,
 }
@@ -71,7 +80,10 @@ impl Timer {
     pub(super) fn new(since: u64) -> Self {
         Self {
             since,
+            waiting_since: since,
+            restarts: 0,
             forwarded_at: None,
+            first_forwarded_at: None,
             is_overdue: false,
         }
     }
@@ -175,6 +187,12 @@ impl RequestQueue {
     /// Iterates over the requests, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Pending> {
         self.pending.values()
+    }
+
+    /// Iterates over the requests that were forwarded to the current leader before `tick`, oldest first.
+    pub(super) fn forwarded_before(&self, tick: u64) -> impl Iterator<Item = &Pending> {
+        let older = self.iter().take_while(move |pending| pending.timer.since < tick);
+        older.filter(move |pending| pending.timer.first_forwarded_at.is_some_and(|at| at < tick))
     }
 
     pub(super) fn timers(&mut self) -> impl Iterator<Item = TimedRequest<'_>> {

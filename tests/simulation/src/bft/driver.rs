@@ -9,8 +9,8 @@ use consensus::bft::request::{Request, RequestId};
 use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, MessageKind};
 use orderer::cluster::ingress::receive_limit;
-use protos::ConsenterId;
 use protos::wire::smartbftprotos::Proposal;
+use protos::{ConsenterId, Envelope};
 
 use super::Bft;
 use super::config::owner;
@@ -34,6 +34,10 @@ impl From<Input> for Event {
 
 impl World<Bft> {
     pub(super) fn step_core(&mut self, run: Run, event: Event) -> Vec<Action> {
+        let is_tick = matches!(event, Event::Tick);
+        if let Event::Submitted { ticket, request } = &event {
+            self.note_submitted(run, *ticket, request);
+        }
         let mut actions = Vec::new();
         if let Some(Process {
             member: Some(member),
@@ -47,6 +51,9 @@ impl World<Bft> {
             member.core.step(event, state, &mut actions);
             let view = member.core.view();
             self.trace.record((view.view, view.sequence));
+        }
+        if is_tick {
+            self.allow_removals(run, &actions);
         }
         actions
     }
@@ -189,7 +196,10 @@ impl World<Bft> {
                 self.step(run, Event::Received { from, payload })
             }
             // The driver validates a forwarded envelope before the core sees it.
-            ClusterMessage::Submit { envelope, .. } => {
+            ClusterMessage::Submit { mut envelope, .. } => {
+                if self.has_bug(Bug::HeightsNotForwarded) {
+                    envelope = Envelope::from_received(envelope.into_entry()).map_err(violation)?;
+                }
                 let checked = self.state(run).check_forwarded(envelope);
                 match checked.and_then(|submission| Request::new(submission).map_err(violation)) {
                     Ok(request) => self.step(run, Event::Forwarded { from, request })?,
