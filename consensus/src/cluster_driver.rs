@@ -158,9 +158,7 @@ pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
         _ = io.serving.wait_for(|serving| *serving) => {}
         () = halt_requested(&mut io.halt) => {}
     }
-    let tick = driver.begin();
-    let mut ticks = interval_at(Instant::now() + tick, tick);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks_every(driver.begin());
     loop {
         driver.publish();
         if let Some(exit) = driver.io().exit.take() {
@@ -172,6 +170,12 @@ pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
         let backlog = driver.backlog();
         driver.io().backlog_limit.update(backlog, Instant::now());
     }
+}
+
+pub(crate) fn ticks_every(tick: Duration) -> Interval {
+    let mut ticks = interval_at(Instant::now() + tick, tick);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }
 
 fn submit_backlog(driver: &mut impl ClusterDriver) {

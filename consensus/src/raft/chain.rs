@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::core::{Intake, OpenError, RaftCore, Start};
 use super::driver::Driver;
 use super::inbox::Inbox;
+use super::timing::Timing;
 use crate::chain::{EnqueueError, ReceiveError, Submission};
 use crate::cluster_driver;
 use crate::consenter::HandleChainError;
@@ -21,24 +22,12 @@ use crate::ticket::Tickets;
 use crate::transport::ClusterMessage;
 use crate::wal::SharedWal;
 
-/// Timing from the channel's config and the node's settings.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Timing {
-    /// The tick interval.
-    pub(super) tick: Duration,
-    /// Whether the node's settings override the channel's config.
-    pub(super) is_overridden: bool,
-    pub(super) election_timeout: Duration,
-    /// How long a submission waits for a leader.
-    pub(super) leader_wait: Duration,
-}
-
 pub(super) struct RaftProtocol {
     pub(super) intake: watch::Sender<Intake>,
     pub(super) inbox: Inbox,
     /// The driver transfers leadership at its next tick.
     pub(super) must_transfer_leadership: AtomicBool,
-    leader_wait: Duration,
+    pub(super) leader_wait: watch::Sender<Duration>,
 }
 
 /// Creates a chain that is not started.
@@ -61,7 +50,7 @@ pub(super) fn open(
         intake: watch::Sender::new(core.intake()),
         inbox: Inbox::default(),
         must_transfer_leadership: AtomicBool::new(false),
-        leader_wait: timing.leader_wait,
+        leader_wait: watch::Sender::new(timing.leader_wait()),
     };
     Ok(ChainShell::new(protocol, |link| {
         link.shared.publish(core.status(), core.members(), core.load());
@@ -84,7 +73,8 @@ impl RaftProtocol {
             }
             _ => true,
         });
-        match timeout(self.leader_wait, known).await {
+        let leader_wait = *self.leader_wait.borrow();
+        match timeout(leader_wait, known).await {
             Ok(Ok(intake)) if !matches!(*intake, Intake::NoLeader { .. }) => return Ok(()),
             _ => {}
         }

@@ -7,17 +7,12 @@ use std::time::Duration;
 use protos::ChannelId;
 use protos::wire::common::Block;
 
-use super::chain::{self, Timing};
-use super::opening;
+use super::timing::Timing;
+use super::{chain, opening};
 use crate::chain::Chain;
 use crate::consenter::{Consenter, ConsenterMetadata, HandleChainError, RemovedChain};
 use crate::support::ConsenterSupport;
 use crate::wal::{RetiredLogOrigin, SharedWal};
-
-/// Upper limit for the default of [`RaftNode::leader_wait`].
-const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Upper limit for the configured election timeout, so that sums of timeouts do not overflow.
-const ELECTION_TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365);
 
 /// Node-wide Raft settings.
 #[derive(Clone, Debug)]
@@ -56,15 +51,10 @@ impl Consenter for RaftConsenter {
             incarnation: random(),
         };
         let start = opening::open(&*support, &metadata, &*self.node.wal.log, settings)?;
-        let tick = start.tick;
-        let election_timeout = tick.saturating_mul(start.config.options.election_ticks);
-        let election_timeout = election_timeout.min(ELECTION_TIMEOUT_MAX);
-        let leader_wait = (election_timeout + election_timeout / 2).min(LEADER_WAIT_MAX);
         let timing = Timing {
-            tick,
-            is_overridden: self.node.tick_override.is_some(),
-            election_timeout,
-            leader_wait: self.node.leader_wait.unwrap_or(leader_wait),
+            options: start.config.options,
+            tick_override: self.node.tick_override,
+            leader_wait_override: self.node.leader_wait,
         };
         Ok(Arc::new(chain::open(support, start, &self.node.wal, timing)?))
     }

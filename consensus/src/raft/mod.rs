@@ -17,7 +17,7 @@
 //! | `channel_state`, [`responses`] | read access to ledger and config; events from the results of queries |
 //! | [`opening`], `block_metadata` | initial state of a chain; consenter metadata in blocks |
 //! | `chain`, `inbox` | the [`Chain`](crate::Chain) in front of a driver, and its incoming messages |
-//! | `driver` | the task that runs the core |
+//! | `driver`, `timing` | the task that runs the core, and its timers |
 //! | `error` | [`StateError`]: unusable config, ledger or log |
 //! | `notices` | log lines for operators and tools |
 //! | `members` | consenters in the form shared by all consensus types |
@@ -39,6 +39,7 @@ mod node;
 mod notices;
 pub mod opening;
 pub mod responses;
+mod timing;
 pub mod validator;
 mod wire;
 

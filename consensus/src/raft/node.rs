@@ -26,6 +26,9 @@ pub(super) use window::Window;
 
 /// Maximum bytes of committed entries in one `Ready`.
 const COMMITTED_BYTES_MAX: u64 = 16 << 20;
+/// The election timeout in the units of raft-rs, which cannot change its timeouts at run time. Each tick advances its
+/// election timer by a fraction of this value, and [`Node::tick`] triggers the heartbeats.
+const ELECTION_UNITS: usize = usize::MAX / 8;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
@@ -74,8 +77,9 @@ pub(super) struct Node {
     voters: Vec<ConsenterId>,
     /// A voter that was dropped although the log still lists it.
     pub(super) missing: Option<ConsenterId>,
-    seed: u64,
-    election_ticks: usize,
+    settings: Settings,
+    /// Ticks since this leader's last heartbeat.
+    heartbeat_elapsed: usize,
 }
 
 impl std::fmt::Debug for Node {
@@ -97,8 +101,8 @@ impl Node {
     pub(super) fn new(settings: &Settings, window: Window, applied: u64) -> Result<Self, raft::Error> {
         let config = Config {
             id: settings.id.0,
-            election_tick: settings.election_ticks,
-            heartbeat_tick: settings.heartbeat_ticks,
+            election_tick: ELECTION_UNITS,
+            heartbeat_tick: ELECTION_UNITS - 1,
             applied,
             max_size_per_msg: settings.append_bytes_max,
             max_inflight_msgs: settings.appends_max,
@@ -112,12 +116,19 @@ impl Node {
             raw: raw?,
             voters: Vec::new(),
             missing: None,
-            seed: settings.seed,
-            election_ticks: settings.election_ticks,
+            settings: *settings,
+            heartbeat_elapsed: 0,
         };
         node.voters = node.read_voters();
         node.set_timeout();
         Ok(node)
+    }
+
+    /// Applies new timeouts and limits. The election timer keeps the fraction that has elapsed.
+    pub(super) fn reconfigure(&mut self, settings: &Settings) {
+        self.settings = *settings;
+        self.raw.raft.max_msg_size = settings.append_bytes_max;
+        self.set_timeout();
     }
 
     pub(super) fn id(&self) -> ConsenterId {
@@ -231,6 +242,8 @@ impl Node {
     /// forget an unresponsive leader, because they may have been removed.
     pub(super) fn tick(&mut self, may_campaign: bool) -> TickResult {
         let led = self.leads();
+        let elapsed = self.raw.raft.election_elapsed.min(2 * ELECTION_UNITS);
+        self.raw.raft.election_elapsed = elapsed + self.units_per_tick() - 1; // the last unit is added below
         if led || (may_campaign && self.raw.raft.promotable()) {
             self.raw.tick();
         } else {
@@ -241,11 +254,34 @@ impl Node {
                 raft.become_follower(term, 0);
             }
         }
+        self.tick_leader();
         self.set_timeout();
         if led && !self.leads() {
             return TickResult::LostQuorum;
         }
         TickResult::Nothing
+    }
+
+    fn tick_leader(&mut self) {
+        if !self.leads() {
+            self.heartbeat_elapsed = 0;
+            return;
+        }
+        // raft-rs gives added voters the limit that it was created with.
+        for voter in &self.voters {
+            self.raw
+                .raft
+                .adjust_max_inflight_msgs(voter.0, self.settings.appends_max);
+        }
+        self.heartbeat_elapsed += 1;
+        if self.heartbeat_elapsed >= self.settings.heartbeat_ticks {
+            self.heartbeat_elapsed = 0;
+            self.raw.ping();
+        }
+    }
+
+    fn units_per_tick(&self) -> usize {
+        ELECTION_UNITS.div_ceil(self.settings.election_ticks.max(1))
     }
 
     /// Starts an election, unless membership changes are not applied yet.
@@ -354,10 +390,14 @@ impl Node {
         // raft-rs sends a leader's messages without waiting for a sync. The last voter can become leader in the step in
         // which it granted a vote, and that vote must be durable first.
         let is_vote = |message: &Message| message.get_msg_type() == MessageType::MsgRequestVoteResponse;
-        let (mut after, messages): (Vec<_>, Vec<_>) = ready.take_messages().into_iter().partition(is_vote);
+        let (mut after, mut messages): (Vec<_>, Vec<_>) =
+            ready.take_messages().into_iter().partition(is_vote);
         after.extend(ready.take_persisted_messages());
         for message in &mut after {
             self.set_log_term(message);
+        }
+        for message in &mut messages {
+            self.announce_commit(message);
         }
         let snapshot = (!ready.snapshot().is_empty()).then(|| super::wire::checkpoint(ready.snapshot()));
         let entries = ready.take_entries();
@@ -401,12 +441,19 @@ impl Node {
         }
     }
 
+    /// Adds the commit index to a heartbeat, whose field `commit` is limited to the entries that the follower has.
+    fn announce_commit(&self, message: &mut Message) {
+        if message.get_msg_type() == MessageType::MsgHeartbeat {
+            message.index = self.commit();
+        }
+    }
+
     /// Election timeouts come from (seed, id, term), never from raft-rs's thread RNG.
     fn set_timeout(&mut self) {
-        let range = self.election_ticks as u64;
-        let mixed = mix(self.seed ^ mix(self.raw.raft.id) ^ mix(self.term()).rotate_left(17));
-        let timeout = range + mixed % range;
-        let timeout = usize::try_from(timeout).unwrap_or(self.election_ticks);
+        let range = self.settings.election_ticks.max(1) as u64;
+        let mixed = mix(self.settings.seed ^ mix(self.raw.raft.id) ^ mix(self.term()).rotate_left(17));
+        let extra_ticks = usize::try_from(mixed % range).unwrap_or(0);
+        let timeout = ELECTION_UNITS + (extra_ticks * self.units_per_tick()).min(ELECTION_UNITS - 1);
         self.raw.raft.set_randomized_election_timeout(timeout);
     }
 }

@@ -205,6 +205,14 @@ impl Notices {
         );
     }
 
+    pub(super) fn options_applied(&self, tick: Duration, election_timeout: Duration) {
+        emit!(
+            info,
+            self,
+            "Applied new Raft options: tick interval {tick:?}, election timeout {election_timeout:?}"
+        );
+    }
+
     pub(super) fn slow_disk(&self, taken: Duration) {
         let seconds = taken.as_secs_f64();
         emit!(

@@ -68,6 +68,14 @@ impl Incoming {
         block_number(&self.message.snapshot.as_ref()?.data).map(BlockNumber)
     }
 
+    /// The commit index in a leader's message. The heartbeats of Fabric and of Ordain 0.2.0 do not contain it.
+    pub(super) fn leader_commit(&self) -> Option<u64> {
+        match self.class {
+            MessageClass::Heartbeat => Some(self.message.index).filter(|index| *index > 0),
+            _ => Some(self.commit),
+        }
+    }
+
     /// The sender of a vote request.
     pub(super) fn candidate(&self) -> Candidate {
         Candidate {

@@ -26,6 +26,9 @@ pub(super) struct Clock {
     pub(super) election: u64,
     /// Heartbeat interval, in ticks.
     pub(super) heartbeat: u64,
+    /// Time limits that are converted to ticks again when the options change.
+    pub(super) halt_time: Duration,
+    pub(super) eviction_suspicion: Duration,
 }
 
 impl Clock {

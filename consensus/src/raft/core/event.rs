@@ -48,7 +48,7 @@ pub enum Event {
     },
     /// Messages to a peer were dropped or its stream broke.
     Unreachable { to: ConsenterId },
-    /// This node's disk is nearly full: transfer leadership if possible.
+    /// This node cannot write blocks, or soon will not: transfer leadership if possible.
     TransferLeadership,
     /// The result of [`Action::Build`](super::Action::Build).
     Built(BuiltBlock),
@@ -141,7 +141,7 @@ pub struct ActiveConfig {
     pub consenters: Vec<Consenter>,
     /// Whether this node's certificate is among the consenters.
     pub lists_this_node: bool,
-    /// Timing and limits; only the snapshot interval takes effect without a restart (`docs/spec/behaviour.md` §5.3).
+    /// Timing and limits (`docs/spec/behaviour.md` §5.3).
     pub options: RaftOptions,
 }
 

@@ -49,6 +49,10 @@ impl Eviction {
         }
     }
 
+    pub(super) fn set_suspicion(&mut self, suspicion_after: u64, election_ticks: u64) {
+        self.suspicion_after = Self::new(suspicion_after, election_ticks).suspicion_after;
+    }
+
     /// True while the member only fetches the blocks up to its removal.
     pub(super) fn is_evicted(&self) -> bool {
         self.is_evicted

@@ -33,6 +33,10 @@ impl HaltProgress {
         }
     }
 
+    pub(super) fn set_limit(&mut self, ticks_max: u64) {
+        self.ticks_max = ticks_max;
+    }
+
     /// Sets the deadline. A leader gets only half of the time limit to become idle, because under load it may never
     /// become idle.
     pub(super) fn start(&mut self, view: View<'_>, leads: bool) {

@@ -79,6 +79,7 @@ impl RaftCore {
         }
         match read {
             Ok(incoming) => {
+                self.tracker.lag.record(view!(self), &incoming);
                 if incoming.contradicts {
                     self.tracker.suspect_fork(view!(self), from, ctx);
                 }
@@ -114,6 +115,8 @@ impl RaftCore {
     /// it.
     fn may_step(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) -> bool {
         match incoming.class {
+            _ if self.log.is_full() => false,
+            MessageClass::Append | MessageClass::Snapshot if !self.log.accepts_entries() => false,
             // Raft would reject each append, and the leader would respond with another snapshot.
             MessageClass::Append | MessageClass::Snapshot if self.delays_snapshot_of(incoming.term) => false,
             MessageClass::Append | MessageClass::Heartbeat | MessageClass::Snapshot => {
@@ -221,6 +224,7 @@ impl RaftCore {
             committed,
             ..
         } = ready;
+        let entry_bytes = entries.iter().map(|entry| entry.data.len()).sum();
         if must_sync {
             // A change of only the commit index is deferred to the next write, since the ledger also records it.
             let members = snapshot.as_ref().map(|snapshot| MembersAt {
@@ -239,6 +243,7 @@ impl RaftCore {
         self.send(messages, ctx);
         self.log.hold(HeldMessages {
             ready,
+            entry_bytes,
             messages: persisted_messages,
             snapshot,
         });

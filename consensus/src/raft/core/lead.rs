@@ -327,6 +327,7 @@ impl Proposer<'_> {
             && self.node.transferee().is_none()
             && self.node.leads()
             && !self.apply.pauses_leader(self.node.is_single_voter())
+            && !self.log.pauses_leader()
             && self.next_change().is_none()
     }
 

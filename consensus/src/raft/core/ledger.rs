@@ -135,7 +135,7 @@ impl RaftCore {
         let moved = config.sequence > self.config.sequence;
         self.config.sequence = config.sequence;
         self.config.batch = config.batch;
-        self.config.options.snapshot_interval_bytes = config.options.snapshot_interval_bytes;
+        self.adopt_options(config);
         self.leadership.reconfigure(config.batch.limits, moved);
         if moved {
             self.tracker

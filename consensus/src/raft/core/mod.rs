@@ -22,6 +22,7 @@
 //! | `voting`, `seen_members` | whether this member may vote; members that have ever participated |
 //! | `peer_tracker`, `active`, `refusals` | the leader and the peers; active members; rejected messages |
 //! | `halt`, `eviction` | deadlines of a graceful shutdown, and of a removed member |
+//! | `lag`, `options` | how far this member is behind its leader; changes of the Raft options |
 //! | `invariants` | runtime checks of raft's safety rules |
 //!
 //! `RaftCore` coordinates the components. This file turns [`event`]s into [`action`]s. The other coordinating modules
@@ -44,10 +45,12 @@ mod forwarding;
 mod halt;
 mod invariants;
 mod io;
+mod lag;
 mod lead;
 mod ledger;
 mod member;
 mod open;
+mod options;
 mod peer_tracker;
 mod pending;
 mod persist;
@@ -270,6 +273,7 @@ impl RaftCore {
         }
         // Voters without a log read a candidate's config from its ledger (`candidates`).
         let may_campaign = self.voting.may_campaign(view!(self)) && !self.apply.awaits_config();
+        let may_campaign = may_campaign && !self.log.is_full();
         if self.node.tick(may_campaign) == TickResult::LostQuorum {
             self.tracker.lose_quorum(ctx);
         }

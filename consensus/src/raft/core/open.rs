@@ -149,7 +149,7 @@ pub(super) fn empty(settings: &Settings, state: HardState) -> Result<Node, OpenE
 impl RaftCore {
     /// Creates a core from the log and the ledger, and returns it with its first actions.
     pub fn open(start: Start) -> Result<(Self, Vec<Action>), OpenError> {
-        let settings = settings(&start);
+        let settings = super::options::settings(start.id, start.seed, &start.config);
         let initial = begin(&start, &settings)?;
         let members = Membership::new(start.config.consenters.clone(), &start.tip.metadata)?;
         let mut apply = ApplyState::new(&start.tip);
@@ -170,6 +170,8 @@ impl RaftCore {
             tick: start.tick,
             election: settings.election_ticks as u64,
             heartbeat: settings.heartbeat_ticks as u64,
+            halt_time: start.halt_time,
+            eviction_suspicion: start.eviction_suspicion,
         };
         let suspicion_after = clock.to_ticks(start.eviction_suspicion);
         let mut core = Self {
@@ -425,18 +427,6 @@ pub(super) fn first_leader(channel: &str, count: u64) -> u64 {
         }
     }
     0
-}
-
-fn settings(start: &Start) -> Settings {
-    let options = &start.config.options;
-    Settings {
-        id: start.id,
-        seed: start.seed,
-        election_ticks: options.election_ticks as usize,
-        heartbeat_ticks: options.heartbeat_ticks as usize,
-        append_bytes_max: start.config.batch.limits.preferred_max_bytes() as u64,
-        appends_max: options.inflight_blocks_max as usize,
-    }
 }
 
 fn clear_saved() -> LogWrite {

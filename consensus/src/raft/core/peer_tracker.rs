@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use protos::ConsenterId;
 
 use super::context::{StepContext, View};
+use super::lag::Lag;
 use super::member::Membership;
 use super::seen_members::SeenMembers;
 use super::{Action, Notice};
@@ -14,6 +15,9 @@ use crate::transport::Peer;
 /// This member's view of its peers.
 #[derive(Debug, Default)]
 pub(super) struct PeerTracker {
+    pub(super) lag: Lag,
+    /// The member to which this leader has last offered leadership.
+    pub(super) offered_to: Option<ConsenterId>,
     /// None before the first [`Action::SetPeers`].
     peers: Option<Vec<Peer>>,
     /// Until this tick, members whose certificates were replaced are contacted with their old certificates, because
@@ -62,6 +66,7 @@ impl PeerTracker {
             return false;
         }
         self.leader = to;
+        self.offered_to = None;
         self.leader_since = view.clock.now;
         self.vote_requested_at = None;
         self.needs_new_members = false;
@@ -135,7 +140,14 @@ impl PeerTracker {
         let fit = active
             .into_iter()
             .filter(|id| *id != own && view.node.is_voter(*id) && view.members.ids().contains(id));
-        fit.max_by_key(|id| (view.node.matched(*id), std::cmp::Reverse(*id)))
+        // Ties go round the ids, so that repeated transfers get past members that cannot lead either.
+        let first = self.offered_to.unwrap_or(own).0.wrapping_add(1);
+        fit.max_by_key(|id| {
+            (
+                view.node.matched(*id),
+                std::cmp::Reverse(id.0.wrapping_sub(first)),
+            )
+        })
     }
 
     /// Periodically compares this node's ledger with the ledger of a member whose messages contradict committed

@@ -6,6 +6,11 @@ use super::seen_members::SeenMembers;
 use crate::raft::wire::Outgoing;
 use crate::wal::{Checkpoint, HardState, Identity, LogWrite};
 
+/// Bytes of entries that are not durable yet, at which a follower drops appends. The leader retransmits them.
+const UNSYNCED_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of `Ready`s that wait for the disk. Each heartbeat adds one.
+pub(super) const HELD_MAX: usize = 8192;
+
 /// Assigns numbers to log writes, and holds back messages until the writes that they depend on are durable.
 #[derive(Debug, Default)]
 pub(super) struct LogWrites {
@@ -18,6 +23,8 @@ pub(super) struct LogWrites {
     is_hard_state_new: bool,
     /// Messages, each with the number of the write that they wait for.
     held: VecDeque<(u64, HeldMessages)>,
+    /// The sum of `entry_bytes` in `held`.
+    unsynced_bytes: usize,
     /// The log on disk belongs to another id; the first write replaces it.
     is_foreign: bool,
 }
@@ -25,6 +32,8 @@ pub(super) struct LogWrites {
 #[derive(Debug)]
 pub(super) struct HeldMessages {
     pub(super) ready: u64,
+    /// The size of the entries that this `Ready` appends.
+    pub(super) entry_bytes: usize,
     pub(super) messages: Vec<Outgoing>,
     pub(super) snapshot: Option<Checkpoint>,
 }
@@ -46,12 +55,14 @@ impl LogWrites {
     pub(super) fn restart(&mut self, hard_state: HardState) {
         self.set_hard_state(hard_state);
         self.held.clear();
+        self.unsynced_bytes = 0;
     }
 
     /// Resumes the log on disk with this hard state.
     pub(super) fn resume(&mut self, hard_state: HardState) {
         self.hard_state = hard_state;
         self.held.clear();
+        self.unsynced_bytes = 0;
     }
 
     /// Records that all writes up to and including `number` are durable.
@@ -116,13 +127,29 @@ impl LogWrites {
         self.synced_by = self.issued;
     }
 
+    /// Followers can commit without the leader's disk, so only this limit bounds the leader's memory.
+    pub(super) fn pauses_leader(&self) -> bool {
+        self.unsynced_bytes >= UNSYNCED_BYTES_MAX / 2 || self.held.len() >= HELD_MAX / 2
+    }
+
+    pub(super) fn accepts_entries(&self) -> bool {
+        self.unsynced_bytes < UNSYNCED_BYTES_MAX
+    }
+
+    /// True if no further message may wait for the disk. The member then behaves as if it were disconnected.
+    pub(super) fn is_full(&self) -> bool {
+        self.held.len() >= HELD_MAX
+    }
+
     pub(super) fn hold(&mut self, held: HeldMessages) {
+        self.unsynced_bytes += held.entry_bytes;
         self.held.push_back((self.synced_by, held));
     }
 
     /// Returns the next held messages whose log write has become durable.
     pub(super) fn release(&mut self) -> Option<HeldMessages> {
-        let released = self.held.pop_front_if(|(until, _)| *until <= self.durable);
-        released.map(|(_, held)| held)
+        let (_, held) = self.held.pop_front_if(|(until, _)| *until <= self.durable)?;
+        self.unsynced_bytes -= held.entry_bytes;
+        Some(held)
     }
 }

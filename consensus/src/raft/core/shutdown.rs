@@ -74,6 +74,7 @@ impl RaftCore {
         }
         if let Some(to) = self.tracker.successor(view!(self)) {
             ctx.notice(Notice::TransferringLeadership { to });
+            self.tracker.offered_to = Some(to);
             self.node.transfer(to);
         }
     }

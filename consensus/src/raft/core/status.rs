@@ -87,7 +87,7 @@ impl RaftCore {
             behind: if self.node.is_single_voter() {
                 0
             } else {
-                self.apply.behind()
+                self.apply.behind().max(self.tracker.lag.blocks(view!(self)))
             },
         }
     }
@@ -204,7 +204,7 @@ impl RaftCore {
                      {have} of {index}"
                 ));
             }
-            VotingStatus::Voter if is_led => return None,
+            VotingStatus::Voter if is_led => return self.tracker.lag.problem(view!(self)),
             VotingStatus::Voter => return Some(self.tracker.no_leader_reason(view!(self)).0),
         };
         Some(text.to_owned())

@@ -28,14 +28,15 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, Interval};
 
 use self::queries::PeerQueries;
-use super::chain::{RaftProtocol, Timing};
+use super::chain::RaftProtocol;
 use super::core::{Action, Event, Intake, Notice, RaftCore};
 use super::inbox::InboxMessage;
 use super::notices::Notices;
+use super::timing::Timing;
 use crate::backlog_limit::BacklogState;
 use crate::batch_timer::halt_requested;
 use crate::chain::{Ended, Submission};
-use crate::cluster_driver::{ClusterDriver, DriverIo};
+use crate::cluster_driver::{ClusterDriver, DriverIo, ticks_every};
 use crate::lifecycle::DriverExit;
 use crate::meter::ChainLoad;
 use crate::shell::{DriverLink, SharedState};
@@ -154,12 +155,30 @@ impl Driver {
     /// A log write that takes half an election timeout may cause elections (`docs/spec/behaviour.md` §5.3).
     fn warn_if_disk_is_slow(&mut self) {
         let taken = self.written_at.take().map(|at| at.elapsed());
-        if let Some(taken) = taken.filter(|taken| *taken > self.timing.election_timeout / 2) {
+        if let Some(taken) = taken.filter(|taken| *taken > self.timing.election_timeout() / 2) {
             self.notices.slow_disk(taken);
         }
         if self.io.has_open_log_write() {
             self.written_at = Some(Instant::now());
         }
+    }
+
+    /// Adjusts the timers after the core has applied a config with other options.
+    fn follow_options(&mut self, ticks: &mut Interval) {
+        if self.timing.options == self.core.options() {
+            return;
+        }
+        self.timing.options = self.core.options();
+        let tick = self.timing.tick();
+        if tick != ticks.period() {
+            *ticks = ticks_every(tick);
+            self.core.set_tick_interval(tick);
+        }
+        self.shared
+            .protocol
+            .leader_wait
+            .send_replace(self.timing.leader_wait());
+        self.notices.options_applied(tick, self.timing.election_timeout());
     }
 
     fn streams_changed(&mut self) {
@@ -217,14 +236,15 @@ impl ClusterDriver for Driver {
     }
 
     fn begin(&mut self) -> Duration {
-        if self.timing.is_overridden {
-            self.notices.tick_overridden(self.timing.tick);
+        if let Some(tick) = self.timing.tick_override {
+            self.notices.tick_overridden(tick);
         }
         self.execute_actions();
-        self.timing.tick
+        self.timing.tick()
     }
 
     async fn next_event(&mut self, ticks: &mut Interval) {
+        self.follow_options(ticks);
         let wants_more = self.accepts() && self.io.backlog.is_empty();
         let wants_unmarked = self.accepts_unmarked();
         tokio::select! {

@@ -75,6 +75,8 @@ pub(super) struct World {
     pub(super) cut_when_idle: bool,
     pub(super) channel: &'static str,
     pub(super) snapshot_interval: u32,
+    /// The other options of new configs.
+    pub(super) options: RaftOptions,
     /// Nodes that present another node's certificate.
     pub(super) presented_certificates: BTreeMap<u64, u64>,
 }
@@ -122,6 +124,13 @@ impl World {
             cut_when_idle: false,
             channel: "ch",
             snapshot_interval: 0,
+            options: RaftOptions {
+                tick_interval: Duration::from_millis(100),
+                election_ticks: 10,
+                heartbeat_ticks: 1,
+                inflight_blocks_max: 5,
+                snapshot_interval_bytes: 0,
+            },
             presented_certificates: BTreeMap::new(),
         };
         for id in names {
@@ -197,11 +206,8 @@ impl World {
             },
             consenters,
             options: RaftOptions {
-                tick_interval: Duration::from_millis(100),
-                election_ticks: 10,
-                heartbeat_ticks: 1,
-                inflight_blocks_max: 5,
                 snapshot_interval_bytes: self.snapshot_interval,
+                ..self.options
             },
         }
     }
