@@ -198,6 +198,8 @@ General:
     TimeWindow: 15m
     # Set to true to accept identities with expired certificates while you repair a channel.
     NoExpirationChecks: false
+    # Set to true to sign blocks even if their channel refuses the identity of this node. Peers reject these blocks.
+    SignWhenRefused: false
 
 # Block storage. The directory and its parents are created at startup.
 FileLedger:

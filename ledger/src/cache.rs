@@ -9,7 +9,7 @@ use protos::{BlockNumber, SealedBlock};
 /// are read only afterwards.
 const DOUBLE_BYTES_BLOCKS: usize = 4;
 
-/// The newest consecutive blocks of a channel, up to a size limit. Always includes the newest block.
+/// The newest consecutive blocks of a channel, up to a size limit. The newest block may exceed the limit.
 #[derive(Debug)]
 pub(crate) struct RecentBlocks {
     bytes_max: usize,
@@ -52,6 +52,10 @@ impl RecentBlocks {
             let oldest = cached.blocks.pop_front();
             cached.bytes -= oldest.map_or(0, |block| block.bytes().len());
         }
+    }
+
+    pub(crate) fn clear(&self) {
+        *self.cached.write().unwrap_or_else(PoisonError::into_inner) = CachedBlocks::default();
     }
 
     pub(crate) fn get(&self, number: BlockNumber) -> Option<SealedBlock> {

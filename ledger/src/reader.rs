@@ -356,10 +356,14 @@ impl BlockReader {
         self.recent(number).or_else(|| self.0.spare(number))
     }
 
-    /// Reads block `number` from disk, bypassing the cache, and returns its length in bytes. The block must be below
-    /// the [`height`](Self::height).
+    /// Reads block `number` from disk, bypassing the cache. The block must be below the [`height`](Self::height).
+    pub fn stored(&self, number: BlockNumber) -> Result<SealedBlock, ReadError> {
+        self.0.read(number)
+    }
+
+    /// Like [`stored`](Self::stored), but returns only the block's length in bytes.
     pub fn check(&self, number: BlockNumber) -> Result<usize, ReadError> {
-        self.0.read(number).map(|block| block.bytes().len())
+        self.stored(number).map(|block| block.bytes().len())
     }
 
     /// Returns the newest block, or `None` if the chain is empty.

@@ -155,6 +155,7 @@ pub const KEYS: &[Key] = &[
     ignored("General.BCCSP.PKCS11.FileKeyStore.KeyStore", CWD_FILE),
     or_zero(key("General.Authentication.TimeWindow", Kind::Duration, "15m")),
     key("General.Authentication.NoExpirationChecks", Kind::Flag, "false"),
+    key("General.Authentication.SignWhenRefused", Kind::Flag, "false"),
     key("FileLedger.Location", FILE, ""),
     ignored("FileLedger.Prefix", Kind::Text),
     key("FileLedger.CheckRate", Kind::DiskSize, "1 MB"),

@@ -182,6 +182,8 @@ pub struct Authentication {
     pub time_window: Duration,
     /// Accept expired enrolment certificates, to repair a channel. Default false.
     pub no_expiration_checks: bool,
+    /// Sign blocks that their channel rejects, to repair the channel. Default false.
+    pub sign_when_refused: bool,
 }
 
 /// When Broadcast responds with SUCCESS. The metadata `x-acknowledge` overrides this per stream.

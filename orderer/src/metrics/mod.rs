@@ -13,6 +13,7 @@
 //! | [`channel`] | [`ChannelMetrics`]: the metrics of one channel |
 //! | [`grpc`] | the metrics of gRPC methods |
 //! | [`disk`] | free space of file systems |
+//! | `open_writes` | detects disk writes that do not finish |
 //! | [`raft_log`] | measures writes to the raft log |
 //!
 //! Metrics are recorded regardless of `Metrics.Provider`. The cost is a few atomic additions per *batch* of a stream,
@@ -23,6 +24,7 @@ pub mod channel;
 pub mod disk;
 pub mod families;
 pub mod grpc;
+pub(crate) mod open_writes;
 pub mod raft_log;
 
 use std::collections::HashMap;
@@ -42,6 +44,7 @@ pub use grpc::Call;
 use ::metrics::registry::{FamilySnapshot, Registry};
 use ::metrics::text;
 use channel::ResponseSeries;
+use open_writes::OpenWrites;
 
 /// Updates gauges before metrics are collected.
 type Sampler = Box<dyn Fn(&Metrics) + Send + Sync>;
@@ -53,6 +56,7 @@ pub struct Metrics {
     /// Replaced on each change, so that a look-up takes no lock.
     channels: ArcSwap<HashMap<ChannelId, Arc<ChannelMetrics>>>,
     samplers: Mutex<Vec<Sampler>>,
+    pub(crate) open_writes: Arc<OpenWrites>,
 }
 
 impl Default for Metrics {
@@ -66,6 +70,7 @@ impl Default for Metrics {
             families,
             channels: ArcSwap::default(),
             samplers: Mutex::default(),
+            open_writes: Arc::default(),
         }
     }
 }

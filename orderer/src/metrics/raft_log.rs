@@ -7,6 +7,7 @@ use consensus::wal::{LogError, LogState, LogWrite, RetiredLogOrigin, Wal};
 use protos::ChannelId;
 
 use super::Metrics;
+use super::open_writes::{OpenWrites, WriteTarget};
 use ::metrics::instrument::{Histogram, to_f64};
 
 /// Wraps a log and measures each durable write, across all channels.
@@ -14,6 +15,7 @@ pub struct TimedLog {
     log: Arc<dyn Wal>,
     fsync: Histogram,
     writes: Histogram,
+    open_writes: Arc<OpenWrites>,
 }
 
 impl TimedLog {
@@ -23,6 +25,7 @@ impl TimedLog {
             log,
             fsync: families.consensus.fsync.clone(),
             writes: families.ordain.envelopes.log_sync_writes.clone(),
+            open_writes: Arc::clone(&metrics.open_writes),
         }
     }
 }
@@ -38,7 +41,8 @@ impl Wal for TimedLog {
 
     fn write(&self, writes: &[(ChannelId, LogWrite)]) -> Result<(), LogError> {
         let started_at = Instant::now();
-        self.log.write(writes)?;
+        self.open_writes
+            .track(WriteTarget::Log, || self.log.write(writes))?;
         self.fsync.observe_time(started_at.elapsed());
         self.writes.observe(to_f64(writes.len() as u64));
         Ok(())

@@ -47,6 +47,8 @@ pub struct DamagedBlocks {
 struct State {
     /// The unreadable blocks, each with its error.
     blocks: BTreeMap<BlockNumber, String>,
+    /// Those of `blocks` that are intact, but whose signatures the channel rejects.
+    rejected: BTreeSet<BlockNumber>,
     /// Number of failed repairs.
     failures: u64,
     /// The error of the last failed repair.
@@ -76,6 +78,28 @@ impl DamagedBlocks {
         }
     }
 
+    /// Adds an intact block with invalid signatures. There may be no valid copy, so such blocks leave capacity for
+    /// corrupt ones.
+    pub(super) fn add_rejected(&self, number: BlockNumber, reason: String) {
+        self.state.send_modify(|state| {
+            if state.blocks.len() < BLOCKS_MAX / 2 {
+                state.blocks.insert(number, reason);
+                state.rejected.insert(number);
+            }
+        });
+        self.signal.wake();
+    }
+
+    /// Records that the blocks in `first..end` have valid signatures. Call [`repaired`](Self::repaired) next.
+    pub(super) fn accepted(&self, first: BlockNumber, end: BlockNumber) {
+        self.state
+            .send_modify(|state| state.rejected.retain(|number| !(first..end).contains(number)));
+    }
+
+    pub(super) fn is_rejected(&self, number: BlockNumber) -> bool {
+        self.state.borrow().rejected.contains(&number)
+    }
+
     /// Returns the next block to repair that is not in `tried`, with its error: the first block after the last failure,
     /// or else the lowest, since later blocks may need its config.
     pub(super) fn next_except(&self, tried: &BTreeSet<BlockNumber>) -> Option<(BlockNumber, String)> {
@@ -94,7 +118,9 @@ impl DamagedBlocks {
     /// Marks the blocks in `first..end` as readable again.
     pub(super) fn repaired(&self, first: BlockNumber, end: BlockNumber) {
         self.state.send_modify(|state| {
-            state.blocks.retain(|number, _| !(first..end).contains(number));
+            state
+                .blocks
+                .retain(|number, _| !(first..end).contains(number) || state.rejected.contains(number));
             state.failed = None;
             if state.blocks.is_empty() {
                 state.last_error = None;
@@ -149,8 +175,13 @@ impl DamagedBlocks {
             || "fetching the block from other orderers".to_owned(),
             |error| format!("cannot fetch the block from other nodes: {error}"),
         );
+        let problem = if state.rejected.contains(number) {
+            "is invalid"
+        } else {
+            "cannot be read"
+        };
         Some(format!(
-            "block {number} cannot be read on this node{more}: {reason}; {progress}"
+            "block {number} {problem} on this node{more}: {reason}; {progress}"
         ))
     }
 }

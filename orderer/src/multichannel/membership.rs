@@ -5,6 +5,7 @@ use std::sync::Arc;
 use configtx::Bundle;
 use configtx::block_verify::accepts_signer;
 use configtx::maintenance::MaintenanceError;
+use configtx::policy::PolicyError;
 use configtx::validator::consenters::check_identity;
 use consensus::{ConsenterMetadata, Member, Requirements, Transport};
 use ledger::BlockReader;
@@ -97,15 +98,45 @@ impl NodeContext {
                 )
             });
         }
-        let error = accepts_signer(config, &self.identity).err()?;
-        let subject = self.identity.certificate().subject();
+        self.signer_refusal(config)
+    }
+
+    /// Checks that blocks with only this node's signature are valid under `config`, if it uses such blocks.
+    fn check_signer(&self, config: &Bundle) -> Result<(), PolicyError> {
+        if Requirements::for_config(config).signature_quorum {
+            return Ok(());
+        }
+        accepts_signer(config, &self.identity)
+    }
+
+    /// Whether this node signs the blocks that follow `config`.
+    pub(super) fn may_sign(&self, config: &Bundle) -> bool {
+        self.sign_when_refused || self.check_signer(config).is_ok()
+    }
+
+    fn signer_refusal(&self, config: &Bundle) -> Option<String> {
+        let error = self.check_signer(config).err()?;
+        let (subject, own) = (self.identity.certificate().subject(), self.identity.msp_id());
+        let consequence = if self.sign_when_refused {
+            "it signs them only because General.Authentication.SignWhenRefused is set"
+        } else {
+            "it signs none and accepts no envelopes"
+        };
         Some(format!(
-            "{IDENTITY_REFUSED}: peers and clients reject the blocks that this node signs as {subject} of \
-             {own}: {error}{NEXT}if other nodes serve the channel, first remove it from this node (ordain \
-             channel remove, with -c and this node's --admin address) and from this node's archive, because \
-             the signed blocks remain invalid. Point General.LocalMSPID and LocalMSPDir to an orderer \
-             organisation of the channel, restart the node, and rejoin the channel"
+            "{IDENTITY_REFUSED}: peers and clients will reject the blocks that this node signs as {subject} of \
+             {own}, so {consequence}: {error}. Check that General.LocalMSPID and LocalMSPDir belong to an orderer \
+             organisation of the channel{NEXT}correct these settings and restart the node, or correct the channel's \
+             config: docs/operating/recover.md#a-refused-identity"
         ))
+    }
+
+    /// Logs an error if this node orders under `config`, but its blocks would be invalid.
+    pub(super) fn log_refused_signer(&self, config: &Bundle) {
+        if let Some(refusal) = self.signer_refusal(config)
+            && self.role(config).is_ok_and(ConfiguredRole::orders)
+        {
+            tracing::error!(target: LOGGER, "channel {}: {refusal}", config.channel_id());
+        }
     }
 
     /// Returns the transport to the other consenters of the channel that `config` describes.

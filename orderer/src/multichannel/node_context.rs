@@ -23,6 +23,8 @@ pub struct NodeContext {
     pub identity: Arc<SigningIdentity>,
     /// `General.Authentication.NoExpirationChecks`.
     pub no_expiration_checks: bool,
+    /// `General.Authentication.SignWhenRefused`.
+    pub sign_when_refused: bool,
     /// `General.Broadcast.CutWhenIdle`.
     pub cut_when_idle: bool,
     /// Verifies signatures of envelopes.
@@ -59,6 +61,7 @@ impl NodeContext {
         Self {
             identity,
             no_expiration_checks: false,
+            sign_when_refused: false,
             cut_when_idle: false,
             signatures: Arc::default(),
             proposals: ProposalChecks::default(),

@@ -1,6 +1,7 @@
 //! Read access to a channel's current config and blocks.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -22,6 +23,8 @@ use crate::processor::Rules;
 #[derive(Debug)]
 pub struct View {
     rules: ArcSwap<Rules>,
+    /// Whether this node signs blocks under `rules`.
+    may_sign: AtomicBool,
     reader: BlockReader,
     heights: watch::Receiver<Height>,
     /// When the last block arrived, or the channel was opened.
@@ -100,6 +103,7 @@ impl View {
         let found = Arc::clone(&damaged_blocks);
         reader.on_corruption(Box::new(move |block| found.add(block)));
         Ok(Self {
+            may_sign: node.may_sign(rules.bundle()).into(),
             rules: ArcSwap::from_pointee(rules),
             heights: watch_heights(&reader, last_block.clone()),
             last_block,
@@ -115,8 +119,14 @@ impl View {
     }
 
     /// Activates a config whose block is durable.
-    pub(super) fn set_rules(&self, rules: Arc<Rules>) {
+    pub(super) fn set_rules(&self, rules: Arc<Rules>, node: &NodeContext) {
+        self.may_sign
+            .store(node.may_sign(rules.bundle()), Ordering::Relaxed);
         self.rules.store(rules);
+    }
+
+    pub(super) fn may_sign(&self) -> bool {
+        self.may_sign.load(Ordering::Relaxed)
     }
 
     pub fn reader(&self) -> &BlockReader {

@@ -23,7 +23,7 @@
 //! | `reload`, [`tls_files`] | TLS files: reloading, and warnings |
 //! | `key_rotation` | detects new keys in the files and switches to them |
 //! | [`disk_guard`] | stops intake before a disk is full |
-//! | `hsm` | transfers leadership while the HSM is failing |
+//! | `write_monitor` | transfers leadership while the node cannot write blocks |
 //! | [`expiry`] | warns about expiring certificates |
 //! | [`local_msp`], [`foreign`] | this node's identity; rejects the folders of a Fabric orderer |
 //! | [`file_modes`], [`open_files`] | file permissions and the open file limit |
@@ -37,7 +37,6 @@ pub mod expiry;
 pub mod file_modes;
 pub mod foreign;
 mod gauges;
-mod hsm;
 mod key_rotation;
 mod listeners;
 pub mod local_msp;
@@ -52,6 +51,7 @@ mod running_node;
 pub mod shutdown;
 pub mod signals;
 pub mod tls_files;
+mod write_monitor;
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};

@@ -36,11 +36,11 @@ use crate::multichannel::retention::{self, Retention};
 use crate::server::disk_guard;
 use crate::server::expiry;
 use crate::server::foreign;
-use crate::server::hsm;
 use crate::server::local_msp;
 use crate::server::operations::Operations;
 use crate::server::shutdown;
 use crate::server::tls_files;
+use crate::server::write_monitor;
 use crate::tasks::Tasks;
 use crate::telemetry::Telemetry;
 use crate::tls::OwnPairs;
@@ -285,7 +285,7 @@ fn start_maintenance(config: &Config, manager: &Arc<Manager>, own: OwnPairs) {
     }
     expiry::start(config, manager, own);
     disk_guard::start(config, manager);
-    hsm::start(manager);
+    write_monitor::start(manager);
     repair::start(manager, config.ledger.check_rate);
     retention::start(manager, config.ledger.check_rate);
 }
@@ -304,6 +304,7 @@ fn open_manager(
     let node = NodeContext {
         retention: Retention::new(config.ledger.retain, archive.map_err(RunError::Archive)?),
         no_expiration_checks: config.general.authentication.no_expiration_checks,
+        sign_when_refused: config.general.authentication.sign_when_refused,
         cut_when_idle: config.general.cut_when_idle,
         cluster: Arc::new(network),
         metrics: common.metrics,

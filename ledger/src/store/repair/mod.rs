@@ -67,6 +67,8 @@ pub struct SegmentRepair {
     new: Arc<dyn File>,
     /// The locations of the blocks in the new file.
     locations: Vec<RecordLocation>,
+    /// Whether an intact block is being replaced, so that other copies of the block are outdated.
+    replaces_intact: bool,
 }
 
 impl BlockStore {
@@ -96,6 +98,12 @@ impl BlockStore {
         }
         repair.replace_old()?;
         self.shared.replaced(repair.segment, &repair.locations);
+        if repair.replaces_intact {
+            self.shared.cache.clear();
+            if let Some(block) = self.copied().and_then(|number| self.shared.read(number).ok()) {
+                self.store_spare_copy(&block)?;
+            }
+        }
         Ok(())
     }
 }
@@ -118,6 +126,7 @@ impl SegmentRepair {
             offset: 0,
             new,
             locations: Vec::new(),
+            replaces_intact: false,
         })
     }
 
@@ -131,6 +140,14 @@ impl SegmentRepair {
     /// # Errors
     /// Returns an error if the new file cannot be written.
     pub fn next_gap(&mut self) -> Result<Option<Gap>, RepairError> {
+        self.next_gap_rejecting(|_| false)
+    }
+
+    /// Like [`next_gap`](Self::next_gap), but intact blocks also form a gap if `rejects` returns true for them.
+    pub fn next_gap_rejecting(
+        &mut self,
+        mut rejects: impl FnMut(&SealedBlock) -> bool,
+    ) -> Result<Option<Gap>, RepairError> {
         while self.next_number() < self.end {
             let first = self.next_number();
             let Some((head, block)) = self.read(self.offset, first) else {
@@ -138,11 +155,31 @@ impl SegmentRepair {
                 return Ok(Some(Gap { first, end }));
             };
             self.offset += head.record_bytes();
+            if rejects(&block) {
+                self.replaces_intact = true;
+                let end = self.skip_rejected(first.next(), rejects);
+                return Ok(Some(Gap { first, end }));
+            }
             self.write(&head, block.bytes())?;
         }
         // Sync now, because the channel is blocked while the repair is finished.
         self.new.sync()?;
         Ok(None)
+    }
+
+    /// Advances past the rejected blocks from `due` on. Returns the number of the first other block.
+    fn skip_rejected(
+        &mut self,
+        mut due: BlockNumber,
+        mut rejects: impl FnMut(&SealedBlock) -> bool,
+    ) -> BlockNumber {
+        while due < self.end
+            && let Some((head, _)) = self.read(self.offset, due).filter(|(_, block)| rejects(block))
+        {
+            self.offset += head.record_bytes();
+            due = due.next();
+        }
+        due
     }
 
     /// Writes the next block of a gap. It must have been verified.

@@ -85,6 +85,32 @@ fn without(missing: &[u64], count: u64) -> Vec<u64> {
 }
 
 #[test]
+fn rejected_blocks_are_replaced_in_file_cache_and_spare_copy() {
+    let blocks = chain(20);
+    let mut store = filled(&SimDisk::new(1), &Arc::default(), &blocks);
+    store.store_spare_copy(&blocks[7]).unwrap();
+    let rejected = [1, 6, 7, 8, 19];
+    for segment in store.reader().segments() {
+        let mut repair = store.begin_repair(segment.first).unwrap();
+        let rejects = |block: &SealedBlock| rejected.contains(&block.number().0);
+        while let Some(gap) = repair.next_gap_rejecting(rejects).unwrap() {
+            for block in blocks
+                .iter()
+                .filter(|block| (gap.first..gap.end).contains(&block.number()))
+            {
+                repair.fill(&with_other_signatures(block)).unwrap();
+            }
+        }
+        store.finish_repair(repair).unwrap();
+    }
+    assert_eq!(originals(&store, &blocks), without(&rejected, 20));
+    assert_eq!(
+        store.reader().copy(BlockNumber(7)),
+        Some(with_other_signatures(&blocks[7]))
+    );
+}
+
+#[test]
 fn corrupt_block_is_replaced_by_longer_copy_without_other_changes() {
     let blocks = chain(20);
     for number in 0..20 {

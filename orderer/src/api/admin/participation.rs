@@ -156,7 +156,8 @@ fn consensus(channel: &ChainSupport, role: &ChannelRole) -> Option<ConsensusInfo
     else {
         return None;
     };
-    let cluster = chain.status().cluster?;
+    let mut cluster = chain.status().cluster?;
+    cluster.trouble = channel.disk_hang().or(cluster.trouble);
     // The status of a stopped chain is stale.
     (channel.health() == Health::Running).then(|| ConsensusInfo {
         kind: consensus_type.clone(),

@@ -72,6 +72,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("General.BCCSP.PKCS11.KeyIds", "[]"),
     ("General.Authentication.TimeWindow", "15m0s"),
     ("General.Authentication.NoExpirationChecks", "false"),
+    ("General.Authentication.SignWhenRefused", "false"),
     ("FileLedger.Location", "\"/etc/node\""),
     ("FileLedger.CheckRate", "1 MB"),
     ("FileLedger.SegmentSize", "64 MB"),

@@ -10,7 +10,8 @@
 //! error stops the writer permanently, and the chain receives the error as the block's result.
 //!
 //! Blocks of the channel's own chain get metadata and a signature (`docs/spec/rules.md` §2), unless its consenters have
-//! signed them together; those of other orderers are kept as they were received.
+//! signed them together; those of other orderers are kept as they were received. If the channel would reject this
+//! node's signature, a block waits until `repair` supplies another orderer's copy.
 
 mod sealing;
 mod store_writer;
@@ -34,6 +35,8 @@ use protos::{BlockNumber, SealedBlock};
 use tokio::sync::oneshot;
 
 use super::writer_pool::{NextRun, Work, WriterPool};
+use crate::cluster::catchup::verifier::Anchor;
+use crate::metrics::open_writes::{OpenWrites, WriteTarget};
 use crate::processor::verify_pool::panic_text;
 
 pub use sealing::seal;
@@ -56,6 +59,7 @@ struct BlockQueue {
     state: Mutex<QueueState>,
     /// Locked by the thread that is currently writing for this channel.
     store: Mutex<StoreWriter>,
+    open_writes: Arc<OpenWrites>,
 }
 
 /// Bounded by the number of blocks that a chain or fetch keeps in flight.
@@ -66,6 +70,8 @@ struct QueueState {
     is_scheduled: bool,
     /// The reason the writer stopped waiting for disk space.
     given_up: Option<&'static str>,
+    /// [`StoreWriter::last_refused`], which can be read here without waiting for the disk.
+    last_refused: Option<Anchor>,
 }
 
 struct Job {
@@ -101,6 +107,7 @@ impl BlockWriter {
     pub(super) fn new(store: StoreWriter, pool: WriterPool) -> Self {
         let queue = Arc::new(BlockQueue {
             state: Mutex::default(),
+            open_writes: store.open_writes(),
             store: Mutex::new(store),
         });
         Self { queue, pool }
@@ -135,6 +142,17 @@ impl BlockWriter {
     /// Calls `work` with the ledger between two groups of blocks. `work` may block, but must finish quickly.
     pub(super) fn with_store<T>(&self, work: impl FnOnce(&mut BlockStore) -> T) -> T {
         work(self.queue.store.lock().store())
+    }
+
+    pub(super) fn last_refused(&self) -> Option<Anchor> {
+        self.queue.state.lock().last_refused
+    }
+
+    /// See [`StoreWriter::supply`]. The copy is written at the next retry.
+    pub(super) fn supply(&self, copy: &SealedBlock) {
+        let mut store = self.queue.store.lock();
+        store.supply(copy);
+        self.queue.state.lock().last_refused = store.last_refused();
     }
 
     /// Stops waiting for disk space. Blocks that are not yet durable fail, as do all later blocks.
@@ -186,9 +204,11 @@ impl Drop for BlockWriter {
 
 impl Work for BlockQueue {
     fn run(&self) -> NextRun {
-        let mut store = self.store.lock();
+        // Pruning and repairs hold this lock while they write.
+        let mut store = self.open_writes.track(WriteTarget::Ledger, || self.store.lock());
         let (jobs, given_up) = self.next_group(store.is_waiting());
         let result = catch_unwind(AssertUnwindSafe(|| store.write_group(jobs, given_up)));
+        self.state.lock().last_refused = store.last_refused();
         match result {
             Ok(None) => {}
             Ok(Some(delay)) => return NextRun::After(delay),
@@ -205,7 +225,7 @@ impl Work for BlockQueue {
 }
 
 impl BlockQueue {
-    /// Returns the next blocks to write; empty while older blocks wait for disk space or the HSM.
+    /// Returns the next blocks to write; empty while older blocks wait for disk space or a signature.
     fn next_group(&self, is_waiting: bool) -> (Vec<Job>, Option<&'static str>) {
         let mut state = self.state.lock();
         let count = match (is_waiting, state.given_up) {

@@ -4,15 +4,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use configtx::Bundle;
-use consensus::WriteError;
+use consensus::{ConsenterMetadata, WriteError};
 use ledger::{AppendError, BlockStore, SyncError};
+use protos::block::{SealError, header_hash};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, SealedBlock};
+use sdk::participation::IDENTITY_REFUSED;
 use tokio::sync::oneshot;
 
 use super::sealing::UnsignedBlock;
 use super::{Job, QueuedBlock, RETRY_DELAY, complete, number_of, write_error};
+use crate::cluster::catchup::verifier::Anchor;
 use crate::metrics::ChannelMetrics;
+use crate::metrics::open_writes::{OpenWrites, WriteTarget};
 use crate::multichannel::LOGGER;
 use crate::multichannel::channel_ledger::store_spare_copy;
 use crate::multichannel::disk_space::DiskSpaceWaiter;
@@ -32,7 +36,9 @@ pub(in crate::multichannel) struct StoreWriter {
     last_config: BlockNumber,
     /// The rules from block `last_config`, which may not be durable yet. `None` before the first block.
     newest: Option<Arc<Rules>>,
-    /// Blocks that wait for the HSM. They come after those in `waiting`.
+    /// Whether this node signs blocks under `newest`.
+    may_sign: bool,
+    /// Blocks that wait for the HSM or for another orderer's copy. They come after those in `waiting`.
     unsigned: Vec<(BlockNumber, PreparedBlock<Draft>)>,
     /// Blocks waiting for disk space.
     waiting: Option<(Vec<PreparedBlock>, DiskSpaceWaiter)>,
@@ -51,6 +57,8 @@ struct PreparedBlock<B = SealedBlock> {
 enum Draft {
     Sealed(SealedBlock),
     Unsigned(Box<UnsignedBlock>),
+    /// The channel would reject this node's signature, so only another orderer's copy can be written.
+    Refused(Anchor),
 }
 
 impl StoreWriter {
@@ -69,6 +77,7 @@ impl StoreWriter {
             node,
             metrics,
             newest: last_config.map(|_| view.rules()),
+            may_sign: view.may_sign(),
             view,
             last_config: last_config.unwrap_or(BlockNumber::GENESIS),
             unsigned: Vec::new(),
@@ -81,8 +90,32 @@ impl StoreWriter {
         &mut self.store
     }
 
+    pub(super) fn open_writes(&self) -> Arc<OpenWrites> {
+        Arc::clone(&self.node.metrics.open_writes)
+    }
+
     pub(super) fn is_waiting(&self) -> bool {
         self.waiting.is_some() || !self.unsigned.is_empty()
+    }
+
+    /// Returns the last block that waits for another orderer's copy.
+    pub(super) fn last_refused(&self) -> Option<Anchor> {
+        self.unsigned
+            .iter()
+            .rev()
+            .find_map(|(_, prepared)| match prepared.block {
+                Draft::Refused(anchor) => Some(anchor),
+                Draft::Sealed(_) | Draft::Unsigned(_) => None,
+            })
+    }
+
+    /// Uses a verified `copy` instead of the refused block with the same header, if there is one.
+    pub(super) fn supply(&mut self, copy: &SealedBlock) {
+        for (_, prepared) in &mut self.unsigned {
+            if matches!(prepared.block, Draft::Refused(anchor) if anchor.hash == *copy.hash()) {
+                prepared.block = Draft::Sealed(copy.clone());
+            }
+        }
     }
 
     /// Writes the waiting blocks, then `jobs`. Returns the retry delay if any blocks are still waiting.
@@ -92,12 +125,26 @@ impl StoreWriter {
         }
         if self.waiting.is_none() {
             self.prepare_all(jobs);
+            let held = self.split_off_refused(given_up);
             let blocks = self.sign_all(given_up);
+            self.unsigned.extend(held);
             if !blocks.is_empty() {
                 self.persist(blocks, None, given_up);
             }
         }
         self.is_waiting().then_some(RETRY_DELAY)
+    }
+
+    /// Removes the first refused block and its successors, unless they are about to fail.
+    fn split_off_refused(
+        &mut self,
+        given_up: Option<&'static str>,
+    ) -> Vec<(BlockNumber, PreparedBlock<Draft>)> {
+        let mut drafts = self.unsigned.iter().map(|(_, prepared)| &prepared.block);
+        match drafts.position(|draft| matches!(draft, Draft::Refused(_))) {
+            Some(first) if given_up.is_none() && self.failed.is_none() => self.unsigned.split_off(first),
+            _ => Vec::new(),
+        }
     }
 
     /// Stops the writer, unless it has already failed.
@@ -146,7 +193,7 @@ impl StoreWriter {
             .unsigned
             .iter()
             .filter_map(|(_, prepared)| match &prepared.block {
-                Draft::Sealed(_) => None,
+                Draft::Sealed(_) | Draft::Refused(_) => None,
                 Draft::Unsigned(block) => Some(block.message()),
             });
         let signed = self.node.identity.try_sign_all(&messages.collect::<Vec<_>>());
@@ -170,6 +217,7 @@ impl StoreWriter {
             let result = match (&failure, block) {
                 (Some(reason), _) => Err(reason.clone()),
                 (None, Draft::Sealed(block)) => Ok(block),
+                (None, Draft::Refused(_)) => Err(given_up.unwrap_or(IDENTITY_REFUSED).to_owned()),
                 (None, Draft::Unsigned(block)) => {
                     let signature = signatures
                         .next()
@@ -205,16 +253,14 @@ impl StoreWriter {
                 metadata,
                 is_config,
             } => {
+                // A config block is signed under the preceding config.
+                let may_sign = self.may_sign;
                 let config = is_config.then(|| self.next_config(&block)).transpose()?;
                 let rules = config.map(|config| self.advance(number, config)).transpose()?;
-                let identity = &self.node.identity;
-                let draft = match metadata {
-                    Some(metadata) => {
-                        UnsignedBlock::new(block, metadata, self.last_config, identity, &rand::random())
-                            .map(|block| Draft::Unsigned(Box::new(block)))
-                    }
-                    None => SealedBlock::seal(&block).map(Draft::Sealed),
-                };
+                if let Some(rules) = &rules {
+                    self.node.log_refused_signer(rules.bundle());
+                }
+                let draft = self.draft(block, metadata, may_sign);
                 Ok((draft.map_err(|error| write_error(number, &error))?, rules))
             }
             QueuedBlock::Fetched { block, config } => {
@@ -224,11 +270,32 @@ impl StoreWriter {
         }
     }
 
+    fn draft(
+        &self,
+        block: Block,
+        metadata: Option<ConsenterMetadata>,
+        may_sign: bool,
+    ) -> Result<Draft, SealError> {
+        match metadata {
+            None => SealedBlock::seal(&block).map(Draft::Sealed),
+            Some(metadata) if may_sign => {
+                let identity = &self.node.identity;
+                UnsignedBlock::new(block, metadata, self.last_config, identity, &rand::random())
+                    .map(|block| Draft::Unsigned(Box::new(block)))
+            }
+            Some(_) => Ok(Draft::Refused(Anchor {
+                number: number_of(&block),
+                hash: header_hash(block.header.as_ref().ok_or(SealError::NoHeader)?),
+            })),
+        }
+    }
+
     /// Sets `bundle`, the config in block `number`, as the latest config.
     fn advance(&mut self, number: BlockNumber, bundle: Arc<Bundle>) -> Result<Arc<Rules>, WriteError> {
         let rules = Rules::new(bundle, self.node.no_expiration_checks);
         let rules = Arc::new(rules.map_err(|error| write_error(number, &error))?);
         self.last_config = number;
+        self.may_sign = self.node.may_sign(rules.bundle());
         self.newest = Some(Arc::clone(&rules));
         Ok(rules)
     }
@@ -256,7 +323,8 @@ impl StoreWriter {
         waiting: Option<DiskSpaceWaiter>,
         given_up: Option<&'static str>,
     ) {
-        let persisted = match self.append_and_sync(&blocks) {
+        let writes = self.open_writes();
+        let persisted = match writes.track(WriteTarget::Ledger, || self.append_and_sync(&blocks)) {
             Err(error) if error.is_disk_full() && given_up.is_none() => {
                 let waiting = waiting.unwrap_or_else(|| self.begin_to_wait(&error));
                 self.waiting = Some((blocks, waiting));
@@ -280,8 +348,10 @@ impl StoreWriter {
                 self.metrics.writing().durable(queued_at);
             }
             if let (Some(rules), Ok(())) = (rules, &persisted) {
-                store_spare_copy(&self.store, &self.channel, Some(&block));
-                self.view.set_rules(rules);
+                writes.track(WriteTarget::Ledger, || {
+                    store_spare_copy(&self.store, &self.channel, Some(&block));
+                });
+                self.view.set_rules(rules, &self.node);
                 self.node.configs.send_modify(|count| *count += 1);
             }
             let result = persisted

@@ -175,6 +175,43 @@ async fn a_writer_that_waits_for_the_hsm_can_be_abandoned() {
     assert_eq!(numbers(ledger.reader()), [0]);
 }
 
+fn world_with_refused_identity() -> World {
+    let node = Arc::new(NodeContext {
+        identity: Arc::new(testing::non_member()),
+        ..testing::node()
+    });
+    World { node, ..World::new() }
+}
+
+#[tokio::test]
+async fn refused_node_writes_only_a_copy_of_its_block() {
+    let [copy, other] = ["a", "b"].map(async |text| {
+        let source = World::new().channel("ch");
+        write(&source, text).await.unwrap();
+        source.reader().tip().unwrap().unwrap()
+    });
+    let (copy, other) = (copy.await, other.await);
+    let ledger = world_with_refused_identity().channel("ch");
+    let written = ledger.write_block(copy.decode().unwrap(), ConsenterMetadata::default());
+    testing::until(|| ledger.last_refused().is_some()).await;
+    ledger.supply(&other);
+    assert_eq!(ledger.last_refused().unwrap().hash, *copy.hash());
+    assert_eq!(numbers(ledger.reader()), [0]);
+    ledger.supply(&copy);
+    written.await.unwrap();
+    assert_eq!(ledger.reader().tip().unwrap(), Some(copy));
+}
+
+#[tokio::test]
+async fn writer_that_waits_for_a_copy_can_be_abandoned() {
+    let ledger = world_with_refused_identity().channel("ch");
+    let written = write(&ledger, "a");
+    testing::until(|| ledger.last_refused().is_some()).await;
+    ledger.abandon();
+    assert_eq!(written.await.unwrap_err().reason, "the channel is being removed");
+    assert_eq!(numbers(ledger.reader()), [0]);
+}
+
 #[tokio::test]
 async fn fetched_blocks_are_stored_unchanged_and_activate_configs() {
     let world = World::new();

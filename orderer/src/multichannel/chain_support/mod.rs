@@ -21,6 +21,7 @@ use consensus::{Chain, Member};
 use ledger::{BlockReader, BlockStore};
 use parking_lot::Mutex;
 use protos::{ChannelId, Height};
+use sdk::participation::IDENTITY_REFUSED;
 
 use super::LOGGER;
 use super::channel_ledger::ChannelLedger;
@@ -30,6 +31,7 @@ use super::membership::ConfiguredRole;
 use super::node_context::NodeContext;
 use super::refused::RefusedConfig;
 use super::view::{ChannelError, View};
+use crate::cluster::NEXT;
 use crate::cluster::onboarding::JoinBlock;
 use crate::processor::{ProcessError, Rules};
 
@@ -229,6 +231,25 @@ impl ChainSupport {
     pub fn identity_refusal(&self) -> Option<String> {
         self.chain()?;
         self.node.identity_refusal(self.view.as_ref()?.rules().bundle())
+    }
+
+    /// Returns the reason and the next step if the channel cannot store blocks because the node's disk hangs.
+    pub(crate) fn disk_hang(&self) -> Option<String> {
+        let hang = self.node.metrics.open_writes.hang()?;
+        Some(format!("{hang}{NEXT}check the disk (dmesg, iostat)"))
+    }
+
+    /// False while this node signs no blocks, because the current config would reject them.
+    pub(crate) fn may_sign(&self) -> bool {
+        self.view.as_ref().is_none_or(|view| view.may_sign())
+    }
+
+    /// Like [`ordering`](Self::ordering), but also fails if this node could not sign an envelope's block.
+    pub(super) fn accepting(&self) -> Result<(Arc<dyn Chain>, Arc<Rules>), ProcessError> {
+        let ordering = self.ordering()?;
+        self.may_sign().then_some(ordering).ok_or_else(|| ProcessError::Unavailable {
+            reason: format!("{IDENTITY_REFUSED}; use another node, or see docs/operating/recover.md#a-refused-identity"),
+        })
     }
 
     /// Returns the chain that accepts envelopes, and the current rules. During a change of consensus type, submitted

@@ -5,9 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use configtx::Bundle;
-use configtx::block_verify::accepts_signer;
-use consensus::{Chain, Consenter, ConsenterSupport as _, Ended, HandleChainError, Requirements};
+use consensus::{Chain, Consenter, ConsenterSupport as _, Ended, HandleChainError};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use protos::ConsenterId;
@@ -290,7 +288,7 @@ impl RoleSupervisor {
             .map_err(|error| RoleError::Ledger(cause(error)))?;
         match consenter.handle_chain(Arc::clone(&self.ledger) as _, metadata) {
             Ok(chain) => {
-                self.warn_about_rejected_signatures(self.ledger.rules().bundle());
+                self.support.node.log_refused_signer(self.ledger.rules().bundle());
                 Ok(PreparedRole::Chain {
                     chain,
                     consensus_type: consensus_type.to_owned(),
@@ -302,24 +300,6 @@ impl RoleSupervisor {
                 reason: Some(reason),
             })),
             Err(error) => Err(error.into()),
-        }
-    }
-
-    /// The node still participates: the others may need it for a quorum, and a config update may fix the problem.
-    fn warn_about_rejected_signatures(&self, bundle: &Bundle) {
-        let identity = &self.support.node.identity;
-        if Requirements::for_config(bundle).signature_quorum {
-            return; // no single signature is sufficient, and this node was recognised by its key
-        }
-        if let Err(error) = accepts_signer(bundle, identity) {
-            let (subject, msp_id) = (identity.certificate().subject(), identity.msp_id());
-            tracing::error!(
-                target: LOGGER,
-                "channel {}: peers and clients will reject the blocks that this node signs as {subject} of \
-                 {msp_id}: {error}. Check that General.LocalMSPID and LocalMSPDir belong to an orderer \
-                 organisation of the channel",
-                self.support.channel
-            );
         }
     }
 

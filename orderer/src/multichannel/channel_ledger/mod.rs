@@ -23,6 +23,7 @@ use super::LOGGER;
 use super::block_writer::{BlockWriter, StoreWriter};
 use super::node_context::NodeContext;
 use super::view::{ChannelError, NewestBlock, View};
+use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, Tip};
 use crate::metrics::ChannelMetrics;
 use crate::processor::Rules;
@@ -119,6 +120,16 @@ impl ChannelLedger {
     /// Replaces one of the individual blocks kept before the first segment file. Performs blocking I/O.
     pub(super) fn replace_kept(&self, block: &SealedBlock) -> std::io::Result<()> {
         self.writer.with_store(|store| store.replace_kept(block))
+    }
+
+    /// Returns the last block that waits for another orderer's copy, because this node must not sign it.
+    pub(super) fn last_refused(&self) -> Option<Anchor> {
+        self.writer.last_refused()
+    }
+
+    /// Provides another orderer's verified copy of a block that this node must not sign. May wait for the disk.
+    pub(super) fn supply(&self, copy: &SealedBlock) {
+        self.writer.supply(copy);
     }
 
     /// Stops waiting for disk space. Blocks that are not yet durable fail.

@@ -125,7 +125,7 @@ impl Manager {
     fn find(&self, channels: &Channels, name: &str) -> Result<OrderingChannel, ProcessError> {
         self.check_open()?;
         let channel = channels.get(name).ok_or(ProcessError::UnknownChannel)?;
-        let (chain, rules) = channel.ordering()?;
+        let (chain, rules) = channel.accepting()?;
         Ok((channel.id().clone(), chain, rules))
     }
 

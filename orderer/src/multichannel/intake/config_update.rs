@@ -113,7 +113,7 @@ impl Manager {
     ) -> Result<(Arc<dyn Chain>, Submission), ProcessError> {
         self.check_open()?;
         let now = SystemTime::now();
-        let (chain, rules) = channel.ordering()?;
+        let (chain, rules) = channel.accepting()?;
         let prepared = rules.prepare(opened, now)?;
         let verified = prepared.signature().verify();
         let submission = self.submission(&*chain, prepared.verdict(verified)?, now)?;

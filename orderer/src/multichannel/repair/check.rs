@@ -1,12 +1,14 @@
-//! Slowly scans all blocks to detect corruption before a reader does (`FileLedger.CheckRate`).
+//! Slowly scans all blocks to detect corruption and invalid signatures before a reader does (`FileLedger.CheckRate`).
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use ledger::BlockReader;
-use protos::{BlockNumber, ChannelId};
+use protos::{BlockNumber, ChannelId, SealedBlock};
 
+use super::signers::SignerCheck;
 use crate::multichannel::Manager;
 use crate::multichannel::view::View;
 
@@ -32,6 +34,35 @@ pub(super) struct BlockCheck {
     /// Channels that are still to be read in this round.
     channels: VecDeque<ChannelId>,
     current: Option<ScanCursor>,
+    signatures: SignatureScan,
+}
+
+/// Checks the signatures of the channel that is being read.
+#[derive(Default)]
+struct SignatureScan {
+    signers: SignerCheck,
+    /// The segment of the last reported block. Its repair finds the other invalid blocks in the file.
+    reported: Option<Range<BlockNumber>>,
+}
+
+impl SignatureScan {
+    fn check(&mut self, view: &View, block: &SealedBlock) {
+        let number = block.number();
+        if self
+            .reported
+            .as_ref()
+            .is_some_and(|blocks| blocks.contains(&number))
+        {
+            return;
+        }
+        if let Some(error) = self.signers.rejection(view.reader(), block) {
+            view.damaged_blocks().add_rejected(number, error.to_string());
+            let segments = view.reader().segments().into_iter();
+            self.reported = segments
+                .map(|segment| segment.first..segment.end)
+                .find(|blocks| blocks.contains(&number));
+        }
+    }
 }
 
 /// The remaining blocks to read in a channel.
@@ -51,6 +82,7 @@ impl BlockCheck {
             next_round: now,
             channels: VecDeque::new(),
             current: None,
+            signatures: SignatureScan::default(),
         }
     }
 
@@ -68,7 +100,7 @@ impl BlockCheck {
         let Some((mut rest, view)) = manager.upgrade().and_then(|manager| self.next(&manager, now)) else {
             return;
         };
-        let bytes = rest.read(view.reader());
+        let bytes = rest.read(view.reader(), |block| self.signatures.check(&view, block));
         let delay = Duration::from_millis(bytes.saturating_mul(1000) / self.rate);
         self.due = now + delay.max(STEP_DELAY_MIN);
         self.current = (rest.left > 0).then_some(rest);
@@ -95,6 +127,7 @@ impl BlockCheck {
             let view = view(&rest.channel)?;
             return Some((rest, view));
         }
+        self.signatures = SignatureScan::default();
         let channel = self.channels.pop_front()?;
         let view = view(&channel)?;
         let reader = view.reader();
@@ -108,7 +141,7 @@ impl BlockCheck {
 
 impl ScanCursor {
     /// Reads one step's worth of blocks and returns the number of bytes read.
-    fn read(&mut self, reader: &BlockReader) -> u64 {
+    fn read(&mut self, reader: &BlockReader, mut inspect: impl FnMut(&SealedBlock)) -> u64 {
         let (height, mut bytes) = (reader.height().next_number(), 0);
         let (first, kept) = (reader.first(), reader.kept());
         for _ in 0..STEP_BLOCKS_MAX {
@@ -122,7 +155,10 @@ impl ScanCursor {
                 let following = kept.partition_point(|number| *number < self.next);
                 self.next = kept.get(following).copied().unwrap_or(first);
             }
-            bytes += reader.check(self.next).map_or(0, |len| len as u64);
+            if let Ok(block) = reader.stored(self.next) {
+                bytes += block.bytes().len() as u64;
+                inspect(&block);
+            }
             self.left -= 1;
             self.next = self.next.next();
         }
@@ -134,7 +170,6 @@ impl ScanCursor {
 mod tests {
     use bytes::Bytes;
     use ledger::{LedgerFactory, LedgerOptions};
-    use protos::SealedBlock;
 
     use super::*;
 
@@ -162,7 +197,7 @@ mod tests {
             };
             let mut steps = Vec::new();
             while rest.left > 0 {
-                steps.push(rest.read(&store.reader()));
+                steps.push(rest.read(&store.reader(), |_| {}));
             }
             assert_eq!(steps.iter().sum::<u64>(), total, "from block {first}");
             assert!(steps.iter().all(|bytes| *bytes < 2 * STEP_BYTES), "{steps:?}");

@@ -94,7 +94,7 @@ impl GapFiller {
 }
 
 /// Returns the config in effect after block `number`, and the number of its config block.
-fn config_at(
+pub(super) fn config_at(
     reader: &BlockReader,
     mut number: BlockNumber,
 ) -> Result<(BlockNumber, Arc<Bundle>), RepairError> {

@@ -1,4 +1,5 @@
-//! Replaces unreadable blocks with copies from the archive or other orderers, while the channels keep running.
+//! Replaces unreadable or invalidly signed blocks with copies from the archive or other orderers, while the channels
+//! keep running. Also fetches the new blocks that this node must not sign.
 //!
 //! ```text
 //! readers, start, `check` ── DamagedBlocks ──> RepairTask ── gap ──> ClusterServices::fetch_gap ── verified blocks ──┐
@@ -11,9 +12,11 @@
 //! |---|---|
 //! | `check` | slowly scans all blocks to detect corruption early |
 //! | `filler` | the ledger view used to fetch a gap |
+//! | `signers` | finds blocks whose signer the channel refused |
 
 mod check;
 mod filler;
+mod signers;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -21,6 +24,7 @@ use std::time::{Duration, Instant};
 
 use ledger::{Gap, ReadError, SegmentRepair};
 use protos::{BlockNumber, ChannelId, SealedBlock};
+use rand::seq::SliceRandom as _;
 use supervisor::Task;
 use tokio::runtime::Handle;
 
@@ -35,6 +39,7 @@ use crate::cluster::catchup::Tip;
 use crate::cluster::catchup::verifier::Anchor;
 use check::BlockCheck;
 pub(super) use filler::GapFetch;
+use signers::SignerCheck;
 
 /// Delay before a failed repair is retried, unless a reader requests the block sooner. The delay doubles each time,
 /// since an attempt may copy a whole file.
@@ -42,6 +47,8 @@ const INITIAL_RETRY_DELAY: Duration = Duration::from_mins(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_hours(1);
 /// How long to spend on one channel's failing repairs before moving on to the other channels.
 const FAILURE_TIME_BUDGET: Duration = Duration::from_secs(10);
+/// Delay after no other orderer has sent the blocks that this node must not sign.
+const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How often the thread checks whether the node has shut down.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -70,6 +77,7 @@ struct RepairTask {
 impl RepairTask {
     fn run(&self, mut check: BlockCheck) {
         let (mut retry_at, mut delay) = (Instant::now(), INITIAL_RETRY_DELAY);
+        let mut fetch_at = Instant::now();
         while self.manager.strong_count() > 0 {
             let now = Instant::now();
             let end = (now + POLL_INTERVAL).min(check.due().unwrap_or(now + POLL_INTERVAL));
@@ -82,22 +90,50 @@ impl RepairTask {
                     RETRY_DELAY_MAX.min(2 * delay)
                 };
             }
+            if Instant::now() >= fetch_at && !self.fetch_refused() {
+                fetch_at = Instant::now() + REFUSED_RETRY_DELAY;
+            }
             check.step(&self.manager);
         }
     }
 
     /// Repairs all channels. Returns false if any block could not be repaired.
     fn repair_all(&self) -> bool {
-        let channels = self.manager.upgrade().map(|manager| manager.channels());
-        let damaged = channels.iter().flat_map(|channels| channels.values());
-        let repairs: Vec<_> = damaged
-            .filter_map(|channel| ChannelRepair::for_channel(channel, &self.runtime))
-            .collect();
-        drop(channels);
+        let is_damaged = |view: &Arc<View>| view.damaged_blocks().next_except(&BTreeSet::new()).is_some();
+        let repairs = self.select(|channel| channel.view().is_some_and(is_damaged));
         let failed = repairs.iter().filter(|repair| !repair.run());
         failed.count() == 0
     }
+
+    /// Fetches the blocks that this node must not sign. Returns false at the first failure, which takes seconds.
+    fn fetch_refused(&self) -> bool {
+        let mut waiting = self.select(|channel| {
+            channel
+                .ledger()
+                .is_some_and(|ledger| ledger.last_refused().is_some())
+        });
+        waiting.shuffle(&mut rand::rng());
+        waiting.iter().all(|repair| {
+            let fetched = repair.fetch_refused();
+            if let Err(error) = &fetched {
+                let channel = repair.view.reader().channel();
+                tracing::debug!(target: LOGGER, "channel {channel}: cannot fetch the blocks that this node must not sign: {error}");
+            }
+            fetched.is_ok()
+        })
+    }
+
+    fn select(&self, needs_work: impl Fn(&ChainSupport) -> bool) -> Vec<ChannelRepair> {
+        let channels = self.manager.upgrade().map(|manager| manager.channels());
+        let all = channels.iter().flat_map(|channels| channels.values());
+        all.filter(|channel| needs_work(channel))
+            .filter_map(|channel| ChannelRepair::for_channel(channel, &self.runtime))
+            .collect()
+    }
 }
+
+/// Selects intact blocks that must be replaced.
+type Rejects<'a> = &'a mut dyn FnMut(&SealedBlock) -> bool;
 
 /// The state needed to repair one channel. Does not keep the channel open, since it may be removed concurrently.
 struct ChannelRepair {
@@ -109,10 +145,8 @@ struct ChannelRepair {
 }
 
 impl ChannelRepair {
-    /// Returns `None` if the channel has no corrupt block.
     fn for_channel(channel: &ChainSupport, runtime: &Handle) -> Option<Self> {
         let view = channel.view()?;
-        view.damaged_blocks().next_except(&BTreeSet::new())?;
         let node = channel.node();
         let has_others = node.has_others(view.rules().bundle());
         Some(Self {
@@ -134,23 +168,55 @@ impl ChannelRepair {
         )
     }
 
-    /// Replaces all unreadable blocks in the file that contains block `number`. Returns the file's first block and the
-    /// first block after the file.
+    fn fetch_refused(&self) -> Result<(), RepairError> {
+        let Some(anchor) = self.ledger()?.last_refused() else {
+            return Ok(());
+        };
+        let gap = Gap {
+            first: self.view.reader().height().next_number(),
+            end: anchor.number.next(),
+        };
+        self.fetch_anchored(gap, Some(anchor), |copy| {
+            self.ledger().map(|ledger| ledger.supply(copy))
+        })
+    }
+
+    /// Repairs the file that contains block `number`. Returns the file's first block and the first block after the file.
     fn repair(&self, number: BlockNumber) -> Result<(BlockNumber, BlockNumber), RepairError> {
+        let (reader, damaged) = (self.view.reader(), self.view.damaged_blocks());
+        if !damaged.is_rejected(number) {
+            // Invalid blocks may have no valid copy, which must not prevent the repair of corrupt ones.
+            return self.replace(number, &mut |_| false);
+        }
+        let mut signers = SignerCheck::default();
+        let (first, end) = self.replace(number, &mut |block| signers.rejection(reader, block).is_some())?;
+        damaged.accepted(first, end);
+        Ok((first, end))
+    }
+
+    /// Replaces the unreadable and the rejected blocks in the file that contains block `number`.
+    fn replace(
+        &self,
+        number: BlockNumber,
+        rejects: Rejects<'_>,
+    ) -> Result<(BlockNumber, BlockNumber), RepairError> {
         let reader = self.view.reader();
-        if let Ok(_) | Err(ReadError::Pruned { .. }) = reader.check(number) {
+        if let Ok(false) | Err(ReadError::Pruned { .. }) = reader.stored(number).map(|block| rejects(&block))
+        {
             return Ok((number, number.next()));
         }
         if number < reader.first() {
-            return self.repair_kept(number).map(|()| (number, number.next()));
+            return self
+                .repair_kept(number, rejects)
+                .map(|()| (number, number.next()));
         }
-        if self.others.is_none() && self.copy(number).is_none() {
+        if self.others.is_none() && self.copy(number, rejects).is_none() {
             return Err(RepairError::NoOthers);
         }
         let mut repair = self.ledger()?.begin_repair(number)?;
         let first = repair.next_number();
-        while let Some(gap) = repair.next_gap()? {
-            self.fill(&mut repair, gap)?;
+        while let Some(gap) = repair.next_gap_rejecting(&mut *rejects)? {
+            self.fill(&mut repair, gap, rejects)?;
         }
         let end = repair.next_number();
         self.ledger()?.finish_repair(repair)?;
@@ -158,22 +224,26 @@ impl ChannelRepair {
     }
 
     /// Replaces one of the individual blocks that pruning has retained.
-    fn repair_kept(&self, number: BlockNumber) -> Result<(), RepairError> {
+    fn repair_kept(&self, number: BlockNumber, rejects: Rejects<'_>) -> Result<(), RepairError> {
         let replace = |block: &SealedBlock| Ok(self.ledger()?.replace_kept(block)?);
         let gap = Gap {
             first: number,
             end: number.next(),
         };
-        match self.copy(number) {
+        match self.copy(number, rejects) {
             Some(block) => replace(&block),
             None => self.fetch(gap, replace),
         }
     }
 
     /// Returns this node's own copy of a block, from memory, the backup copy on disk, or the archive.
-    fn copy(&self, number: BlockNumber) -> Option<SealedBlock> {
+    fn copy(&self, number: BlockNumber, rejects: Rejects<'_>) -> Option<SealedBlock> {
         let archived = || self.view.retention().read(number, 1).pop();
-        self.view.reader().copy(number).or_else(archived)
+        self.view
+            .reader()
+            .copy(number)
+            .or_else(archived)
+            .filter(|block| !rejects(block))
     }
 
     fn ledger(&self) -> Result<Arc<ChannelLedger>, RepairError> {
@@ -181,17 +251,17 @@ impl ChannelRepair {
     }
 
     /// Fills a gap from local copies where they exist, and otherwise from other orderers.
-    fn fill(&self, repair: &mut SegmentRepair, gap: Gap) -> Result<(), RepairError> {
+    fn fill(&self, repair: &mut SegmentRepair, gap: Gap, rejects: Rejects<'_>) -> Result<(), RepairError> {
         let reader = self.view.reader();
         while repair.next_number() < gap.end {
             let first = repair.next_number();
-            if let Some(block) = self.copy(first) {
+            if let Some(block) = self.copy(first, rejects) {
                 repair.fill(&block)?;
                 continue;
             }
             let mut following = (first.0..gap.end.0).map(BlockNumber);
             let end = following
-                .find(|number| reader.copy(*number).is_some())
+                .find(|number| reader.copy(*number).is_some_and(|block| !rejects(&block)))
                 .unwrap_or(gap.end);
             self.fetch(Gap { first, end }, |block| Ok(repair.fill(block)?))?;
         }
@@ -203,17 +273,25 @@ impl ChannelRepair {
         gap: Gap,
         fill: impl FnMut(&SealedBlock) -> Result<(), RepairError>,
     ) -> Result<(), RepairError> {
+        let reader = self.view.reader();
+        let number = BlockNumber(gap.end.0.saturating_sub(1));
+        // If neither block is readable, the next block is fetched later and must link to this one.
+        let hash = match reader.get(gap.end) {
+            Ok(Some(following)) => following.previous_hash().try_into().ok(),
+            _ => reader.get(number).ok().flatten().map(|last| *last.hash()),
+        };
+        self.fetch_anchored(gap, hash.map(|hash| Anchor { number, hash }), fill)
+    }
+
+    fn fetch_anchored(
+        &self,
+        gap: Gap,
+        anchor: Option<Anchor>,
+        fill: impl FnMut(&SealedBlock) -> Result<(), RepairError>,
+    ) -> Result<(), RepairError> {
         let others = self.others.as_ref().ok_or(RepairError::NoOthers)?;
         let reader = self.view.reader();
         let through = BlockNumber(gap.end.0.saturating_sub(1));
-        // If the next block is also unreadable, it is fetched later and must link to this one.
-        let following = reader.get(gap.end).ok().flatten();
-        let anchor = following.and_then(|following| {
-            Some(Anchor {
-                number: through,
-                hash: following.previous_hash()[..].try_into().ok()?,
-            })
-        });
         let after = match gap.first.0.checked_sub(1) {
             Some(before) => Tip::from_block(&filler::read(reader, BlockNumber(before))?),
             None => Tip::EMPTY,

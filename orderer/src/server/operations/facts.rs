@@ -130,6 +130,9 @@ impl FactsSource {
                 self.disks(&mut unreadable)
             },
             disk_full_reason: manager.as_ref().and_then(|manager| disk_full_reason(manager)),
+            disk_hang: manager
+                .as_ref()
+                .and_then(|manager| Some(manager.node().metrics.open_writes.hang()?.to_string())),
             hsm_fault: manager
                 .as_ref()
                 .and_then(|manager| manager.node().identity.fault()),

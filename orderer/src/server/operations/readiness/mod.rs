@@ -27,6 +27,8 @@ pub struct Facts {
     pub disks: Vec<Disk>,
     /// The reason that intake is stopped for lack of disk space, if any.
     pub disk_full_reason: Option<String>,
+    /// Describes a write that does not finish, if any.
+    pub disk_hang: Option<String>,
     pub hsm_fault: Option<configtx::identity::SignError>,
     /// A file system with less free space than this causes a warning.
     pub free_bytes_min: u64,
@@ -226,6 +228,11 @@ pub fn evaluate(facts: Facts) -> Report {
             facts
                 .disk_full_reason
                 .map(|reason| Reason::blocking(Code::DiskFull, reason)),
+        )
+        .chain(
+            facts
+                .disk_hang
+                .map(|hang| Reason::blocking(Code::DiskHangs, hang)),
         )
         .chain(facts.hsm_fault.map(|fault| {
             Reason::blocking(

@@ -242,6 +242,7 @@ fn node(stage: Stage) -> Facts {
         stage,
         disks: vec![disk(50 * GIB, 100 * GIB)],
         disk_full_reason: None,
+        disk_hang: None,
         hsm_fault: None,
         free_bytes_min: GIB,
         certificates: vec![certificate(100 * DAY_SECONDS)],
