@@ -14,6 +14,9 @@
 //! | `copied` | nodes on copies of their data folders |
 //! | `cutting` | blocks that do not wait for the batch timeout |
 //! | `corrupt_blocks` | corrupt blocks on one disk |
+//! | `hung_disk` | disk syncs that do not return |
+//! | `signers` | signing identities that the channel refuses |
+//! | `options` | changed Raft options |
 //! | `pruned` | pruning, with and without archives |
 //! | `corrupt_log` | corrupt Raft logs |
 //! | `random_damage` | random corruption of a member's files |
@@ -53,11 +56,13 @@ mod corrupt_log;
 mod cutting;
 mod failover;
 mod faults;
+mod hung_disk;
 mod listeners;
 mod log_texts;
 mod many;
 mod membership;
 mod migration;
+mod options;
 mod pruned;
 mod quorum;
 mod random_damage;
@@ -68,6 +73,7 @@ mod restarts;
 mod rotation;
 mod sdk;
 mod shutdown;
+mod signers;
 mod tool_compatibility;
 mod wiped;
 
@@ -167,6 +173,14 @@ fn main() -> ExitCode {
         archive::gap_stops_only_pruning_until_it_is_accepted,
         archive::lost_and_corrupt_objects_are_restored_from_another_node,
         pruned::last_copy_is_pruned_only_on_operator_confirmation,
+        hung_disk::raft_leader_with_hung_log_hands_over,
+        hung_disk::raft_leader_with_hung_ledger_hands_over,
+        hung_disk::bft_leader_with_hung_log_is_not_ready,
+        options::changed_raft_options_apply_without_a_restart,
+        signers::refused_member_votes_but_writes_no_block,
+        signers::one_accepted_identity_repairs_channel_that_refuses_all,
+        signers::override_repairs_policy_that_no_signer_satisfies,
+        signers::scan_replaces_blocks_signed_with_refused_identity,
         corrupt_blocks::member_with_corrupt_block_serves_the_whole_chain,
         corrupt_blocks::unread_corrupt_block_is_detected_and_replaced,
         corrupt_blocks::bft_member_votes_despite_corrupt_recent_block,

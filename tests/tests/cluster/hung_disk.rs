@@ -1,0 +1,92 @@
+//! Members whose disk syncs do not return.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::Command;
+
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
+use tests::fixture::cluster::member::Member;
+use tests::fixture::cluster::{Cluster, ClusterSpec};
+
+/// Starts a cluster with `hung_disk.c`. Returns the path of the link that selects the hung folder.
+async fn start(spec: &ClusterSpec) -> (Cluster, PathBuf) {
+    let mut cluster = Cluster::new(spec);
+    let [library, link] = ["hung_disk.so", "hung"].map(|name| cluster.folder().join(name));
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/hung_disk.c");
+    let built = Command::new("cc")
+        .args(["-shared", "-fPIC", source, "-o"])
+        .arg(&library)
+        .status();
+    assert!(built.expect("a C compiler").success());
+    for member in &mut cluster.members {
+        member.node.set_variable("LD_PRELOAD", &library.to_string_lossy());
+        member.node.set_variable("HUNG_LINK", &link.to_string_lossy());
+    }
+    let all = cluster.all();
+    cluster.launch(&all);
+    cluster.join(&all).await;
+    (cluster, link)
+}
+
+async fn leader_is_replaced_and_recovers(spec: ClusterSpec, folder: fn(&Member) -> PathBuf, setting: &str) {
+    let (oracle, (cluster, link)) = (oracle(), start(&spec).await);
+    cluster.orders(&cluster.all(), &oracle).await;
+    let hung = cluster.leader().await;
+    let other = [(hung + 1) % spec.members];
+    symlink(
+        folder(&cluster.members[hung]).canonicalize().expect("the folder"),
+        &link,
+    )
+    .expect("a link");
+    cluster.orders(&other, &oracle).await;
+
+    let cause = format!("the disk hangs: a write to {setting}");
+    cluster.members[hung].node.wait_for(&cause, TIMEOUT);
+    let status = cluster.until_status(hung, false).await;
+    assert!(
+        status.contains("disk_hangs") && status.contains(&cause),
+        "{status}"
+    );
+    let refused = cluster
+        .submit(hung, cluster.signer().transaction("x".into()).bytes)
+        .await;
+    assert!(
+        refused
+            .expect_err("intake is paused")
+            .unavailable()
+            .contains(&cause)
+    );
+    cluster.orders(&other, &oracle).await;
+    let is_replaced = |info: &client::participation::ChannelInfo| {
+        let leader = info.consensus.as_ref().map(|consensus| consensus.leader);
+        leader.is_some_and(|id| id != 0 && id != hung as u64 + 1)
+    };
+    cluster.until_info(other[0], "another leader", is_replaced).await;
+
+    fs::remove_file(link).expect("the link");
+    cluster.until_status(hung, true).await;
+    cluster.assert_converged(&cluster.all(), &oracle).await;
+}
+
+pub(crate) async fn raft_leader_with_hung_log_hands_over() {
+    leader_is_replaced_and_recovers(
+        ClusterSpec::with_members(3),
+        Member::wal_folder,
+        "Consensus.WALDir",
+    )
+    .await;
+}
+
+pub(crate) async fn raft_leader_with_hung_ledger_hands_over() {
+    leader_is_replaced_and_recovers(
+        ClusterSpec::with_members(3),
+        Member::data_folder,
+        "FileLedger.Location",
+    )
+    .await;
+}
+
+pub(crate) async fn bft_leader_with_hung_log_is_not_ready() {
+    leader_is_replaced_and_recovers(ClusterSpec::bft(4), Member::wal_folder, "Consensus.WALDir").await;
+}
