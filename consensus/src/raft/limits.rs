@@ -1,5 +1,7 @@
 //! The limits of a Raft core that no setting changes. Nodes use the defaults; the simulation draws smaller values.
 
+use std::time::Duration;
+
 /// Every value must be at least 1.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -17,6 +19,8 @@ pub struct Limits {
     pub committed_bytes: usize,
     /// Bytes of pending envelopes, sized for high-latency links. Two batches are always allowed.
     pub pending_bytes: usize,
+    /// Pending envelopes expire after this time, or after four election timeouts if that is longer.
+    pub pending_timeout: Duration,
     /// The checkpoint interval if the config sets none.
     pub checkpoint_bytes: usize,
     /// Minimum number of entries retained before a checkpoint. Fabric's orderer writes a block without consenter
@@ -40,6 +44,7 @@ impl Default for Limits {
             backlog_bytes: 64 << 20,
             committed_bytes: 16 << 20,
             pending_bytes: 16 << 20,
+            pending_timeout: Duration::from_mins(1),
             checkpoint_bytes: 16 << 20,
             kept_entries: 4,
             catch_up_factor: 32,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
+use configtx::decode::decode;
 use configtx::keys::{CONSENSUS_TYPE, ORDERER};
 use configtx::{Severity, outline};
 use prost::Message;
@@ -37,7 +38,7 @@ impl ConfigFacts {
         }
         let config = outline::config(&opened.data, &outline::orderer_value(CONSENSUS_TYPE)).ok()?;
         let consensus = consensus_value(&config.message);
-        let consensus = consensus.and_then(|value| ConsensusType::decode(value.value.clone()).ok());
+        let consensus = consensus.and_then(|value| decode::<ConsensusType>(value.value.clone()).ok());
         let is_raft = consensus
             .as_ref()
             .is_none_or(|consensus| consensus.r#type == ETCDRAFT);
@@ -66,7 +67,7 @@ fn consensus_value(root: &protos::wire::common::ConfigGroup) -> Option<&ConfigVa
 /// Whether the update writes `ConsensusType`. A value counts as written only if its version differs from its version in
 /// the read set.
 fn update_writes_consensus_type(update: &Envelope) -> Option<bool> {
-    let payload = Payload::decode(update.payload.clone()).ok()?;
+    let payload = decode::<Payload>(update.payload.clone()).ok()?;
     let update = payload
         .data
         .slice_ref(contents(&payload.data, UPDATE_FIELD).last()?);

@@ -326,6 +326,7 @@ impl Proposer<'_> {
             && !self.apply.is_held()
             && self.node.transferee().is_none()
             && self.node.leads()
+            && !self.log.pauses_leader()
             && !self
                 .apply
                 .pauses_leader(self.node.is_single_voter(), &self.settings.limits)

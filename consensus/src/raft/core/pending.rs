@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::BuildHasher;
-use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -20,11 +19,6 @@ use crate::block_source::MAYBE_PRUNED;
 use crate::chain::{Submission, SubmissionKind};
 use crate::ticket::{TicketError, TicketId};
 use crate::wal::SavedEnvelope;
-
-/// Pending envelopes expire after this time.
-const PENDING_TIMEOUT: Duration = Duration::from_mins(1);
-/// Maximum number of local envelopes revalidated per event.
-const RECHECKS_MAX: usize = 64;
 
 /// Position in order of arrival. Never reused.
 pub(super) type Arrival = u64;
@@ -372,7 +366,7 @@ impl PendingQueue {
             return Vec::new();
         };
         let mut checked = Vec::new();
-        while checked.len() < RECHECKS_MAX && position < self.end() {
+        while checked.len() < view.limits.checks && position < self.end() {
             if self.recheck_one(view, position, ctx) {
                 checked.push(position);
             }
@@ -402,18 +396,21 @@ impl PendingQueue {
 
     /// Called each tick: drops expired envelopes, and returns their positions.
     pub(super) fn expire(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> Vec<Arrival> {
-        let bound = view.clock.to_ticks(PENDING_TIMEOUT).max(4 * view.clock.election);
+        let bound = view
+            .clock
+            .to_ticks(view.limits.pending_timeout)
+            .max(4 * view.clock.election);
         let late = self.late(view.clock.now, bound);
         let [forwarded, others] = self.take_tickets(&late);
         let reason = format!(
             "the envelope was not seen in a block within {} seconds",
-            PENDING_TIMEOUT.as_secs()
+            view.limits.pending_timeout.as_secs()
         );
         ctx.notice_given_up(forwarded.len(), &reason);
         ctx.unknown(forwarded.into_iter().flatten().collect(), &reason);
         let reason = format!(
             "no leader accepted the envelope within {} seconds",
-            PENDING_TIMEOUT.as_secs()
+            view.limits.pending_timeout.as_secs()
         );
         self.drop_all(&others, reason, ctx);
         late

@@ -77,6 +77,8 @@ pub(super) struct World {
     pub(super) channel: &'static str,
     pub(super) snapshot_interval: u32,
     pub(super) limits: Limits,
+    /// The other options of new configs.
+    pub(super) options: RaftOptions,
     /// Nodes that present another node's certificate.
     pub(super) presented_certificates: BTreeMap<u64, u64>,
 }
@@ -126,6 +128,13 @@ impl World {
             channel: "ch",
             snapshot_interval: 0,
             limits: Limits::default(),
+            options: RaftOptions {
+                tick_interval: Duration::from_millis(100),
+                election_ticks: 10,
+                heartbeat_ticks: 1,
+                inflight_blocks_max: 5,
+                snapshot_interval_bytes: 0,
+            },
             presented_certificates: BTreeMap::new(),
         };
         for id in names {
@@ -201,11 +210,8 @@ impl World {
             },
             consenters,
             options: RaftOptions {
-                tick_interval: Duration::from_millis(100),
-                election_ticks: 10,
-                heartbeat_ticks: 1,
-                inflight_blocks_max: 5,
                 snapshot_interval_bytes: self.snapshot_interval,
+                ..self.options
             },
         }
     }
