@@ -19,7 +19,7 @@
 //! | `compatibility` | consistency of the docs with the code: rules and their tests, crate dependencies, links, message texts |
 //! | `hsm` | nodes, `ordain` and agents with their keys in a token; needs `softhsm2` |
 //! | `root` | cut links, full disks, an installation; needs root |
-//! | `chaos` | clusters of real nodes under overlapping random faults; needs root |
+//! | `chaos` | real nodes under random faults, under heavy load and with a faulty BFT member; needs root |
 //! | `ethereum` | deposits and redemptions of ether, with a real Ethereum node; needs `anvil` |
 //! | `s3` | an archive on a real S3 server that fails in several ways; needs `weed` |
 //!

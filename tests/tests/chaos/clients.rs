@@ -189,7 +189,7 @@ impl Client {
 }
 
 /// Appends an item and returns its index.
-fn push<T>(items: &mut Vec<T>, item: T) -> usize {
+pub(crate) fn push<T>(items: &mut Vec<T>, item: T) -> usize {
     items.push(item);
     items.len() - 1
 }

@@ -1,9 +1,11 @@
-//! A node's disk: ext4 on a loop device, which can fill up, lose power or be replaced.
+//! A node's disk: ext4 on a loop device, which can fill up, hang, lose power or be replaced.
 
 use std::fs::{self, File};
+use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{FallocateFlags, fallocate};
@@ -20,6 +22,21 @@ const LOOP_MAJOR: u32 = 7;
 /// A Perl script that issues `FS_IOC_SHUTDOWN` with `NOLOGFLUSH` on stdin's file system. Calling the ioctl from Rust
 /// would need unsafe code, which the workspace forbids.
 const SHUTDOWN: &str = r#"ioctl(STDIN, 0x8004587d, my $flags = pack("L", 2)) or die $!"#;
+
+/// A shell script that freezes a file system until stdin is closed. A process that waits for a frozen file system
+/// cannot be killed, so the thaw must happen even if the suite is killed.
+const FREEZE: &str =
+    r#"trap '' PIPE; fsfreeze --freeze "$0" || exit; echo; read -r _; fsfreeze --unfreeze "$0""#;
+
+/// Blocks all writes to a disk until it is dropped.
+pub(crate) struct Hang(Child);
+
+impl Drop for Hang {
+    fn drop(&mut self) {
+        // Waiting closes the script's stdin.
+        let _ = self.0.wait();
+    }
+}
 
 /// The kernel releases the loop device when the disk is unmounted, which happens at the latest when the suite's mount
 /// namespace is destroyed.
@@ -73,18 +90,40 @@ impl Disk {
         }
     }
 
+    /// No other method may be called while the disk hangs.
+    pub(crate) fn hang(&self) -> Hang {
+        self.open_mounted_root();
+        let script = Command::new("sh")
+            .args(["-c", FREEZE])
+            .arg(self.root())
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn();
+        let mut hang = Hang(script.expect("a shell"));
+        let stdout = hang.0.stdout.as_mut().expect("stdout is piped");
+        stdout.read_exact(&mut [0]).expect("the disk should freeze");
+        hang
+    }
+
     /// Discards all unsynced writes. No process may be using the disk.
     pub(crate) fn lose_power(&self) {
+        run(Command::new("perl")
+            .args(["-e", SHUTDOWN])
+            .stdin(self.open_mounted_root()));
+        self.unmount();
+        self.mount();
+    }
+
+    fn open_mounted_root(&self) -> File {
         let root = self.open_root();
         let device = root.metadata().expect("the mount point's metadata").dev();
         let parent = fs::metadata(self.folder.path()).expect("the folder's metadata");
         assert!(
             device != parent.dev() && rustix::fs::major(device) == LOOP_MAJOR,
-            "refusing to shut down a file system that is not the test's loop device"
+            "refusing to disrupt a file system that is not the test's loop device"
         );
-        run(Command::new("perl").args(["-e", SHUTDOWN]).stdin(root));
-        self.unmount();
-        self.mount();
+        root
     }
 
     /// Replaces the disk with an empty one. No process may be using the disk.
@@ -152,9 +191,11 @@ fn output(command: &mut Command) -> Output {
     output.unwrap_or_else(|error| panic!("cannot run {command:?}: {error}"))
 }
 
-fn run(command: &mut Command) {
+/// Runs a command that must succeed, and returns its stdout.
+pub(crate) fn run(command: &mut Command) -> String {
     let output = output(command);
     assert!(output.status.success(), "{command:?} failed: {output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 pub(crate) async fn power_failure_loses_only_unsynced_writes() {
@@ -168,6 +209,16 @@ pub(crate) async fn power_failure_loses_only_unsynced_writes() {
     disk.lose_power();
     assert_eq!(fs::read_to_string(&old).expect("the synced file"), "synced");
     assert!(!new.exists());
+}
+
+pub(crate) async fn hung_disk_blocks_writes_until_it_recovers() {
+    let disk = Disk::new();
+    let hang = disk.hang();
+    let mut write = std::pin::pin!(tokio::fs::write(disk.root().join("file"), "data"));
+    let early = tokio::time::timeout(Duration::from_millis(200), &mut write).await;
+    assert!(early.is_err(), "the write ended with {early:?}");
+    drop(hang);
+    write.await.expect("the write should finish");
 }
 
 pub(crate) async fn full_disk_rejects_writes_until_it_is_freed() {

@@ -11,7 +11,8 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::process::{Node, READY};
 use tokio::task::JoinSet;
 
-use crate::disk::Disk;
+use crate::clock::Clock;
+use crate::disk::{Disk, Hang};
 
 pub(crate) const NODES: usize = 5;
 
@@ -34,6 +35,12 @@ pub(crate) enum Kind {
     /// No connections in either direction.
     Partition,
     FullDisk,
+    /// Writes block. The fault ends early if the node is killed or its disk is filled.
+    HungDisk,
+    /// The wall clock jumps forward, and back when the fault ends.
+    ClockAhead,
+    /// The reverse of `ClockAhead`.
+    ClockBehind,
     /// Moves the node's old blocks to its archive.
     Prune,
     /// Replaces the node's disk with an empty one.
@@ -49,6 +56,8 @@ pub(crate) struct Fault {
     /// The other ends of the affected links, for a network fault.
     pub(crate) peers: Vec<usize>,
     pub(crate) duration: Duration,
+    /// The size of the jump, for a clock fault.
+    pub(crate) shift_seconds: i64,
 }
 
 /// The state of a process, with the time at which its fault ends.
@@ -62,14 +71,18 @@ enum Process {
 
 struct Machine {
     process: Process,
+    clock: Clock,
+    shifted_until: Option<Instant>,
     disk: Disk,
     full_until: Option<Instant>,
-    /// Whether the disk has been full since the process was launched. A full disk may prevent startup.
-    was_full: bool,
+    /// Whether the disk has been full or the clock wrong since the process was launched. Either may prevent startup.
+    was_impaired: bool,
 }
 
 pub(crate) struct Testbed {
-    /// Declared first, so that the processes are killed before their disks are unmounted.
+    /// The hung disks, each with the time at which it recovers. The order of the first three fields matters: disks must
+    /// recover before the processes can be killed, and are unmounted last.
+    hung: BTreeMap<usize, (Instant, Hang)>,
     pub(crate) cluster: Cluster,
     machines: Vec<Machine>,
     net: Net,
@@ -115,6 +128,7 @@ impl Testbed {
         cluster.launch(&all);
         cluster.join(&all).await;
         Self {
+            hung: BTreeMap::new(),
             cluster,
             machines,
             net,
@@ -147,10 +161,17 @@ impl Testbed {
             Kind::BlockIncoming => self.block(incoming, until),
             Kind::Partition => self.block(outgoing.chain(incoming), until),
             Kind::FullDisk => {
+                self.hung.remove(&node);
                 let machine = &mut self.machines[node];
                 machine.disk.fill();
-                (machine.full_until, machine.was_full) = (Some(until), true);
+                (machine.full_until, machine.was_impaired) = (Some(until), true);
             }
+            Kind::HungDisk => {
+                let disk = &self.machines[node].disk;
+                self.hung.entry(node).or_insert_with(|| (until, disk.hang()));
+            }
+            Kind::ClockAhead => self.machines[node].shift_clock(fault.shift_seconds, until),
+            Kind::ClockBehind => self.machines[node].shift_clock(-fault.shift_seconds, until),
             Kind::Prune => self.prune(node),
             Kind::Wipe => {
                 self.kill(node, until);
@@ -168,13 +189,15 @@ impl Testbed {
         for ((from, to), _) in self.blocked.extract_if(.., |_, until| *until <= now) {
             self.net.unblock(from, to);
         }
+        self.hung.retain(|_, (until, _)| *until > now);
+        let is_due = |until: &mut Instant| *until <= now;
         for node in 0..NODES {
-            if self.machines[node]
-                .full_until
-                .take_if(|until| *until <= now)
-                .is_some()
-            {
-                self.machines[node].disk.free();
+            let machine = &mut self.machines[node];
+            if machine.shifted_until.take_if(is_due).is_some() {
+                machine.clock.shift(0);
+            }
+            if !self.hung.contains_key(&node) && machine.full_until.take_if(is_due).is_some() {
+                machine.disk.free();
                 self.note(&format!("node {node} has free space"));
             }
             self.reap(node);
@@ -182,7 +205,7 @@ impl Testbed {
                 Process::Paused(until) if until <= now => self.node(node).resume(),
                 Process::Down(until) if until <= now => {
                     self.node(node).launch();
-                    self.machines[node].was_full = self.machines[node].full_until.is_some();
+                    self.machines[node].was_impaired = self.machines[node].is_impaired();
                 }
                 _ => continue,
             }
@@ -192,9 +215,8 @@ impl Testbed {
     }
 
     pub(crate) fn is_healed(&self) -> bool {
-        let is_healthy =
-            |machine: &Machine| machine.process == Process::Running && machine.full_until.is_none();
-        self.blocked.is_empty() && self.machines.iter().all(is_healthy)
+        let is_healthy = |machine: &Machine| machine.process == Process::Running && !machine.is_impaired();
+        self.blocked.is_empty() && self.hung.is_empty() && self.machines.iter().all(is_healthy)
     }
 
     /// Returns the number of bytes that the completed prune requests have freed since the last call.
@@ -206,15 +228,17 @@ impl Testbed {
         &mut self.cluster.members[node].node
     }
 
-    /// Marks a process that has exited as down, and records the exit unless a signal or a full disk explains it.
+    /// Marks a process that has exited as down, and records the exit unless a fault explains it.
     fn reap(&mut self, node: usize) {
         let Machine {
-            process, was_full, ..
+            process,
+            was_impaired,
+            ..
         } = self.machines[node];
         if matches!(process, Process::Down(_)) || self.node(node).is_running() {
             return;
         }
-        let failed_to_start = was_full && !self.node(node).log().contains(READY);
+        let failed_to_start = was_impaired && !self.node(node).log().contains(READY);
         let status = self.node(node).wait_for_end(Duration::ZERO);
         let event = format!("node {node} exited with {status}");
         self.note(&event);
@@ -229,6 +253,9 @@ impl Testbed {
     }
 
     fn kill(&mut self, node: usize, until: Instant) {
+        // The disk must recover before the process can exit. The pause prevents further writes.
+        self.pause(node, until);
+        self.hung.remove(&node);
         self.reap(node);
         if !matches!(self.machines[node].process, Process::Down(_)) {
             self.node(node).kill();
@@ -298,15 +325,18 @@ impl Testbed {
 }
 
 impl Machine {
-    /// Creates a disk, and configures the node to use it.
+    /// Creates a disk and a clock, and configures the node to use them.
     fn new(node: &mut Node, old: Option<&Path>) -> Self {
-        let disk = Disk::new();
+        let (disk, clock) = (Disk::new(), Clock::new());
         for (variable, path) in [
             ("ORDERER_FILELEDGER_LOCATION", disk.root().join("data")),
             ("ORDERER_CONSENSUS_WALDIR", disk.root().join("wal")),
             ("ORDERER_CONSENSUS_SNAPDIR", disk.root().join("snap")),
             ("ORDERER_FILELEDGER_ARCHIVE", disk.archive()),
-        ] {
+        ]
+        .into_iter()
+        .chain(clock.variables())
+        {
             node.set_variable(variable, &path.display().to_string());
         }
         if let Some(old) = old {
@@ -314,9 +344,20 @@ impl Machine {
         }
         Self {
             process: Process::Running,
+            clock,
+            shifted_until: None,
             disk,
             full_until: None,
-            was_full: false,
+            was_impaired: false,
         }
+    }
+
+    fn shift_clock(&mut self, seconds: i64, until: Instant) {
+        self.clock.shift(seconds);
+        (self.shifted_until, self.was_impaired) = (Some(until), true);
+    }
+
+    fn is_impaired(&self) -> bool {
+        self.full_until.is_some() || self.shifted_until.is_some()
     }
 }

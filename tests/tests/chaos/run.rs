@@ -11,7 +11,6 @@ use client::participation::ChannelInfo;
 use client::verify::ChainVerifier;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tempfile::TempDir;
 use tests::fixture::cluster::ClusterSpec;
 use tests::history::{Block, HealthyPeriod, Outcome, Read};
 use tokio::sync::Notify;
@@ -20,6 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::Settings;
 use crate::clients::{self, Recorder, summarize};
 use crate::faults::Testbed;
+use crate::nodes::{panics, save_logs};
 use crate::operator::{Operator, Procedure};
 use crate::schedule::{Round, Schedule};
 
@@ -151,7 +151,7 @@ impl Run {
                 await_commits(&self.recorder, &self.schedule.members).await;
             }
         };
-        // A process that was launched on a full disk may still exit.
+        // A process that was launched during a fault may still exit.
         let supervise = async {
             loop {
                 sleep(TICK).await;
@@ -210,12 +210,7 @@ impl Run {
         let violations = self.recorder.history().check(chain);
         self.failures
             .extend(violations.iter().map(|violation| format!("{violation:?}")));
-        for (node, member) in self.testbed.cluster.members.iter().enumerate() {
-            let log = member.node.stderr();
-            let panics = log.lines().filter(|line| line.contains("panicked"));
-            self.failures
-                .extend(panics.map(|line| format!("node {node}: {line}")));
-        }
+        self.failures.extend(panics(&self.testbed.cluster));
     }
 
     fn report(&mut self, chain: &[Block]) {
@@ -249,12 +244,8 @@ impl Run {
     }
 
     fn save_logs(&self) -> PathBuf {
-        let folder = TempDir::with_prefix(format!("ordain-chaos-{}-", self.name));
-        let folder = folder.expect("a folder for the logs").keep();
+        let folder = save_logs(&self.testbed.cluster, self.name);
         let save = |name: &str, text: String| fs::write(folder.join(name), text).expect("a log file");
-        for (node, member) in self.testbed.cluster.members.iter().enumerate() {
-            save(&format!("node{node}.log"), member.node.stderr());
-        }
         save("faults.log", self.testbed.journal.join("\n"));
         save("failures.log", self.failures.join("\n"));
         let mut writes = String::new();

@@ -12,8 +12,11 @@ use crate::operator::Procedure;
 /// The period in which the faults of one round start.
 const ROUND_MILLIS: u64 = 8000;
 
+/// A small correction, more than the time window of Deliver requests, and more than the lifetime of the certificates.
+const SHIFT_SECONDS: [i64; 3] = [30, 3600, 11 * 365 * 86_400];
+
 /// These faults may overlap in any way. Each occurs once before any of them repeats.
-const KINDS: [Kind; 10] = [
+const KINDS: [Kind; 13] = [
     Kind::Kill,
     Kind::Stop,
     Kind::Pause,
@@ -23,6 +26,9 @@ const KINDS: [Kind; 10] = [
     Kind::BlockIncoming,
     Kind::Partition,
     Kind::FullDisk,
+    Kind::HungDisk,
+    Kind::ClockAhead,
+    Kind::ClockBehind,
     Kind::Prune,
 ];
 
@@ -63,7 +69,7 @@ impl Schedule {
     /// upgrade, because release 0.1.0 does not detect every lost log.
     pub(crate) fn next_round(&mut self) -> Round {
         self.rounds += 1;
-        let count = self.rng.random_range(5..=10);
+        let count = self.rng.random_range(7..=11);
         let mut faults: Vec<_> = (0..count).map(|_| self.random_fault()).collect();
         let procedure = if self.outdated.is_empty() && self.rounds.is_multiple_of(2) {
             let node = *self.members.choose(&mut self.rng).expect("a member");
@@ -111,8 +117,13 @@ impl Schedule {
         let mut peers: Vec<usize> = (0..NODES).filter(|peer| *peer != node).collect();
         peers.shuffle(&mut self.rng);
         peers.truncate(self.rng.random_range(1..=NODES));
-        // A long blackout would only suppress the other faults.
-        let millis_max = if kind == Kind::Blackout { 500 } else { 4000 };
+        let millis_max = match kind {
+            // A long blackout would only suppress the other faults.
+            Kind::Blackout => 500,
+            // Some hangs must last until the node detects them.
+            Kind::HungDisk => 15_000,
+            _ => 4000,
+        };
         let duration = Duration::from_millis(self.rng.random_range(0..millis_max));
         (
             self.offset(),
@@ -121,6 +132,7 @@ impl Schedule {
                 node,
                 peers,
                 duration,
+                shift_seconds: *SHIFT_SECONDS.choose(&mut self.rng).expect("a shift"),
             },
         )
     }
