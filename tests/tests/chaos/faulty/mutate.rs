@@ -287,16 +287,19 @@ fn minimal(field: &FieldDescriptor, depth: usize) -> Vec<u8> {
         .collect()
 }
 
-/// Repeats a field up to a total size. The entries of a map get distinct keys.
+/// Repeats a field up to a total size. A key or an unknown field makes the copies distinct, so that no cache hides
+/// their cost.
 fn copies(field: &FieldDescriptor, content: &[u8], bytes: usize) -> Bytes {
     let key = if field.is_map() {
         delimited(1, &[&[0; KEY_BYTES]])
-    } else {
+    } else if content.is_empty() {
         Bytes::new()
+    } else {
+        delimited(UNKNOWN_FIELD, &[&[0; KEY_BYTES]])
     };
     let one = delimited(field.number(), &[content, &key]);
     let mut all = one.repeat(bytes.div_ceil(one.len()));
-    if field.is_map() {
+    if !key.is_empty() {
         for (index, copy) in all.chunks_mut(one.len()).enumerate() {
             let digit = |place: usize| b"abcdefghijklmnopqrstuvwxyz012345"[(index >> (5 * place)) % 32];
             copy[one.len() - KEY_BYTES..].copy_from_slice(&[digit(0), digit(1), digit(2), digit(3)]);
