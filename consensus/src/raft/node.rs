@@ -339,10 +339,9 @@ impl Node {
     /// Whether this candidate's election is safe even if `voter` has forgotten its log: majorities of an even number
     /// of voters share two members (ADR 017).
     pub(super) fn has_spare_vote(&self, voter: ConsenterId) -> bool {
-        let count = self.voters.len();
-        count.is_multiple_of(2)
+        self.voters.len().is_multiple_of(2)
             && self.unapplied_change().is_none()
-            && (count == 2 || self.excludes_from_earlier_majorities(voter))
+            && self.excludes_from_earlier_majorities(voter)
     }
 
     /// Until a block is committed after a membership entry, another member may still count among the previous voters.

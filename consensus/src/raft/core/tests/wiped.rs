@@ -305,6 +305,7 @@ fn wiped_member_cannot_undo_committed_removal() {
     }
 }
 
+/// Until the next block, the wiped member may have formed a majority with the removed one.
 #[test]
 fn wiped_member_votes_after_removal_leaves_two() {
     let mut world = World::running(&[1, 2, 3]);
@@ -316,6 +317,9 @@ fn wiped_member_votes_after_removal_leaves_two() {
     wipe(&mut world, 2, &[1, 2, 3]);
     world.start(1).unwrap();
     world.start(2).unwrap();
+    world.tick(5 * ELECTION);
+    assert_eq!(world.leader(), None);
+    assert!(world.allow_vote(2));
     assert_eq!(world.elect(), 1);
 }
 
