@@ -3,8 +3,6 @@
 //! Envelopes are parsed field by field rather than with prost, because a block stores an already canonical envelope
 //! exactly as received, including unknown fields (`docs/spec/rules.md` §1, §4).
 
-use std::ops::Range;
-
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, encode_varint, skip_field};
@@ -196,9 +194,8 @@ pub fn check_entry(entry: &Bytes) -> Result<(), EntryError> {
 struct Fields {
     payload: Bytes,
     signature: Bytes,
-    /// The byte ranges of unknown fields, in input order. Adjacent fields share one range, because an envelope may have
-    /// millions of them.
-    unknown: Vec<Range<usize>>,
+    /// The total size of the unknown fields. They are not listed, because an envelope may have millions of them.
+    unknown_bytes: usize,
     /// Whether the message is already canonical: payload, signature, then unknown fields, with each known field once
     /// and minimally encoded.
     canonical: bool,
@@ -209,7 +206,7 @@ impl Fields {
         let mut fields = Self {
             payload: Bytes::new(),
             signature: Bytes::new(),
-            unknown: Vec::new(),
+            unknown_bytes: 0,
             canonical: true,
         };
         let mut highest = 0;
@@ -219,7 +216,7 @@ impl Fields {
             let (number, wire_type) = decode_key(&mut rest)?;
             if wire_type != WireType::LengthDelimited || number > SIGNATURE_FIELD {
                 skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
-                fields.add_unknown(message.len() - before.len()..message.len() - rest.len());
+                fields.unknown_bytes += before.len() - rest.len();
                 highest = u32::MAX;
                 continue;
             }
@@ -237,16 +234,8 @@ impl Fields {
         Ok(fields)
     }
 
-    fn add_unknown(&mut self, range: Range<usize>) {
-        match self.unknown.last_mut() {
-            Some(before) if before.end == range.start => before.end = range.end,
-            _ => self.unknown.push(range),
-        }
-    }
-
     fn into_envelope(self, received: Bytes, absent_below: Option<Height>) -> Envelope {
-        let unknown: usize = self.unknown.iter().map(ExactSizeIterator::len).sum();
-        let size = self.payload.len() + self.signature.len() + unknown;
+        let size = self.payload.len() + self.signature.len() + self.unknown_bytes;
         let entry = if self.canonical {
             received
         } else {
@@ -268,8 +257,11 @@ impl Fields {
                 out.put_slice(content);
             }
         }
-        let unknown = self.unknown.iter().map(|range| &received[range.clone()]);
-        unknown.for_each(|fields| out.put_slice(fields));
+        for field in crate::limits::fields(received).flatten() {
+            if field.content.is_none() || field.number > SIGNATURE_FIELD {
+                out.put_slice(field.encoded);
+            }
+        }
         // Queues count the entry, so it must not keep the capacity of overwritten fields.
         Vec::from(out).into_boxed_slice().into()
     }
@@ -343,7 +335,7 @@ mod tests {
     fn many_unknown_fields_use_constant_memory() {
         let (payload, signature, unknown) = ([0x0a, 1, b'p'], [0x12, 1, b's'], [0x78, 1].repeat(1 << 20));
         let received = bytes(&[&unknown, &payload[..], &unknown, &signature[..]].concat());
-        assert_eq!(Fields::read(&received).unwrap().unknown.len(), 2);
+        assert_eq!(Fields::read(&received).unwrap().unknown_bytes, 2 * unknown.len());
         let canonical = [&payload[..], &signature, &unknown, &unknown].concat();
         assert_eq!(Envelope::from_received(received).unwrap().entry()[..], canonical);
     }

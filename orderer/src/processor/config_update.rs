@@ -17,7 +17,7 @@ use configtx::identity::SigningIdentity;
 use configtx::update::Update;
 use configtx::validator::consenters::{self, ConsenterError};
 use configtx::validator::{IntakeRefusal, Proposal, ProposeError, propose_config_update};
-use configtx::{Bundle, limits, maintenance, outline, transition};
+use configtx::{Bundle, maintenance, outline, transition};
 use consensus::{
     ConfigChange, ConsenterTable, Members, MetadataError, MetadataValidator, NotAvailable, Requirements,
     SubmissionKind,
@@ -93,7 +93,7 @@ impl AdmittedUpdate {
 
     /// Creates the CONFIG envelope.
     pub fn propose(&self, proposer: &Proposer<'_>) -> Result<ValidEnvelope, ProcessError> {
-        self.check_limits()?;
+        self.rules.check_update_limits(&self.opened.data)?;
         configtx::validator::check_envelope(self.envelope().entry())
             .map_err(|error| self.refusal(error.into()))?;
         let current = self.rules.bundle();
@@ -132,11 +132,6 @@ impl AdmittedUpdate {
             .validate_proposal(&self.change(&next.bundle, proposer))
             .map_err(ProcessError::Consensus)?;
         Ok(next.bundle)
-    }
-
-    /// Checks the limits that bound the cost of decoding the update and verifying its signatures.
-    pub(super) fn check_limits(&self) -> Result<(), ProcessError> {
-        limits::check_update_envelope(&self.opened.data).map_err(|error| self.refusal(error.into()))
     }
 
     /// Computes the config and has the consenter validate its metadata.
@@ -201,6 +196,9 @@ impl AdmittedUpdate {
 /// a vote may not: lost elements need no signature, and peers would compute another config from an unknown field.
 fn authorised_config(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
     let (update, outcome) = Update::read_and_apply(data, current)?;
+    if update.has_mistyped_field() {
+        return Err(IntakeRefusal::Mistyped.into());
+    }
     if !outcome.lost.is_empty() {
         return Err(IntakeRefusal::Lost {
             elements: outcome.lost,

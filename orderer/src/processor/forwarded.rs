@@ -3,21 +3,33 @@
 use std::sync::Arc;
 
 use configtx::identity::BatchVerifier;
+use configtx::{limits, validator};
 use consensus::{Submission, SubmissionKind};
+use prost::Message;
 use protos::Envelope;
 
 use super::config_update::last_update;
 use super::filter::kind;
-use super::{AdmittedUpdate, ProcessError, Proposer, Rules, UnverifiedEnvelope};
+use super::{ProcessError, Proposer, Rules, UnverifiedEnvelope};
 
 impl Rules {
     /// Checks the size of an envelope and, if it is a CONFIG envelope, the limits on its update. Decodes only headers.
-    pub fn check_limits(self: &Arc<Self>, envelope: &Envelope) -> Result<(), ProcessError> {
+    pub fn check_limits(&self, envelope: &Envelope) -> Result<(), ProcessError> {
         self.check_size(envelope)?;
-        match last_update(envelope).and_then(super::open) {
-            Ok(update) => AdmittedUpdate::new(update, Arc::clone(self)).check_limits(),
-            Err(_) => Ok(()), // no update that anything could decode
-        }
+        let update = last_update(envelope)
+            .ok()
+            .and_then(|update| Message::decode(update).ok());
+        // The block writer opens the update with the same function, and decodes nothing if that fails.
+        let data = update.and_then(|update| validator::open_update(&update).ok());
+        data.map_or(Ok(()), |data| self.check_update_limits(&data))
+    }
+
+    /// Checks the limits that bound the cost of decoding an update and verifying its signatures.
+    pub(super) fn check_update_limits(&self, data: &[u8]) -> Result<(), ProcessError> {
+        limits::check_update_envelope(data).map_err(|error| ProcessError::ConfigUpdate {
+            channel: self.bundle().channel_id().clone(),
+            reason: Arc::new(error.into()),
+        })
     }
 
     /// Validates forwarded envelopes, and returns one result for each.

@@ -70,8 +70,16 @@ impl Rules {
         self.check_channel(&opened)?;
         // A later view may have to finish this proposal after the signer's certificate has expired.
         self.check_signed(&opened, SystemTime::UNIX_EPOCH)?;
-        self.check_limits(&opened.envelope)?;
+        // The writer skips a mistyped field, but nodes and clients of version 0.2.0 cannot read the block.
+        #[allow(clippy::disallowed_types, reason = "names the schema, and decodes nothing")]
+        let mistyped = configtx::decode::first_mistyped::<protos::wire::common::ConfigEnvelope>(&opened.data);
+        if mistyped.is_some() {
+            return Err(ProcessError::Unwritable(Arc::new(
+                validator::IntakeRefusal::Mistyped,
+            )));
+        }
         let update = super::open(last_update(&opened.envelope)?)?;
+        self.check_update_limits(&update.data)?;
         let allowed = AdmittedUpdate::new(update, Arc::clone(self)).config(proposer)?;
         // The writer decodes the whole config, so it must contain only elements that the signers have authorised.
         let root = allowed.config().channel_group.as_ref();

@@ -32,6 +32,8 @@ use crate::wal::VoterChange;
 const RUNS_MAX: usize = 1 << 16;
 /// The config sequence that marks an empty envelope as a placeholder for a single forwarding number.
 pub(super) const PLACEHOLDER_SEQ: ConfigSeq = ConfigSeq(u64::MAX);
+/// Maximum queued bytes per sender: twice what a correct member has in flight. It retransmits dropped envelopes.
+const FORWARDED_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of leadership transfers per config, after which the envelope that requires them is dropped. Otherwise
 /// two members that are both to be removed would transfer leadership forever.
 const TRANSFERS_MAX: u32 = 5;
@@ -44,6 +46,14 @@ pub(super) struct QueuedEnvelope {
     pub(super) config_seq: ConfigSeq,
     /// Position in this node's pending queue, if the envelope was submitted on this node.
     pub(super) own: Option<Arrival>,
+    /// The member whose budget the envelope counts towards.
+    pub(super) sender: Option<ConsenterId>,
+}
+
+impl QueuedEnvelope {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.envelope.entry().len()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -63,6 +73,8 @@ struct LeaderState {
     is_ready: bool,
     cutter: Receiver,
     queue: VecDeque<QueuedEnvelope>,
+    /// Bytes in `queue`, by sender.
+    forwarded_bytes: BTreeMap<ConsenterId, usize>,
     blocks: BlockQueue,
     /// Indexes of blocks that are proposed and not committed.
     proposed: VecDeque<u64>,
@@ -84,6 +96,7 @@ impl LeaderState {
             is_ready: false,
             cutter,
             queue: VecDeque::new(),
+            forwarded_bytes: BTreeMap::new(),
             blocks: BlockQueue::new(term, link),
             proposed: VecDeque::new(),
             change_at: None,
@@ -209,7 +222,11 @@ impl Leadership {
         let Some(leading) = &mut self.leading else {
             return;
         };
-        if leading.accept_mark(from, mark, &submission) {
+        let has_capacity = leading
+            .forwarded_bytes
+            .get(&from)
+            .is_none_or(|bytes| *bytes < FORWARDED_BYTES_MAX);
+        if has_capacity && leading.accept_mark(from, mark, &submission) {
             let position = if view.members.ids().contains(&from) {
                 leading.queue.len()
             } else {
@@ -219,8 +236,10 @@ impl Leadership {
                 envelope: submission.envelope,
                 kind: submission.kind,
                 config_seq: submission.config_seq,
+                sender: Some(from),
                 own: None,
             };
+            *leading.forwarded_bytes.entry(from).or_default() += queued.bytes();
             leading.queue.insert(position, queued);
         }
     }
@@ -346,6 +365,9 @@ impl Proposer<'_> {
                 }
                 return;
             };
+            if let Some(sender) = queued.sender.take() {
+                *leading.forwarded_bytes.entry(sender).or_default() -= queued.bytes();
+            }
             if let Some(own) = queued.own.and_then(|slot| self.pending.get(slot)) {
                 queued.envelope = own.envelope.clone();
                 queued.config_seq = own.config_seq;
@@ -479,6 +501,7 @@ mod tests {
             envelope: envelope("a", 10),
             kind,
             config_seq: ConfigSeq(0),
+            sender: None,
             own: None,
         };
         let (normal, config) = (SubmissionKind::Normal, SubmissionKind::Config);

@@ -183,7 +183,11 @@ impl Driver {
             rand::random_range(0..wanted.len())
         };
         let known = self.slots.iter().map(|slot| slot.link.endpoint());
-        if !self.slots.is_empty()
+        let limits = self.job.puller.limits_under(bundle);
+        if self
+            .slots
+            .first()
+            .is_some_and(|slot| slot.link.block_bytes_max == limits.block_bytes_max)
             && wanted.len() == self.slots.len()
             && known.clone().all(|one| wanted.contains(one))
         {
@@ -191,10 +195,10 @@ impl Driver {
         }
         wanted.rotate_left(turn);
         let (puller, height) = (&self.job.puller, self.job.appender.tip().height);
-        self.plan = Plan::new(puller.limits(), self.job.goal, height, wanted.len());
+        self.plan = Plan::new(limits, self.job.goal, height, wanted.len());
         self.steps = FuturesUnordered::new();
         let slot = |endpoint| Slot {
-            link: Arc::new(Link::new(Arc::clone(puller), endpoint, self.channel.clone())),
+            link: Arc::new(Link::new(Arc::clone(puller), endpoint, self.channel.clone()).under(bundle)),
             abort: None,
             stream: None,
             first: BlockNumber::GENESIS,

@@ -27,6 +27,7 @@ pub struct Link {
     puller: Arc<Puller>,
     endpoint: Endpoint,
     channel: ChannelId,
+    pub(super) block_bytes_max: usize,
     /// Used for longer ranges of blocks.
     own: Mutex<Option<Connection>>,
 }
@@ -35,11 +36,18 @@ impl Link {
     /// Creates a link that connects on first use.
     pub fn new(puller: Arc<Puller>, endpoint: Endpoint, channel: ChannelId) -> Self {
         Self {
+            block_bytes_max: puller.limits().block_bytes_max,
             puller,
             endpoint,
             channel,
             own: Mutex::default(),
         }
+    }
+
+    /// Raises the size limit to that of the blocks that `config` allows.
+    pub(crate) fn under(mut self, config: &configtx::Bundle) -> Self {
+        self.block_bytes_max = self.puller.limits_under(config).block_bytes_max;
+        self
     }
 
     pub fn endpoint(&self) -> &Endpoint {
@@ -54,7 +62,7 @@ impl Link {
     pub async fn reader(&self) -> Result<BlockReader, SourceError> {
         let connection = self.own_connection().await?;
         Ok(BlockReader::new(
-            connection,
+            connection.with_message_bytes_max(self.block_bytes_max),
             self.signer(),
             DeliverService::Orderer,
         ))
@@ -167,7 +175,8 @@ impl Link {
             best_effort: true,
             ..seek
         };
-        DeliverStream::new(connection, self.signer(), seek, Resume::NEVER)
+        let connection = connection.clone().with_message_bytes_max(self.block_bytes_max);
+        DeliverStream::new(&connection, self.signer(), seek, Resume::NEVER)
     }
 
     async fn fetch_one(&self, seek: Seek) -> Result<SealedBlock, SourceError> {

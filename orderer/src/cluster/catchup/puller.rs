@@ -17,13 +17,12 @@ use sdk::{Connection, Target};
 use super::endpoints::{self, Endpoint};
 use super::plan::{Limits, SourceError};
 use crate::cause::cause;
+use crate::cluster::limits::{ANY_CONFIG_BLOCK_BYTES, block_bytes_max};
 use crate::config::General;
 use crate::tls::{OwnPair, OwnPairs, TlsError, roots};
 
 /// Interval at which the other sources' heights are polled while one source is being followed.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum accepted block size in bytes, equal to the gRPC message limit.
-const BLOCK_BYTES_MAX: usize = 100 << 20;
 
 /// Connects to other orderers to fetch blocks. Shared by all channels of a node.
 #[derive(Debug)]
@@ -56,7 +55,7 @@ impl Puller {
         let replication = &general.cluster.replication;
         let limits = Limits {
             buffer_bytes: replication.buffer_bytes,
-            block_bytes_max: BLOCK_BYTES_MAX,
+            block_bytes_max: ANY_CONFIG_BLOCK_BYTES,
             pull_timeout: replication.pull_timeout,
             retry_backoff_max: replication.retry_timeout,
             compare_interval: COMPARE_INTERVAL,
@@ -112,6 +111,15 @@ impl Puller {
 
     pub fn limits(&self) -> Limits {
         self.limits
+    }
+
+    /// Returns the limits for fetching blocks that `config` allows.
+    pub(super) fn limits_under(&self, config: &Bundle) -> Limits {
+        let block_bytes_max = self.limits.block_bytes_max.max(block_bytes_max(config));
+        Limits {
+            block_bytes_max,
+            ..self.limits
+        }
     }
 
     pub fn identity(&self) -> &Arc<SigningIdentity> {

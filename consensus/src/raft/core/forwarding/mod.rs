@@ -129,6 +129,7 @@ impl Forwarder {
                 ctx.push(self.submit(view, leader, number, envelope, config_seq));
             } else {
                 leadership.queue(QueuedEnvelope {
+                    sender: None,
                     envelope,
                     kind: waiting.kind,
                     config_seq,

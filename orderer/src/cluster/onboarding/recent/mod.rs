@@ -83,7 +83,7 @@ pub async fn fetch(
         return Err(FetchError::BeforeJoinBlock { at, join });
     }
     let channel = join.config().channel_id();
-    let link = |endpoint| Link::new(Arc::clone(&puller), endpoint, channel.clone());
+    let link = |endpoint| Link::new(Arc::clone(&puller), endpoint, channel.clone()).under(join.config());
     let links: Vec<_> = puller.sources(join.config()).into_iter().map(link).collect();
     let mut search = Search {
         request: Request {
