@@ -16,6 +16,9 @@ use tokio::sync::watch;
 
 use crate::member::Member;
 
+/// The config sequence that marks an empty envelope as a placeholder for a single forwarding number.
+pub(crate) const PLACEHOLDER_SEQ: ConfigSeq = ConfigSeq(u64::MAX);
+
 /// A message between orderers about one channel.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClusterMessage {
@@ -42,7 +45,7 @@ impl ClusterMessage {
     pub fn placeholder(mark: ForwardMark) -> Self {
         Self::Submit {
             envelope: Envelope::from_received(Bytes::new()).expect("an empty message is a valid envelope"),
-            config_seq: ConfigSeq(u64::MAX),
+            config_seq: PLACEHOLDER_SEQ,
             mark: Some(mark),
         }
     }

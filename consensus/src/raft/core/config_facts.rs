@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
 use configtx::decode::decode;
-use configtx::decode::decode;
 use configtx::keys::{CONSENSUS_TYPE, ORDERER};
 use configtx::{Severity, outline};
 use prost::Message;

@@ -24,14 +24,12 @@ use super::{Action, Notice};
 use crate::chain::{Submission, SubmissionKind};
 use crate::raft::node::{Node, Settings};
 use crate::ticket::TimerToken;
-use crate::transport::ForwardMark;
+use crate::transport::{ForwardMark, PLACEHOLDER_SEQ};
 use crate::wal::VoterChange;
 
 /// Maximum number of follower runs tracked in one term, which take a few MiB. A leader that forgot a run could order its
 /// envelopes twice, so it ends its term instead.
 const RUNS_MAX: usize = 1 << 16;
-/// The config sequence that marks an empty envelope as a placeholder for a single forwarding number.
-pub(super) const PLACEHOLDER_SEQ: ConfigSeq = ConfigSeq(u64::MAX);
 /// Maximum queued bytes per sender: twice what a correct member has in flight. It retransmits dropped envelopes.
 const FORWARDED_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of leadership transfers per config, after which the envelope that requires them is dropped. Otherwise

@@ -13,9 +13,9 @@ use protos::{ConfigSeq, ConsenterId, Envelope};
 
 use super::Action;
 use super::context::{StepContext, View};
-use super::lead::{Leadership, PLACEHOLDER_SEQ, QueuedEnvelope};
+use super::lead::{Leadership, QueuedEnvelope};
 use super::pending::{Arrival, PendingQueue};
-use crate::transport::{ClusterMessage, ForwardMark};
+use crate::transport::{ClusterMessage, ForwardMark, PLACEHOLDER_SEQ};
 
 mod saved;
 
