@@ -57,7 +57,7 @@ impl BftCore {
 
     fn may_vote(&self) -> bool {
         let state = self.snapshot();
-        !self.ledger.is_writing() && !state.is_silent && !state.is_missing_blocks
+        !self.ledger.is_writing() && !self.log.is_full() && !state.is_silent && !state.is_missing_blocks
     }
 
     fn advance_agreement(&mut self, ctx: &mut Step<'_>) -> bool {

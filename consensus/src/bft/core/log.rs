@@ -13,6 +13,10 @@ use crate::bft::records::Record;
 use crate::bft::signature::signed_view;
 use crate::wal::{EntryKind, Identity, LogEntry, LogWrite};
 
+/// Number of unfinished writes at which a member stops voting. Each holds at most one proposal. A member whose log
+/// hangs still advances by fetching blocks, and would otherwise queue every later proposal.
+pub(super) const OPEN_WRITES_MAX: u64 = 8;
+
 /// Writes are numbered from 1. Number 0 denotes the contents at startup.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {
@@ -55,6 +59,10 @@ impl Log {
 
     pub(super) fn is_durable(&self, write: u64) -> bool {
         self.durable >= write
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.issued >= self.durable.saturating_add(OPEN_WRITES_MAX)
     }
 
     /// Whether the initial log write is durable. Blocks are fetched only afterwards, because at the next start a ledger

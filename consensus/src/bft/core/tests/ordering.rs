@@ -34,6 +34,23 @@ fn idle_leader_proposes_immediately_then_waits_batch_interval() {
 }
 
 #[test]
+fn follower_with_hung_log_queues_limited_proposals() {
+    let mut world = World::running(1..=4);
+    world.node(4).is_log_slow = true;
+    for name in "a b c d e f g h i j k l".split(' ') {
+        world.submit(1, request(name));
+        world.ticks(20 * SECOND);
+    }
+    assert_eq!(world.node(4).height(), 13);
+    assert_eq!(world.node(4).log_writes.len() as u64, log::OPEN_WRITES_MAX);
+    world.node(4).is_log_slow = false;
+    world.crash(3);
+    world.submit(1, request("m"));
+    world.ticks(SECOND);
+    assert_eq!(world.node(4).height(), 14);
+}
+
+#[test]
 fn full_batch_is_proposed_immediately() {
     let mut world = World::with(&BftConfig {
         batch_count_max: 2,

@@ -43,7 +43,7 @@ pub(super) struct Node {
     /// All messages that the node has sent.
     pub(super) sent: Vec<Content>,
     /// Writes are queued here while the disk is slow.
-    log_writes: VecDeque<(u64, LogWrite)>,
+    pub(super) log_writes: VecDeque<(u64, LogWrite)>,
     pub(super) is_log_slow: bool,
     pub(super) build: Option<ProposalJob>,
     pub(super) is_build_slow: bool,
