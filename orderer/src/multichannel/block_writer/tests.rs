@@ -185,13 +185,13 @@ fn world_with_refused_identity() -> World {
 
 #[tokio::test]
 async fn refused_node_writes_only_a_copy_of_its_block() {
-    let [copy, other] = ["a", "b"].map(async |text| {
-        let source = World::new().channel("ch");
-        write(&source, text).await.unwrap();
-        source.reader().tip().unwrap().unwrap()
-    });
-    let (copy, other) = (copy.await, other.await);
     let ledger = world_with_refused_identity().channel("ch");
+    let [copy, other] = ["a", "b"].map(|text| {
+        let message = testing::message(&testing::client(), "ch", text);
+        let block = ledger.create_next_block(vec![protos::Envelope::from_received(message).unwrap()]);
+        let (metadata, signer) = (ConsenterMetadata::default(), testing::orderer());
+        seal(block, metadata, BlockNumber::GENESIS, &signer, &[0; 24]).unwrap()
+    });
     let written = ledger.write_block(copy.decode().unwrap(), ConsenterMetadata::default());
     testing::until(|| ledger.last_refused().is_some()).await;
     ledger.supply(&other);
