@@ -55,11 +55,11 @@ fn check_entry(msp: &Msp, list: List, field: &str, pem: &Bytes, report: &mut Rep
         Ok(certificate) => Arc::new(certificate),
         Err(error) => return report.add(field, pem, Err(error.into())),
     };
-    let error_in = |dialect| Some((dialect, msp.check_entry(list, &certificate, dialect).err()?));
-    report.add_certificate(field, pem, Dialect::ALL.into_iter().find_map(error_in));
     if list == List::Roots {
         report.add(field, pem, check_self_signed(&certificate));
     }
+    let error_in = |dialect| Some((dialect, msp.check_entry(list, &certificate, dialect).err()?));
+    report.add_certificate(field, pem, Dialect::ALL.into_iter().find_map(error_in));
     let is_ed25519 = certificate.public_key().algorithm() == KeyAlgorithm::Ed25519;
     if is_ed25519 && !list.is_tls() && msp.level() < MspLevel::V3_0 {
         report.add(field, pem, Err(Rule::NeedsV3("an Ed25519 key")));
