@@ -531,6 +531,26 @@ fn second_of_two_members_recovers_lost_log_if_allowed() {
 }
 
 #[test]
+fn allowed_copy_with_uncommitted_entry_elects_the_other_member() {
+    let mut world = World::running(&[1, 2]);
+    let (copied, intact) = (world.leader().unwrap(), world.follower());
+    world.submit(copied, "a");
+    world.tick(3);
+    world.crash(intact);
+    world.submit(copied, "uncommitted");
+    world.run();
+    world.crash(copied);
+    let log = &mut world.nodes.get_mut(&copied).unwrap().log;
+    log.identity = log.identity.take().unwrap().copied();
+    world.start(intact).unwrap();
+    assert!(world.allow_vote(copied));
+    assert_eq!(world.elect(), intact);
+    world.submit(intact, "b");
+    world.tick(3);
+    assert_eq!(world.names(copied), [["a"], ["b"]]);
+}
+
+#[test]
 fn founder_with_outdated_ledger_cannot_be_allowed_to_continue_alone() {
     let mut world = World::running(&[1]);
     grow(&mut world, 2);
