@@ -104,7 +104,7 @@ impl StoppedLog for StoppedRaft {
 }
 
 /// Returns the write that lets member `id` vote until a leader sends it entries, or `None` if the member needs no
-/// permission. The term, the vote and usable entries are kept, because they can only prevent a wrong vote.
+/// permission. The term, the vote and any entries that could prevent a wrong vote are kept.
 pub(super) fn allow_vote(log: &LogState, id: ConsenterId, tip: &Tip) -> Option<LogWrite> {
     if tip.metadata.consenter_ids == [id.0] {
         return waits_for_removed_peer(log, id, tip).then(|| new_log(id, tip));
@@ -119,7 +119,9 @@ pub(super) fn allow_vote(log: &LogState, id: ConsenterId, tip: &Tip) -> Option<L
         pulled: u64::MAX,
         ..Identity::new(own.map_or(id, |own| own.id))
     };
-    let resets = own.is_none() || find_loss(log, &identity, tip).is_some();
+    // This member does not campaign, so an uncommitted entry that its only peer lacks would prevent every election.
+    let is_redundant = own.is_some_and(Identity::is_copied) && peer_has_committed_entries(log, tip);
+    let resets = own.is_none() || is_redundant || find_loss(log, &identity, tip).is_some();
     Some(LogWrite {
         identity: Some(identity),
         resets,
@@ -133,6 +135,16 @@ pub(super) fn allow_vote(log: &LogState, id: ConsenterId, tip: &Tip) -> Option<L
         participants: Some(Box::default()),
         ..LogWrite::default()
     })
+}
+
+/// Whether the log has two voters, which have committed a block since its last membership entry. Each of them then has
+/// all of its committed entries.
+fn peer_has_committed_entries(log: &LogState, tip: &Tip) -> bool {
+    let since = log.members.index;
+    let mut later = log.entries.iter().filter(|entry| entry.index > since);
+    log.members.voters.len() == 2
+        && tip.metadata.raft_index >= since
+        && later.all(|entry| entry.kind == EntryKind::Normal)
 }
 
 /// Whether the only consenter has an intact log that still lists a second voter, and no block that the ledger lacks.
