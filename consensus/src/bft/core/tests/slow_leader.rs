@@ -111,6 +111,15 @@ fn leader_that_proposes_tiny_batches_is_replaced() {
 }
 
 #[test]
+fn leader_that_orders_one_of_many_requests_per_allowance_is_replaced() {
+    let mut load = Load::new(ALL, 200);
+    load.configure(1, |config| config.batch_count_max = 1);
+    assert!(load.replaces_leader(2));
+    // Two blocks per second, for less than 20 s.
+    assert!(load.world.node(2).height() < 40);
+}
+
+#[test]
 fn distant_or_overloaded_leader_is_kept() {
     assert!(!Load::new(&[2, 3, 4], 1).replaces_leader(2));
     // Each request waits for 15 s, which exceeds the complain timeout.
