@@ -104,3 +104,22 @@ impl Pace {
 fn saturated(value: usize) -> u32 {
     u32::try_from(value).unwrap_or(u32::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bft::testing;
+
+    /// The leader sends each proposal early to another one of three followers, which then waits for the other two.
+    #[test]
+    fn early_proposals_do_not_repay_earlier_delay() {
+        let (config, queue) = (testing::config(1..=4), RequestQueue::default());
+        let mut pace = Pace::default();
+        for number in 0..9_u64 {
+            pace.elapsed = Duration::from_secs(9);
+            pace.work = pace.elapsed * u32::from(number % 3 == 2);
+            pace.note_block(Share { count: 1, bytes: 100 }, &queue, &config, number);
+        }
+        assert!(pace.is_slow());
+    }
+}
