@@ -83,6 +83,7 @@ impl Pace {
     }
 
     /// The time that a block pays for. A block with free capacity that omits old requests earns only its share.
+    /// Work never repays earlier delay, because the leader can make each follower in turn wait for the others.
     fn earned(
         &self,
         allowance: Duration,
@@ -91,13 +92,14 @@ impl Pace {
         config: &BftConfig,
     ) -> Duration {
         let transfer = TIME_PER_BYTE * saturated(block.bytes);
-        let round = allowance + config.batch_interval + self.work * WORK_FACTOR;
+        let (round, work) = (allowance + config.batch_interval, self.work * WORK_FACTOR);
         if block.is_full_batch(config) || block.count >= config.pool_size {
-            return transfer + round + allowance;
+            return transfer + round + allowance + work.min(self.elapsed);
         }
         let old = queue.forwarded_before(self.block_at.saturating_sub(ticks(allowance * 2)));
         let due = block.count + old.take(config.batch_count_max - block.count).count();
-        transfer + round / saturated(due.max(1)) * saturated(block.count)
+        let share = |time: Duration| time / saturated(due.max(1)) * saturated(block.count);
+        transfer + share(round) + share(work).min(self.elapsed)
     }
 }
 
