@@ -322,9 +322,16 @@ mod tests {
     }
 
     #[test]
+    fn missing_channel_is_a_refusal_if_no_member_has_a_copy() {
+        for orderers in ["NNNN", "NNND"] {
+            assert_eq!(outcome(orderers), "channel does not exist", "{orderers}");
+        }
+    }
+
+    #[test]
     fn envelope_that_may_be_ordered_is_not_refused() {
         for orderers in [
-            "AAPP", "PPAA", "AFFD", "FFFA", "FFSS", "PPPL", "PPPP", "NLDD", "FLPP", "NNAA",
+            "AAPP", "PPAA", "AFFD", "FFFA", "FFSS", "PPPL", "PPPP", "NLDD", "FLPP", "NNAA", "NNNS",
         ] {
             assert!(outcome(orderers).starts_with(OUTCOME_UNKNOWN), "{orderers}");
         }
