@@ -192,11 +192,13 @@ impl Tally {
             .filter(|one| one.status() != Status::ServiceUnavailable);
         let count = permanent.clone().count();
         let invalid = permanent.filter(|one| !concerns_orderer(&one.info)).count();
-        let is_invalid = invalid > bft::faulty_max(self.consenters) || count == self.orderers;
+        let quorum = bft::quorum(self.consenters);
+        let is_invalid = invalid > bft::faulty_max(self.consenters) || count >= quorum.min(self.orderers);
         // After a temporary rejection, the envelope is sent again.
         let is_nowhere = !votes.may_be_ordered() && count == votes.refusals().count();
-        // A silent orderer may have the envelope, but cannot get the votes for it if a quorum has rejected it.
-        votes.accepted == 0 && (count >= bft::quorum(self.consenters) || (is_invalid && is_nowhere))
+        // A silent orderer may have the envelope, but cannot get the votes for it if a quorum finds it invalid.
+        // Members that lack the channel can vote for it after they have joined.
+        votes.accepted == 0 && (invalid >= quorum || (is_invalid && is_nowhere))
     }
 
     /// Builds the response for an envelope that too few orderers have accepted.
