@@ -83,6 +83,7 @@ impl Pace {
     }
 
     /// The time that a block pays for. A block with free capacity that omits old requests earns only its share.
+    /// Work never repays earlier delay, because the leader can make each follower in turn wait for the others.
     fn earned(
         &self,
         allowance: Duration,
@@ -91,16 +92,36 @@ impl Pace {
         config: &BftConfig,
     ) -> Duration {
         let transfer = TIME_PER_BYTE * saturated(block.bytes);
-        let round = allowance + config.batch_interval + self.work * WORK_FACTOR;
+        let (round, work) = (allowance + config.batch_interval, self.work * WORK_FACTOR);
         if block.is_full_batch(config) || block.count >= config.pool_size {
-            return transfer + round + allowance;
+            return transfer + round + allowance + work.min(self.elapsed);
         }
         let old = queue.forwarded_before(self.block_at.saturating_sub(ticks(allowance * 2)));
         let due = block.count + old.take(config.batch_count_max - block.count).count();
-        transfer + round / saturated(due.max(1)) * saturated(block.count)
+        let share = |time: Duration| time / saturated(due.max(1)) * saturated(block.count);
+        transfer + share(round) + share(work).min(self.elapsed)
     }
 }
 
 fn saturated(value: usize) -> u32 {
     u32::try_from(value).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bft::testing;
+
+    /// The leader sends each proposal early to another one of three followers, which then waits for the other two.
+    #[test]
+    fn early_proposals_do_not_repay_earlier_delay() {
+        let (config, queue) = (testing::config(1..=4), RequestQueue::default());
+        let mut pace = Pace::default();
+        for number in 0..9_u64 {
+            pace.elapsed = Duration::from_secs(9);
+            pace.work = pace.elapsed * u32::from(number % 3 == 2);
+            pace.note_block(Share { count: 1, bytes: 100 }, &queue, &config, number);
+        }
+        assert!(pace.is_slow());
+    }
 }
