@@ -7,7 +7,7 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { test } = require('node:test');
 const { Client, RefusedError, UnknownOutcomeError } = require('../../../examples/node/lib/index.js');
-const { Block, Message, encode, sha256 } = require('../../../examples/node/lib/messages.js');
+const { Block, Message, bftConsenters, encode, sha256 } = require('../../../examples/node/lib/messages.js');
 const { Orderer } = require('../../../examples/node/lib/orderer.js');
 const { Trust } = require('../../../examples/node/lib/trust.js');
 
@@ -39,6 +39,37 @@ test('a block needs the signatures of a quorum', async () => {
 test('moved boundaries between entries are rejected', async () => {
   const split = altered(bft[1], { entries: [Buffer.alloc(0), ...bft[1].entries] });
   await assert.rejects(trust(bft, bft, bft[0]).check(split, 0), /data/);
+});
+
+// Orderers accept the encodings in the next four tests, and a faulty leader can choose among them.
+const config = new Message(bft[0].entries[0]).message(1).bytes(2);
+
+function configBlock(data, channelHeader = encode({ 1: 1 }), padding = Buffer.alloc(0)) {
+  const payload = Buffer.concat([encode({ 1: encode({ 1: channelHeader }), 2: data }), padding]);
+  return altered(bft[0], { entries: [encode({ 1: payload, 2: 'signature' })] });
+}
+
+test('an overwritten map entry is ignored', () => {
+  const root = Buffer.concat([encode({ 2: encode({ 1: 'Orderer', 2: '' }) }), new Message(config).message(1).bytes(2)]);
+  assert.equal(bftConsenters(configBlock(encode({ 1: encode({ 2: root }) }))).size, 4);
+});
+
+test('the parts of an embedded message are merged', () => {
+  const split = Buffer.concat([config, encode({ 1: encode({ 2: '' }) })]);
+  assert.equal(bftConsenters(configBlock(split, undefined, encode({ 1: '' }))).size, 4);
+});
+
+test('a header type has 32 bits', () => {
+  assert.ok(configBlock(config, Buffer.from('0881808080808080808001', 'hex')).isConfig());
+});
+
+test('groups and mistyped fields are skipped', () => {
+  for (const unknown of ['1b0a001b1c1c', '0d00000000']) {
+    const entry = Buffer.concat([bft[1].entries[0], Buffer.from(unknown, 'hex')]);
+    assert.ok(altered(bft[1], { entries: [entry] }).isWellFormed());
+  }
+  assert.equal(new Message(Buffer.concat([encode({ 1: 7 }), encode({ 1: '' })])).number(1), 7);
+  for (const unbalanced of ['1b', '1c1b']) assert.throws(() => new Message(Buffer.from(unbalanced, 'hex')), RangeError);
 });
 
 test('a quorum block of another channel is rejected', async () => {
