@@ -496,8 +496,8 @@ function* transactions(channel, block) {
 function readTransaction(entry) {
   try {
     const payload = new Message(entry).message(1);
-    const header = payload.message(1);
-    if (header.message(1).number(1) === HeaderType.CONFIG) return undefined;
+    const header = payload.embedded(1);
+    if (header.message(1).uint32(1) === HeaderType.CONFIG) return undefined;
     const signatureHeader = header.message(2);
     const creator = signatureHeader.bytes(1);
     const mspId = new Message(creator).bytes(1).toString();

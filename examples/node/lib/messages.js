@@ -6,6 +6,8 @@ const { createHash } = require('node:crypto');
 const VARINT = 0;
 const FIXED64 = 1;
 const LENGTH_DELIMITED = 2;
+const START_GROUP = 3;
+const END_GROUP = 4;
 const FIXED32 = 5;
 
 /** `common.Status`. */
@@ -73,7 +75,7 @@ function withHeight(envelope, height) {
 
 /** A decoded message. The constructor throws if the bytes are malformed. */
 class Message {
-  /** @type {Map<number, (number | Buffer)[]>} */
+  /** @type {Map<number, (bigint | Buffer)[]>} */
   #fields = new Map();
   #content;
   #at = 0;
@@ -81,21 +83,28 @@ class Message {
   /** @param {Buffer} content */
   constructor(content) {
     this.#content = content;
-    while (this.#at < content.length) {
-      const tag = this.#readVarint();
-      const field = Math.floor(tag / 8);
+    let openGroups = 0;
+    while (this.#at < content.length || openGroups) {
+      const tag = Number(this.#readVarint());
+      const [field, kind] = [Math.floor(tag / 8), tag % 8];
+      if (kind === START_GROUP || (kind === END_GROUP && openGroups)) {
+        openGroups += kind === START_GROUP ? 1 : -1;
+        continue;
+      }
+      const value = this.#readValue(kind);
+      // No known field is a group or has a fixed size.
+      if (openGroups || kind === FIXED64 || kind === FIXED32) continue;
       const values = this.#fields.get(field) ?? [];
-      values.push(this.#readValue(tag % 8));
+      values.push(value);
       this.#fields.set(field, values);
     }
   }
 
-  /** Numbers above 2^53 lose precision, but a client needs none that large. */
   #readVarint() {
-    let value = 0;
-    for (let factor = 1; factor < 2 ** 70; factor *= 128) {
+    let value = 0n;
+    for (let shift = 0n; shift < 70n; shift += 7n) {
       const digit = this.#read(1)[0] ?? 0;
-      value += (digit % 128) * factor;
+      value += BigInt(digit % 128) << shift;
       if (digit < 128) return value;
     }
     throw new RangeError('varint is too long');
@@ -104,7 +113,7 @@ class Message {
   /** @param {number} kind */
   #readValue(kind) {
     if (kind === VARINT) return this.#readVarint();
-    if (kind === LENGTH_DELIMITED) return this.#read(this.#readVarint());
+    if (kind === LENGTH_DELIMITED) return this.#read(Number(this.#readVarint()));
     if (kind === FIXED64) return this.#read(8);
     if (kind === FIXED32) return this.#read(4);
     throw new RangeError('malformed message');
@@ -119,12 +128,24 @@ class Message {
   }
 
   /**
-   * The value of a numeric field; 0 if it is missing.
+   * The value of a numeric field; 0 if it is missing. Numbers above 2^53 lose precision.
    * @param {number} field
    */
   number(field) {
-    const value = this.#fields.get(field)?.at(-1);
-    return typeof value === 'number' ? value : 0;
+    return Number(this.#lastVarint(field));
+  }
+
+  /**
+   * The value of a 32-bit field. Protobuf ignores higher bits.
+   * @param {number} field
+   */
+  uint32(field) {
+    return Number(BigInt.asUintN(32, this.#lastVarint(field)));
+  }
+
+  /** @param {number} field */
+  #lastVarint(field) {
+    return (this.#fields.get(field) ?? []).filter((value) => typeof value === 'bigint').at(-1) ?? 0n;
   }
 
   /**
@@ -133,7 +154,7 @@ class Message {
    * @returns {Buffer[]}
    */
   all(field) {
-    return (this.#fields.get(field) ?? []).flatMap((value) => (typeof value === 'number' ? [] : [value]));
+    return (this.#fields.get(field) ?? []).flatMap((value) => (typeof value === 'bigint' ? [] : [value]));
   }
 
   /**
@@ -145,11 +166,19 @@ class Message {
   }
 
   /**
-   * The message in a field.
+   * The serialized message in the last value of a field.
    * @param {number} field
    */
   message(field) {
     return new Message(this.bytes(field));
+  }
+
+  /**
+   * The value of a field of a message type. Protobuf merges all its occurrences.
+   * @param {number} field
+   */
+  embedded(field) {
+    return new Message(Buffer.concat(this.all(field)));
   }
 }
 
@@ -198,7 +227,7 @@ class Block {
   isConfig() {
     const [only, second] = this.entries;
     if (!only || second) return false;
-    return new Message(only).message(1).message(1).message(1).number(1) === HeaderType.CONFIG;
+    return new Message(only).message(1).embedded(1).message(1).uint32(1) === HeaderType.CONFIG;
   }
 
   /** Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries. */
@@ -224,13 +253,13 @@ function bftConsenters(configBlock) {
   const isBft = configBlock.isConfig() && ordererValue(configBlock, 'ConsensusType').bytes(1).toString() === 'BFT';
   const listed = isBft ? ordererValue(configBlock, 'Orderers').all(1) : [];
   const consenters = listed.map((content) => new Message(content));
-  return new Map(consenters.map((consenter) => [consenter.number(1), consenter.bytes(5)]));
+  return new Map(consenters.map((consenter) => [consenter.uint32(1), consenter.bytes(5)]));
 }
 
 /** @param {Block} configBlock @param {string} key */
 function ordererValue(configBlock, key) {
   const envelope = new Message(configBlock.entries[0] ?? Buffer.alloc(0));
-  const channel = envelope.message(1).message(2).message(1).message(2);
+  const channel = envelope.message(1).message(2).embedded(1).embedded(2);
   return entry(entry(channel, 2, 'Orderer'), 3, key).message(2);
 }
 
@@ -247,15 +276,15 @@ function batchTimeout(configBlock) {
 }
 
 /**
- * The value of a key in a map.
+ * The value of a key in a map. The last entry for a key replaces the others.
  * @param {Message} message
  * @param {number} field
  * @param {string} key
  */
 function entry(message, field, key) {
   const entries = message.all(field).map((content) => new Message(content));
-  const found = entries.find((candidate) => candidate.bytes(1).toString() === key);
-  return found ? found.message(2) : new Message(Buffer.alloc(0));
+  const found = entries.reverse().find((candidate) => candidate.bytes(1).toString() === key);
+  return found ? found.embedded(2) : new Message(Buffer.alloc(0));
 }
 
 module.exports = {

@@ -29,7 +29,7 @@ function faultyMax(members) {
  */
 function channelOf(block) {
   const envelope = new Message(block.entries[0] ?? Buffer.alloc(0));
-  return envelope.message(1).message(1).message(1).bytes(4).toString();
+  return envelope.message(1).embedded(1).message(1).bytes(4).toString();
 }
 
 /**
@@ -233,7 +233,7 @@ function hasQuorum(block, consenters) {
   const valid = signatures.flatMap((content) => {
     const signature = new Message(content);
     const header = signature.message(3);
-    const [signer, nonce] = [header.number(1), header.bytes(2)];
+    const [signer, nonce] = [header.uint32(1), header.bytes(2)];
     const certificate = consenters.get(signer);
     const signed = Buffer.concat([block.metadata.bytes(1), signature.bytes(3), block.headerBytes()]);
     if (!certificate || !verifies(certificate, signed, signature.bytes(2))) return [];

@@ -32,10 +32,15 @@ export class Message {
     /** @param {Buffer} content */
     constructor(content: Buffer);
     /**
-     * The value of a numeric field; 0 if it is missing.
+     * The value of a numeric field; 0 if it is missing. Numbers above 2^53 lose precision.
      * @param {number} field
      */
     number(field: number): number;
+    /**
+     * The value of a 32-bit field. Protobuf ignores higher bits.
+     * @param {number} field
+     */
+    uint32(field: number): number;
     /**
      * The values of a repeated field.
      * @param {number} field
@@ -48,10 +53,15 @@ export class Message {
      */
     bytes(field: number): Buffer<ArrayBufferLike>;
     /**
-     * The message in a field.
+     * The serialized message in the last value of a field.
      * @param {number} field
      */
     message(field: number): Message;
+    /**
+     * The value of a field of a message type. Protobuf merges all its occurrences.
+     * @param {number} field
+     */
+    embedded(field: number): Message;
     #private;
 }
 export namespace Status {
@@ -87,3 +97,9 @@ export function sha256(...parts: Uint8Array[]): NonSharedBuffer;
  * @param {number} status
  */
 export function statusName(status: number): string;
+/**
+ * Prefixes an envelope with the statement that it is in no block below `height`.
+ * @param {Buffer} envelope
+ * @param {number} height
+ */
+export function withHeight(envelope: Buffer, height: number): Buffer<ArrayBuffer>;

@@ -376,8 +376,8 @@ def _transactions(channel: str, block: Block) -> Iterator[Transaction]:
     for index, entry in enumerate(block.entries):
         try:
             payload = Message(entry).message(1)
-            header = payload.message(1)
-            kind, signature_header = header.message(1).number(1), header.message(2)
+            header = payload.embedded(1)
+            kind, signature_header = header.message(1).uint32(1), header.message(2)
             creator = signature_header.bytes(1)
             msp_id = Message(creator).text(1)
         except ValueError:

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
 
-VARINT, FIXED64, LENGTH_DELIMITED, FIXED32 = 0, 1, 2, 5
+VARINT, FIXED64, LENGTH_DELIMITED, START_GROUP, END_GROUP, FIXED32 = range(6)
 
 
 class Status(IntEnum):
@@ -73,9 +73,18 @@ class Message:
         self._content = content
         self._at = 0
         self._fields: dict[int, list[int | bytes]] = {}
-        while self._at < len(content):
-            tag = self._read_varint()
-            self._fields.setdefault(tag >> 3, []).append(self._read_value(tag & 7))
+        open_groups = 0
+        while self._at < len(content) or open_groups:
+            field, kind = divmod(self._read_varint(), 8)
+            if kind == START_GROUP:
+                open_groups += 1
+            elif kind == END_GROUP and open_groups:
+                open_groups -= 1
+            else:
+                value = self._read_value(kind)
+                # No known field is a group or has a fixed size.
+                if not open_groups and kind in (VARINT, LENGTH_DELIMITED):
+                    self._fields.setdefault(field, []).append(value)
 
     def _read_varint(self) -> int:
         value = shift = 0
@@ -103,8 +112,11 @@ class Message:
 
     def number(self, field: int) -> int:
         """The value of a numeric field; 0 if it is missing."""
-        value = self._fields.get(field, [0])[-1]
-        return value if isinstance(value, int) else 0
+        return next((value for value in reversed(self._fields.get(field, [])) if isinstance(value, int)), 0)
+
+    def uint32(self, field: int) -> int:
+        """The value of a 32-bit field. Protobuf ignores higher bits."""
+        return self.number(field) & 0xFFFFFFFF
 
     def all(self, field: int) -> list[bytes]:
         """The values of a repeated field."""
@@ -119,8 +131,12 @@ class Message:
         return self.bytes(field).decode(errors="replace")
 
     def message(self, field: int) -> Message:
-        """The message in a field."""
+        """The serialized message in the last value of a field."""
         return Message(self.bytes(field))
+
+    def embedded(self, field: int) -> Message:
+        """The value of a field of a message type. Protobuf merges all its occurrences."""
+        return Message(b"".join(self.all(field)))
 
 
 def _der(tag: int, content: bytes) -> bytes:
@@ -168,7 +184,7 @@ class Block:
         """Whether its only entry is a config."""
         if len(self.entries) != 1:
             return False
-        return Message(self.entries[0]).message(1).message(1).message(1).number(1) == HeaderType.CONFIG
+        return Message(self.entries[0]).message(1).embedded(1).message(1).uint32(1) == HeaderType.CONFIG
 
     def is_well_formed(self) -> bool:
         """Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries."""
@@ -186,11 +202,11 @@ def bft_consenters(config_block: Block) -> dict[int, bytes]:
     if not config_block.is_config() or _orderer_value(config_block, "ConsensusType").text(1) != "BFT":
         return {}
     consenters = map(Message, _orderer_value(config_block, "Orderers").all(1))
-    return {consenter.number(1): consenter.bytes(5) for consenter in consenters}
+    return {consenter.uint32(1): consenter.bytes(5) for consenter in consenters}
 
 
 def _orderer_value(config_block: Block, key: str) -> Message:
-    channel = Message(config_block.entries[0]).message(1).message(2).message(1).message(2)
+    channel = Message(config_block.entries[0]).message(1).message(2).embedded(1).embedded(2)
     return _entry(_entry(channel, 2, "Orderer"), 3, key).message(2)
 
 
@@ -202,6 +218,6 @@ def batch_timeout(config_block: Block) -> float:
 
 
 def _entry(message: Message, field: int, key: str) -> Message:
-    """The value of a key in a map."""
-    entries = map(Message, message.all(field))
-    return next((entry.message(2) for entry in entries if entry.text(1) == key), Message(b""))
+    """The value of a key in a map. The last entry for a key replaces the others."""
+    entries = map(Message, reversed(message.all(field)))
+    return next((entry.embedded(2) for entry in entries if entry.text(1) == key), Message(b""))

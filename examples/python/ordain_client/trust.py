@@ -179,7 +179,7 @@ class Trust(Generic[Node]):
 
 def _channel_of(block: Block) -> bytes:
     """The channel that the first envelope names."""
-    return Message(b"".join(block.entries[:1])).message(1).message(1).message(1).bytes(4)
+    return Message(b"".join(block.entries[:1])).message(1).embedded(1).message(1).bytes(4)
 
 
 def _has_quorum(block: Block, consenters: Mapping[int, bytes]) -> bool:
@@ -190,7 +190,7 @@ def _has_quorum(block: Block, consenters: Mapping[int, bytes]) -> bool:
     by_view: dict[bytes | None, set[int]] = {None: set()}
     for signature in map(Message, signatures):
         header = signature.message(3)
-        signer, nonce = header.number(1), header.bytes(2)
+        signer, nonce = header.uint32(1), header.bytes(2)
         signed = block.metadata.bytes(1) + signature.bytes(3) + block.header_bytes()
         if signer in consenters and _verifies(consenters[signer], signed, signature.bytes(2)):
             view = nonce[8:16] if nonce.startswith(MADE_FOR) and len(nonce) >= 16 else None
