@@ -55,15 +55,7 @@ impl Notices {
                 self,
                 "The channel has blocks, but this member has no log: it will participate as soon as there is a leader"
             ),
-            Notice::VoteRefused(from) => emit!(
-                warn,
-                self,
-                "Rejected a vote request from consenter {}: this member has no log and may have lost the \
-                 record of an earlier vote. Start the consenters that are down; once there is a leader, \
-                 remove this member from the channel and add it again. If no leader is elected although all \
-                 consenters are running, see `orderer ledger allow-vote --help`",
-                from.0
-            ),
+            Notice::VoteRefused(from) => self.vote_refused(*from),
             Notice::VotesFrom { from: 0 } => emit!(
                 info,
                 self,
@@ -203,6 +195,18 @@ impl Notices {
             info,
             self,
             "TickIntervalOverride is set, overriding channel configuration tick interval to {interval}"
+        );
+    }
+
+    fn vote_refused(&self, from: ConsenterId) {
+        emit!(
+            warn,
+            self,
+            "Rejected a vote request from consenter {}: this member has no log and may have lost the \
+             record of an earlier vote. Start the consenters that are down; once there is a leader, \
+             remove this member from the channel and add it again. If no leader is elected although all \
+             consenters are running, see `orderer ledger allow-vote --help`",
+            from.0
         );
     }
 

@@ -25,7 +25,7 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Starts a channel with one block. One ledger write is in flight at a time.
     pub(super) fn new(bounds: Bounds) -> Self {
-        let mut world = World::with_members(&Vec::from_iter(1..=bounds.before));
+        let mut world = World::with_members(&(1..=bounds.before).collect::<Vec<_>>());
         (world.preferred_bytes, world.limits.open_writes) = (APPEND_BYTES, 1);
         world.start_all();
         let leader = world.elect();
@@ -170,7 +170,7 @@ impl Cluster {
         self.wiped = Some(id);
         self.world.crash(id);
         if id <= self.bounds.before {
-            self.world.join(id, &Vec::from_iter(1..=self.bounds.before));
+            self.world.join(id, &(1..=self.bounds.before).collect::<Vec<_>>());
         }
         self.world.nodes.get_mut(&id).unwrap().log = LogState::default();
         for other in self.running() {
