@@ -18,7 +18,8 @@ pub type Outcome = Result<BlockNumber, TicketError>;
 /// Why an accepted submission has no confirmed block.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
-    /// A config change invalidated the submission before it was ordered. It is not in any block.
+    /// A config change invalidated the submission before it was ordered. It is not in any block, unless another config
+    /// makes it valid again while a Raft leader still holds a forwarded copy (ADR 016).
     #[error("{reason}")]
     Dropped { reason: String },
     /// The chain stopped before ordering the submission. It is not in any block.

@@ -256,6 +256,8 @@ impl RaftCore {
             self.set_peers(ctx);
         }
         let may_campaign = self.voting.may_campaign(view!(self)) && !self.log.is_full();
+        // Voters of version 0.2.0 without a log read a candidate's config from its ledger.
+        let may_campaign = may_campaign && !self.apply.awaits_config();
         if self.node.tick(may_campaign) == TickResult::LostQuorum {
             self.tracker.lose_quorum(ctx);
         }
