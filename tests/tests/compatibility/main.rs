@@ -2,12 +2,14 @@
 //!
 //! | module | checks |
 //! |---|---|
+//! | `doctests` | the crates that switch off doctests |
 //! | `edges` | the dependency tables of `docs/architecture.md` |
 //! | `features` | the dependency features listed in `tests/features` |
 //! | `links` | links between pages and to files |
 //! | `reference` | the generated pages in `docs/reference` |
 //! | `troubleshoot` | the messages quoted in `docs/operating/troubleshoot.md` |
 
+mod doctests;
 mod edges;
 mod features;
 mod links;
