@@ -28,7 +28,7 @@ use crate::index::Entry;
 use crate::{kept, spare};
 
 /// The Linux error number for a failed disk read.
-const EIO: i32 = 5;
+pub(crate) const EIO: i32 = 5;
 
 /// A record that was durable and cannot be read any more.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

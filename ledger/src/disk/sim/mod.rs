@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{Directory, Entry, File, LockGuard};
+use crate::segment::recover::EIO;
 use state::{Inode, State};
 
 /// A seeded in-memory disk. Clones share the same state.
@@ -27,6 +28,8 @@ pub enum Fault {
     Write,
     /// The next [`File::sync`] fails, and the unsynced data is lost.
     Sync,
+    /// The next [`File::read_at`] fails with `EIO`.
+    Read,
 }
 
 impl SimDisk {
@@ -230,8 +233,11 @@ impl SimFile {
 
 impl File for SimFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        let state = self.disk.state();
+        let mut state = self.disk.state();
         state.check_running(self.boot)?;
+        if state.take_fault(Fault::Read) {
+            return Err(io::Error::from_raw_os_error(EIO));
+        }
         state.read_at(self.inode, offset, buffer)
     }
 

@@ -352,7 +352,7 @@ impl State {
         self.folders.retain(|inode, _| reachable.contains(inode));
     }
 
-    fn take_fault(&mut self, kind: Fault) -> bool {
+    pub(super) fn take_fault(&mut self, kind: Fault) -> bool {
         let found = self.faults.iter().position(|fault| *fault == kind);
         found.map(|at| self.faults.remove(at)).is_some()
     }

@@ -572,3 +572,22 @@ fn chain_opens_again_after_stray_segment_file_is_removed() {
     folder.remove_file(&stray).unwrap();
     assert_eq!(read_all(&try_open(&disk, &index).unwrap()), chain(3));
 }
+
+#[test]
+fn transient_read_errors_on_open_delete_no_block() {
+    for failures in 1..10 {
+        let (disk, blocks) = (SimDisk::new(1), chain(2));
+        let mut store = open(&disk);
+        for block in &blocks {
+            store.append(block).unwrap();
+            store.sync().unwrap();
+        }
+        drop(store);
+        for _ in 0..failures {
+            disk.inject(Fault::Read);
+        }
+        drop(try_open(&disk, &Arc::default()));
+        disk.heal();
+        assert_eq!(read_all(&open(&disk)), blocks, "{failures} read errors");
+    }
+}
