@@ -6,6 +6,7 @@
 //! follows. A record counts as damage if:
 //!
 //! * the file is not the last one, since a file is synced before the next one begins;
+//! * the disk returns an I/O error, which may be transient and may also hide the later records;
 //! * a later record that can be reached from it (`search.rs`) shows that the block was durable; or
 //! * the index has the block, since blocks are indexed only after their sync.
 //!
@@ -282,7 +283,7 @@ impl RecoveryScan<'_> {
             if self.at.number.0 >= self.known_durable.0 {
                 self.known_durable = self.known_durable.max(self.known_by_later_records(&*file));
             }
-            if self.at.number.0 >= self.known_durable.0 {
+            if self.at.number.0 >= self.known_durable.0 && fault != RecordFault::Unreadable {
                 is_torn = true;
                 break;
             }
