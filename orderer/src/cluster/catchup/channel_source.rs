@@ -39,7 +39,11 @@ impl ChannelSource {
 
     fn link(&self, endpoint: Endpoint) -> Link {
         let (puller, channel) = (Arc::clone(&self.puller), self.appender.channel().clone());
-        Link::new(puller, endpoint, channel)
+        let link = Link::new(puller, endpoint, channel);
+        match self.appender.bundle() {
+            Some(config) => link.under(&config),
+            None => link,
+        }
     }
 
     fn links(&self, endpoints: Vec<Endpoint>) -> Vec<Link> {

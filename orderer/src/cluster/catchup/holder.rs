@@ -50,7 +50,8 @@ async fn find_among(
 ) -> Option<String> {
     let (mut holders, mut certificates) = (Vec::new(), BTreeSet::new());
     for endpoint in candidates {
-        let link = Link::new(Arc::clone(puller), endpoint, wanted.config.channel_id().clone());
+        let link =
+            Link::new(Arc::clone(puller), endpoint, wanted.config.channel_id().clone()).under(&wanted.config);
         if !matches!(serves(&link, wanted).await, Ok(true)) {
             continue;
         }

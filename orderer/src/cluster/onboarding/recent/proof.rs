@@ -141,7 +141,7 @@ async fn confirm(
 ) -> Result<TlsKey, ProofError> {
     let key = TlsKey::from_pem(&member.server_tls_cert)?;
     let endpoint = endpoint_of(member, config).ok_or(ProofError::Address)?;
-    let link = Link::new(Arc::clone(puller), endpoint, config.channel_id().clone());
+    let link = Link::new(Arc::clone(puller), endpoint, config.channel_id().clone()).under(config);
     // A lagging consenter responds once it has the block.
     let request = async { Ok((link.certificate().await?, link.header(tip.number()).await?)) };
     let response = with_timeout(link.pull_timeout(), request).await;
