@@ -50,10 +50,26 @@ impl Rules {
                 prepared?.verdict(verified.next().unwrap_or(false))?;
                 match submission.kind {
                     SubmissionKind::Normal => Ok(()),
-                    SubmissionKind::Config => self.check_config(submission.envelope.entry(), proposer),
+                    SubmissionKind::Config => self.check_forwarded_config(&submission.envelope, proposer),
                 }
             });
         results.collect()
+    }
+
+    /// Votes accept every form that a committed block may have. A correct leader must not propose all of them, or any
+    /// member could have it order a config that stops peers.
+    fn check_forwarded_config(
+        self: &Arc<Self>,
+        envelope: &Envelope,
+        proposer: &Proposer<'_>,
+    ) -> Result<(), ProcessError> {
+        self.check_config(envelope.entry(), proposer)?;
+        let update = super::open(last_update(envelope)?)?;
+        let proposal = validator::propose_config_update(self.bundle(), update.data);
+        proposal.map(drop).map_err(|error| ProcessError::ConfigUpdate {
+            channel: self.bundle().channel_id().clone(),
+            reason: Arc::new(error.into()),
+        })
     }
 
     /// Runs the filters on the envelope that the client has sent.

@@ -111,6 +111,31 @@ fn config_proposal_stays_valid_after_its_signer_expires() {
 }
 
 #[test]
+fn config_that_intake_refuses_gets_a_vote_but_cannot_be_forwarded() {
+    let rules = rules_of(&Genesis::solo("ch").block());
+    let proposer = Proposer {
+        identity: &testing::orderer(),
+        consenters: &consensus::consenters(None),
+        nonce: [7; 24],
+        members: &Members::default(),
+        now: SystemTime::now(),
+    };
+    let (admin, mistyped) = (testing::orderer_admin(), "not a number".to_owned());
+    let update = testing::orderer_value(rules.bundle(), "ChannelRestrictions", &mistyped, &admin);
+    let refusal = process_on(&rules, update.clone()).unwrap_err();
+    let update = AdmittedUpdate::new(open(update).unwrap(), Arc::clone(&rules));
+    let envelope = update.renew(&proposer).unwrap();
+    rules.check_config(envelope.entry(), &proposer).unwrap();
+    let forwarded = consensus::Submission {
+        envelope,
+        kind: consensus::SubmissionKind::Config,
+        config_seq: rules.bundle().sequence(),
+    };
+    let mut verdicts = rules.check_forwarded(&[forwarded], &proposer, &BatchVerifier::default());
+    assert_eq!(verdicts.remove(0).unwrap_err().to_string(), refusal.to_string());
+}
+
+#[test]
 fn error_texts_match_those_clients_compare() {
     let rules = rules_of(&Genesis::solo("ch").block());
     let client = testing::client();
