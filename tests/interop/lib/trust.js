@@ -74,7 +74,7 @@ test('the last running member needs hash links', async () => {
 });
 
 /** Submits to members that respond with `statuses` and order nothing. No connection is opened. */
-async function submit(context, statuses) {
+async function submit(context, statuses, pending = 0, onSigned = () => {}) {
   const msp = join(__dirname, '../../vectors/ecdsa/crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test/msp');
   const orderers = statuses.map((_, index) => ({ address: `127.0.0.1:${index + 1}` }));
   const folder = mkdtempSync(join(tmpdir(), 'trust-'));
@@ -83,15 +83,24 @@ async function submit(context, statuses) {
   const client = new Client(file, { patience: 2000 });
   rmSync(folder, { recursive: true });
   context.mock.method(Orderer.prototype, 'submit', async function () {
-    return { status: statuses[orderers.findIndex(({ address }) => address === this.address)], reason: '', pending: 0 };
+    return { status: statuses[orderers.findIndex(({ address }) => address === this.address)], reason: '', pending };
   });
   context.mock.method(Orderer.prototype, 'block', async () => bft[0]);
   context.mock.method(Orderer.prototype, 'deliver', () => [bft[0]]);
-  await client.submit('an order').finally(() => client.close());
+  const transaction = client.sign('an order');
+  onSigned(transaction);
+  await client.submit(transaction).finally(() => client.close());
 }
 
 test('a refusal needs two of four', async (context) => {
   await assert.rejects(submit(context, [403, 403, 403, 403]), RefusedError);
   await assert.rejects(submit(context, [403, 200, 200, 200]), UnknownOutcomeError);
   await assert.rejects(submit(context, [403, 503, 503, 503]), UnknownOutcomeError);
+});
+
+test('an unknown outcome of one member does not rule out a resend', async (context) => {
+  const signed = [];
+  const submitted = submit(context, [503, 503, 503, 503], Infinity, (transaction) => signed.push(transaction));
+  await assert.rejects(submitted, UnknownOutcomeError);
+  assert.ok(Number.isFinite(signed[0].pendingUntil));
 });

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import math
 import unittest
 from dataclasses import replace
 from pathlib import Path
@@ -111,6 +112,14 @@ class RefusalTest(unittest.TestCase):
         for others in (ACCEPTED, PAUSED):
             with self.assertRaises(UnknownOutcomeError):
                 submit(FORBIDDEN, others, others, others)
+
+    def test_unknown_outcome_of_one_member_is_followed_by_a_resend(self) -> None:
+        with (
+            patch("ordain_client.client.SETTLE", 0.01),
+            patch.object(Client, "_batch_timeout", lambda _: 0.0),
+            self.assertRaisesRegex(UnknownOutcomeError, "forbidden"),
+        ):
+            submit(Answer(503, "outcome unknown", math.inf), FORBIDDEN, FORBIDDEN, FORBIDDEN)
 
 
 unittest.main()
