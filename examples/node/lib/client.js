@@ -195,7 +195,9 @@ class Client {
     transaction.doubt = 'the submission was interrupted';
     const { envelope, firstBlock = 0 } = transaction;
     const answer = await this.#orderer(node).submit(this.#trust.isBft ? withHeight(envelope, firstBlock) : envelope);
-    transaction.pendingUntil = answer.pending && Date.now() + answer.pending;
+    // One BFT member must not rule out a resend, which the stated height makes safe.
+    const pending = this.#trust.isBft ? Math.min(answer.pending, SETTLE) : answer.pending;
+    transaction.pendingUntil = pending && Date.now() + pending;
     transaction.doubt = answer.reason;
     return answer;
   }

@@ -174,7 +174,9 @@ class Client:
         transaction.doubt = "the submission was interrupted"
         prefix = height_prefix(transaction.first_block or 0) if self._trust.is_bft else b""
         answer = orderer.submit(prefix + transaction.envelope)
-        transaction.pending_until = time.monotonic() + answer.pending if answer.pending else 0.0
+        # One BFT member must not rule out a resend, which the stated height makes safe.
+        pending = min(answer.pending, SETTLE) if self._trust.is_bft else answer.pending
+        transaction.pending_until = time.monotonic() + pending if pending else 0.0
         transaction.doubt = answer.reason
         return answer
 
