@@ -236,6 +236,15 @@ mod tests {
     }
 
     #[test]
+    fn corrupt_blocks_are_repaired_before_invalid_ones() {
+        let damaged_blocks = damaged(&[9]);
+        damaged_blocks.add_rejected(BlockNumber(3), String::new());
+        let (first, _) = damaged_blocks.next_except(&BTreeSet::new()).unwrap();
+        let (second, _) = damaged_blocks.next_except(&BTreeSet::from([first])).unwrap();
+        assert_eq!((first, second), (BlockNumber(9), BlockNumber(3)));
+    }
+
+    #[test]
     fn only_new_corruption_wakes_the_repair_thread() {
         let damaged_blocks = damaged(&[3]);
         assert!(damaged_blocks.signal.wait_until(Instant::now()));
