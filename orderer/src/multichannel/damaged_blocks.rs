@@ -101,12 +101,13 @@ impl DamagedBlocks {
     }
 
     /// Returns the next block to repair that is not in `tried`, with its error: the first block after the last failure,
-    /// or else the lowest, since later blocks may need its config.
+    /// or else the lowest, since later blocks may need its config. Invalid blocks come last, because no reader waits
+    /// for them and there may be no valid copy.
     pub(super) fn next_except(&self, tried: &BTreeSet<BlockNumber>) -> Option<(BlockNumber, String)> {
         let state = self.state.borrow();
-        let untried = || state.blocks.iter().filter(|(number, _)| !tried.contains(number));
-        let following = untried().find(|(number, _)| Some(**number) > state.failed);
-        let (number, reason) = following.or_else(|| untried().next())?;
+        let untried = state.blocks.iter().filter(|(number, _)| !tried.contains(number));
+        let rank = |number: BlockNumber| (state.rejected.contains(&number), Some(number) <= state.failed);
+        let (number, reason) = untried.min_by_key(|(number, _)| rank(**number))?;
         Some((*number, reason.clone()))
     }
 
