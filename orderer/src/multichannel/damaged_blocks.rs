@@ -101,12 +101,13 @@ impl DamagedBlocks {
     }
 
     /// Returns the next block to repair that is not in `tried`, with its error: the first block after the last failure,
-    /// or else the lowest, since later blocks may need its config.
+    /// or else the lowest, since later blocks may need its config. Invalid blocks come last, because no reader waits
+    /// for them and there may be no valid copy.
     pub(super) fn next_except(&self, tried: &BTreeSet<BlockNumber>) -> Option<(BlockNumber, String)> {
         let state = self.state.borrow();
-        let untried = || state.blocks.iter().filter(|(number, _)| !tried.contains(number));
-        let following = untried().find(|(number, _)| Some(**number) > state.failed);
-        let (number, reason) = following.or_else(|| untried().next())?;
+        let untried = state.blocks.iter().filter(|(number, _)| !tried.contains(number));
+        let rank = |number: BlockNumber| (state.rejected.contains(&number), Some(number) <= state.failed);
+        let (number, reason) = untried.min_by_key(|(number, _)| rank(**number))?;
         Some((*number, reason.clone()))
     }
 
@@ -233,6 +234,15 @@ mod tests {
         );
         damaged_blocks.repaired(BlockNumber(3), BlockNumber(10));
         assert_eq!(damaged_blocks.report(), None);
+    }
+
+    #[test]
+    fn corrupt_blocks_are_repaired_before_invalid_ones() {
+        let damaged_blocks = damaged(&[9]);
+        damaged_blocks.add_rejected(BlockNumber(3), String::new());
+        let (first, _) = damaged_blocks.next_except(&BTreeSet::new()).unwrap();
+        let (second, _) = damaged_blocks.next_except(&BTreeSet::from([first])).unwrap();
+        assert_eq!((first, second), (BlockNumber(9), BlockNumber(3)));
     }
 
     #[test]
