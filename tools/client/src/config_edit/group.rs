@@ -93,3 +93,17 @@ pub(super) fn decode<M: Message + Default>(path: &str, bytes: &Bytes) -> Result<
         source,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use protos::wire::orderer::BatchSize;
+
+    use super::*;
+
+    #[test]
+    fn committed_value_with_mistyped_field_is_readable() {
+        // max_message_count: 7, absolute_max_bytes: ""
+        let size: BatchSize = decode(keys::BATCH_SIZE, &Bytes::from_static(&[0x08, 7, 0x12, 0])).unwrap();
+        assert_eq!(size.max_message_count, 7);
+    }
+}
