@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use configtx::{keys, tree};
-use prost::Message;
+use prost::{Message, Name};
 use protos::wire::common::{Config, ConfigGroup, ConfigValue};
 
 use super::EditError;
@@ -49,7 +49,7 @@ impl<'a> Group<'a> {
         format!("{}/{name}", self.path)
     }
 
-    pub(super) fn value<M: Message + Default>(&self, key: &str) -> Result<M, EditError> {
+    pub(super) fn value<M: Name + Default>(&self, key: &str) -> Result<M, EditError> {
         let path = self.path_of(key);
         match self.content.values.get(key) {
             Some(value) => decode(&path, &value.value),
@@ -58,7 +58,7 @@ impl<'a> Group<'a> {
     }
 
     /// Reads a value. A missing value is returned as an empty message.
-    pub(super) fn value_or_default<M: Message + Default>(&self, key: &str) -> Result<M, EditError> {
+    pub(super) fn value_or_default<M: Name + Default>(&self, key: &str) -> Result<M, EditError> {
         match self.value(key) {
             Err(EditError::NoValue { .. }) => Ok(M::default()),
             read => read,
@@ -87,8 +87,8 @@ impl<'a> Group<'a> {
     }
 }
 
-pub(super) fn decode<M: Message + Default>(path: &str, bytes: &Bytes) -> Result<M, EditError> {
-    M::decode(bytes.clone()).map_err(|source| EditError::Decode {
+pub(super) fn decode<M: Name + Default>(path: &str, bytes: &Bytes) -> Result<M, EditError> {
+    configtx::decode::decode(bytes.clone()).map_err(|source| EditError::Decode {
         path: path.to_owned(),
         source,
     })
