@@ -213,6 +213,13 @@ fn ca_is_replaced_in_two_steps_without_confirmation() {
 }
 
 #[test]
+fn replacing_all_tls_cas_in_one_step_is_refused() {
+    let mut network = network();
+    network.run("rm edited/tlscacerts/*; cp $NEW/msp/tlscacerts/* edited/tlscacerts");
+    network.assert_fails(&format!("{SET_MSP} edited"), "no longer trusts");
+}
+
+#[test]
 fn msp_changes_that_lock_out_unknown_identities_are_refused() {
     let mut network = network();
     for (pointer, value, cause) in [
