@@ -134,15 +134,16 @@ fn check_settings(before: &Definition, after: &Definition, impact: &mut Impact) 
         ));
     }
     let [old, new] = [before, after].map(|one| [one.msp.tls_roots(), one.msp.tls_intermediates()].concat());
-    for ca in old
-        .iter()
-        .filter(|ca| !new.iter().any(|kept| is_same_ca(ca, kept)))
-    {
+    let is_kept = |ca: &Certificate| new.iter().any(|kept| is_same_ca(ca, kept));
+    // The last step of a CA replacement may also replace the TLS CAs.
+    let keeps_cas = before.cas.iter().all(|ca| successor(before, after, ca).is_some());
+    let is_lockout = new.is_empty() || (keeps_cas && !old.iter().any(|ca| is_kept(ca.as_ref())));
+    for ca in old.iter().filter(|ca| !is_kept(ca)) {
         let text = format!(
             "TLS {} is removed, so the channel no longer trusts its certificates",
             before.name(ca)
         );
-        impact.add(new.is_empty(), &text);
+        impact.add(is_lockout, &text);
     }
 }
 
