@@ -253,7 +253,13 @@ pub(crate) fn signed(signer: &SigningIdentity, channel: &str, header_type: i32, 
 pub(crate) fn with_lone_return(channel: &str, header_type: HeaderType) -> Bytes {
     let signer = client();
     let creator = [signer.serialized().strip_suffix(b"\n").unwrap(), b"\r"].concat();
-    let payload = payload(channel, header_type as i32, &creator, Vec::new()).encode_to_vec();
+    with_creator(channel, header_type, &creator)
+}
+
+/// An envelope that [`client`] signs, with these identity bytes.
+pub(crate) fn with_creator(channel: &str, header_type: HeaderType, creator: &[u8]) -> Bytes {
+    let signer = client();
+    let payload = payload(channel, header_type as i32, creator, Vec::new()).encode_to_vec();
     let envelope = Envelope {
         signature: signer.sign(&payload).into(),
         payload: payload.into(),

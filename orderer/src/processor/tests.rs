@@ -66,6 +66,16 @@ fn creator_that_fabric_cannot_parse_is_refused_only_at_intake() {
 }
 
 #[test]
+fn creator_with_mistyped_field_is_refused_at_intake() {
+    let rules = rules_of(&Genesis::solo("ch").block());
+    let mut creator = testing::client().serialized().to_vec();
+    // mspid: 0
+    creator.extend_from_slice(&[0x08, 0]);
+    let envelope = testing::with_creator("ch", HeaderType::EndorserTransaction, &creator);
+    assert_eq!(status_of(&process_on(&rules, envelope)), Status::Forbidden);
+}
+
+#[test]
 fn idemix_member_writes_only_with_its_proven_pseudonym() {
     let rules = Arc::new(Rules::new(Arc::new(testing::idemix_channel()), false).unwrap());
     // The second round finds the signers in the cache.
