@@ -7,7 +7,9 @@ use blockcutter::{BatchLimits, LimitsError};
 use configtx::Bundle;
 use configtx::identity::{AnyIdentity, BatchVerifier, SignatureCheck};
 use consensus::{BatchConfig, Requirements, SubmissionKind};
+use prost::Message as _;
 use protos::envelope::Opened;
+use protos::wire::msp::SerializedIdentity;
 use protos::{ConfigSeq, Envelope};
 
 use super::filter::signature::{Writers, WritersPath};
@@ -133,6 +135,11 @@ impl Rules {
         let signer = self.filter(&opened, now).map_err(|error| class.refusal(error))?;
         signer
             .check_as_fabric()
+            .map_err(|error| class.refusal(self.current_writers().denied(&error)))?;
+        // The MSPs skip mistyped fields, but clients and nodes of Ordain 0.2.0 cannot decode such a creator.
+        opened
+            .signature_header()
+            .and_then(|header| SerializedIdentity::decode(header.creator))
             .map_err(|error| class.refusal(self.current_writers().denied(&error)))?;
         Ok(UnverifiedEnvelope {
             opened,
