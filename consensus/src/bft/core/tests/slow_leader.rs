@@ -115,8 +115,9 @@ fn leader_that_orders_one_of_many_requests_per_allowance_is_replaced() {
     let mut load = Load::new(ALL, 200);
     load.configure(1, |config| config.batch_count_max = 1);
     assert!(load.replaces_leader(2));
-    // Two blocks per second, for less than 20 s.
-    assert!(load.world.node(2).height() < 40);
+    // Two blocks per second, for less than 20 s. The height would also count the next leader's blocks.
+    let ordered = load.sent - load.pending;
+    assert!(ordered < 40, "{ordered} blocks");
 }
 
 #[test]
