@@ -29,14 +29,19 @@ channel, or an I/O error occurred.";
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
     /// The channel that has no leader
-    #[arg(value_parser = |text: &str| ChannelId::parse(text))]
-    channel: ChannelId,
+    #[arg(value_parser = |text: &str| ChannelId::parse(text), required_unless_present = "channel_flag")]
+    channel: Option<ChannelId>,
+    /// The channel, as an alternative to the positional argument
+    #[arg(long = "channel", value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text), conflicts_with = "channel")]
+    channel_flag: Option<ChannelId>,
     #[command(flatten)]
     folder: FolderArguments,
 }
 
-pub(super) fn run(Arguments { channel, folder }: &Arguments) -> Result<(), Failure> {
-    let folder = folder.resolve()?;
+pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let channel = arguments.channel.as_ref().or(arguments.channel_flag.as_ref());
+    let channel = channel.ok_or_else(|| Failure::new("no channel specified"))?;
+    let folder = arguments.folder.resolve()?;
     let node = StoppedNode::open(&folder, "allow-vote")?;
     let failure = |cause: &str| Failure::new(format!("cannot allow a vote on channel {channel}: {cause}"));
     if !folder.channels()?.contains(channel) {
