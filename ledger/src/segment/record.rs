@@ -137,6 +137,12 @@ impl Head {
         })
     }
 
+    /// Returns the length field of a head whose checksum is wrong.
+    pub(crate) fn unchecked_len(bytes: &[u8; HEAD_BYTES]) -> Option<u32> {
+        let (head, _): (HeadOnDisk, usize) = bincode::decode_from_slice(bytes, FORMAT).ok()?;
+        Some(head.len)
+    }
+
     /// Checks the block bytes that followed the head.
     pub(crate) fn check_body(&self, block: &[u8]) -> Result<(), RecordFault> {
         if block.len() != self.len as usize {

@@ -4,7 +4,8 @@
 //! is reached from a *trusted* one, which is the first record of a file or an indexed record:
 //!
 //! * forwards, through the length in a head;
-//! * forwards, through the encoding of a block whose head is corrupt, if the next block links to that block; or
+//! * forwards, through the encoding of a block whose head is corrupt, if the next block links to that block or the
+//!   head still states the same length; or
 //! * backwards, through the previous hash of a block.
 //!
 //! An envelope cannot imitate either link, because it would have to contain the hash of its own block.
@@ -12,8 +13,8 @@
 use bytes::Bytes;
 use prost::Message;
 use protos::BlockNumber;
-use protos::block::header_hash;
-use protos::wire::common::BlockHeader;
+use protos::block::{self, header_hash};
+use protos::wire::common::{Block, BlockHeader};
 
 use super::record::{HEAD_BYTES, Head, RecordFault};
 use super::recover::{ReadFault, read_head};
@@ -113,7 +114,7 @@ pub(crate) fn head_at(file: &dyn File, start: RecordStart) -> Result<Head, ReadF
 pub(crate) fn following(file: &dyn File, start: RecordStart) -> impl Iterator<Item = RecordStart> {
     let next = |start: &RecordStart| match head_at(file, *start) {
         Ok(head) => Some(start.next(head.record_bytes())),
-        Err(_) => skip_block(file, *start),
+        Err(_) => skip_block(file, *start).or_else(|| skip_confirmed_length(file, *start)),
     };
     std::iter::successors(Some(start), next).skip(1)
 }
@@ -121,15 +122,34 @@ pub(crate) fn following(file: &dyn File, start: RecordStart) -> impl Iterator<It
 /// Skips a record without using its head.
 fn skip_block(file: &dyn File, start: RecordStart) -> Option<RecordStart> {
     let hash = header_hash(&block_header(file, start)?);
-    let mut next = start.next(HEAD_BYTES as u64);
-    for tag in BLOCK_TAGS {
-        if let Some(prefix) = field_prefix(file, next.offset, tag) {
+    let next = skip_fields(file, start.next(HEAD_BYTES as u64), &BLOCK_TAGS)?;
+    (block_header(file, next)?.previous_hash == hash[..]).then_some(next)
+}
+
+/// Skips a record whose head and block header are both corrupt, if the length in the head has survived.
+fn skip_confirmed_length(file: &dyn File, start: RecordStart) -> Option<RecordStart> {
+    let mut head = [0; HEAD_BYTES];
+    read_exact_at(file, start.offset, &mut head).ok()?;
+    let stated = start.next(HEAD_BYTES as u64 + u64::from(Head::unchecked_len(&head)?));
+    let header_only = Block {
+        header: block::next(start.number, &[0; 32], Vec::new()).header,
+        ..Block::default()
+    };
+    let data = start.next((HEAD_BYTES + header_only.encoded_len()) as u64);
+    let next = skip_fields(file, data, &BLOCK_TAGS[1..])?;
+    (next == stated && next != data).then_some(next)
+}
+
+/// Advances `position` past the fields with these tags, each of which may be absent.
+fn skip_fields(file: &dyn File, mut position: RecordStart, tags: &[u8]) -> Option<RecordStart> {
+    for tag in tags {
+        if let Some(prefix) = field_prefix(file, position.offset, *tag) {
             let len = prost::decode_length_delimiter(prefix).ok()?;
             let framing = 1 + prost::length_delimiter_len(len);
-            next.offset = next.offset.checked_add(len.checked_add(framing)? as u64)?;
+            position.offset = position.offset.checked_add(len.checked_add(framing)? as u64)?;
         }
     }
-    (block_header(file, next)?.previous_hash == hash[..]).then_some(next)
+    Some(position)
 }
 
 /// Reads only the header of a record's block.

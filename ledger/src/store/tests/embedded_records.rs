@@ -144,3 +144,22 @@ fn unreachable_records_are_saved_before_truncation() {
     let count = saved.read_at(0, &mut content).unwrap();
     assert_eq!(content[..count], tail);
 }
+
+#[test]
+fn eight_corrupt_bytes_never_look_like_a_torn_tail() {
+    let blocks = chain_of_imitations(5);
+    let records: Vec<_> = blocks.iter().map(record_of).collect();
+    for at in 0..records[1].len() {
+        let mut content = records.concat();
+        content[records[0].len() + at..][..8].fill(0xaa);
+        let disk = SimDisk::new(1);
+        let folder = disk.root().folder("one").unwrap();
+        let file = folder.create(&segment::file_name(BlockNumber(0))).unwrap();
+        file.write_at(0, &[&content]).unwrap();
+        assert_eq!(
+            open(&disk).reader().tip().unwrap().as_ref(),
+            blocks.last(),
+            "byte {at}"
+        );
+    }
+}
