@@ -27,7 +27,7 @@ const GROUP_BYTES_MIN: usize = 256;
 pub(crate) const UPDATE: u32 = 1;
 pub(crate) const SIGNATURES: u32 = 2;
 
-/// Checks a serialized `common.ConfigUpdateEnvelope` from a client. Never apply this to an update in a block or a proposal.
+/// Checks a serialized `common.ConfigUpdateEnvelope` from a client or a member. Never apply this to a committed block.
 pub fn check_update_envelope(envelope: &[u8]) -> Result<(), LimitError> {
     let update = contents(envelope, UPDATE).last().unwrap_or_default();
     let signatures = contents(envelope, SIGNATURES).count();

@@ -177,9 +177,12 @@ fn faults_in_difference(config: &Bundle, before: Option<&Bundle>) -> Vec<Fault> 
             Content::Value(value) if name == keys::MSP => organization::check(config, value, &mut report),
             Content::Value(value) => {
                 encoding::check_value(name, value, &mut report);
-                // A migration to BFT is allowed without the capability, with a warning.
-                let is_for_bft = config.orderer().is_bft()
-                    || config.orderer().consensus_type.state == ConsensusState::Maintenance;
+                // A migration to BFT is allowed without the capability, with a warning. The maintenance checks refuse
+                // this change in an update that ends maintenance, with a text that tools expect.
+                let in_maintenance =
+                    |one: &Bundle| one.orderer().consensus_type.state == ConsensusState::Maintenance;
+                let is_for_bft =
+                    config.orderer().is_bft() || in_maintenance(config) || before.is_some_and(in_maintenance);
                 if name == keys::ORDERERS && level < MspLevel::V3_0 && !is_for_bft {
                     report.add(name, &Bytes::new(), Err(Rule::NeedsV3("this value")));
                 }
