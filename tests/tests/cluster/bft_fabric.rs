@@ -82,10 +82,14 @@ async fn assert_converged(cluster: &Cluster, oracle: &Oracle) {
     cluster.assert_no_panic();
 }
 
-/// Stops the load and waits for all members to catch up. Under load, a lagging Fabric member only fetches blocks. If
-/// that member is missing just the last block, it detects the gap when the next block is ordered.
 async fn pause(load: Load, cluster: &Cluster, oracle: &Oracle) {
     load.stop().await;
+    catch_up(cluster, oracle).await;
+}
+
+/// Waits for all members to catch up. Under load, a lagging Fabric member only fetches blocks. If
+/// that member is missing just the last block, it detects the gap when the next block is ordered.
+async fn catch_up(cluster: &Cluster, oracle: &Oracle) {
     let level = async || {
         cluster.orders(&OURS[..1], oracle).await;
         let heights = cluster.equal_heights(&ALL, cluster.channel());
@@ -147,6 +151,8 @@ pub(crate) async fn mixed_cluster_migrates_from_raft_to_bft() {
     cluster
         .change(OURS[0], |config| set_maintenance(config, false))
         .await;
+    // A quorum can end maintenance mode while a Fabric member is still starting.
+    catch_up(&cluster, &oracle).await;
     assert_converged(&cluster, &oracle).await;
 }
 
