@@ -13,7 +13,7 @@ use super::directory::CallerKey;
 use crate::codec::ReceiveBudget;
 use crate::processor::cpu_budget::CpuBudget;
 
-/// The size limit for a block that may have been ordered under another config than the one that this node has.
+/// The size limit for a block that may have been ordered under a different config from the one that this node has.
 pub(super) const ANY_CONFIG_BLOCK_BYTES: usize = 100 << 20;
 /// Allowance for each signature on a block. The sender of a BFT vote chooses its size, up to this limit.
 const SIGNATURE_BYTES: usize = 16 << 10;

@@ -47,7 +47,7 @@ pub struct DamagedBlocks {
 struct State {
     /// The unreadable blocks, each with its error.
     blocks: BTreeMap<BlockNumber, String>,
-    /// Those of `blocks` that are intact, but whose signatures the channel rejects.
+    /// The entries of `blocks` that are intact, but whose signatures the channel rejects.
     rejected: BTreeSet<BlockNumber>,
     /// Number of failed repairs.
     failures: u64,

@@ -44,7 +44,7 @@ impl Link {
         }
     }
 
-    /// Raises the size limit to that of the blocks that `config` allows.
+    /// Raises the size limit to the largest block that `config` allows.
     pub(crate) fn under(mut self, config: &configtx::Bundle) -> Self {
         self.block_bytes_max = self.puller.limits_under(config).block_bytes_max;
         self

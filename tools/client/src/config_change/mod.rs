@@ -214,7 +214,7 @@ fn change(
     })
 }
 
-/// Compares the `mod_policy` of an element. That of a new element is reported unless it is the default.
+/// Compares the `mod_policy` of an element. For a new element, it is reported unless it is the default.
 fn mod_policy(old: Option<&String>, new: Option<&String>) -> Vec<Detail> {
     match new {
         Some(new) if old.map_or(keys::ADMINS, String::as_str) != new => vec![Detail {
