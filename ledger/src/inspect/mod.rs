@@ -2,9 +2,7 @@
 //! nothing.
 //!
 //! Each record is either returned intact, as far as its own bytes can prove, or reported as damaged, in which case
-//! reading resumes at the next intact head. The caller checks links, data hashes and signatures.
-
-mod guess;
+//! reading resumes at the next head that a node would trust. The caller checks links, data hashes and signatures.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -18,9 +16,8 @@ use crate::kept;
 use crate::reader::ReadError;
 use crate::segment::record::{Head, RecordFault};
 use crate::segment::recover::{CorruptRecord, ReadFault, read_head, read_record};
-use crate::segment::search::{RecordSearch, following, head_at};
-use crate::segment::{self, FolderFault, RecordLocation, RecordStart, file_name};
-use guess::guess_next_head;
+use crate::segment::search::{RecordSearch, head_at, reaches_end};
+use crate::segment::{self, FolderFault, RecordLocation, RecordStart, anchor, file_name};
 
 /// An item found in a channel's folder.
 #[derive(Debug)]
@@ -209,10 +206,7 @@ impl Inspection {
             block: self.expected,
             fault,
         };
-        let next = match self.next_head(&current) {
-            Ok(next) => next,
-            Err(source) => return Err(self.disk(&current, source)),
-        };
+        let next = self.next_head(&current);
         let end = next.map_or(current.len, |(offset, _)| offset);
         let bytes = end - current.offset;
         if let Some((offset, head)) = next {
@@ -220,20 +214,23 @@ impl Inspection {
             self.expected = head.number;
             current.offset = offset;
             self.current = Some(current);
+        } else if self.may_hide_durable_blocks(&current) {
+            self.known_durable = self.known_durable.max(Height::of_tip(self.expected));
         }
         let in_file = next.map(|(_, head)| head.number);
         let resumes_at = in_file.or_else(|| self.skip_to_next_file());
         Ok(self.damaged(corruption, bytes, resumes_at))
     }
 
+    /// Without an anchor, a destroyed sector looks like a torn write. An export must not end there as if it were complete.
+    fn may_hide_durable_blocks(&self, current: &OpenSegment) -> bool {
+        !anchor::exists(&*self.folder)
+            && !reaches_end(&*current.file, current.start(self.expected), current.len)
+    }
+
     /// Finds the next intact head after an unreadable record.
-    fn next_head(&self, current: &OpenSegment) -> io::Result<Option<(u64, Head)>> {
+    fn next_head(&self, current: &OpenSegment) -> Option<(u64, Head)> {
         let file = &*current.file;
-        let unreadable = RecordStart {
-            number: self.expected,
-            segment: current.segment,
-            offset: current.offset,
-        };
         let next_file = self
             .segments
             .get(self.entered)
@@ -243,13 +240,9 @@ impl Inspection {
             folder: &*self.folder,
             file,
         };
-        if let Some(next) = search.resume_after(unreadable, next_file) {
-            let head = head_at(file, next).ok().filter(|_| next.offset < current.len);
-            return Ok(head.map(|head| (next.offset, head)));
-        }
-        // Without the index, the newest file has no trusted record after a lost sector.
-        let lost = following(file, unreadable).last().unwrap_or(unreadable);
-        guess_next_head(file, lost.offset, current.len, lost.number)
+        let next = search.resume_after(current.start(self.expected), next_file)?;
+        let head = head_at(file, next).ok()?;
+        (next.offset < current.len).then_some((next.offset, head))
     }
 
     /// An unreadable region at the end of a file extends to the first block of the next file.
@@ -298,6 +291,14 @@ impl Iterator for Inspection {
 }
 
 impl OpenSegment {
+    fn start(&self, number: BlockNumber) -> RecordStart {
+        RecordStart {
+            number,
+            segment: self.segment,
+            offset: self.offset,
+        }
+    }
+
     fn read(&self, due: BlockNumber) -> Result<(SealedBlock, RecordLocation, Height), ReadFault> {
         let head = read_head(&*self.file, self.offset)?;
         let location = RecordLocation {
@@ -403,6 +404,18 @@ mod tests {
             (parts[0].corruption.block.0, inspection.known_durable().0),
             (9, 8)
         );
+    }
+
+    #[test]
+    fn destroyed_sector_in_a_ledger_without_anchor_is_corruption() {
+        let disk = disk(1 << 20);
+        let file = disk.root().open(FILE).unwrap();
+        file.write_at(512, &[&[0; 512]]).unwrap();
+        let mut inspection = Inspection::open(disk.root()).unwrap();
+        let Some(Ok(InspectedRecord::Damaged(part))) = inspection.by_ref().last() else {
+            panic!("the records after the sector are unreachable");
+        };
+        assert!(part.corruption.block.0 < inspection.known_durable().0);
     }
 
     #[test]

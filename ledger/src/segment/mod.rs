@@ -12,6 +12,7 @@
 //! `SegmentWriter` appends and syncs. At startup, `recover.rs` determines how far the files are intact, and `gap.rs`
 //! handles blocks that are missing before that point.
 
+pub(crate) mod anchor;
 pub(crate) mod gap;
 pub(crate) mod record;
 pub(crate) mod recover;

@@ -1,7 +1,7 @@
 //! Finds records in a segment file, also after an unreadable one.
 //!
 //! An envelope can contain bytes that look like a record, so a valid checksum proves nothing. A record counts only if it
-//! is reached from a *trusted* one, which is the first record of a file or an indexed record:
+//! is reached from a *trusted* one, which is the first record of a file, an indexed record or the anchored one:
 //!
 //! * forwards, through the length in a head;
 //! * forwards, through the encoding of a block whose head is corrupt, if the next block links to that block or the
@@ -18,7 +18,7 @@ use protos::wire::common::{Block, BlockHeader};
 
 use super::record::{HEAD_BYTES, Head, RecordFault};
 use super::recover::{ReadFault, read_head};
-use super::{RecordStart, file_name};
+use super::{RecordStart, anchor, file_name};
 use crate::disk::{Directory, File, read_exact_at};
 
 /// The Protobuf tags of a block's header, data and metadata, in stored order.
@@ -70,6 +70,7 @@ impl RecordSearch<'_> {
         forwards.or_else(|| {
             let mut later = trusted
                 .into_iter()
+                .chain(anchor::after(self.folder, self.file, unreadable))
                 .filter(|start| start.number > unreadable.number);
             later.find_map(|trusted| self.link_back(unreadable, trusted))
         })
@@ -119,6 +120,12 @@ pub(crate) fn following(file: &dyn File, start: RecordStart) -> impl Iterator<It
     std::iter::successors(Some(start), next).skip(1)
 }
 
+/// Whether the records from `start` can be followed to the end of a file of `len` bytes.
+pub(crate) fn reaches_end(file: &dyn File, start: RecordStart, len: u64) -> bool {
+    let reached = following(file, start).last().unwrap_or(start);
+    reached.offset.saturating_add(HEAD_BYTES as u64) >= len
+}
+
 /// Skips a record without using its head.
 fn skip_block(file: &dyn File, start: RecordStart) -> Option<RecordStart> {
     let hash = header_hash(&block_header(file, start)?);
@@ -153,7 +160,7 @@ fn skip_fields(file: &dyn File, mut position: RecordStart, tags: &[u8]) -> Optio
 }
 
 /// Reads only the header of a record's block.
-fn block_header(file: &dyn File, start: RecordStart) -> Option<BlockHeader> {
+pub(super) fn block_header(file: &dyn File, start: RecordStart) -> Option<BlockHeader> {
     let prefix = field_prefix(file, start.offset.checked_add(HEAD_BYTES as u64)?, BLOCK_TAGS[0])?;
     let header = BlockHeader::decode_length_delimited(prefix).ok()?;
     (header.number == start.number.0).then_some(header)

@@ -4,8 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use super::RecordStart;
-use super::record::HEAD_BYTES;
-use super::search::following;
+use super::search::reaches_end;
 use crate::disk::{Directory, File, clear, read_exact_at};
 
 /// Truncates a file of `len` bytes at `start`. Returns the path of a copy of the removed bytes, if one was needed.
@@ -18,9 +17,7 @@ pub(super) fn cut(
     start: RecordStart,
     len: u64,
 ) -> io::Result<Option<PathBuf>> {
-    let reached = following(file, start).last().unwrap_or(start);
-    let is_followed = reached.offset.saturating_add(HEAD_BYTES as u64) >= len;
-    let saved = (!is_followed)
+    let saved = (!reaches_end(file, start, len))
         .then(|| save(folder, file, start, len))
         .transpose()?;
     file.truncate(start.offset)?;

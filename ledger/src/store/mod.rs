@@ -239,10 +239,12 @@ impl BlockStore {
             .unsynced
             .partition_point(|(block, _)| block.number().0 < durable.0);
         let shown: Vec<_> = self.unsynced.drain(..count).collect();
-        let Some((tip, _)) = shown.last() else {
+        let Some((tip, location)) = shown.last() else {
             return;
         };
         self.durable_tip = Some(*tip.hash());
+        // After a failure, an earlier anchor remains.
+        let _ = segment::anchor::write(&*self.folder, tip, location);
         let begins_next_file =
             |location: &RecordLocation| location.offset == 0 && location.segment != BlockNumber::GENESIS;
         let rolled = shown.iter().any(|(_, location)| begins_next_file(location));

@@ -100,8 +100,8 @@ fn pruning_keeps_blocks_that_identify_and_verify_the_chain() {
     let folder = disk.root().folder("chains").unwrap().folder("one").unwrap();
     assert_eq!(
         folder.list().unwrap().len(),
-        8 + 3,
-        "those, the mark, the record of the archive and a segment"
+        8 + 4,
+        "those, the mark, the anchor, the record of the archive and a segment"
     );
     let inspection = Inspection::open(folder).unwrap();
     assert_eq!(inspection.first().0, first);
@@ -341,7 +341,7 @@ impl SimNode {
             SMALL_PARTS,
         );
         let archive = archive.channel(channel());
-        self.disk.stop_after(self.random.below(70));
+        self.disk.stop_after(self.random.below(80));
         self.stored.stop_after(self.random.below(120));
         for _ in 0..3 {
             is_lost.store(self.random.below(5) == 0, Ordering::Relaxed);

@@ -98,6 +98,8 @@ fn lost_head_affects_only_its_own_block() {
         (180, 200, true),
         (195, 200, true),
         (180, 29, false),
+        (180, 200, false),
+        (198, 200, false),
     ];
     for (lost, bytes, is_indexed) in cases {
         let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
@@ -118,6 +120,16 @@ fn lost_head_affects_only_its_own_block() {
             let read = store.shared.read(block.number()).ok();
             assert_eq!(read.as_ref(), (block.number() != lost).then_some(block), "{lost}");
         }
+        let inspected = crate::Inspection::open(folder.clone())
+            .unwrap()
+            .filter_map(|found| match found.unwrap() {
+                crate::InspectedRecord::Block { block, .. } => Some(block),
+                _ => None,
+            });
+        assert!(
+            inspected.eq(blocks.iter().filter(|block| block.number() != lost).cloned()),
+            "{lost}"
+        );
         let gap = store.begin_repair(lost).unwrap().next_gap().unwrap().unwrap();
         assert_eq!((gap.first, gap.end), (lost, lost.next()));
     }

@@ -129,6 +129,7 @@ impl World {
     fn segments(&self) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.chain_folder()).unwrap();
         let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+        files.retain(|file| file.extension().is_some_and(|version| version == "v1"));
         files.sort();
         files
     }
