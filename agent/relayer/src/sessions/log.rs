@@ -5,7 +5,7 @@
 //! ```
 //!
 //! An incomplete last record, left by a crash, is truncated when the file is opened. A corrupt record is skipped by
-//! scanning for the next mark.
+//! scanning for the next mark. Content that imitates a record header is refused, so the scan finds only real records.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
@@ -79,8 +79,13 @@ impl Log {
         let checksum = parts.iter().fold(crc32c::crc32c(&length), |checksum, part| {
             crc32c::crc32c_append(checksum, part)
         });
+        let start = self.waiting.len();
         for part in [&MARK[..], &length, &checksum.to_be_bytes()].iter().chain(parts) {
             self.waiting.extend_from_slice(part);
+        }
+        if has_inner_header(&self.waiting[start..]) {
+            self.waiting.truncate(start);
+            return Err(io::Error::other("the content imitates a record header"));
         }
         Ok(())
     }
@@ -127,6 +132,12 @@ fn length(head: &[u8]) -> Option<usize> {
     let length = head.strip_prefix(&MARK)?.first_chunk()?;
     let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
     (length <= CONTENT_BYTES_MAX).then_some(length)
+}
+
+/// Whether a header starts inside `record`. It may end in the mark of the next record.
+fn has_inner_header(record: &[u8]) -> bool {
+    let mut marks = (1..record.len()).filter(|at| record[*at] == MARK[0]);
+    marks.any(|at| length(&[&record[at..], &MARK].concat()).is_some())
 }
 
 /// Returns the content of the record at the start of `bytes`, if it is complete and valid.
@@ -238,6 +249,20 @@ mod tests {
                 assert_eq!(contents(&path).last().unwrap(), b"next", "{cut} of {filled}");
             }
         }
+    }
+
+    #[test]
+    fn content_cannot_imitate_a_record() {
+        let folder = tempfile::tempdir().unwrap();
+        let inner = written(&folder.path().join("inner"), 3);
+        let path = folder.path().join("log");
+        let mut log = Log::open(&path, |_, _| {}).unwrap();
+        log.append(&[b"first"]).unwrap();
+        assert!(log.append(&[b"before", &inner, b"after"]).is_err());
+        assert!(log.append(&[&MARK, &[0; 3]]).is_err());
+        log.append(&[&MARK]).unwrap();
+        log.sync().unwrap();
+        assert_eq!(contents(&path), [&b"first"[..], &MARK]);
     }
 
     #[test]
