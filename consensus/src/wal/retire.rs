@@ -37,9 +37,20 @@ pub fn retire(log: &LogState, retired: RetiredLogOrigin) -> Option<LogWrite> {
         index: checkpoint.index,
         voters: checkpoint.voters.clone(),
     });
-    write.compact_below = Some(checkpoint.index + 1);
+    write.compact_below = Some(first_kept(log, checkpoint.index));
     write.checkpoint = Some(checkpoint);
     Some(write)
+}
+
+/// A candidate needs its newest membership entry to know which member it has added (ADR 017). The entry before that one
+/// becomes the base of the log.
+fn first_kept(log: &LogState, checkpoint: u64) -> u64 {
+    let is_change = |entry: &LogEntry| entry.index == checkpoint && entry.kind == EntryKind::ConfChange;
+    if log.entries.iter().any(is_change) {
+        checkpoint.saturating_sub(1)
+    } else {
+        checkpoint + 1
+    }
 }
 
 /// Builds a checkpoint at a committed entry. Returns `None` if the log has no block.

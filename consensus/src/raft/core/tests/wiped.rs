@@ -574,6 +574,16 @@ fn only_added_member_gets_spare_vote_until_next_block() {
 }
 
 #[test]
+fn added_member_gets_spare_vote_after_the_candidate_has_rejoined() {
+    let mut world = World::running(&[1, 2, 3]);
+    grow(&mut world, 4);
+    world.rejoin(1);
+    world.tick(3);
+    let spare = [2, 4].map(|id| world.core(1).node.has_spare_vote(ConsenterId(id)));
+    assert_eq!(spare, [false, true]);
+}
+
+#[test]
 fn spare_vote_has_fixed_encoding() {
     let metadata = crate::raft::wire::VoteMetadata { has_spare_vote: true };
     assert_eq!(prost::Message::encode_to_vec(&metadata), [0xa8, 0x06, 1]);
