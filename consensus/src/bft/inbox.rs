@@ -31,7 +31,7 @@ const KINDS: RangeInclusive<u32> = 1..=10;
 
 /// Maximum number of consensus messages dequeued per member in one batch.
 const MESSAGES_TAKEN_MAX: usize = 32;
-/// A batch of one member's envelopes ends when it reaches this size.
+/// A batch of one member's messages or envelopes ends when it reaches this size.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// Shared by the chain, which puts messages in, and the driver, which takes them out.
@@ -123,7 +123,7 @@ impl Inbox {
 
     /// Moves a batch of consensus messages from each member to `taken`.
     pub(super) fn take_messages(&self, taken: &mut Vec<(ConsenterId, Bytes)>) {
-        take(&mut lock(&self.waiting).messages, MESSAGES_TAKEN_MAX, taken);
+        take(&mut lock(&self.waiting).messages, taken);
     }
 
     /// Dequeues a batch of envelopes from each member that is not `busy`.
@@ -210,8 +210,12 @@ impl<T> Queue<T> {
         has_capacity
     }
 
+    fn bytes_after_batch(&self) -> usize {
+        self.bytes.saturating_sub(BATCH_BYTES)
+    }
+
     fn pop_batch(&mut self) -> Vec<T> {
-        let (rest, mut batch) = (self.bytes.saturating_sub(BATCH_BYTES), Vec::new());
+        let (rest, mut batch) = (self.bytes_after_batch(), Vec::new());
         while self.bytes > rest {
             batch.extend(self.pop());
         }
@@ -225,12 +229,15 @@ impl<T> Queue<T> {
     }
 }
 
-/// Dequeues up to `count` items per sender, round-robin.
-fn take<T>(queues: &mut BTreeMap<ConsenterId, Queue<T>>, count: usize, taken: &mut Vec<(ConsenterId, T)>) {
-    for _ in 0..count {
+/// Dequeues one batch per sender, round-robin.
+fn take<T>(queues: &mut BTreeMap<ConsenterId, Queue<T>>, taken: &mut Vec<(ConsenterId, T)>) {
+    let rests: Vec<_> = queues.values().map(Queue::bytes_after_batch).collect();
+    for _ in 0..MESSAGES_TAKEN_MAX {
         let before = taken.len();
-        for (from, queue) in queues.iter_mut() {
-            taken.extend(queue.pop().map(|item| (*from, item)));
+        for ((from, queue), rest) in queues.iter_mut().zip(&rests) {
+            if queue.bytes > *rest {
+                taken.extend(queue.pop().map(|item| (*from, item)));
+            }
         }
         if taken.len() == before {
             break;
@@ -283,6 +290,21 @@ mod tests {
     fn batches(inbox: &Inbox, busy: &BTreeSet<ConsenterId>) -> Vec<(ConsenterId, usize)> {
         let taken = inbox.take_envelopes(busy).into_iter();
         taken.map(|(from, batch)| (from, batch.len())).collect()
+    }
+
+    #[test]
+    fn large_messages_of_one_member_do_not_fill_a_batch() {
+        let mut queues: BTreeMap<_, Queue<u8>> = BTreeMap::new();
+        for (from, bytes) in [(1, 1 << 20), (2, 100)].repeat(3) {
+            queues
+                .entry(ConsenterId(from))
+                .or_default()
+                .push(0, bytes, MESSAGES_BYTES_MAX);
+        }
+        let mut taken = Vec::new();
+        take(&mut queues, &mut taken);
+        let senders: Vec<_> = taken.iter().map(|(from, _)| from.0).collect();
+        assert_eq!(senders, [1, 2, 2, 2]);
     }
 
     #[test]

@@ -27,6 +27,9 @@ const VERIFIER: &str = "orderer.consensus.smartbft.verifier";
 
 /// Number of entries that a thread checks at a time. Checking them takes at most a few milliseconds.
 const ENTRIES_PER_CHECK: usize = 32;
+/// A member's invalid envelopes get one part in this many of the node's CPU time. A correct member forwards them only
+/// around a config change or an expiry.
+const INVALID_SHARES: u32 = 64;
 
 #[derive(Default)]
 pub struct ProposalChecks {
@@ -68,7 +71,8 @@ impl ProposalChecks {
         let certificate = sender.map(|one| one.identity.clone()).unwrap_or_default();
         let mut budgets = self.senders.lock();
         budgets.retain(|_, budget| Arc::strong_count(budget) > 1 || !budget.is_full());
-        Arc::clone(budgets.entry(certificate).or_default())
+        let new = || Arc::new(CpuBudget::new(INVALID_SHARES));
+        Arc::clone(budgets.entry(certificate).or_insert_with(new))
     }
 
     fn put(&self, check: Check) {

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep_until};
 
-/// A budget earns one part in this many of the node's CPU time.
+/// By default, a budget earns one part in this many of the node's CPU time.
 const SHARES: u32 = 8;
 /// A budget saves up its earnings for at most this long, so that a burst from a correct member is not delayed.
 const BURST: Duration = Duration::from_secs(2);
@@ -23,6 +23,7 @@ static CORES: LazyLock<usize> =
 /// A token bucket of CPU time. Work is charged afterwards, and a debt delays the next work.
 #[derive(Debug)]
 pub(crate) struct CpuBudget {
+    shares: u32,
     /// When everything charged so far will have been earned.
     repaid_at: Mutex<Instant>,
     jobs: Semaphore,
@@ -30,14 +31,20 @@ pub(crate) struct CpuBudget {
 
 impl Default for CpuBudget {
     fn default() -> Self {
-        Self {
-            repaid_at: Mutex::new(Instant::now()),
-            jobs: Semaphore::new(CORES.div_ceil(CORES_PER_JOB)),
-        }
+        Self::new(SHARES)
     }
 }
 
 impl CpuBudget {
+    /// Creates a budget that earns one part in `shares` of the node's CPU time.
+    pub(crate) fn new(shares: u32) -> Self {
+        Self {
+            shares,
+            repaid_at: Mutex::new(Instant::now()),
+            jobs: Semaphore::new(CORES.div_ceil(CORES_PER_JOB)),
+        }
+    }
+
     /// Whether the budget is the same as a new one.
     pub(crate) fn is_full(&self) -> bool {
         *self.repaid_at.lock() <= Instant::now()
@@ -79,7 +86,7 @@ impl CpuBudget {
 
     fn charge(&self, time: Duration) {
         let mut repaid_at = self.repaid_at.lock();
-        *repaid_at = Instant::now().max(*repaid_at) + time * SHARES / u32::try_from(*CORES).unwrap_or(1);
+        *repaid_at = Instant::now().max(*repaid_at) + time * self.shares / u32::try_from(*CORES).unwrap_or(1);
     }
 }
 
