@@ -37,6 +37,7 @@ mod fields;
 mod identified;
 mod inbox;
 pub mod ledger_only;
+mod limits;
 mod members;
 mod notices;
 pub mod opening;
@@ -56,6 +57,7 @@ pub mod validator;
 
 pub use consenter::BftConsenter;
 pub use ledger_only::StoppedBft;
+pub use limits::Limits;
 pub use options::BftConfig;
 pub use proposal::Decision;
 pub use records::Record;

@@ -15,6 +15,18 @@ pub struct Limits {
     pub leader_backlog_bytes: usize,
     /// Backlog at which a follower drops appends. The leader retransmits them.
     pub backlog_bytes: usize,
+    /// Bytes of entries that are not durable yet, at which a follower drops appends. A leader pauses at half of it.
+    pub unsynced_bytes: usize,
+    /// `Ready`s that wait for the disk. Each heartbeat adds one. A leader pauses at half of it.
+    pub held_readies: usize,
+    /// Bytes that a leader queues per sender: twice what a correct member has in flight. The sender retransmits the rest.
+    pub forwarded_bytes: usize,
+    /// Follower runs that a leader tracks in one term; at least one per member. A leader that forgot a run could order
+    /// its envelopes twice, so it ends its term instead.
+    pub runs: usize,
+    /// Leadership transfers per config, after which the envelope that requires them is dropped. Otherwise two members
+    /// that are both to be removed would transfer leadership forever.
+    pub transfers: u32,
     /// Bytes of committed entries that raft hands over at a time.
     pub committed_bytes: usize,
     /// Bytes of pending envelopes, sized for high-latency links. Two batches are always allowed.
@@ -42,6 +54,11 @@ impl Default for Limits {
             open_bytes: 16 << 20,
             leader_backlog_bytes: 32 << 20,
             backlog_bytes: 64 << 20,
+            unsynced_bytes: 64 << 20,
+            held_readies: 8192,
+            forwarded_bytes: 64 << 20,
+            runs: 1 << 16,
+            transfers: 5,
             committed_bytes: 16 << 20,
             pending_bytes: 16 << 20,
             pending_timeout: Duration::from_mins(1),

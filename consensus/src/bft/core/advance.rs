@@ -57,7 +57,10 @@ impl BftCore {
 
     pub(super) fn may_vote(&self) -> bool {
         let state = self.snapshot();
-        !self.ledger.is_writing() && !self.log.is_full() && !state.is_silent && !state.is_missing_blocks
+        !self.ledger.is_writing()
+            && !self.log.is_full(&self.limits)
+            && !state.is_silent
+            && !state.is_missing_blocks
     }
 
     fn advance_agreement(&mut self, ctx: &mut Step<'_>) -> bool {
@@ -71,7 +74,7 @@ impl BftCore {
         if self.round.accepted_at(state.position()).is_some() {
             return self.advance_round(ctx);
         }
-        if !self.verifier.is_busy()
+        if !self.verifier.is_busy(&self.limits)
             && let Some(proposal) = self.round.take_proposal(state.position())
         {
             self.verifier.start(proposal, self.expected(), ctx);
@@ -101,7 +104,7 @@ impl BftCore {
             self.batcher.build_ahead(expected, accepted, queue, config, ctx);
             return false;
         }
-        if !self.may_vote() || self.verifier.is_busy() {
+        if !self.may_vote() || self.verifier.is_busy(&self.limits) {
             return false;
         }
         let Some(draft) = self.batcher.next_draft(expected, queue, config, ctx) else {
@@ -233,7 +236,7 @@ impl BftCore {
         if self.round.send_prepare(state, &self.members, &self.log, ctx) {
             return true;
         }
-        if self.verifier.is_busy() {
+        if self.verifier.is_busy(&self.limits) {
             return false;
         }
         if self.process_new_view(ctx) || self.next_leader() == state.own && self.process_view_data(ctx) {

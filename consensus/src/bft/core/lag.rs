@@ -9,9 +9,6 @@ use super::step::{Snapshot, Step};
 use super::sync::Synchronizer;
 use super::votes::Votes;
 
-/// For this many ticks after the start, states are requested on every tick, because connections are still being opened.
-const STARTUP_TICKS: u64 = 12;
-
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lag {
     reports: BTreeMap<ConsenterId, Report>,
@@ -75,7 +72,7 @@ impl Lag {
         if level < self.reports.len() {
             sync.schedule();
         }
-        if ctx.now <= STARTUP_TICKS {
+        if ctx.now <= ctx.limits.startup_ticks {
             sync.request_states_now(members, ctx);
         } else {
             sync.request_states(members, ctx);

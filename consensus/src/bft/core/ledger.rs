@@ -8,7 +8,7 @@ use protos::wire::smartbftprotos::ViewMetadata;
 use protos::{BlockNumber, ConsenterId};
 
 use super::history::BlockRequests;
-use super::limits::Limits;
+use super::limits::MessageLimits;
 use super::step::Step;
 use super::{Action, Notice, Tip};
 use crate::bft::options::BftConfig;
@@ -58,8 +58,8 @@ impl Ledger {
         self.writing.as_ref().map_or(&[], |(_, requests)| &requests.ids)
     }
 
-    pub(super) fn limits(&self, config: &BftConfig) -> Limits {
-        Limits::new(config, self.tip.decision.proposal.payload.len())
+    pub(super) fn limits(&self, config: &BftConfig) -> MessageLimits {
+        MessageLimits::new(config, self.tip.decision.proposal.payload.len())
     }
 
     /// The metadata of the next block, if it is proposed in `view`.

@@ -46,12 +46,12 @@ pub(super) enum MessageError {
 
 /// Size limits for messages between the members of a channel.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(super) struct MessageLimits {
     members: usize,
     pub(super) proposal_bytes: usize,
 }
 
-impl Limits {
+impl MessageLimits {
     /// `last_payload` is the size of the last block, which may predate a config change that lowered the limit.
     pub(super) fn new(config: &BftConfig, last_payload: usize) -> Self {
         let next = encoded_bytes_max(config.batch_count_max, config.batch_bytes_max);

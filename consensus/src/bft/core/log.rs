@@ -7,15 +7,12 @@ use super::Action;
 use super::accepted::{AcceptedProposal, Lock};
 use super::step::{Snapshot, Step};
 use super::votes::Position;
+use crate::bft::Limits;
 use crate::bft::ledger_only::mark_incomplete;
 use crate::bft::reach::LogReach;
 use crate::bft::records::Record;
 use crate::bft::signature::signed_view;
 use crate::wal::{EntryKind, Identity, LogEntry, LogWrite};
-
-/// Number of unfinished writes at which a member stops voting. Each holds at most one proposal. A member whose log
-/// hangs still advances by fetching blocks, and would otherwise queue every later proposal.
-pub(super) const OPEN_WRITES_MAX: u64 = 8;
 
 /// Writes are numbered from 1. Number 0 denotes the contents at startup.
 #[derive(Clone, Debug, Default)]
@@ -61,8 +58,8 @@ impl Log {
         self.durable >= write
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.issued >= self.durable.saturating_add(OPEN_WRITES_MAX)
+    pub(super) fn is_full(&self, limits: &Limits) -> bool {
+        self.issued >= self.durable.saturating_add(limits.open_writes)
     }
 
     /// Whether the initial log write is durable. Blocks are fetched only afterwards, because at the next start a ledger

@@ -14,8 +14,6 @@ use crate::member::Member;
 
 /// Minimum ticks between two notices about rejected messages from one member.
 const REFUSAL_NOTICE_TICKS: u64 = 40;
-/// Maximum number of positions per tick for which votes are resent to one member.
-const ASSISTS_MAX: usize = 8;
 
 #[derive(Clone, Debug)]
 pub(super) struct Membership {
@@ -82,10 +80,10 @@ impl Membership {
     }
 
     /// Limits assists to one per position and tick, so that two members cannot respond to each other endlessly.
-    pub(super) fn may_assist(&mut self, member: ConsenterId, at: Position, now: u64) -> bool {
+    pub(super) fn may_assist(&mut self, member: ConsenterId, at: Position, ctx: &Step<'_>) -> bool {
         let assists = &mut self.peers.entry(member).or_default().assists;
-        assists.retain(|(tick, _)| *tick == now);
-        assists.len() < ASSISTS_MAX && assists.insert((now, at))
+        assists.retain(|(tick, _)| *tick == ctx.now);
+        assists.len() < ctx.limits.assists && assists.insert((ctx.now, at))
     }
 
     /// Reports a rejected message, rate-limited per sender.

@@ -68,6 +68,7 @@ pub(super) use history::BlockRequests;
 pub use history::{HistoryLimits, RequestHistory};
 pub use status::ViewStatus;
 
+use crate::bft::Limits;
 use crate::bft::options::BftConfig;
 use crate::bft::reach::LogReach;
 use crate::bft::request::Request;
@@ -100,6 +101,7 @@ pub const TICK: Duration = Duration::from_millis(250);
 /// A member of one BFT channel.
 #[derive(Clone, Debug)]
 pub struct BftCore {
+    limits: Limits,
     members: Membership,
     ledger: Ledger,
     log: Log,
@@ -125,11 +127,17 @@ pub struct BftCore {
 impl BftCore {
     /// Opens a core from the last block and the log (`docs/spec/bft.md` §3.11), and returns its first actions.
     pub fn open(start: Start, keys: &dyn Keys) -> (Self, Vec<Action>) {
+        Self::open_with_limits(start, Limits::default(), keys)
+    }
+
+    /// Like [`open`](Self::open), with other limits than those of a node.
+    pub fn open_with_limits(start: Start, limits: Limits, keys: &dyn Keys) -> (Self, Vec<Action>) {
         let ledger = Ledger::new(start.tip);
         let has_records = !start.records.is_empty();
         let reach = LogReach::from_records(&start.records, ledger.last().latest_sequence);
         let replay = Replay::new(start.records, ledger.last());
         let mut core = Self {
+            limits,
             members: Membership::new(start.config),
             ledger,
             log: Log::new(start.next_record, start.may_have_forgotten, reach, replay.decided),
@@ -137,7 +145,7 @@ impl BftCore {
             forwarder: Forwarder::default(),
             batcher: Batcher::default(),
             verifier: Verifier::default(),
-            round: Round::new(replay.accepted, start.seed),
+            round: Round::new(replay.accepted, start.seed, &limits),
             views: ViewChanger::new(replay.running, replay.current),
             new_view: NewViewExchange::default(),
             monitor: Monitor::default(),
@@ -175,7 +183,9 @@ impl BftCore {
         actions: &mut Vec<Action>,
         input: impl FnOnce(&mut Self, &mut Step<'_>),
     ) {
+        let limits = self.limits;
         let ctx = &mut Step {
+            limits: &limits,
             keys,
             actions,
             now: self.now,
@@ -265,8 +275,8 @@ impl BftCore {
         let is_stalled = is_idle
             && self
                 .monitor
-                .is_stalled(state, self.round.votes(), config, ctx.now);
-        if self.monitor.take_lag_timeout(ctx.now) || is_stalled {
+                .is_stalled(state, self.round.votes(), config, ctx.limits, ctx.now);
+        if self.monitor.take_lag_timeout(ctx.limits, ctx.now) || is_stalled {
             self.sync.schedule();
         }
         if !self.ledger.is_writing() && self.round.resend(state, members, ctx) {

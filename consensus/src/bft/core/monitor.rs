@@ -11,14 +11,8 @@ use super::membership::Membership;
 use super::step::{Snapshot, Step, ticks};
 use super::sync::Synchronizer;
 use super::votes::Votes;
+use crate::bft::Limits;
 use crate::bft::options::BftConfig;
-
-/// Ticks for which a follower may be one sequence behind its leader.
-const BEHIND_TICKS: u64 = 40;
-/// Ticks without progress before a sync, if f+1 members have sent Commits for a later position.
-const STALL_TICKS: u64 = 2;
-/// Ticks without progress before a sync, if f+1 members have sent Commits for the next sequence.
-const UNDECIDED_TICKS: u64 = 20;
 
 /// Times are in ticks.
 #[derive(Clone, Debug, Default)]
@@ -108,8 +102,10 @@ impl Monitor {
     }
 
     /// Whether the leader has been one sequence ahead for too long. Restarts that timeout.
-    pub(super) fn take_lag_timeout(&mut self, now: u64) -> bool {
-        let is_due = self.behind_since.is_some_and(|since| now >= since + BEHIND_TICKS);
+    pub(super) fn take_lag_timeout(&mut self, limits: &Limits, now: u64) -> bool {
+        let is_due = self
+            .behind_since
+            .is_some_and(|since| now >= since + limits.behind_ticks);
         if is_due {
             self.behind_since = Some(now);
         }
@@ -117,10 +113,17 @@ impl Monitor {
     }
 
     /// Whether the Commits of other members show that they are making progress without this member.
-    pub(super) fn is_stalled(&self, state: Snapshot, votes: &Votes, config: &BftConfig, now: u64) -> bool {
+    pub(super) fn is_stalled(
+        &self,
+        state: Snapshot,
+        votes: &Votes,
+        config: &BftConfig,
+        limits: &Limits,
+        now: u64,
+    ) -> bool {
         let (idle, faulty_max) = (now - self.last_block_at, config.faulty_max());
-        idle >= STALL_TICKS && votes.ahead_of(state.position()) > faulty_max
-            || idle >= UNDECIDED_TICKS && votes.committed_from(state.sequence()) > faulty_max
+        idle >= limits.stall_ticks && votes.ahead_of(state.position()) > faulty_max
+            || idle >= limits.undecided_ticks && votes.committed_from(state.sequence()) > faulty_max
     }
 }
 

@@ -123,7 +123,7 @@ impl Pool {
         ctx: &mut Step<'_>,
     ) -> Result<bool, RequestError> {
         let is_new = !self.queue.contains(&request.id) && self.history.admits_forwarded(&request);
-        if !is_new || !self.queue.has_capacity(from, members.config()) {
+        if !is_new || !self.queue.has_capacity(from, members.config(), ctx.limits) {
             return Ok(false);
         }
         self.admit(request, from, members, ctx).map(|()| true)

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 
 use protos::ConsenterId;
 
+use crate::bft::Limits;
 use crate::bft::options::BftConfig;
 use crate::bft::request::{Request, RequestId};
 use crate::bft::request_map::RequestMap;
 use crate::chain::SubmissionKind;
 use crate::ticket::TicketId;
-
-/// Lower bound of each member's byte quota for pending requests.
-const SHARE_BYTES_MIN: usize = 16 << 20;
 
 /// Position in order of arrival. Never reused.
 type Arrival = u64;
@@ -118,9 +116,9 @@ impl RequestQueue {
     }
 
     /// Whether `origin` has quota for another request.
-    pub(super) fn has_capacity(&self, origin: ConsenterId, config: &BftConfig) -> bool {
+    pub(super) fn has_capacity(&self, origin: ConsenterId, config: &BftConfig, limits: &Limits) -> bool {
         let share = self.share_of(origin);
-        let bytes_max = SHARE_BYTES_MIN.max(config.batch_bytes_max.saturating_mul(2));
+        let bytes_max = limits.share_bytes.max(config.batch_bytes_max.saturating_mul(2));
         share.count < config.pool_size && share.bytes < bytes_max
     }
 

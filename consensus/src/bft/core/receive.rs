@@ -100,7 +100,7 @@ impl BftCore {
     }
 
     fn assist(&mut self, from: ConsenterId, at: Position, ctx: &mut Step<'_>) {
-        if self.members.may_assist(from, at, ctx.now) {
+        if self.members.may_assist(from, at, ctx) {
             self.round.assist(self.snapshot(), from, at, ctx);
         }
     }

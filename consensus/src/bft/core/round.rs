@@ -19,6 +19,7 @@ use super::membership::Membership;
 use super::nonces::Nonces;
 use super::step::{Snapshot, Step, ticks};
 use super::votes::{Position, Votes};
+use crate::bft::Limits;
 use crate::bft::options::BftConfig;
 use crate::bft::proposal::{Decision, ProposalSummary, view_metadata};
 use crate::bft::records::Record;
@@ -41,11 +42,11 @@ pub(super) struct Round {
 }
 
 impl Round {
-    pub(super) fn new(accepted: Option<AcceptedProposal>, seed: u64) -> Self {
+    pub(super) fn new(accepted: Option<AcceptedProposal>, seed: u64, limits: &Limits) -> Self {
         Self {
             accepted,
             previous: None,
-            votes: Votes::default(),
+            votes: Votes::new(limits),
             nonces: Nonces::new(seed),
             batch_size: 0,
         }

@@ -6,9 +6,6 @@ use super::Action;
 use super::step::{Snapshot, Step, ticks};
 use crate::chain::Ended;
 
-/// Maximum number of ticks that a leader waits for its successor. If all members stop together, there is no successor.
-const HANDOVER_TICKS: u64 = 3;
-
 #[derive(Clone, Debug)]
 pub(super) struct Shutdown {
     state: RunState,
@@ -72,7 +69,7 @@ impl Shutdown {
         match self.state {
             RunState::Draining if state.leads() && !state.is_silent && self.has_deadline() => {
                 self.state = RunState::HandingOver;
-                self.deadline = self.deadline.min(Some(ctx.now + HANDOVER_TICKS));
+                self.deadline = self.deadline.min(Some(ctx.now + ctx.limits.handover_ticks));
                 return true;
             }
             RunState::Draining => self.end(Ended::Halted, ctx),

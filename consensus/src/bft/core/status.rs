@@ -46,7 +46,7 @@ impl BftCore {
     pub fn accepts(&self) -> bool {
         let (queue, config) = (self.pool.queue(), self.members.config());
         *self.shutdown.state() == RunState::Running
-            && queue.has_capacity(self.members.own(), config)
+            && queue.has_capacity(self.members.own(), config, &self.limits)
             && self.load().pending < config.pool_size as u64
             && queue.has_ticket_capacity(config)
     }

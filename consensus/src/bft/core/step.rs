@@ -10,6 +10,7 @@ use protos::wire::smartbftprotos::message::Content;
 
 use super::votes::Position;
 use super::{Action, Notice, TICK};
+use crate::bft::Limits;
 use crate::meter::BftCounts;
 use crate::support::Keys;
 use crate::ticket::{Outcome, TicketId};
@@ -61,6 +62,7 @@ impl Snapshot {
 }
 
 pub(super) struct Step<'a> {
+    pub(super) limits: &'a Limits,
     pub(super) keys: &'a dyn Keys,
     pub(super) actions: &'a mut Vec<Action>,
     /// Ticks since the start.

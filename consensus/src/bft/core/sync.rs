@@ -15,13 +15,10 @@ use super::votes::Position;
 use super::{Action, Notice};
 use crate::bft::options::BftConfig;
 
-/// Minimum ticks between two state requests.
-const STATE_REQUEST_TICKS: u64 = 4;
 /// Minimum number of ticks for which a state response remains valid.
 const RESPONSE_TICKS: u64 = 12;
 /// Ticks between two syncs. The backoff doubles with each sync that finds no block.
 const BACKOFF_MIN: u64 = 2;
-const BACKOFF_MAX: u64 = 40;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Synchronizer {
@@ -92,14 +89,14 @@ impl Synchronizer {
         let (first, last) = self.fetched.take().unwrap_or((old_tip.next(), old_tip));
         let fetched = new_tip.0.saturating_sub(old_tip.0);
         ctx.notice(Notice::SyncFinished { fetched, first, last });
-        let doubled = (self.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        let doubled = (self.backoff * 2).max(BACKOFF_MIN).min(ctx.limits.backoff_ticks);
         self.backoff = if fetched > 0 { BACKOFF_MIN } else { doubled };
         self.not_before = ctx.now + self.backoff;
     }
 
     /// Requests the states of the other members, subject to a rate limit.
     pub(super) fn request_states(&mut self, members: &Membership, ctx: &mut Step<'_>) {
-        let is_due = |at| ctx.now >= at + STATE_REQUEST_TICKS;
+        let is_due = |at| ctx.now >= at + ctx.limits.state_request_ticks;
         if self.requested_at.is_none_or(is_due) {
             self.request_states_now(members, ctx);
         }

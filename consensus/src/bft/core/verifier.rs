@@ -4,10 +4,8 @@ use protos::wire::smartbftprotos::Proposal;
 
 use super::Action;
 use super::step::Step;
+use crate::bft::Limits;
 use crate::bft::proposal::ExpectedBlock;
-
-/// Maximum number of running validations. Includes cancelled validations, which run to completion.
-const RUNNING_MAX: usize = 2;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Verifier {
@@ -22,8 +20,8 @@ impl Verifier {
         self.pending.is_some()
     }
 
-    pub(super) fn is_busy(&self) -> bool {
-        self.is_pending() || self.running == RUNNING_MAX
+    pub(super) fn is_busy(&self, limits: &Limits) -> bool {
+        self.is_pending() || self.running == limits.validations
     }
 
     pub(super) fn start(&mut self, proposal: Proposal, expected: ExpectedBlock, ctx: &mut Step<'_>) {

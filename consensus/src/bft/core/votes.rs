@@ -7,10 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Signature};
 
+use crate::bft::Limits;
 use crate::bft::options::BftConfig;
-
-/// Maximum buffered messages per type and sender.
-const KEPT_MAX: usize = 16;
 
 /// A view and sequence, which identify the slot of one proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,8 +23,9 @@ impl Position {
     }
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct Votes {
+    kept_max: usize,
     /// Each proposal is from the leader of its view.
     proposals: VecDeque<PrePrepare>,
     prepares: BTreeMap<ConsenterId, VecDeque<Prepare>>,
@@ -65,6 +64,15 @@ impl Vote for CommitVote {
 }
 
 impl Votes {
+    pub(super) fn new(limits: &Limits) -> Self {
+        Self {
+            kept_max: limits.kept_messages,
+            proposals: VecDeque::new(),
+            prepares: BTreeMap::new(),
+            commits: BTreeMap::new(),
+        }
+    }
+
     /// Buffers a leader's proposal, unless its position already has one or the proposals of its view would exceed
     /// `bytes_max`.
     pub(super) fn add_proposal(&mut self, message: PrePrepare, bytes_max: usize) {
@@ -77,7 +85,7 @@ impl Votes {
             count += 1;
             bytes += payload_bytes(kept);
         }
-        if count == 0 || count < KEPT_MAX && bytes <= bytes_max {
+        if count == 0 || count < self.kept_max && bytes <= bytes_max {
             self.proposals.push_back(message);
         }
     }
@@ -89,7 +97,7 @@ impl Votes {
 
     /// Stores a member's first Prepare for each position. Returns false for a duplicate.
     pub(super) fn add_prepare(&mut self, from: ConsenterId, message: Prepare) -> bool {
-        add(self.prepares.entry(from).or_default(), message)
+        add(self.prepares.entry(from).or_default(), message, self.kept_max)
     }
 
     /// Stores a member's first Commit for each position. A Commit created for a later view replaces it. Returns false
@@ -108,7 +116,7 @@ impl Votes {
                 true
             }
             Some(_) => false,
-            None => add(votes, vote),
+            None => add(votes, vote, self.kept_max),
         }
     }
 
@@ -260,12 +268,12 @@ fn has<T: Vote>(votes: Option<&VecDeque<T>>, at: Position) -> bool {
     votes.is_some_and(|votes| votes.iter().any(|vote| vote.position() == at))
 }
 
-fn add<T: Vote>(votes: &mut VecDeque<T>, vote: T) -> bool {
+fn add<T: Vote>(votes: &mut VecDeque<T>, vote: T, kept_max: usize) -> bool {
     if has(Some(votes), vote.position()) {
         return false;
     }
     // Keep the oldest votes, which are needed next, and the newest, which shows the sender's progress.
-    if votes.len() == KEPT_MAX {
+    if votes.len() == kept_max {
         votes.pop_back();
     }
     votes.push_back(vote);

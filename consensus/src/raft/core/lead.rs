@@ -27,15 +27,6 @@ use crate::ticket::TimerToken;
 use crate::transport::{ForwardMark, PLACEHOLDER_SEQ};
 use crate::wal::VoterChange;
 
-/// Maximum number of follower runs tracked in one term, which take a few MiB. A leader that forgot a run could order its
-/// envelopes twice, so it ends its term instead.
-const RUNS_MAX: usize = 1 << 16;
-/// Maximum queued bytes per sender: twice what a correct member has in flight. It retransmits dropped envelopes.
-const FORWARDED_BYTES_MAX: usize = 64 << 20;
-/// Maximum number of leadership transfers per config, after which the envelope that requires them is dropped. Otherwise
-/// two members that are both to be removed would transfer leadership forever.
-const TRANSFERS_MAX: u32 = 5;
-
 /// An envelope in the leader's queue.
 #[derive(Debug)]
 pub(super) struct QueuedEnvelope {
@@ -223,7 +214,7 @@ impl Leadership {
         let has_capacity = leading
             .forwarded_bytes
             .get(&from)
-            .is_none_or(|bytes| *bytes < FORWARDED_BYTES_MAX);
+            .is_none_or(|bytes| *bytes < view.limits.forwarded_bytes);
         if has_capacity && leading.accept_mark(from, mark, &submission) {
             let position = if view.members.ids().contains(&from) {
                 leading.queue.len()
@@ -294,7 +285,7 @@ impl Proposer<'_> {
         let Some(mut leading) = self.leadership.leading.take() else {
             return;
         };
-        if leading.last_accepted.len() > RUNS_MAX {
+        if leading.last_accepted.len() > self.settings.limits.runs {
             self.node.step_down();
         } else if leading.is_ready {
             self.follow_progress(&mut leading);
@@ -449,7 +440,9 @@ impl Proposer<'_> {
 
     /// Transfers leadership to the active member with the longest log. Returns false after too many attempts.
     fn offer_leadership(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) -> bool {
-        if self.leadership.transfers >= TRANSFERS_MAX || self.node.voters() == [self.node.id()] {
+        if self.leadership.transfers >= self.settings.limits.transfers
+            || self.node.voters() == [self.node.id()]
+        {
             self.leadership.transfers = 0;
             return false;
         }

@@ -187,7 +187,7 @@ impl RaftCore {
             clock,
             voting,
             node: initial.node,
-            log: LogWrites::new(initial.hard_state, initial.is_foreign),
+            log: LogWrites::new(initial.hard_state, initial.is_foreign, start.limits),
             apply,
             delayed_snapshot: None,
             config: start.config,

@@ -3,17 +3,14 @@
 use std::collections::VecDeque;
 
 use super::seen_members::SeenMembers;
+use crate::raft::Limits;
 use crate::raft::wire::Outgoing;
 use crate::wal::{Checkpoint, HardState, Identity, LogWrite};
-
-/// Bytes of entries that are not durable yet, at which a follower drops appends. The leader retransmits them.
-const UNSYNCED_BYTES_MAX: usize = 64 << 20;
-/// Maximum number of `Ready`s that wait for the disk. Each heartbeat adds one.
-pub(super) const HELD_MAX: usize = 8192;
 
 /// Assigns numbers to log writes, and holds back messages until the writes that they depend on are durable.
 #[derive(Debug, Default)]
 pub(super) struct LogWrites {
+    limits: Limits,
     issued: u64,
     durable: u64,
     /// The last write that messages may depend on.
@@ -39,8 +36,9 @@ pub(super) struct HeldMessages {
 }
 
 impl LogWrites {
-    pub(super) fn new(hard_state: HardState, is_foreign: bool) -> Self {
+    pub(super) fn new(hard_state: HardState, is_foreign: bool, limits: Limits) -> Self {
         Self {
+            limits,
             hard_state,
             is_foreign,
             ..Self::default()
@@ -129,16 +127,17 @@ impl LogWrites {
 
     /// Followers can commit without the leader's disk, so only this limit bounds the leader's memory.
     pub(super) fn pauses_leader(&self) -> bool {
-        self.unsynced_bytes >= UNSYNCED_BYTES_MAX / 2 || self.held.len() >= HELD_MAX / 2
+        self.unsynced_bytes >= self.limits.unsynced_bytes.div_ceil(2)
+            || self.held.len() >= self.limits.held_readies.div_ceil(2)
     }
 
     pub(super) fn accepts_entries(&self) -> bool {
-        self.unsynced_bytes < UNSYNCED_BYTES_MAX
+        self.unsynced_bytes < self.limits.unsynced_bytes
     }
 
     /// True if no further message may wait for the disk. The member then behaves as if it were disconnected.
     pub(super) fn is_full(&self) -> bool {
-        self.held.len() >= HELD_MAX
+        self.held.len() >= self.limits.held_readies
     }
 
     pub(super) fn hold(&mut self, held: HeldMessages) {

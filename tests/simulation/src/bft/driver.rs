@@ -38,6 +38,13 @@ impl World<Bft> {
         if let Event::Submitted { ticket, request } = &event {
             self.note_submitted(run, *ticket, request);
         }
+        if let Event::Submitted { request, .. } | Event::Forwarded { request, .. } = &event {
+            self.protocol
+                .invariants
+                .received_at
+                .entry(request.id)
+                .or_insert(self.now);
+        }
         let mut actions = Vec::new();
         if let Some(Process {
             member: Some(member),

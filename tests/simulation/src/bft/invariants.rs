@@ -1,11 +1,10 @@
 //! Checks written blocks, sent messages and the final state against the invariants.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::bft::core::{Action, Notice};
+use consensus::bft::core::{Action, Notice, TICK};
 use consensus::bft::opening::tip;
 use consensus::bft::proposal::{self, Decision};
 use consensus::bft::records::Record;
@@ -33,7 +32,7 @@ use crate::invariants::bft::view_data::Leader;
 use crate::invariants::bft::{signed, view_metadata};
 use crate::invariants::durable_first::DurableFirst;
 use crate::invariants::no_fork::NoFork;
-use crate::kernel::{Invariants, Run, SimResult, World, block_number, violation};
+use crate::kernel::{Invariants, Micros, Run, SimResult, World, block_number, violation};
 
 #[derive(Default)]
 pub(super) struct BftInvariants {
@@ -41,6 +40,8 @@ pub(super) struct BftInvariants {
     pub(super) decided: Decided,
     requests: Requests,
     ordered_once: OrderedOnce,
+    /// When any member first received each request.
+    pub(super) received_at: BTreeMap<RequestId, Micros>,
     /// The last checked message, its sender, and whether it is a vote. A broadcast is checked only once.
     last_sent: (Bytes, usize, bool),
 }
@@ -156,25 +157,37 @@ impl World<Bft> {
         }
     }
 
-    /// A tick may drop requests only if the run has lasted for the auto-remove timeout.
+    /// A tick may drop only requests that are older than the auto-remove timeout.
     pub(super) fn allow_removals(&mut self, run: Run, actions: &[Action]) {
-        let has_passed =
-            |rules: &Arc<Rules>| rules.core().remove_timeout <= Duration::from_micros(self.now.0);
-        if !self.protocol.configs.iter().any(has_passed) {
-            return;
-        }
-        let acknowledged = &mut self.invariants.acknowledged;
         for action in actions {
             match action {
                 Action::Resolve { tickets, .. } => {
                     for ticket in tickets {
-                        acknowledged.allow_expiry(run, *ticket);
+                        let id = self
+                            .member_of(run.node)
+                            .and_then(|member| member.state.requests.get(ticket));
+                        let since = id.and_then(|id| self.protocol.invariants.received_at.get(id));
+                        if since.is_some_and(|since| self.is_removal_due(run, *since)) {
+                            self.invariants.acknowledged.allow_expiry(run, *ticket);
+                        }
                     }
                 }
-                Action::Notice(Notice::GivenUp { .. }) => acknowledged.left_is_lost(run.node),
+                // Requests of earlier runs have no ticket that would identify them.
+                Action::Notice(Notice::GivenUp { .. }) if self.is_removal_due(run, Micros(0)) => {
+                    self.invariants.acknowledged.left_is_lost(run.node);
+                }
                 _ => {}
             }
         }
+    }
+
+    fn is_removal_due(&self, run: Run, since: Micros) -> bool {
+        let ticks = (self.now.0 - since.0).div_ceil(self.nodes[run.node].tick.0);
+        let age = TICK * u32::try_from(ticks).unwrap_or(u32::MAX);
+        self.protocol
+            .configs
+            .iter()
+            .any(|rules| rules.core().remove_timeout <= age)
     }
 
     /// Returns the number of honest members that form a quorum with the Byzantine members.

@@ -76,7 +76,7 @@ impl World<Bft> {
             let forgotten = start.may_have_forgotten;
             format!("becomes consenter {id}: {records} records, {waiting} requests, forgotten: {forgotten}")
         });
-        let (core, actions) = BftCore::open(start, self.state(run));
+        let (core, actions) = BftCore::open_with_limits(start, self.protocol.options.limits, self.state(run));
         let mut member = Member::<Bft>::new(id, core, log);
         member.state.new_log = new_log;
         self.set_member(run, Some(member));

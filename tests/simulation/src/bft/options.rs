@@ -2,6 +2,7 @@
 //! seed.
 
 use configtx::bft::faulty_max;
+use consensus::bft::Limits;
 use consensus::bft::core::HistoryLimits;
 use protos::wire::orderer::{BatchSize, smartbft};
 
@@ -35,6 +36,7 @@ pub(super) struct BftOptions {
     pub(super) fetch_failures: u64,
     /// Rate at which a member crashes after fetching a block.
     pub(super) crash_in_fetch: u64,
+    pub(super) limits: Limits,
     /// Whether the channel has migrated from Raft.
     pub(super) is_migrated: bool,
     /// The message size limit in the nodes' own settings.
@@ -100,6 +102,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         flood: byzantine > 0 && rng.chance(100),
         fetch_failures: rng.pick(&[0, 300, 700]),
         crash_in_fetch: rng.maybe_rate(300, 100),
+        limits: draw_limits(&mut rng.fork()),
         is_migrated: rng.chance(200),
         receive_bytes_max: rng.pick(&[1, 2_000, 100 << 20]),
     };
@@ -134,6 +137,32 @@ fn draw_history(rng: &mut Rng, prunes: bool) -> HistoryLimits {
     } else {
         HistoryLimits::default()
     }
+}
+
+/// Each limit is its default, or occasionally its smallest value.
+fn draw_limits(rng: &mut Rng) -> Limits {
+    let mut limits = Limits::default();
+    for (limit, smallest) in [
+        (&mut limits.validations, 1),
+        (&mut limits.kept_messages, 2),
+        (&mut limits.share_bytes, 1),
+        (&mut limits.assists, 1),
+    ] {
+        *limit = rng.pick(&[smallest, *limit, *limit, *limit]);
+    }
+    for limit in [
+        &mut limits.open_writes,
+        &mut limits.startup_ticks,
+        &mut limits.behind_ticks,
+        &mut limits.stall_ticks,
+        &mut limits.undecided_ticks,
+        &mut limits.handover_ticks,
+        &mut limits.state_request_ticks,
+        &mut limits.backoff_ticks,
+    ] {
+        *limit = draw_limit(rng, *limit, *limit);
+    }
+    limits
 }
 
 /// Returns a value in `low..=high`, or occasionally 1 or another value below that range.

@@ -15,9 +15,6 @@ use super::scenarios::PROGRESS_TIMEOUT;
 use super::{NODES, Raft, TICK_MILLIS};
 use crate::kernel::{Micros, Run, SimLog, World, block_number};
 
-/// A pending envelope expires after 60 seconds on its node's clock.
-const EXPIRY_TICKS: u64 = 60_000 / TICK_MILLIS;
-
 /// The members of one config, each with its id.
 pub(super) type Membership = Vec<(usize, ConsenterId)>;
 
@@ -180,19 +177,29 @@ impl World<Raft> {
     }
 
     /// An envelope may reach its timeout if the quorum phase leaves the leader with a slow disk or without a reliable link to
-    /// the node, or if the node has not had the usual time to make progress since then.
+    /// the node, or if the node has not had the usual time to make progress since then. Any fault can exceed a short timeout.
     pub(super) fn may_expire(&self, run: Run, ticket: TicketId) -> bool {
         let node = &self.nodes[run.node];
         let accepted_at = self
             .member_of(run.node)
             .and_then(|member| member.state.accepted_at.get(&ticket));
+        let ticks = self.pending_timeout().0 / Micros::millis(TICK_MILLIS).0;
         // The first tick can follow the submission immediately.
-        let timeout = Micros(node.tick.0 * (EXPIRY_TICKS - 1));
-        accepted_at.is_some_and(|at| self.now >= *at + timeout)
-            && node
-                .state
-                .delayed_at
-                .is_some_and(|at| self.now < at + PROGRESS_TIMEOUT)
+        let timeout = Micros(node.tick.0 * ticks.saturating_sub(1));
+        let is_delayed = node
+            .state
+            .delayed_at
+            .is_some_and(|at| self.now < at + PROGRESS_TIMEOUT);
+        accepted_at.is_some_and(|at| self.now >= *at + timeout) && (is_delayed || self.has_short_timeout())
+    }
+
+    pub(super) fn has_short_timeout(&self) -> bool {
+        self.pending_timeout() < PROGRESS_TIMEOUT
+    }
+
+    fn pending_timeout(&self) -> Micros {
+        let timeout = self.protocol.options.limits.pending_timeout;
+        Micros(u64::try_from(timeout.as_micros()).expect("at most a minute"))
     }
 
     /// The previous release does not detect a copied log, so it never runs on a restored disk.

@@ -111,6 +111,10 @@ impl World<Raft> {
                 self.invariants.durable.becomes_voter(run.node)?;
                 self.trigger(run, Trigger::Recovery);
             }
+            // Envelopes of earlier runs expire without a ticket.
+            Action::Notice(Notice::GivenUp { .. } | Notice::Dropped { .. }) if self.has_short_timeout() => {
+                self.invariants.acknowledged.left_is_lost(run.node);
+            }
             // The invariant `no_fork` detects forks.
             Action::FindFork { .. } | Action::Notice(_) => {}
             Action::Errored(error) => return Err(format!("node {} is broken: {error}", run.node)),

@@ -10,9 +10,9 @@ use protos::wire::common::Block;
 use protos::wire::etcdraft::{self, ConfigMetadata, Consenter};
 use protos::wire::orderer::BatchSize;
 
-use super::TICK_MILLIS;
 use super::faults::{DataLoss, Wipe};
 use super::limits::TIGHT_ENVELOPE_BYTES;
+use super::{NODES, TICK_MILLIS};
 use crate::kernel::material::address;
 use crate::kernel::{Fault, LinkQuality, Material, Micros, Options, Rng, Triggers};
 
@@ -178,8 +178,16 @@ fn draw_limits(rng: &mut Rng) -> Limits {
         (&mut limits.checkpoint_bytes, 20_000),
         (&mut limits.catch_up_factor, 2),
         (&mut limits.checks, 4),
+        (&mut limits.unsynced_bytes, 20_000),
+        (&mut limits.held_readies, 8),
+        (&mut limits.forwarded_bytes, 40_000),
     ] {
         *limit = rng.pick(&[1, small, *limit, *limit]);
+    }
+    limits.runs = rng.pick(&[NODES, limits.runs]);
+    limits.transfers = rng.between_u32(1, limits.transfers);
+    if rng.chance(200) {
+        limits.pending_timeout = Duration::from_millis(rng.pick(&[1, 3_000]));
     }
     limits.kept_entries = rng.between(1, limits.kept_entries);
     limits.stable_ticks = rng.between_u32(1, limits.stable_ticks);

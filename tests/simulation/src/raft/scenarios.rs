@@ -28,6 +28,12 @@ impl World<Raft> {
     pub(super) fn run_scenarios(&mut self) -> SimResult {
         self.submit_to_each_member()?;
         self.settle("after fresh envelopes")?;
+        if self.has_short_timeout() {
+            // The fresh envelopes were allowed to expire.
+            for node in self.members() {
+                self.expect_progress(&[node], &[])?;
+            }
+        }
         let scenarios = self.protocol.options.scenarios;
         if scenarios.add_member {
             self.rely_on_new_member()?;
@@ -105,12 +111,16 @@ impl World<Raft> {
 
     /// Requires that an envelope is ordered through `up`, and then restarts the nodes that are `down`.
     fn expect_progress(&mut self, up: &[usize], down: &[usize]) -> SimResult {
-        let (start, mut is_accepted) = (self.now, false);
+        let (start, mut committed) = (self.now, None);
         self.poll(&format!("{up:?} have a quorum but order nothing"), |world| {
-            if !is_accepted && world.now > start {
-                is_accepted = world.submit_envelope(up[0], RESERVED_ENVELOPES.end - 1)?;
+            let counts = world.invariants.acknowledged.counts();
+            let is_resolved = committed.is_some() && counts.pending == 0;
+            let has_expired = is_resolved && world.has_short_timeout() && committed == Some(counts.committed);
+            if (committed.is_none() || has_expired) && world.now > start {
+                let is_accepted = world.submit_envelope(up[0], RESERVED_ENVELOPES.end - 1)?;
+                committed = is_accepted.then_some(counts.committed);
             }
-            Ok(is_accepted && world.invariants.acknowledged.counts().pending == 0)
+            Ok(is_resolved && !has_expired)
         })?;
         for node in down {
             self.release(*node);

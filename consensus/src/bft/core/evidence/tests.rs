@@ -29,7 +29,7 @@ fn largest_new_view_fits_receive_limit() {
     use protos::wire::smartbftprotos::Message;
     use protos::wire::smartbftprotos::message::Content;
 
-    use crate::bft::core::limits::Limits;
+    use crate::bft::core::limits::MessageLimits;
     use crate::bft::testing::{next, sign};
 
     let full_after = |last: &Proposal, bytes: usize| {
@@ -50,7 +50,7 @@ fn largest_new_view_fits_receive_limit() {
         // A leader may include the view data of all members, not only of a quorum.
         let signers = 1..=members;
         let last = full_after(&genesis().proposal, mib << 20);
-        let receive_limit = Limits::new(&config, last.payload.len()).message_bytes_max();
+        let receive_limit = MessageLimits::new(&config, last.payload.len()).message_bytes_max();
         let data = ViewData {
             next_view: 1,
             in_flight_proposal: Some(full_after(&last, mib << 20)),

@@ -198,7 +198,7 @@ fn view_data_replaced_during_validation_does_not_stop_leader() {
     let invented = view_data(&world, 2, 1, 4, Some(&invalid));
     send(&mut world, 2, &[1], &Content::ViewData(invented));
     world.ticks(2 * SECOND);
-    assert!(world.core(1).verifier.is_busy());
+    assert!(world.core(1).verifier.is_busy(&Limits::default()));
 
     let replaced = view_data(&world, 2, 1, 4, None);
     send(&mut world, 2, &[1], &Content::ViewData(replaced));

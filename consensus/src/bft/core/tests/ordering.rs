@@ -42,7 +42,10 @@ fn follower_with_hung_log_queues_limited_proposals() {
         world.ticks(20 * SECOND);
     }
     assert_eq!(world.node(4).height(), 13);
-    assert_eq!(world.node(4).log_writes.len() as u64, log::OPEN_WRITES_MAX);
+    assert_eq!(
+        world.node(4).log_writes.len() as u64,
+        Limits::default().open_writes
+    );
     world.node(4).is_log_slow = false;
     world.crash(3);
     world.submit(1, request("m"));

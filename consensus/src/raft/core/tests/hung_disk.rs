@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::super::persist::HELD_MAX;
 use super::*;
 
 fn set_hung(world: &mut World, id: u64, is_hung: bool) {
@@ -58,10 +57,11 @@ fn follower_with_hung_log_holds_limited_responses() {
     let (leader, follower) = (world.elect(), world.follower());
     set_hung(&mut world, follower, true);
     world.submit(leader, "a");
-    world.tick(HELD_MAX as u64 + 10 * ELECTION);
+    let held_max = crate::raft::Limits::default().held_readies;
+    world.tick(held_max as u64 + 10 * ELECTION);
     set_hung(&mut world, follower, false);
     while world.sync(follower) {}
-    assert_eq!(world.wire.len(), HELD_MAX);
+    assert_eq!(world.wire.len(), held_max);
     world.tick(2);
     assert_eq!(world.leader(), Some(leader));
     assert_eq!(world.names(follower), [["a"]]);

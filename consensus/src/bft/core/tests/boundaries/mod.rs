@@ -55,6 +55,7 @@ struct Output<T> {
 fn step<T>(now: u64, call: impl FnOnce(&mut Step<'_>) -> T) -> Output<T> {
     let mut actions = Vec::new();
     let result = call(&mut Step {
+        limits: &crate::bft::Limits::default(),
         keys: &TestKeys(OWN),
         actions: &mut actions,
         now,

@@ -1,5 +1,6 @@
 //! The vote buffers (`docs/spec/bft.md` §3.5, §3.6, and invariant 8 of §8).
 
+use crate::bft::Limits;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Proposal, Signature};
 
 use super::ConsenterId;
@@ -45,7 +46,7 @@ fn commit(view: u64, seq: u64, digest: &str) -> Commit {
 
 /// Offers proposals of these sizes for sequences 1, 2, ..., and counts the buffered ones.
 fn buffered(sizes: &[usize], bytes_max: usize) -> usize {
-    let mut votes = Votes::default();
+    let mut votes = Votes::new(&Limits::default());
     for (sequence, bytes) in (1..).zip(sizes) {
         votes.add_proposal(proposal(0, sequence, *bytes), bytes_max);
     }
@@ -65,7 +66,7 @@ fn proposals_of_a_view_are_bounded_in_count_and_bytes() {
 
 #[test]
 fn only_first_proposal_of_a_position_is_buffered() {
-    let mut votes = Votes::default();
+    let mut votes = Votes::new(&Limits::default());
     for message in [proposal(0, 1, 1), proposal(0, 1, 2), proposal(1, 1, 3)] {
         votes.add_proposal(message, 100);
     }
@@ -76,7 +77,7 @@ fn only_first_proposal_of_a_position_is_buffered() {
 
 #[test]
 fn full_buffer_keeps_oldest_votes_and_the_newest() {
-    let mut votes = Votes::default();
+    let mut votes = Votes::new(&Limits::default());
     for sequence in 1..=20 {
         assert!(votes.add_prepare(SENDER, prepare(0, sequence, "a")));
     }
@@ -86,7 +87,7 @@ fn full_buffer_keeps_oldest_votes_and_the_newest() {
 
 #[test]
 fn only_first_vote_of_a_sender_counts() {
-    let mut votes = Votes::default();
+    let mut votes = Votes::new(&Limits::default());
     for (digest, is_first) in [("a", true), ("b", false)] {
         assert_eq!(votes.add_prepare(SENDER, prepare(0, 1, digest)), is_first);
         assert_eq!(votes.add_commit(SENDER, commit(0, 1, digest), 0), is_first);
@@ -102,7 +103,7 @@ fn only_first_vote_of_a_sender_counts() {
 
 #[test]
 fn commit_counts_only_for_its_position_and_view() {
-    let mut votes = Votes::default();
+    let mut votes = Votes::new(&Limits::default());
     votes.add_commit(SENDER, commit(0, 1, "a"), 2);
     for (position, for_view, counts) in [(at(0, 1), 2, true), (at(0, 1), 1, false), (at(0, 2), 2, false)] {
         assert_eq!(votes.has_commit(SENDER, position, for_view), counts);
@@ -115,14 +116,14 @@ fn commit_counts_only_for_its_position_and_view() {
 
 #[test]
 fn commit_in_view_of_its_proposal_is_no_prepare() {
-    let mut votes = Votes::default();
+    let mut votes = Votes::new(&Limits::default());
     votes.add_commit(SENDER, commit(0, 1, "a"), 0);
     assert_eq!(votes.prepared((at(0, 1), 0), "a"), 0);
 }
 
 #[test]
 fn newest_commit_shows_the_progress_of_its_sender() {
-    let mut votes = Votes::default();
+    let mut votes = Votes::new(&Limits::default());
     for sender in [1, 3] {
         votes.add_commit(ConsenterId(sender), commit(2, 5, "a"), 2);
     }
@@ -136,7 +137,7 @@ fn newest_commit_shows_the_progress_of_its_sender() {
 
 /// Buffers a proposal, a Prepare and a Commit at each position, and returns which of them remain after `prune`.
 fn remaining<const N: usize>(positions: [Position; N], prune: impl Fn(&mut Votes)) -> [[bool; 3]; N] {
-    let mut votes = Votes::default();
+    let mut votes = Votes::new(&Limits::default());
     for Position { view, sequence } in positions {
         votes.add_proposal(proposal(view, sequence, 1), 100);
         votes.add_prepare(SENDER, prepare(view, sequence, "a"));

@@ -254,7 +254,7 @@ fn forget_received(core: &mut BftCore) {
             accepted.phase = Phase::Preparing;
         }
     }
-    core.round = Round::new(accepted, state.own.0);
+    core.round = Round::new(accepted, state.own.0, &core.limits);
     core.views = ViewChanger::new(state.running, state.current);
     if has_decided {
         core.views.note_decision();
