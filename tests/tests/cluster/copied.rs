@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use tests::fixture::binaries;
+use tests::fixture::candidate::Program;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
@@ -187,4 +188,31 @@ pub(crate) async fn proven_fork_halts_the_channel() {
         &cluster.connection_file(leader).display().to_string(),
     ]);
     assert_eq!(status.status.code(), Some(3), "{status:?}");
+}
+
+/// The other program is Fabric's orderer or Ordain 0.2.0. Its vote requests state no spare vote.
+pub(crate) async fn wiped_member_elects_another_program_after_allow_vote() {
+    let mut spec = ClusterSpec::with_members(2).for_fabric();
+    spec.key = client::crypto::KeyType::P256;
+    let mut cluster = Cluster::new(&spec);
+    let program = Program::other().expect("ORDAIN_OTHER should be set to another orderer");
+    cluster.members[0].node.set_program(program.path);
+    let (all, oracle) = (cluster.all(), oracle());
+    cluster.launch(&all);
+    cluster.join(&all).await;
+    cluster.orders(&[1], &oracle).await;
+    cluster.until_height(0, 2).await;
+    for member in &mut cluster.members {
+        member.node.kill();
+    }
+    cluster.members[1].wipe();
+    cluster.launch(&all);
+    cluster.join(&[1]).await;
+    cluster.members[1]
+        .node
+        .wait_for("orderer ledger allow-vote", TIMEOUT);
+    cluster.stop(&[1]);
+    assert!(allow_vote(&cluster, 1, "fixture", 0).contains("will vote"));
+    cluster.launch(&[1]);
+    cluster.orders(&[1], &oracle).await;
 }

@@ -101,6 +101,7 @@ fn main() -> ExitCode {
         bft_fabric::mixed_cluster_removes_and_readds_members_under_load,
         bft_fabric::mixed_cluster_migrates_from_raft_to_bft,
         behind::snapshots_are_exchanged_with_fabric,
+        copied::wiped_member_elects_another_program_after_allow_vote,
         pruned::fabrics_orderer_catches_up_past_pruned_members,
         bft_fabric::stopped_fabric_channel_resumes_on_ordain_nodes,
     ];
