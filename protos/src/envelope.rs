@@ -41,6 +41,7 @@ pub struct Envelope {
     entry: Bytes,
     size: usize,
     absent_below: Option<Height>,
+    is_idempotent: bool,
 }
 
 impl Envelope {
@@ -63,6 +64,21 @@ impl Envelope {
             absent_below: Some(height),
             ..self.clone()
         }
+    }
+
+    /// Marks this copy as an [idempotent](crate::idempotent) submission that states `height`.
+    #[must_use]
+    pub fn into_idempotent(self, height: Height) -> Self {
+        Self {
+            absent_below: Some(height),
+            is_idempotent: true,
+            ..self
+        }
+    }
+
+    /// Returns the stated height if this copy is an idempotent submission.
+    pub fn idempotent_height(&self) -> Option<Height> {
+        self.absent_below.filter(|_| self.is_idempotent)
     }
 
     /// Returns the bytes that are stored in a block.
@@ -245,6 +261,7 @@ impl Fields {
             entry,
             size,
             absent_below,
+            is_idempotent: false,
         }
     }
 

@@ -8,6 +8,8 @@
 //! | [`block`] | header bytes and hashes, data hash, metadata slots, [`SealedBlock`] |
 //! | [`block_file`] | blocks as a sequence of records: Fabric's block files and Ordain's portable copies |
 //! | [`limits`] | counts the fields of a message before it is decoded |
+//! | [`idempotent`] | the messages of idempotent submission |
+//! | [`status`] | the texts in responses that clients interpret |
 //! | [`hash`] | SHA-256 |
 //! | [`der`] | the encoding of block headers, proposals, signatures and certificates |
 //! | [`envelope`] | [`Envelope`]: a block entry with its size; header decoding |
@@ -24,7 +26,9 @@ pub mod der;
 pub mod envelope;
 pub mod hash;
 pub mod id;
+pub mod idempotent;
 pub mod limits;
+pub mod status;
 pub mod wire;
 
 pub use block::SealedBlock;

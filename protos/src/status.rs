@@ -1,0 +1,112 @@
+//! The texts in responses that clients interpret. Nodes build their messages from these constants. Fabric and released
+//! nodes send them too, so they cannot change.
+
+pub const OUTCOME_UNKNOWN: &str = "outcome unknown";
+pub const NO_LEADER: &str = "no Raft leader";
+pub const CHAIN_STOPPED: &str = "chain is stopped";
+pub const CHAIN_NOT_STARTED: &str = "chain is not started";
+pub const NODE_STOPPING: &str = "the node is stopping";
+pub const INTAKE_PAUSED: &str = "intake is paused";
+pub const IDENTITY_REFUSED: &str = "the channel does not accept the identity of this node";
+pub const MAINTENANCE: &str = "normal transactions are rejected";
+pub const NO_CHANNEL: &str = "channel does not exist";
+pub const NOT_IDEMPOTENT: &str = "idempotent submission is not available";
+pub const ONLY_TRANSACTIONS: &str = "order endorser transactions";
+pub const ALREADY_PENDING: &str = "failed to submit request: request already exists";
+pub const ALREADY_PROCESSED: &str = "failed to submit request: request already processed";
+pub const IDENTITY_EXPIRED: &str = "broadcast client identity expired";
+pub const ENVELOPE_TOO_LARGE: &str = "exceeds maximum allowed";
+/// Part of a gRPC status message.
+pub const MESSAGE_TOO_LARGE: &str = "received message larger than max";
+
+pub const LIVENESS_UNKNOWN: &str = "not known yet which consenters are alive";
+/// Follows the number of active consenters. Zero means that the number is not known yet.
+pub const ACTIVE_OUT_OF: &str = "out of";
+pub const CONFIG_REFUSED: &str = "consensus refuses the config";
+pub const INVALID_MAPPING: &str = "invalid consenter mapping";
+pub const INVALID_CERTIFICATE: &str = "has invalid certificate";
+
+/// Parts of the admin listener's responses.
+pub const BODY_TOO_LARGE: &str = "request body too large";
+pub const INVALID_METHOD: &str = "invalid request method";
+pub const CHANNEL_EXISTS: &str = "channel already exists";
+
+/// The cause of a rejection, as far as a client reacts to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Condition {
+    /// The envelope may still be ordered.
+    OutcomeUnknown,
+    /// This node cannot accept envelopes now.
+    Unavailable,
+    Maintenance,
+    /// This node lacks the channel.
+    NoChannel,
+    NotIdempotent,
+    /// The channel orders only endorser transactions.
+    OnlyTransactions,
+    /// A BFT member has the envelope in its pool or in a block.
+    AlreadySubmitted,
+    IdentityExpired,
+    /// The envelope exceeds the channel's limit.
+    TooLarge,
+    /// A membership change can be validated shortly.
+    LivenessUnknown,
+    /// A consenter's certificate in a config update is invalid.
+    InvalidCertificate,
+    /// The consenter rejects a config permanently, whatever the status.
+    ConfigRefused,
+    Other,
+}
+
+impl Condition {
+    /// Classifies the text of a response.
+    pub fn from_info(info: &str) -> Self {
+        let none_active = format!(" 0 {ACTIVE_OUT_OF} ");
+        let prefixes = [
+            (OUTCOME_UNKNOWN, Self::OutcomeUnknown),
+            (NO_LEADER, Self::Unavailable),
+            (CHAIN_STOPPED, Self::Unavailable),
+            (CHAIN_NOT_STARTED, Self::Unavailable),
+            (NODE_STOPPING, Self::Unavailable),
+            (INTAKE_PAUSED, Self::Unavailable),
+            (IDENTITY_REFUSED, Self::Unavailable),
+            (MAINTENANCE, Self::Maintenance),
+            (NOT_IDEMPOTENT, Self::NotIdempotent),
+        ];
+        let parts = [
+            (NO_CHANNEL, Self::NoChannel),
+            (ONLY_TRANSACTIONS, Self::OnlyTransactions),
+            (ALREADY_PENDING, Self::AlreadySubmitted),
+            (ALREADY_PROCESSED, Self::AlreadySubmitted),
+            (IDENTITY_EXPIRED, Self::IdentityExpired),
+            (ENVELOPE_TOO_LARGE, Self::TooLarge),
+            (LIVENESS_UNKNOWN, Self::LivenessUnknown),
+            (&none_active, Self::LivenessUnknown),
+            (CONFIG_REFUSED, Self::ConfigRefused),
+            (INVALID_MAPPING, Self::ConfigRefused),
+            (INVALID_CERTIFICATE, Self::InvalidCertificate),
+        ];
+        let found = prefixes.iter().find(|(text, _)| info.starts_with(text));
+        let found = found.or_else(|| parts.iter().find(|(text, _)| info.contains(text)));
+        found.map_or(Self::Other, |(_, condition)| *condition)
+    }
+
+    /// Whether the node has not accepted the envelope, and another node or a later attempt may accept it.
+    pub fn is_not_taken(self) -> bool {
+        matches!(self, Self::Unavailable | Self::Maintenance | Self::NoChannel)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quoted_cause_does_not_hide_an_unknown_outcome() {
+        for cause in [CHAIN_STOPPED, NO_CHANNEL, ALREADY_PROCESSED] {
+            let info = format!("{OUTCOME_UNKNOWN}: {cause}");
+            assert_eq!(Condition::from_info(&info), Condition::OutcomeUnknown);
+        }
+    }
+}
