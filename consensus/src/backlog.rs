@@ -94,12 +94,14 @@ impl<T: MailboxItem> Backlog<T> {
     }
 
     /// Closes the mailbox and returns all submissions not yet passed to the core. Their tickets stay open.
+    /// Idempotent submissions are omitted: their clients resend them, and the next run could not deduplicate them.
     pub(crate) fn take_rest(&mut self) -> Vec<Submission> {
         self.mailbox.close();
         let waiting: Vec<_> = std::iter::from_fn(|| self.mailbox.try_recv()).collect();
         self.offers.splice(0..0, waiting.into_iter().rev());
         std::iter::from_fn(|| self.take_next())
             .map(|(_, submission)| submission.borrow().clone())
+            .filter(|submission: &Submission| submission.envelope.idempotent_height().is_none())
             .collect()
     }
 

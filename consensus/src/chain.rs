@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use protos::envelope::header_type;
+use protos::status::{CHAIN_NOT_STARTED, CHAIN_STOPPED, NO_LEADER};
 use protos::wire::common::HeaderType;
 use protos::{ConfigSeq, ConsenterId, Envelope};
 use tokio::sync::watch;
@@ -33,6 +34,12 @@ pub trait Chain: Send + Sync {
     /// update fails validation.
     fn refusal(&self, _envelope: &Envelope) -> Option<&'static str> {
         None
+    }
+
+    /// Whether the chain orders [idempotent](Envelope::idempotent_height) submissions once, and reports their positions.
+    /// Otherwise the node rejects them, and clients submit plain envelopes.
+    fn deduplicates(&self) -> bool {
+        false
     }
 
     /// True while new blocks cannot be guaranteed, such as before start and after shutdown. Strict deliver streams
@@ -163,15 +170,15 @@ pub enum SubmissionKind {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnqueueError {
     /// [`Chain::start`] was not called yet.
-    #[error("chain is not started")]
+    #[error("{CHAIN_NOT_STARTED}")]
     NotStarted,
     /// The chain is halting or has halted.
-    #[error("chain is stopped")]
+    #[error("{CHAIN_STOPPED}")]
     Halted,
-    #[error("chain is stopped: {0}")]
+    #[error("{CHAIN_STOPPED}: {0}")]
     Failed(ChainFailure),
     /// No leader was elected before the submission's timeout.
-    #[error("no Raft leader: {reason}")]
+    #[error("{NO_LEADER}: {reason}")]
     NoLeader {
         /// Details for the client.
         reason: String,
@@ -264,13 +271,13 @@ pub enum ReceiveError {
         consenter: &'static str,
     },
     /// The chain has not started or has stopped.
-    #[error("chain is stopped")]
+    #[error("{CHAIN_STOPPED}")]
     Stopped,
     /// Messages arrive faster than they are processed.
     #[error("the inbox is full")]
     Full,
     /// There is no leader to order an envelope.
-    #[error("no Raft leader: {reason}")]
+    #[error("{NO_LEADER}: {reason}")]
     NoLeader {
         /// Details for the sender.
         reason: String,

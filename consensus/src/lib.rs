@@ -12,6 +12,7 @@
 //! |---|---|
 //! | [`chain`] | [`Chain`], [`Submission`], the errors and states a caller sees |
 //! | [`ticket`] | [`Tickets`], [`Ticket`]: the outcome of submissions; [`Completion`], the sending side |
+//! | [`request`], `request_map`, [`history`] | the identity of an envelope; the envelopes in recent blocks, for deduplication |
 //! | [`meter`] | chain metrics and queue sizes |
 //! | [`support`] | [`ConsenterSupport`], [`Revalidate`], [`Keys`]: services that the orderer provides to a chain |
 //! | [`transport`], [`block_source`] | the other orderers: messages to and from them, and their blocks |
@@ -53,12 +54,15 @@ mod builds;
 pub mod chain;
 mod cluster_driver;
 pub mod consenter;
+pub mod history;
 mod lifecycle;
 mod mailbox;
 pub mod member;
 pub mod meter;
 mod open_tickets;
 pub mod raft;
+pub mod request;
+mod request_map;
 pub mod requirements;
 mod shell;
 pub mod solo;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use crate::meter::ChainMeter;
-use crate::ticket::{Completion, Outcome, TicketId};
+use crate::ticket::{Completion, Outcome, Placement, TicketId};
 
 /// Numbers submissions and routes outcomes to their callers. Stores one entry per call, so the cost is per call and
 /// block, not per envelope.
@@ -21,7 +21,7 @@ pub(crate) struct OpenTickets {
 struct Call {
     first: u64,
     count: usize,
-    /// Number of tickets not yet resolved by [`OpenTickets::resolve_listed`].
+    /// Number of tickets not yet resolved by [`OpenTickets::resolve_listed`] or [`OpenTickets::resolve_one`].
     unresolved: usize,
     /// Number of tickets resolved by [`OpenTickets::resolve`].
     resolved: usize,
@@ -82,11 +82,28 @@ impl OpenTickets {
         }
     }
 
-    /// Resolves a single ticket. Searches from the newest call, since the ticket is recent.
+    /// Returns the index of the ticket's call, and the ticket's index in that call.
+    fn find(&self, ticket: TicketId) -> Option<(usize, usize)> {
+        let at = self.calls.partition_point(|call| call.end() <= ticket.0);
+        Some((at, self.calls.get(at)?.count_through(ticket).checked_sub(1)?))
+    }
+
+    pub(crate) fn place(&self, ticket: TicketId, placement: Placement) {
+        if let Some((at, index)) = self.find(ticket) {
+            self.calls[at].completion.place(index, placement);
+        }
+    }
+
+    /// Resolves a single ticket.
     pub(crate) fn resolve_one(&mut self, ticket: TicketId, outcome: &Outcome) {
-        if let Some(call) = self.calls.iter().rev().find(|call| call.first <= ticket.0) {
-            let index = call.count_through(ticket) - 1;
-            call.completion.resolve(index..index + 1, outcome);
+        let Some((at, index)) = self.find(ticket) else {
+            return;
+        };
+        let call = &mut self.calls[at];
+        call.completion.resolve(index..index + 1, outcome);
+        call.unresolved -= 1;
+        if call.unresolved == 0 {
+            self.calls.remove(at);
         }
     }
 
@@ -115,6 +132,8 @@ impl OpenTickets {
         while self.calls.front().is_some_and(|call| call.unresolved == 0) {
             self.calls.pop_front();
         }
+        // Height queries resolve immediately, and must not accumulate behind a stalled submission.
+        while self.calls.pop_back_if(|call| call.unresolved == 0).is_some() {}
     }
 
     /// Resolves all open tickets.

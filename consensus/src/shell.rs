@@ -162,6 +162,10 @@ impl<P: Protocol> Chain for ChainShell<P> {
         self.shared.protocol.refusal(envelope)
     }
 
+    fn deduplicates(&self) -> bool {
+        true
+    }
+
     fn errored(&self) -> watch::Receiver<bool> {
         self.shared.lifecycle.errored()
     }

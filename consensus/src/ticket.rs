@@ -5,12 +5,14 @@
 
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 
 use futures::Stream;
 use futures::task::AtomicWaker;
-use protos::BlockNumber;
+use protos::idempotent::{Disposition, IdempotentResponse, Position};
+use protos::status::{CHAIN_STOPPED, NOT_IDEMPOTENT, OUTCOME_UNKNOWN};
+use protos::{BlockNumber, Height};
 
 /// The number of the durable block that contains a submission, or the reason for failure.
 pub type Outcome = Result<BlockNumber, TicketError>;
@@ -23,11 +25,54 @@ pub enum TicketError {
     #[error("{reason}")]
     Dropped { reason: String },
     /// The chain stopped before ordering the submission. It is not in any block.
-    #[error("chain is stopped")]
+    #[error("{CHAIN_STOPPED}")]
     Halted,
     /// The chain failed while the block was being written. The submission may still appear in a block.
-    #[error("outcome unknown: {reason}")]
+    #[error("{OUTCOME_UNKNOWN}: {reason}")]
     Unknown { reason: String },
+}
+
+/// What a core adds to the [`Outcome`] of an idempotent submission. It precedes the outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Placement {
+    /// The envelope's position, provided that the outcome is a success.
+    At(Position),
+    /// This copy is not ordered, because the history does not reach back to its height. Contains the node's height.
+    Stale(Height),
+    /// This copy is not ordered, because the leader does not deduplicate.
+    Unsupported,
+}
+
+impl Placement {
+    pub(crate) fn outcome(self) -> Outcome {
+        match self {
+            Self::At(position) => Ok(position.block),
+            Self::Stale(_) => Err(TicketError::Unknown {
+                reason: "the envelope may be in a block that this node no longer remembers".to_owned(),
+            }),
+            Self::Unsupported => Err(TicketError::Dropped {
+                reason: format!(
+                    "{NOT_IDEMPOTENT}: the Raft leader runs Fabric or Ordain 0.2.0; submit a plain envelope"
+                ),
+            }),
+        }
+    }
+
+    /// Returns the response to an idempotent submission.
+    pub fn response(placement: Option<Self>, outcome: &Outcome) -> IdempotentResponse {
+        let info = outcome
+            .as_ref()
+            .err()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        match (placement, outcome) {
+            (Some(Self::At(position)), Ok(_)) => IdempotentResponse::ordered(position),
+            (Some(Self::Stale(height)), _) => IdempotentResponse::stale(height, info),
+            (Some(Self::Unsupported), _) => IdempotentResponse::unavailable(Disposition::Unsupported, info),
+            _ => IdempotentResponse::unavailable(Disposition::Unknown, info),
+        }
+    }
 }
 
 /// A submission's position in the order of arrival at a core. Assigned by the driver.
@@ -42,6 +87,7 @@ pub struct TimerToken(pub u64);
 pub fn tickets(count: usize) -> (Completion, Tickets) {
     let shared = Arc::new(Shared {
         outcomes: Mutex::new(vec![None; count]),
+        placements: OnceLock::new(),
         waker: AtomicWaker::new(),
     });
     let completion = Completion {
@@ -53,6 +99,8 @@ pub fn tickets(count: usize) -> (Completion, Tickets) {
 #[derive(Debug)]
 struct Shared {
     outcomes: Mutex<Vec<Option<Outcome>>>,
+    /// Allocated only for idempotent submissions.
+    placements: OnceLock<Vec<OnceLock<Placement>>>,
     waker: AtomicWaker,
 }
 
@@ -86,6 +134,13 @@ impl Tickets {
     /// Returns true if all outcomes have been read.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Returns the placement that belongs to the outcome that was read last.
+    pub fn placement(&self) -> Option<Placement> {
+        self.shared.placements.get()?[self.next.checked_sub(1)?]
+            .get()
+            .copied()
     }
 
     /// Returns the ticket of the first submission, which must exist.
@@ -131,6 +186,11 @@ pub struct Completion {
 }
 
 impl Completion {
+    pub(crate) fn place(&self, index: usize, placement: Placement) {
+        let empty = || vec![OnceLock::new(); self.shared.lock().len()];
+        self.shared.placements.get_or_init(empty)[index].get_or_init(|| placement);
+    }
+
     /// Sets the outcome of those submissions in `range` that have none yet.
     pub fn resolve(&self, range: Range<usize>, outcome: &Outcome) {
         if Arc::strong_count(&self.shared) == 1 {

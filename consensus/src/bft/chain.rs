@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use protos::status::ALREADY_PROCESSED;
 use protos::{ConsenterId, Envelope};
 
 use super::core::BftCore;
@@ -10,7 +11,7 @@ use super::driver::Driver;
 use super::identified::{IdentifiedSubmission, submitted_id};
 use super::inbox::Inbox;
 use super::opening::InitialState;
-use super::ordered::{ALREADY_PROCESSED, OrderedRequests, TOO_OLD};
+use super::ordered::{OrderedRequests, TOO_OLD};
 use crate::chain::ReceiveError;
 use crate::cluster_driver;
 use crate::consenter::HandleChainError;
@@ -60,7 +61,7 @@ impl Protocol for BftProtocol {
             return Some(ALREADY_PROCESSED);
         }
         // At level `accepted`, the client would not learn that the core has dropped the envelope.
-        (envelope.absent_below()?.0 < self.horizon.load(Ordering::Relaxed)).then_some(TOO_OLD)
+        (envelope.absent_below()?.0 < self.horizon.load(Ordering::Relaxed)).then(|| TOO_OLD.as_str())
     }
 
     fn receive(

@@ -17,8 +17,7 @@
 //! | [`proposal`] | builds and validates proposals, and converts them to and from blocks |
 //! | [`signature`] | signatures over blocks and view data |
 //! | [`records`] | [`Record`]: an entry in a member's log |
-//! | [`request`] | [`Request`]: a pending envelope and its identity |
-//! | `identified`, `request_map` | computes request ids outside the driver; lookups by id |
+//! | `identified` | computes request ids outside the driver |
 //! | [`validator`], `members` | [`BftValidator`]: the consenter's part of a config, and the members in it |
 //! | [`consenter`] | [`BftConsenter`]: creates the chains of a node |
 //! | [`opening`] | loads the initial state of a chain |
@@ -45,8 +44,6 @@ mod ordered;
 pub mod proposal;
 mod reach;
 pub mod records;
-pub mod request;
-mod request_map;
 pub mod signature;
 #[cfg(test)]
 mod testing;
@@ -54,6 +51,7 @@ mod testing;
 mod tests;
 pub mod validator;
 
+pub use crate::request;
 pub use consenter::BftConsenter;
 pub use ledger_only::StoppedBft;
 pub use options::BftConfig;

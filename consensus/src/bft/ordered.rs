@@ -3,18 +3,21 @@
 //! fault (`docs/spec/bft.md` §3.2).
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
+use std::sync::{LazyLock, Mutex};
+
+use protos::status::OUTCOME_UNKNOWN;
 
 use super::request::RequestId;
-use super::request_map::RequestMap;
+use crate::request_map::RequestMap;
 use crate::shell::lock;
 
-/// Clients match on this text.
-pub(super) const ALREADY_PROCESSED: &str = "failed to submit request: request already processed";
-
-/// The response to a copy that may be in a forgotten block. Clients match on its first two words.
-pub(super) const TOO_OLD: &str = "outcome unknown: the envelope was sent before the oldest block that this node \
-    remembers, so it may be ordered already; next: search the blocks for it before you resend it";
+/// The response to a copy that may be in a forgotten block.
+pub(super) static TOO_OLD: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "{OUTCOME_UNKNOWN}: the envelope was sent before the oldest block that this node remembers, so it may be \
+         ordered already; next: search the blocks for it before you resend it"
+    )
+});
 
 const REMEMBERED_MAX: usize = 16_384;
 

@@ -31,6 +31,8 @@ pub struct Limits {
     pub catch_up_factor: usize,
     /// Envelopes that are revalidated per event.
     pub checks: usize,
+    /// Envelopes that are remembered for idempotent submission.
+    pub history_requests: usize,
     /// Ticks for which the leader's list of active members must be stable before it is sent.
     pub stable_ticks: u32,
 }
@@ -49,6 +51,7 @@ impl Default for Limits {
             kept_entries: 4,
             catch_up_factor: 32,
             checks: 256,
+            history_requests: crate::history::REQUESTS_MAX,
             stable_ticks: 4,
         }
     }

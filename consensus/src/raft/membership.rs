@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use protos::ConsenterId;
 use protos::address::host_port;
+use protos::status::ACTIVE_OUT_OF;
 use protos::wire::etcdraft::Consenter;
 
 /// A membership change. A config update may change at most one member.
@@ -46,7 +47,7 @@ pub enum MembershipError {
     },
     /// The new set would have no quorum.
     #[error(
-        "{active} out of {now} nodes are alive, configuration will result in quorum loss: to {step}, \
+        "{active} {ACTIVE_OUT_OF} {now} nodes are alive, configuration will result in quorum loss: to {step}, \
          {quorum} of the resulting {members} consenters must be alive, but only {alive} are known to be alive"
     )]
     QuorumLoss {

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use configtx::consensus_metadata::{BFT, ConsensusMetadataError, ETCDRAFT, RaftMetadata};
 use configtx::identity::{Certificate, ChainError, TlsAuthorities, TlsCertificateError};
 use configtx::{Bundle, Severity};
+use protos::status::INVALID_CERTIFICATE;
 use protos::wire::etcdraft::Consenter;
 
 use super::membership::{MemberChange, MembershipError, address};
@@ -33,7 +34,7 @@ pub enum RaftMetadataError {
     New(Box<Self>),
     /// A consenter has an invalid certificate.
     #[error(
-        "consenter {consenter} has invalid certificate: verifying tls {side} cert{}: {}{source}",
+        "consenter {consenter} {INVALID_CERTIFICATE}: verifying tls {side} cert{}: {}{source}",
         numbered(serial.as_deref()),
         unknown_ca_prefix(source)
     )]

@@ -27,6 +27,14 @@ pub(super) struct VoteMetadata {
     pub(super) has_spare_vote: bool,
 }
 
+/// An empty field 100 in `raftpb.Message`, with which a leader declares that it deduplicates idempotent submissions. A
+/// term has one leader process, so the declaration cannot outlive a downgrade. Other implementations ignore it.
+pub(super) const DEDUPLICATES: &[u8] = b"\xa2\x06\x00";
+
+pub(super) fn declares_deduplication(message: &[u8]) -> bool {
+    protos::limits::contents(message, 100).next().is_some()
+}
+
 /// An encoded message for another member.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Outgoing {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, yield_now};
 
@@ -12,6 +14,7 @@ use super::writer::{Job, Writer};
 use crate::backlog::{Backlog, SUBMIT_BATCH_MAX};
 use crate::batch_timer::{BatchTimer, halt_requested};
 use crate::chain::{ChainFailure, Ended};
+use crate::history::OlderBlocks;
 use crate::lifecycle::{DriverExit, panic, panicked};
 use crate::shell::{DriverLink, SharedState};
 use crate::stopwatch::Stopwatch;
@@ -24,6 +27,7 @@ pub(super) struct Driver {
     halt: watch::Receiver<bool>,
     jobs: mpsc::Sender<Job>,
     events: mpsc::Receiver<Event>,
+    reads: FuturesUnordered<BoxFuture<'static, OlderBlocks>>,
     timer: BatchTimer,
     stopwatch: Stopwatch,
     backlog: Backlog,
@@ -47,6 +51,7 @@ impl Driver {
             halt: link.halt,
             jobs,
             events,
+            reads: FuturesUnordered::new(),
             timer: BatchTimer::stopped(),
             backlog: Backlog::new(link.mailbox, Arc::clone(&meter)),
             stopwatch: Stopwatch::new(meter),
@@ -71,6 +76,7 @@ impl Driver {
                     Some(event) => self.step(event),
                     None => self.exit = Some(DriverExit::Failed(panic("writer", "the writer exited before its driver"))),
                 },
+                Some(older) = self.reads.next(), if !self.reads.is_empty() => self.step(Event::HistoryRead(older)),
                 token = self.timer.fired() => self.step(Event::BatchTimerFired { token }),
                 () = halt_requested(&mut self.halt), if !halting => {
                     halting = true;
@@ -129,12 +135,18 @@ impl Driver {
                 self.timer = BatchTimer::stopped();
             }
             Action::Resolve { through, outcome } => self.backlog.open.resolve(through, &outcome),
-            Action::ResolveOne { ticket, outcome } => {
+            Action::ResolveOne {
+                ticket,
+                outcome: outcome @ Err(TicketError::Dropped { .. }),
+            } => {
                 // The client may already have received SUCCESS, so this log line is the only record.
                 let dropped = self.shared.dropped.fetch_add(1, Ordering::Relaxed) + 1;
                 tracing::warn!(channel = %self.support.channel_id(), dropped, ?outcome, "submission dropped");
                 self.backlog.open.resolve_one(ticket, &outcome);
             }
+            Action::ResolveOne { ticket, outcome } => self.backlog.open.resolve_one(ticket, &outcome),
+            Action::Place(ticket, placement) => self.backlog.open.place(ticket, placement),
+            Action::ReadHistory(read) => self.reads.push(read.spawn(Arc::clone(&self.support))),
             Action::Errored(error) => self.exit = Some(DriverExit::Failed(error.into())),
             Action::Finish => self.exit = Some(DriverExit::Ended(Ended::Halted)),
             Action::HandOver => self.exit = Some(DriverExit::Ended(Ended::OtherType)),

@@ -45,6 +45,31 @@ pub(crate) fn normal(name: &str, bytes: usize, config_seq: u64) -> Submission {
     }
 }
 
+/// Returns an idempotent submission whose nonce is `name`.
+pub(crate) fn copy(name: &str, absent_below: u64) -> Submission {
+    let signature = Bytes::copy_from_slice(name.as_bytes());
+    let signer = common::SignatureHeader {
+        creator: "client".into(),
+        nonce: signature.clone(),
+    };
+    let header = Some(common::Header {
+        channel_header: Bytes::from_static(b"\x08\x03"),
+        signature_header: signer.encode_to_vec().into(),
+    });
+    let payload = common::Payload {
+        header,
+        data: Bytes::new(),
+    }
+    .encode_to_vec()
+    .into();
+    let envelope =
+        Envelope::from_received(common::Envelope { payload, signature }.encode_to_vec().into()).unwrap();
+    Submission {
+        envelope: envelope.into_idempotent(protos::Height(absent_below)),
+        ..normal(name, 0, 0)
+    }
+}
+
 pub(crate) fn config(name: &str, config_seq: u64) -> Submission {
     Submission {
         kind: SubmissionKind::Config,

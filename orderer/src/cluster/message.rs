@@ -90,8 +90,12 @@ pub fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageError> {
             consensus_message(request.payload, &request.metadata, received)?,
         )),
         Some(Payload::SubmitRequest(request)) => {
+            let mut envelope = Envelope::from_received(unpadded(request.payload, received))?;
+            if let Some(height) = envelope.absent_below().filter(|_| request.mark.is_some()) {
+                envelope = envelope.into_idempotent(height);
+            }
             let message = ClusterMessage::Submit {
-                envelope: Envelope::from_received(unpadded(request.payload, received))?,
+                envelope,
                 config_seq: ConfigSeq(request.last_validation_seq),
                 mark: request.mark.map(mark_from_wire),
             };
@@ -190,7 +194,16 @@ impl Outgoing {
                     payload: Bytes::new(),
                     mark: mark.map(mark_to_wire),
                 };
-                self.push_request(SUBMIT_REQUEST, &rest, SUBMIT_PAYLOAD, &[envelope.into_entry()]);
+                let prefix = envelope
+                    .idempotent_height()
+                    .map(height_prefix)
+                    .unwrap_or_default();
+                self.push_request(
+                    SUBMIT_REQUEST,
+                    &rest,
+                    SUBMIT_PAYLOAD,
+                    &[prefix, envelope.into_entry()],
+                );
             }
         }
     }

@@ -8,6 +8,7 @@ use consensus::{HandleChainError, MetadataError, NotAvailable};
 use ledger::ReadError;
 use ledger::archive::ArchiveError;
 use ledger::index::IndexError;
+use protos::status::CHANNEL_EXISTS;
 use protos::{BlockNumber, ChannelId, block};
 
 use super::cluster_services::NoClusterIdentity;
@@ -24,7 +25,7 @@ pub enum JoinError {
     #[error("cannot join: {0}")]
     Refused(#[source] Cause),
     /// The channel already exists on this node.
-    #[error("cannot join: channel already exists")]
+    #[error("cannot join: {CHANNEL_EXISTS}")]
     AlreadyExists,
     /// A channel of that name is being removed.
     #[error("cannot join: channel pending removal")]

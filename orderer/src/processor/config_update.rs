@@ -26,6 +26,7 @@ use prost::Message;
 use protos::Envelope;
 use protos::envelope::Opened;
 use protos::limits::LimitError;
+use protos::status::INVALID_MAPPING;
 use protos::wire::common::{
     ChannelHeader, Envelope as WireEnvelope, Header, HeaderType, Payload, SignatureHeader,
 };
@@ -72,7 +73,7 @@ pub enum UpdateRefusal {
     #[error("consensus metadata update for channel config update is invalid: {0}")]
     Metadata(#[from] MetadataError),
     /// A consenter entry is not valid under the MSPs of the new config.
-    #[error("invalid consenter mapping: {0}")]
+    #[error("{INVALID_MAPPING}: {0}")]
     Entry(#[from] ConsenterError),
 }
 

@@ -7,6 +7,10 @@ use configtx::maintenance::MaintenanceError;
 use consensus::MetadataError;
 use protos::ChannelId;
 use protos::envelope::OpenError;
+use protos::status::{
+    CONFIG_REFUSED, ENVELOPE_TOO_LARGE, IDENTITY_EXPIRED, LIVENESS_UNKNOWN, MAINTENANCE, NO_CHANNEL,
+    ONLY_TRANSACTIONS,
+};
 use protos::wire::common::{HeaderType, Status};
 
 use super::config_update::UpdateRefusal;
@@ -18,13 +22,13 @@ pub enum ProcessError {
     #[error("could not determine channel ID: {0}")]
     Unreadable(OpenError),
     /// This node does not order for the channel.
-    #[error("channel does not exist")]
+    #[error("{NO_CHANNEL}")]
     UnknownChannel,
     /// The channel exists, but cannot order now.
     #[error("{reason}")]
     Unavailable { reason: String },
     /// A membership change cannot be validated yet.
-    #[error("it is not known yet which consenters are alive: the leader has not reported them to this node")]
+    #[error("it is {LIVENESS_UNKNOWN}: the leader has not reported them to this node")]
     MembersUnknown,
     /// A CONFIG envelope, which only orderers may create.
     #[error("message is of type that cannot be processed directly")]
@@ -33,11 +37,11 @@ pub enum ProcessError {
     #[error("message is of type that is no longer supported")]
     NoLongerSupported,
     /// Only config updates are allowed.
-    #[error("normal transactions are rejected: maintenance mode")]
+    #[error("{MAINTENANCE}: maintenance mode")]
     Maintenance,
     /// The channel's consensus type does not order this message type.
     #[error(
-        "message is of type {found}, and channels of consensus type {consensus} order endorser transactions (type {}) only",
+        "message is of type {found}, and channels of consensus type {consensus} {ONLY_TRANSACTIONS} (type {}) only",
         HeaderType::EndorserTransaction as i32
     )]
     Kind {
@@ -47,7 +51,7 @@ pub enum ProcessError {
     },
     #[error("message was empty")]
     Empty,
-    #[error("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes")]
+    #[error("message payload is {bytes} bytes and {ENVELOPE_TOO_LARGE} {bytes_max} bytes")]
     TooLarge {
         /// Total size of the payload, signature and unknown fields.
         bytes: usize,
@@ -55,7 +59,7 @@ pub enum ProcessError {
         bytes_max: usize,
     },
     /// The signer's certificate has expired.
-    #[error("broadcast client identity expired")]
+    #[error("{IDENTITY_EXPIRED}")]
     Expired,
     /// The signature header cannot be decoded.
     #[error("could not convert message to signed data: {0}")]
@@ -89,7 +93,7 @@ pub enum ProcessError {
     )]
     MaintenanceStep(MaintenanceError),
     /// The consenter rejects the config.
-    #[error("consensus refuses the config: {0}")]
+    #[error("{CONFIG_REFUSED}: {0}")]
     Consensus(MetadataError),
     /// A config envelope lacks the update from which it was created.
     #[error("config envelope has no last update")]

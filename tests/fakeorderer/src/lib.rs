@@ -309,6 +309,12 @@ impl tonic::server::StreamingService<Bytes> for Broadcast {
     type Future = std::future::Ready<Result<Response<Self::ResponseStream>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
+        if request.metadata().contains_key(protos::idempotent::METADATA) {
+            // Like Fabric, which finds no payload in the first request.
+            let rejection = Bytes::from(response(400, "envelope has no payload").encode_to_vec());
+            let messages = request.into_inner().take(1).map(move |_| Ok(rejection.clone()));
+            return std::future::ready(Ok(Response::new(Box::pin(messages) as Self::ResponseStream)));
+        }
         let level = request.metadata().get("x-acknowledge");
         let level = level.map(|value| value.to_str().unwrap().to_owned());
         self.0.acknowledge.lock().push(level);

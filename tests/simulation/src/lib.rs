@@ -18,5 +18,5 @@ pub mod raft;
 
 pub use bft::Bft;
 pub use bug::Bug;
-pub use kernel::{Protocol, Report, run};
+pub use kernel::{Protocol, Report, run, run_with_retries};
 pub use raft::Raft;

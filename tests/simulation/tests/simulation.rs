@@ -6,6 +6,7 @@
 //! | `cargo suite simulation bft` | only BFT; likewise `raft` |
 //! | `ORDAIN_SEEDS=a..b ...` | the seeds from a to b, excluding b, as one test per protocol that prints a summary |
 //! | `ORDAIN_FAIL_FAST=1 ORDAIN_SEEDS=a..b ...` | likewise, but stops at the first failure |
+//! | `... ::retries` | the seeds with idempotent clients and an outage of minutes; 20 by default |
 //! | `ORDAIN_SEED=n ... raft::seed` | one seed, with its trace |
 //!
 //! Seeds run in parallel and do not affect each other. A failure prints the violation and the command
@@ -27,10 +28,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use simulation::{Bft, Bug, Protocol, Raft, Report, run};
+use simulation::{Bft, Bug, Protocol, Raft, Report, run, run_with_retries};
 
 /// The seeds that run by default. One of them must catch each planted bug.
 const DEFAULT_SEEDS: Range<u64> = 0..300;
+const RETRY_SEEDS: Range<u64> = 0..20;
 const DETERMINISM_SEEDS: [u64; 4] = [3, 14, 159, 265];
 
 fn main() -> ExitCode {
@@ -83,12 +85,21 @@ impl Selection {
         match self {
             Self::Default => {
                 let seeds = DEFAULT_SEEDS.map(|seed| seed_test::<P>(seed, false));
-                self_checks::<P>().chain(seeds).collect()
+                self_checks::<P>()
+                    .chain(seeds)
+                    .chain([retries_test::<P>(RETRY_SEEDS, false)])
+                    .collect()
             }
-            Self::Traced(seed) => vec![seed_test::<P>(*seed, true)],
+            Self::Traced(seed) => vec![
+                seed_test::<P>(*seed, true),
+                retries_test::<P>(*seed..seed.saturating_add(1), true),
+            ],
             Self::Seeds(seeds) => {
                 let (name, seeds) = (format!("{}::seeds::{seeds:?}", P::NAME), seeds.clone());
-                vec![Trial::test(name, move || check_seeds::<P>(&seeds, threads))]
+                vec![
+                    retries_test::<P>(seeds.clone(), false),
+                    Trial::test(name, move || check_seeds::<P>(&seeds, threads)),
+                ]
             }
         }
     }
@@ -148,6 +159,30 @@ fn seed_test<P: Protocol>(seed: u64, verbose: bool) -> Trial {
             );
         }
         failure::<P>(seed, &report).map_or(Ok(()), |failure| Err(failure.into()))
+    })
+}
+
+fn retries_test<P: Protocol>(seeds: Range<u64>, verbose: bool) -> Trial {
+    Trial::test(format!("{}::retries", P::NAME), move || {
+        let (mut receipts, mut failures) = (0, Vec::new());
+        for seed in seeds {
+            let report = run_with_retries::<P>(seed, verbose);
+            receipts += report.receipts;
+            failures.extend(
+                report
+                    .violation
+                    .map(|violation| format!("ORDAIN_SEED={seed}: {violation}")),
+            );
+        }
+        println!("{}: {receipts} receipts", P::NAME);
+        if receipts == 0 {
+            failures.push("no submission has a receipt".to_owned());
+        }
+        if failures.is_empty() {
+            Ok(())
+        } else {
+            Err(failures.join("\n").into())
+        }
     })
 }
 

@@ -38,6 +38,7 @@
 //! | `renewal` | certificates of all nodes renewed with new keys |
 //! | `rotation` | certificate renewal with `ordain config rotate` |
 //! | `failover` | `ordain` with a connection file whose first node is down or crashes |
+//! | `idempotent` | resent envelopes during pauses, partitions, restarts and pruning |
 //! | `sdk` | an application written with the crate `sdk`, on nodes that are killed |
 //!
 //! Four long cases run only when a filter selects them: `10_000`, `500`, `any_damaged`. Network partitions and slow
@@ -57,6 +58,7 @@ mod cutting;
 mod failover;
 mod faults;
 mod hung_disk;
+mod idempotent;
 mod listeners;
 mod log_texts;
 mod many;
@@ -249,6 +251,14 @@ fn main() -> ExitCode {
         rotation::bft_rotation_restarts_only_for_enrolment_keys,
         failover::every_command_fails_over_and_reports_it,
         failover::submission_to_unresponsive_node_times_out,
+        idempotent::raft_submissions_survive_outage_of_paused_node,
+        idempotent::raft_submissions_survive_outage_of_partitioned_leader,
+        idempotent::bft_submissions_survive_outage_of_paused_node,
+        idempotent::bft_submissions_survive_outage_of_partitioned_leader,
+        idempotent::solo_copies_share_a_position_across_restarts,
+        idempotent::raft_copies_share_a_position_across_restarts,
+        idempotent::bft_copies_share_a_position_across_restarts,
+        idempotent::copy_older_than_the_unpruned_blocks_is_not_ordered,
         sdk::submissions_are_ordered_and_read_once_despite_killed_nodes,
     ];
     suite.run(&[&long[..], &cases, &with_fabric].concat())

@@ -64,8 +64,6 @@ pub(crate) async fn submissions_are_ordered_and_read_once_despite_killed_nodes()
     for _ in 0..SUBMITTERS {
         submitters.spawn(keep_submitting(client.clone(), receipts.clone(), stop.clone()));
     }
-    // After a disconnect, the client waits for envelopes that may still be ordered before it resends them. The wait is
-    // shorter than for an unreachable node, because the client detects that the process has exited.
     let timeout = Options::default().settle;
     let assert_progress = async |what: &str| {
         let count = || receipts.lock().expect("receipts").len();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use bytes::Bytes;
+use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock, TxId};
 use tokio::sync::watch;
 
@@ -69,12 +70,30 @@ impl Client {
     /// Submits a transaction, and returns its position once it is in a block. The transaction is committed at most
     /// once.
     ///
-    /// If the outcome of an attempt is unknown, the client searches the blocks for the envelope, and resends it only
-    /// when the first copy can no longer be committed. Returns [`Error::Unknown`] if this cannot be determined in time.
+    /// The orderers deduplicate, so the client resends after any failure. Fabric and Ordain 0.2.0 do not: the client then
+    /// sends one copy and searches the blocks for it. Returns [`Error::Unknown`] if the outcome is not known in time.
     ///
     /// Concurrent calls share a stream. Dropping the future does not cancel the transaction, which may still be committed.
     pub async fn submit(&self, data: impl Into<Bytes>) -> Result<Receipt, Error> {
         self.submissions.submit(data.into()).await
+    }
+
+    /// Like [`submit`](Self::submit) for a signed envelope, without the fallback: returns false if the orderers lack
+    /// idempotent submission. Not part of the API: exported for the load generator.
+    #[doc(hidden)]
+    pub async fn submit_signed(&self, envelope: Bytes) -> Result<bool, Error> {
+        let tx_id = || {
+            let header = Opened::open(envelope.clone())
+                .ok()
+                .and_then(|opened| opened.signature_header().ok())
+                .unwrap_or_default();
+            TxId::compute(&header.nonce, &header.creator)
+        };
+        let position = self
+            .submissions
+            .submit_idempotent(tx_id, |_| Ok(envelope.clone()))
+            .await?;
+        Ok(position.is_some())
     }
 
     /// Submits a transaction, and returns as soon as an orderer has accepted it. The transaction may be lost if that

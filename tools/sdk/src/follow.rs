@@ -14,6 +14,7 @@ use crate::Error;
 use crate::blocks::{Blocks, FirstBlock};
 use crate::channel::{Channel, StaleReads};
 use crate::cursor::{Cursor, CursorPosition};
+use crate::repeats::Repeats;
 
 /// The first transaction to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +64,7 @@ pub struct Transactions {
     entries: IntoIter<(usize, Bytes)>,
     /// Index of the last delivered transaction in that block.
     last: Option<usize>,
+    repeats: Option<Repeats>,
 }
 
 impl Transactions {
@@ -91,7 +93,16 @@ impl Transactions {
             block: None,
             entries: Vec::new().into_iter(),
             last: None,
+            repeats: None,
         })
+    }
+
+    /// Skips a transaction if one of the previous 200,000 in this stream has the same creator and nonce. A faulty BFT
+    /// leader, or a client that resends a plain envelope, can cause such repeats. Blocks before the start are not read.
+    #[must_use]
+    pub fn drop_repeats(mut self) -> Self {
+        self.repeats.get_or_insert_default();
+        self
     }
 
     /// Waits for the next transaction. Cancel safe, and can be called again after an error. Returns `None` only when
@@ -144,7 +155,13 @@ impl Transactions {
         let position = self.cursor.as_ref().and_then(Cursor::position);
         let done = position.filter(|position| position.block == block.number().0);
         let done = done.map_or(0, |position| position.index + 1);
-        let left = entries.into_iter().enumerate().skip(done);
+        let left = entries.into_iter().enumerate().filter(|(index, entry)| {
+            let is_repeat = self
+                .repeats
+                .as_mut()
+                .is_some_and(|repeats| repeats.is_repeat(entry));
+            !is_repeat && *index >= done
+        });
         self.entries = left.collect::<Vec<_>>().into_iter();
         (self.block, self.last) = (Some(block), None);
         Ok(())

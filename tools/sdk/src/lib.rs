@@ -68,6 +68,7 @@ mod orderer;
 pub mod participation;
 #[cfg(feature = "pkcs11")]
 pub mod pkcs11;
+mod repeats;
 mod submit;
 pub mod verify;
 #[cfg(feature = "admin")]

@@ -9,8 +9,8 @@ pub struct Options {
     pub connect: Duration,
     /// Maximum time without a response or a new block before another orderer is tried.
     pub silence: Duration,
-    /// How long to search the blocks for a submission after its stream broke, before resending it. Orderers retry an
-    /// accepted envelope for 60 seconds. The channel's `BatchTimeout` is added to this duration.
+    /// How long to search the blocks for a submission after its stream broke, before its outcome is reported as unknown.
+    /// Applies only to orderers without idempotent submission. The channel's `BatchTimeout` is added to this duration.
     pub settle: Duration,
     /// Overall timeout for a call. Should be longer than [`settle`](Self::settle).
     pub patience: Duration,

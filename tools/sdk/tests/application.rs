@@ -117,16 +117,16 @@ async fn all_orderers_down_reports_reason_in_time() {
 }
 
 #[tokio::test]
-async fn envelope_is_resent_after_break_before_ordering() {
+async fn plain_envelope_is_not_resent_after_a_break() {
     let faults = Faults {
         break_at: Some(0),
         ..Faults::default()
     };
     let (orderer, first) = FakeOrderer::start(faults, 1, None).await;
     let (_replica, second) = orderer.start_replica(Faults::default()).await;
-    let receipt = client(&[first, second]).submit("hello").await.unwrap();
-    assert_eq!(receipt.block, 1);
-    assert_eq!(ordered(&orderer, second).await, ["hello"]);
+    let error = client(&[first, second]).submit("hello").await.unwrap_err();
+    assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
+    assert_eq!(orderer.blocks().len(), 1);
 }
 
 #[tokio::test]
@@ -152,6 +152,7 @@ async fn client_fails_over_from_silent_orderer() {
     let (orderer, first) = FakeOrderer::start(faults, 1, None).await;
     let (_replica, second) = orderer.start_replica(Faults::default()).await;
     let client = client(&[first, second]);
+    assert!(matches!(client.submit("lost").await, Err(Error::Unknown { .. })));
     client.submit("hello").await.unwrap();
     assert_eq!(ordered(&orderer, second).await, ["hello"]);
 }
@@ -225,6 +226,25 @@ async fn leaderless_orderer_is_skipped() {
     let (_replica, second) = orderer.start_replica(Faults::default()).await;
     client(&[first, second]).submit("hello").await.unwrap();
     assert_eq!(ordered(&orderer, second).await, ["hello"]);
+}
+
+#[tokio::test]
+async fn repeats_are_dropped_only_on_request() {
+    let faults = Faults {
+        duplicate: Some(0),
+        ..Faults::default()
+    };
+    let (orderer, address) = FakeOrderer::start(faults, 1, None).await;
+    submit(address, 2).await;
+    assert_eq!(ordered(&orderer, address).await, ["0", "0", "1"]);
+    let mut transactions = client(&[address])
+        .follow(Start::Oldest)
+        .await
+        .unwrap()
+        .drop_repeats();
+    for block in [1, 3] {
+        assert_eq!(transactions.next().await.unwrap().unwrap().block, block);
+    }
 }
 
 /// Submits `count` transactions, each in its own block.

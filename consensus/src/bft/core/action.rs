@@ -11,7 +11,7 @@ use crate::bft::proposal::ExpectedBlock;
 use crate::bft::request::RequestInfo;
 use crate::chain::Ended;
 use crate::support::WriteError;
-use crate::ticket::{Outcome, TicketId, TimerToken};
+use crate::ticket::{Outcome, Placement, TicketId, TimerToken};
 use crate::transport::{ClusterMessage, MessageKind, Peer};
 use crate::wal::LogWrite;
 
@@ -69,6 +69,8 @@ pub enum Action {
         tickets: Vec<TicketId>,
         outcome: Outcome,
     },
+    /// Add a placement to the outcome of an idempotent submission.
+    Place(TicketId, Placement),
     /// Log an event for operators and tools.
     Notice(Notice),
     /// A block could not be written. The chain has failed.

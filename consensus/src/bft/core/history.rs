@@ -5,20 +5,17 @@
 //! ──────────────────┼─────────────┼──────────────────┼──────────────┤
 //! ```
 //!
-//! A copy states a height below which its request is in no block. The copy is new only if the history reaches back to that
-//! height and lacks the request. A copy without a height is new if the history lacks the request.
+//! A copy without a height is new if the history lacks the request.
 
 use std::collections::VecDeque;
 
+use protos::idempotent::{Position, QUERY};
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
 
 use crate::bft::request::{Request, RequestId};
-use crate::bft::request_map::RequestMap;
+use crate::history::{Lookup, REQUESTS_MAX, RequestIndex};
 use crate::requirements::{HISTORY_BYTES, data_bytes};
-
-/// Forty times the pool of a channel that `ordain` creates. A full history takes about 26 MB.
-const REQUESTS_MAX: usize = 200_000;
 
 /// The size of a [`RequestHistory`]. A simulation reduces it, so that short chains exceed it.
 #[derive(Clone, Copy, Debug)]
@@ -70,37 +67,14 @@ impl BlockRequests {
     }
 }
 
-/// 96 bits of each hash of a [`RequestId`]. Matching the key of another client requires a second preimage.
-type Key = [u8; 24];
-
-fn key(request: &RequestId) -> Key {
-    let mut key = Key::default();
-    key[..12].copy_from_slice(&request.id[..12]);
-    key[12..].copy_from_slice(&request.client[..12]);
-    key
-}
-
-/// The result of searching the history for a copy of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lookup {
-    New,
-    Ordered(BlockNumber),
-    /// The request may be in a forgotten block.
-    TooOld,
-}
-
 /// The requests in a member's newest blocks. The default is the history of a ledger with only a genesis block.
 #[derive(Clone, Debug, Default)]
 pub struct RequestHistory {
     limits: HistoryLimits,
-    newest: RequestMap<BlockNumber, Key>,
-    /// Oldest first.
-    requests: VecDeque<(Key, BlockNumber)>,
+    index: RequestIndex,
     /// The blocks of the common window with their sizes, oldest first.
     common: VecDeque<(BlockNumber, usize)>,
     common_bytes: usize,
-    /// The history is complete from this height on.
-    first: Height,
 }
 
 impl RequestHistory {
@@ -125,9 +99,9 @@ impl RequestHistory {
     /// The lowest height that a client may state. It leaves a quarter of the history for the blocks that are added while
     /// an acknowledged envelope waits for the core.
     pub(super) fn horizon(&self) -> Height {
-        let reserved = self.requests.iter().nth_back(self.limits.requests / 4 * 3);
-        let after = reserved.map_or(0, |(_, number)| number.next().min(self.common_start()).0);
-        self.first.max(Height(after))
+        let reserved = self.index.block_before(self.limits.requests / 4 * 3);
+        let after = reserved.map_or(0, |number| number.next().min(self.common_start()).0);
+        self.index.first().max(Height(after))
     }
 
     fn common_start(&self) -> BlockNumber {
@@ -138,18 +112,22 @@ impl RequestHistory {
 
     /// Returns the newest remembered block that contains the request.
     pub(super) fn block_of(&self, id: &RequestId) -> Option<BlockNumber> {
-        self.newest.get(&key(id)).copied()
+        self.index.newest_block(id.into())
     }
 
     pub(super) fn is_in_common_window(&self, id: &RequestId) -> bool {
         self.block_of(id) >= Some(self.common_start())
     }
 
+    pub(super) fn position(&self, id: &RequestId) -> Option<Position> {
+        self.index.position(id.into())
+    }
+
     pub(super) fn look_up(&self, copy: &Request) -> Lookup {
-        match (self.block_of(&copy.id), copy.submission.envelope.absent_below()) {
-            (Some(number), _) => Lookup::Ordered(number),
-            (None, Some(height)) if height < self.first => Lookup::TooOld,
-            (None, _) => Lookup::New,
+        let envelope = &copy.submission.envelope;
+        match self.index.look_up((&copy.id).into(), envelope.absent_below()) {
+            Lookup::New if envelope.idempotent_height() == Some(QUERY) => Lookup::TooOld,
+            lookup => lookup,
         }
     }
 
@@ -159,8 +137,9 @@ impl RequestHistory {
         match self.look_up(copy) {
             Lookup::New => true,
             Lookup::TooOld => false,
-            Lookup::Ordered(number) => {
-                let passed = self.first.max(Height(number.next().0));
+            Lookup::Ordered(first) => {
+                let number = self.block_of(&copy.id).unwrap_or(first.block);
+                let passed = self.index.first().max(Height(number.next().0));
                 number < self.common_start() && copy.submission.envelope.absent_below() >= Some(passed)
             }
         }
@@ -168,11 +147,10 @@ impl RequestHistory {
 
     pub(super) fn add(&mut self, block: &BlockRequests) {
         if block.number > self.height().next_number() {
-            self.first = Height(block.number.0);
+            self.index.skip_to(Height(block.number.0));
         }
-        for key in block.ids.iter().map(key) {
-            self.newest.insert(key, block.number);
-            self.requests.push_back((key, block.number));
+        for (index, id) in (0..).zip(&block.ids) {
+            self.index.push(id.into(), Position::new(block.number, index));
         }
         self.common_bytes += block.bytes;
         self.common.push_back((block.number, block.bytes));
@@ -182,20 +160,7 @@ impl RequestHistory {
         {
             self.common_bytes -= bytes;
         }
-        self.forget_oldest();
-    }
-
-    fn forget_oldest(&mut self) {
-        let common_start = self.common_start();
-        while self.requests.len() > self.limits.requests
-            && let Some((key, number)) = self.requests.pop_front_if(|(_, number)| *number < common_start)
-        {
-            self.first = self.first.max(Height(number.next().0));
-            // A later block may contain the same request.
-            if self.newest.get(&key) == Some(&number) {
-                self.newest.remove(&key);
-            }
-        }
+        self.index.trim(self.limits.requests, self.common_start());
     }
 }
 
@@ -225,15 +190,18 @@ mod tests {
                 .map(|number| number.0)
         };
         assert_eq!([1, 2, 3, 4].map(of), [None, Some(2), Some(2), Some(3)]);
-        assert_eq!(history.first, Height(2));
+        assert_eq!(history.index.first(), Height(2));
     }
 
     #[test]
     fn oversized_blocks_are_remembered_by_request_count() {
         let blocks = (1..=20).map(|number| block(number.into(), &[number], 2 * HISTORY_BYTES));
         let history = RequestHistory::new(HistoryLimits::new(HISTORY_BYTES, 8), blocks);
-        assert_eq!((history.common.len(), history.newest.len()), (1, 8));
-        assert_eq!((history.first, history.horizon()), (Height(13), Height(15)));
+        assert_eq!((history.common.len(), history.index.len()), (1, 8));
+        assert_eq!(
+            (history.index.first(), history.horizon()),
+            (Height(13), Height(15))
+        );
     }
 
     #[test]

@@ -3,23 +3,23 @@
 use std::collections::BTreeSet;
 
 use protos::ConsenterId;
+use protos::idempotent::QUERY;
 use protos::wire::smartbftprotos::Proposal;
 
-use super::Notice;
-use super::history::{BlockRequests, Lookup, RequestHistory};
+use super::history::{BlockRequests, RequestHistory};
 use super::log::Log;
 use super::membership::Membership;
 use super::queue::{RequestQueue, TimedRequest};
 use super::step::Step;
+use super::{Action, Notice};
 use crate::bft::options::BftConfig;
 use crate::bft::proposal::into_block;
 use crate::bft::request::{Request, RequestId};
 use crate::chain::{Submission, SubmissionKind};
+use crate::history::Lookup;
 use crate::support::RevalidateError;
-use crate::ticket::{TicketError, TicketId};
+use crate::ticket::{Placement, TicketError, TicketId};
 use crate::wal::LogWrite;
-
-const FORGOTTEN: &str = "the envelope may be in a block that this node no longer remembers";
 
 /// Each pending request is in no block below the height of the history.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +34,8 @@ pub(super) struct Pool {
     dropped: u64,
     /// Number of requests in the blocks that were added since startup.
     ordered: u64,
+    /// Set by the first idempotent submission.
+    reports_positions: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -93,23 +95,27 @@ impl Pool {
         ctx: &mut Step<'_>,
     ) -> bool {
         let id = request.id;
-        let outcome = match self.history.look_up(&request) {
-            Lookup::Ordered(number) => Ok(number),
-            Lookup::TooOld if !self.queue.contains(&id) => {
-                let reason = FORGOTTEN.to_owned();
-                Err(TicketError::Unknown { reason })
+        let stated = request.submission.envelope.idempotent_height();
+        self.reports_positions |= stated.is_some();
+        let placement = match self.history.look_up(&request) {
+            Lookup::Ordered(position) => Placement::At(position),
+            Lookup::TooOld if stated == Some(QUERY) || !self.queue.contains(&id) => {
+                Placement::Stale(self.history.height())
             }
-            Lookup::New | Lookup::TooOld => match self.admit(request, members.own(), members, ctx) {
-                Ok(()) => {
-                    self.queue.add_ticket(&id, ticket);
-                    return true;
+            Lookup::New | Lookup::TooOld => {
+                if let Err(error) = self.admit(request, members.own(), members, ctx) {
+                    let reason = error.to_string();
+                    ctx.resolve(vec![ticket], Err(TicketError::Dropped { reason }));
+                    return false;
                 }
-                Err(error) => Err(TicketError::Dropped {
-                    reason: error.to_string(),
-                }),
-            },
+                self.queue.add_ticket(&id, ticket);
+                return true;
+            }
         };
-        ctx.resolve(vec![ticket], outcome);
+        if stated.is_some() {
+            ctx.push(Action::Place(ticket, placement));
+        }
+        ctx.resolve(vec![ticket], placement.outcome());
         false
     }
 
@@ -149,9 +155,17 @@ impl Pool {
 
     /// Removes the requests of a new block, and resolves their tickets.
     pub(super) fn remove_ordered(&mut self, block: &BlockRequests, ctx: &mut Step<'_>) {
+        self.history.add(block);
         let (mut tickets, mut removed) = (Vec::new(), Vec::new());
         for pending in block.ids.iter().filter_map(|id| self.queue.remove(id)) {
             removed.push(pending.request.info());
+            if self.reports_positions
+                && let Some(position) = self.history.position(&pending.request.id)
+            {
+                for ticket in &pending.tickets {
+                    ctx.push(Action::Place(*ticket, Placement::At(position)));
+                }
+            }
             tickets.extend(pending.tickets);
         }
         self.ordered += block.ids.len() as u64;
@@ -164,7 +178,6 @@ impl Pool {
             let ordered: BTreeSet<_> = block.ids.iter().collect();
             self.restored.retain(|request| !ordered.contains(&request.id));
         }
-        self.history.add(block);
     }
 
     pub(super) fn revalidate_all(&mut self, members: &Membership, ctx: &mut Step<'_>) {

@@ -6,8 +6,8 @@ use protos::ConsenterId;
 
 use crate::bft::options::BftConfig;
 use crate::bft::request::{Request, RequestId};
-use crate::bft::request_map::RequestMap;
 use crate::chain::SubmissionKind;
+use crate::request_map::RequestMap;
 use crate::ticket::TicketId;
 
 /// Lower bound of each member's byte quota for pending requests.

@@ -4,13 +4,13 @@ use protos::{ConsenterId, Height};
 
 use super::BftCore;
 use super::accepted::Phase;
-use super::history::Lookup;
 use super::shutdown::RunState;
 use super::step::Snapshot;
 use crate::backlog_limit::BacklogState;
 use crate::bft::request::{Request, RequestId};
 use crate::chain::{ClusterStatus, Ended, Submission};
 use crate::consenter::Members;
+use crate::history::Lookup;
 use crate::meter::{BftCounts, BftState, ChainLoad};
 use crate::wal::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
 

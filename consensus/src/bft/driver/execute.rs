@@ -57,6 +57,7 @@ impl Driver {
             Action::EndCatchUp => self.pull.end(),
             Action::ArmBatchTimer { token, after } => self.io.timer = BatchTimer::armed(token, after),
             Action::Resolve { tickets, outcome } => self.resolve(&tickets, &outcome),
+            Action::Place(ticket, placement) => self.io.backlog.open.place(ticket, placement),
             Action::Notice(notice) => self.notice(&notice),
             Action::Errored(error) => self.io.fail(ChainFailure::Write(error)),
             Action::Broken { reason } => self.io.fail(ChainFailure::Broken { reason }),

@@ -10,9 +10,10 @@ use protos::{BlockNumber, ConsenterId};
 use super::block_queue::BlockJob;
 use crate::chain::Ended;
 use crate::consenter::ConsenterMetadata;
+use crate::history::HistoryRead;
 use crate::member::Member;
 use crate::support::WriteError;
-use crate::ticket::{Outcome, TicketId, TimerToken};
+use crate::ticket::{Outcome, Placement, TicketId, TimerToken};
 use crate::transport::{ClusterMessage, MessageKind, Peer, VectoredMessage};
 use crate::wal::LogWrite;
 
@@ -104,6 +105,10 @@ pub enum Action {
         tickets: Vec<TicketId>,
         outcome: Outcome,
     },
+    /// Add a placement to the outcome of an idempotent submission.
+    Place(TicketId, Placement),
+    /// Read blocks from the ledger, and report the result as `Event::HistoryRead`.
+    ReadHistory(HistoryRead),
     /// Log an event for operators and tools.
     Notice(Notice),
     /// A block could not be written. The chain has failed.

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use prost::Message as _;
-use protos::Envelope;
 use protos::block::{self, header_hash};
+use protos::{BlockNumber, Envelope};
 
 use super::Event;
 use super::apply::Link;
@@ -78,6 +78,12 @@ impl BlockQueue {
 
     pub(super) fn is_empty(&self) -> bool {
         self.batches.is_empty()
+    }
+
+    /// Returns the number that the block of the newest batch has or will have.
+    pub(super) fn last_number(&self) -> BlockNumber {
+        let built = matches!(self.batches.front(), Some((Stage::Built(_), _)));
+        BlockNumber(self.link.number.0 + self.batches.len() as u64 - u64::from(built))
     }
 
     pub(super) fn ends_with_config(&self) -> bool {

@@ -11,6 +11,7 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Height};
 
 use super::block_queue::BuiltBlock;
 use crate::chain::Submission;
+use crate::history::OlderBlocks;
 use crate::member::Member;
 use crate::raft::Limits;
 use crate::raft::error::StateError;
@@ -54,6 +55,8 @@ pub enum Event {
     TransferLeadership,
     /// The result of [`Action::Build`](super::Action::Build).
     Built(BuiltBlock),
+    /// The result of [`Action::ReadHistory`](super::Action::ReadHistory).
+    HistoryRead(OlderBlocks),
     /// The timer started by [`Action::ArmBatchTimer`](super::Action::ArmBatchTimer) has expired.
     BatchTimerFired { token: TimerToken },
     /// All [`Action::Persist`](super::Action::Persist) writes up to `number` are durable.

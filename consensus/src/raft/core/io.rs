@@ -82,6 +82,9 @@ impl RaftCore {
         match read {
             Ok(incoming) => {
                 self.tracker.lag.record(view!(self), &incoming);
+                if incoming.is_from_leader() && wire::declares_deduplication(payload) {
+                    self.forwarding.note_deduplication(incoming.term);
+                }
                 if incoming.contradicts {
                     self.tracker.suspect_fork(view!(self), from, ctx);
                 }
@@ -158,7 +161,10 @@ impl RaftCore {
 
     /// Sends raft messages, with cluster metadata from leaders and candidates.
     fn send(&mut self, messages: Vec<wire::Outgoing>, ctx: &mut StepContext<'_>) {
-        for outgoing in messages {
+        for mut outgoing in messages {
+            if self.node.leads() {
+                outgoing.payload.push(Bytes::from_static(wire::DEDUPLICATES));
+            }
             let metadata = match self.state {
                 RunState::Running | RunState::Halting => {
                     self.active

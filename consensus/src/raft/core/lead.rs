@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use blockcutter::Receiver;
-use protos::{ConfigSeq, ConsenterId, Envelope};
+use protos::idempotent::Position;
+use protos::{ConfigSeq, ConsenterId, Envelope, Height};
 
 use super::apply::{ApplyState, Link};
 use super::block_queue::{BlockQueue, BuiltBlock};
@@ -22,6 +23,7 @@ use super::pending::{Arrival, PendingQueue};
 use super::persist::LogWrites;
 use super::{Action, Notice};
 use crate::chain::{Submission, SubmissionKind};
+use crate::history::{RequestIndex, RequestKey};
 use crate::raft::node::{Node, Settings};
 use crate::ticket::TimerToken;
 use crate::transport::{ForwardMark, PLACEHOLDER_SEQ};
@@ -80,6 +82,8 @@ struct LeaderState {
     change_at: Option<u64>,
     /// The last sequence number accepted, per sender and run.
     last_accepted: BTreeMap<(ConsenterId, u64), u64>,
+    /// The blocks of the idempotent submissions in this term, including uncommitted ones.
+    admitted: RequestIndex,
     timer: Option<TimerToken>,
     /// The batch timer expired, and the batch is not proposed yet.
     is_overdue: bool,
@@ -99,6 +103,7 @@ impl LeaderState {
             proposed: VecDeque::new(),
             change_at: None,
             last_accepted: BTreeMap::new(),
+            admitted: RequestIndex::default(),
             timer: None,
             is_overdue: false,
             transfer_at: None,
@@ -116,6 +121,24 @@ impl LeaderState {
         if !batch.is_empty() {
             self.blocks.push(batch, SubmissionKind::Normal);
         }
+    }
+
+    /// Whether the envelope may be in a block from `stated` on. The sender has searched the earlier blocks, and responds
+    /// to its client when it receives that block.
+    fn may_have_ordered(&self, key: RequestKey, stated: Height) -> bool {
+        stated < self.admitted.first() || self.admitted.newest_block(key) >= Some(stated.next_number())
+    }
+
+    /// Remembers the envelope that has just entered the cutter.
+    fn remember(&mut self, key: RequestKey, count_max: usize) {
+        let last = self.blocks.last_number();
+        let block = if self.cutter.is_pending() {
+            last.next()
+        } else {
+            last
+        };
+        self.admitted.push(key, Position::new(block, 0));
+        self.admitted.trim(count_max, block);
     }
 
     /// Accepts each sequence number once, in order. An empty envelope that is not a placeholder skips all numbers up to
@@ -398,11 +421,26 @@ impl Proposer<'_> {
         if queued.kind == SubmissionKind::Config {
             return self.order_config(leading, queued, ctx);
         }
+        let copy = queued
+            .envelope
+            .idempotent_height()
+            .map(|stated| (self.key(&queued), stated));
+        if copy.is_some_and(|(key, stated)| leading.may_have_ordered(key, stated)) {
+            return true;
+        }
         let ordered = leading.cutter.ordered(queued.envelope);
         for batch in ordered.batches {
             leading.blocks.push(batch, SubmissionKind::Normal);
         }
+        if let Some((key, _)) = copy {
+            leading.remember(key, self.settings.limits.history_requests);
+        }
         true
+    }
+
+    fn key(&mut self, queued: &QueuedEnvelope) -> RequestKey {
+        let known = queued.own.and_then(|slot| self.pending.get(slot)?.request);
+        known.unwrap_or_else(|| self.pending.history.key(queued.envelope.entry()))
     }
 
     /// Cuts the pending batch, then proposes the config in a block of its own.

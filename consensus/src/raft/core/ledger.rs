@@ -226,7 +226,7 @@ impl RaftCore {
         let facts = config_facts(block);
         let tickets = self
             .apply
-            .match_block(&mut self.pending, block, number, facts.as_ref());
+            .match_block(&mut self.pending, block, number, facts.as_ref(), ctx);
         ctx.resolve(tickets, Ok(number));
     }
 
@@ -250,6 +250,9 @@ impl RaftCore {
                 let (number, reason) = (tip.number, error.to_string());
                 return self.fail(WriteError { number, reason }, ctx);
             }
+        }
+        if tip.number != self.apply.tip().number {
+            self.pending.history.reset();
         }
         self.apply.set_tip(tip);
         self.record_end_of_pull(ctx);

@@ -168,6 +168,7 @@ impl RaftCore {
             Event::Unsent { to, numbers } => self.pending.mark_unsent(view!(self), to, &numbers),
             Event::Unreachable { to } => self.node.unreachable(to),
             Event::Built(block) => self.leadership.block_built(block),
+            Event::HistoryRead(older) => self.pending.history.extend(older),
             Event::BatchTimerFired { token } => self.leadership.timer_fired(token),
             Event::Persisted { number } => self.persisted(number, ctx),
             Event::Written { number } => self.written(number, ctx),
@@ -221,6 +222,7 @@ impl RaftCore {
             self.leadership.discard(&self.pending.recheck(view!(self), ctx));
             self.forwarding
                 .forward_to_leader(view!(self), &mut self.pending, &mut self.leadership, ctx);
+            self.pending.finish_checks(&mut self.apply, ctx);
             self.lead(ctx);
             // The messages sent below carry the list of seen members, so the list is persisted first.
             self.persist_seen_members(ctx);

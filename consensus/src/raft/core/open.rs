@@ -193,7 +193,7 @@ impl RaftCore {
             config: start.config,
             members,
             tracker: PeerTracker::new(start.removed.filter(|removed| removed.id != start.id)),
-            pending: PendingQueue::new(start.seed),
+            pending: PendingQueue::new(start.seed, start.limits.history_requests),
             forwarding: Forwarder::new(start.incarnation),
             leadership: Leadership::default(),
             invariants: Invariants::default(),

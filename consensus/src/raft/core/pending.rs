@@ -17,8 +17,11 @@ use super::config_facts::ConfigFacts;
 use super::context::{StepContext, View};
 use crate::block_source::MAYBE_PRUNED;
 use crate::chain::{Submission, SubmissionKind};
+use crate::history::{LazyHistory, RequestKey};
 use crate::ticket::{TicketError, TicketId};
 use crate::wal::SavedEnvelope;
+
+mod idempotent;
 
 /// Position in order of arrival. Never reused.
 pub(super) type Arrival = u64;
@@ -41,6 +44,8 @@ pub(super) struct PendingEnvelope {
     /// The envelope is known not to have been transmitted under that number.
     pub(super) is_unsent: bool,
     key: EnvelopeKey,
+    /// Set for an idempotent submission.
+    pub(super) request: Option<RequestKey>,
 }
 
 impl PendingEnvelope {
@@ -62,6 +67,7 @@ impl PendingEnvelope {
             number: None,
             is_unsent: false,
             key: EnvelopeKey { hash: None, update },
+            request: None,
         }
     }
 }
@@ -91,10 +97,15 @@ pub(super) struct PendingQueue {
     recheck_from: Option<Arrival>,
     /// Number of envelopes dropped since startup because of config changes.
     dropped: u64,
+    pub(super) history: LazyHistory,
+    /// The idempotent submissions.
+    by_request: BTreeSet<(RequestKey, Arrival)>,
+    /// Copies that were found in the history during this step.
+    found: Vec<(BlockNumber, TicketId)>,
 }
 
 impl PendingQueue {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, history_requests: usize) -> Self {
         Self {
             slots: VecDeque::new(),
             first: 0,
@@ -106,6 +117,9 @@ impl PendingQueue {
             hasher: FixedState::with_seed(seed),
             recheck_from: None,
             dropped: 0,
+            history: LazyHistory::new(history_requests),
+            by_request: BTreeSet::new(),
+            found: Vec::new(),
         }
     }
 
@@ -170,7 +184,11 @@ impl PendingQueue {
         });
     }
 
-    fn push(&mut self, waiting: PendingEnvelope) {
+    fn push(&mut self, mut waiting: PendingEnvelope) {
+        if waiting.envelope.idempotent_height().is_some() {
+            let key = *waiting.request.insert(self.history.key(waiting.envelope.entry()));
+            self.by_request.insert((key, self.end()));
+        }
         self.count += 1;
         self.bytes += waiting.envelope.entry().len();
         self.slots.push_back(Some(waiting));
@@ -223,6 +241,9 @@ impl PendingQueue {
         let waiting = self.slots.get_mut(at)?.take()?;
         if let Some(hash) = waiting.key.hash {
             self.by_hash.remove(&(hash, position));
+        }
+        if let Some(key) = waiting.request {
+            self.by_request.remove(&(key, position));
         }
         self.count -= 1;
         self.bytes -= waiting.envelope.entry().len();
@@ -308,6 +329,7 @@ impl PendingQueue {
     fn take_all(&mut self) -> Vec<PendingEnvelope> {
         self.first = self.end();
         self.by_hash.clear();
+        self.by_request.clear();
         (self.count, self.bytes) = (0, 0);
         self.slots.drain(..).flatten().collect()
     }

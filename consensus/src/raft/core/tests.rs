@@ -12,6 +12,7 @@ mod eviction;
 mod forks;
 mod forwarding;
 mod hung_disk;
+mod idempotent;
 mod invariants;
 mod lag;
 mod logs;

@@ -93,6 +93,8 @@ impl Driver {
                 self.io.timer = BatchTimer::stopped();
             }
             Action::Resolve { tickets, outcome } => self.io.backlog.open.resolve_listed(&tickets, &outcome),
+            Action::Place(ticket, placement) => self.io.backlog.open.place(ticket, placement),
+            Action::ReadHistory(read) => self.queries.read_history(Arc::clone(&self.io.support), read),
             Action::Notice(notice) => self.notice(&notice),
             Action::Errored(error) => self.io.fail(ChainFailure::Write(error)),
             Action::Broken { reason } => {

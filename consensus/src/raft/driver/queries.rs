@@ -9,6 +9,7 @@ use protos::{BlockNumber, Height};
 use tokio::time::sleep;
 
 use crate::block_source::{BlockSource, Fork, read_pulled};
+use crate::history::{HistoryRead, OlderBlocks};
 use crate::member::Member;
 use crate::raft::notices::Notices;
 use crate::raft::responses::{ChannelQuery, ChannelStatus};
@@ -32,6 +33,7 @@ pub(super) enum QueryResult {
     Height(Option<Height>),
     /// Proof of a fork, if there is one.
     Fork(Option<Fork>),
+    History(OlderBlocks),
 }
 
 pub(super) struct PeerQueries {
@@ -42,6 +44,7 @@ pub(super) struct PeerQueries {
     blocks: Option<BoxFuture<'static, QueryResult>>,
     config: Option<BoxFuture<'static, QueryResult>>,
     height: Option<BoxFuture<'static, QueryResult>>,
+    history: Option<BoxFuture<'static, QueryResult>>,
     fork: Option<BoxFuture<'static, QueryResult>>,
 }
 
@@ -54,6 +57,7 @@ impl PeerQueries {
             blocks: None,
             config: None,
             height: None,
+            history: None,
             fork: None,
         }
     }
@@ -111,6 +115,10 @@ impl PeerQueries {
         self.blocks = Some(read_pulled(support, first).map(QueryResult::Pulled).boxed());
     }
 
+    pub(super) fn read_history(&mut self, support: Arc<dyn ConsenterSupport>, read: HistoryRead) {
+        self.history = Some(read.spawn(support).map(QueryResult::History).boxed());
+    }
+
     /// Does nothing if the query is running.
     pub(super) fn fetch_newest_config(&mut self) {
         let newest = || self.source.newest_config().map(QueryResult::NewestConfig).boxed();
@@ -141,6 +149,7 @@ impl PeerQueries {
             response = poll_query(&mut self.blocks) => response,
             response = poll_query(&mut self.config) => response,
             response = poll_query(&mut self.height) => response,
+            response = poll_query(&mut self.history) => response,
             response = poll_query(&mut self.fork) => response,
         }
     }

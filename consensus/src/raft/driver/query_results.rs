@@ -37,6 +37,7 @@ impl Driver {
             }
             // No result: the core repeats the query.
             QueryResult::NewestConfig(None) | QueryResult::Height(None) | QueryResult::Fork(None) => {}
+            QueryResult::History(older) => self.step(Event::HistoryRead(older)),
             QueryResult::Height(Some(height)) => self.step(Event::HeightFetched(height)),
             QueryResult::Fork(Some(fork)) => {
                 let next = self.io.support.height().next_number();

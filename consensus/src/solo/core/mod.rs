@@ -18,12 +18,16 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use blockcutter::Receiver;
+use protos::idempotent::Position;
 use protos::{BlockNumber, ConfigSeq, Envelope, Height};
 
 use crate::chain::{Submission, SubmissionKind};
 use crate::consenter::Members;
+use crate::history::{HistoryRead, LazyHistory, OlderBlocks, REQUESTS_MAX, RequestKey};
 use crate::support::{BatchConfig, Revalidate, RevalidateError, WriteError};
-use crate::ticket::{Outcome, TicketError, TicketId, TimerToken};
+use crate::ticket::{Outcome, Placement, TicketError, TicketId, TimerToken};
+
+mod idempotent;
 
 /// Maximum number of in-flight blocks while submissions are accepted. Large enough that small blocks cut during one
 /// sync share the next sync: 64 blocks of ten envelopes are 13 ms at 50,000 envelopes per second.
@@ -68,6 +72,8 @@ pub enum Event {
         /// The oldest block not reported yet.
         number: BlockNumber,
     },
+    /// The result of [`Action::ReadHistory`].
+    HistoryRead(OlderBlocks),
     /// A block could not be written. This is a terminal event.
     WriteFailed(WriteError),
     /// Order the accepted submissions, then finish. No submission follows.
@@ -109,6 +115,10 @@ pub enum Action {
         ticket: TicketId,
         outcome: Outcome,
     },
+    /// Add a placement to the outcome of an idempotent submission.
+    Place(TicketId, Placement),
+    /// Read blocks from the ledger, and report the result as `Event::HistoryRead`.
+    ReadHistory(HistoryRead),
     /// The chain has failed and stops.
     Errored(WriteError),
     /// All accepted submissions are durable; stop the chain.
@@ -131,6 +141,12 @@ pub struct SoloCore {
     timer: Option<TimerToken>,
     timers_armed: u64,
     state: CoreState,
+    /// Includes the envelopes in the cutter.
+    history: LazyHistory,
+    /// The position of the last envelope that went into the cutter.
+    last_position: Position,
+    /// The copy that waits for the history to be read.
+    waiting: Option<(TicketId, Envelope)>,
 }
 
 /// A block that was cut and is not durable yet.
@@ -163,6 +179,9 @@ impl SoloCore {
             timer: None,
             timers_armed: 0,
             state: CoreState::Running,
+            history: LazyHistory::new(REQUESTS_MAX),
+            last_position: Position::new(BlockNumber::GENESIS, 0),
+            waiting: None,
         }
     }
 
@@ -170,6 +189,7 @@ impl SoloCore {
     /// or the chain is stopping.
     pub fn accepts(&self) -> bool {
         self.state == CoreState::Running
+            && self.waiting.is_none()
             && self.in_flight.len() < BLOCKS_IN_FLIGHT_MAX
             && self.bytes_in_flight < BYTES_IN_FLIGHT_MAX
             && !self.in_flight.back().is_some_and(|block| block.is_config)
@@ -203,12 +223,18 @@ impl SoloCore {
                     actions.push(Action::HandOver);
                 }
             }
+            Event::HistoryRead(older) => self.history_read(older, actions),
             Event::WriteFailed(error) => self.fail(error, actions),
             Event::Halt => self.halt(actions),
         }
         if self.batch.cut_when_idle && self.in_flight.is_empty() {
             self.cut(actions);
         }
+        actions.extend(
+            self.history
+                .next_read(self.durable_height())
+                .map(Action::ReadHistory),
+        );
         self.retime(actions);
     }
 
@@ -227,7 +253,7 @@ impl SoloCore {
         let kind = submission.kind;
         match self.up_to_date(submission, rules) {
             Ok(envelope) if kind == SubmissionKind::Config => self.order_config(ticket, envelope, actions),
-            Ok(envelope) => self.order(ticket, envelope, actions),
+            Ok(envelope) => self.order_unless_repeated(ticket, envelope, actions),
             Err(RevalidateError { reason }) => actions.push(Action::ResolveOne {
                 ticket,
                 outcome: Err(TicketError::Dropped { reason }),
@@ -247,7 +273,13 @@ impl SoloCore {
         submission.revalidate(rules, &Members::default())
     }
 
-    fn order(&mut self, ticket: TicketId, envelope: Envelope, actions: &mut Vec<Action>) {
+    fn order(
+        &mut self,
+        ticket: TicketId,
+        envelope: Envelope,
+        key: Option<RequestKey>,
+        actions: &mut Vec<Action>,
+    ) {
         let ordered = self.cutter.ordered(envelope);
         let before = std::mem::replace(&mut self.newest, ticket);
         let count = ordered.batches.len();
@@ -256,6 +288,16 @@ impl SoloCore {
             let holds_newcomer = !ordered.pending && index + 1 == count;
             let through = if holds_newcomer { ticket } else { before };
             self.write(through, batch, actions);
+        }
+        let block = BlockNumber(self.next_number.0 - u64::from(!ordered.pending));
+        let index = if block == self.last_position.block {
+            self.last_position.index + 1
+        } else {
+            0
+        };
+        self.last_position = Position::new(block, index);
+        if let Some(key) = key {
+            self.history.add(key, self.last_position);
         }
     }
 

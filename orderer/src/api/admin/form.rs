@@ -8,6 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Request};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
+use protos::status::BODY_TOO_LARGE;
 
 use crate::cause::{BoxedError, Cause, cause};
 
@@ -27,7 +28,7 @@ pub enum FormError {
     #[error("unsupported Content-Type: [{0}]")]
     ContentType(String),
     /// The body exceeds `ChannelParticipation.MaxRequestBodySize`. The message matches Fabric's, which omits the limit.
-    #[error("cannot read form from request body: http: request body too large")]
+    #[error("cannot read form from request body: http: {BODY_TOO_LARGE}")]
     TooLarge { bytes_max: usize },
     /// The body timed out or is malformed.
     #[error("cannot read form from request body: {0}")]

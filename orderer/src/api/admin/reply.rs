@@ -7,6 +7,7 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, LOCATION};
 use axum::http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use bytes::Bytes;
 use logging::Excerpt;
+use protos::status::INVALID_METHOD;
 use protos::{ChannelId, ConsenterId, SealedBlock};
 use sdk::participation::keys::KeyStatus;
 use serde::Serialize;
@@ -176,7 +177,7 @@ pub(super) fn fetch_error(error: &FetchError) -> Response<Body> {
 
 /// Builds a 405 response with an `Allow` header.
 pub(super) fn wrong_method(method: &Method, allow: &'static str) -> Response<Body> {
-    let text = format!("invalid request method: {method}");
+    let text = format!("{INVALID_METHOD}: {method}");
     with_text(error(StatusCode::METHOD_NOT_ALLOWED, &text), ALLOW, allow)
 }
 

@@ -1,6 +1,7 @@
 //! Selects when a stream sends SUCCESS, from the node's setting or the client's request metadata.
 
 use http::HeaderMap;
+use protos::idempotent;
 use tonic::Status;
 
 use crate::config::Acknowledge;
@@ -19,6 +20,17 @@ pub fn requested_level(headers: &HeaderMap, setting: Acknowledge) -> Result<Ackn
         _ => Err(Status::invalid_argument(format!(
             "{METADATA} must be `accepted` or `committed`, got {value:?}"
         ))),
+    }
+}
+
+/// Returns whether `headers` request idempotent submission.
+pub(super) fn is_idempotent(headers: &HeaderMap) -> Result<bool, Status> {
+    match headers.get(idempotent::METADATA) {
+        Some(value) if value != "true" => Err(Status::invalid_argument(format!(
+            "{} must be `true` or absent, got {value:?}",
+            idempotent::METADATA
+        ))),
+        value => Ok(value.is_some()),
     }
 }
 

@@ -74,9 +74,11 @@ impl Broadcast {
         B::Error: std::fmt::Display + Send,
     {
         let method = &self.metrics.families().grpc.broadcast;
-        let level = match acknowledge::requested_level(request.headers(), self.acknowledge) {
-            Ok(level) => level,
-            Err(status) => return codec::refusal(&status, method.begin()),
+        let level = acknowledge::requested_level(request.headers(), self.acknowledge);
+        let (level, is_idempotent) = match (level, acknowledge::is_idempotent(request.headers())) {
+            (Err(status), _) | (_, Err(status)) => return codec::refusal(&status, method.begin()),
+            (Ok(_), Ok(true)) => (Acknowledge::Committed, true),
+            (Ok(level), Ok(false)) => (level, false),
         };
         let call = method.begin();
         let trace_parent = TraceParent::from_headers(request.headers());
@@ -85,6 +87,7 @@ impl Broadcast {
         let stream = stream::Stream {
             service: Arc::clone(self),
             level,
+            is_idempotent,
             client: peer.remote_addr,
             trace_parent,
             throttled: self.throttled(peer),

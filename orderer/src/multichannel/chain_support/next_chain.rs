@@ -52,9 +52,17 @@ impl Chain for NextChain {
         async move {
             let started = timeout(WAIT_MAX, self.wait_for_start()).await;
             let chain = started.unwrap_or(Err(EnqueueError::NotStarted))?;
+            let is_idempotent = |one: &Submission| one.envelope.idempotent_height().is_some();
+            if !chain.deduplicates() && submissions.iter().any(is_idempotent) {
+                return Err(EnqueueError::Halted);
+            }
             chain.enqueue_all(submissions).await
         }
         .boxed()
+    }
+
+    fn deduplicates(&self) -> bool {
+        true
     }
 
     fn errored(&self) -> watch::Receiver<bool> {

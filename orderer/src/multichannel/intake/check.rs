@@ -8,11 +8,12 @@ use configtx::identity::BatchVerifier;
 use consensus::Chain;
 use logging::Excerpt;
 use protos::ChannelId;
+use protos::idempotent::IdempotentRequest;
 
 use super::{CheckedEnvelope, Checker, Refusal, Verdicts};
 use crate::metrics::MessageType;
 use crate::multichannel::manager::{Channels, Manager};
-use crate::processor::{self, ProcessError, Rules, UnverifiedEnvelope};
+use crate::processor::{ProcessError, Rules, UnverifiedEnvelope};
 
 /// An envelope whose signature is still to be verified.
 struct Candidate {
@@ -105,7 +106,8 @@ impl Manager {
 
     /// Runs all checks except signature verification.
     fn prepare(&self, channels: &Channels, envelope: Bytes, now: SystemTime) -> Result<Candidate, Refusal> {
-        let opened = processor::open(envelope).map_err(|error| refuse("", MessageType::default(), &error))?;
+        let opened = IdempotentRequest::open(envelope)
+            .map_err(|error| refuse("", MessageType::default(), &ProcessError::Unreadable(error)))?;
         let kind = MessageType::from_header_type(opened.channel_header.r#type);
         let (channel, chain, rules) = match self.find(channels, &opened.channel_header.channel_id) {
             Ok(found) => found,

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use configtx::identity::{SignError, SigningIdentity};
 use consensus::{Chain, EnqueueError, Submission, Tickets};
 use protos::ChannelId;
+use protos::status::INTAKE_PAUSED;
 use protos::wire::common::Status;
 
 use super::{CheckedBatch, CheckedEnvelope, Intake, Refusal, TracedEnvelope, Verdicts};
@@ -35,9 +36,9 @@ pub struct Enqueued {
 enum NotEnqueued {
     #[error(transparent)]
     Chain(EnqueueError),
-    #[error("intake is paused: this node's disk is full")]
+    #[error("{INTAKE_PAUSED}: this node's disk is full")]
     DiskFull,
-    #[error("intake is paused: {0}")]
+    #[error("{INTAKE_PAUSED}: {0}")]
     Hsm(SignError),
 }
 

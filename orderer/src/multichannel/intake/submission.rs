@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use consensus::{Chain, Members, Requirements, Submission};
+use protos::status::{INTAKE_PAUSED, NODE_STOPPING, NOT_IDEMPOTENT};
 
 use super::ordered_config;
 use crate::multichannel::manager::Manager;
@@ -14,19 +15,19 @@ impl Manager {
     /// Rejects all envelopes during shutdown, while the disk is nearly full or hangs, and while the HSM is failing.
     pub(super) fn check_open(&self) -> Result<(), ProcessError> {
         if self.is_closed() {
-            let reason = "the node is stopping".to_owned();
+            let reason = NODE_STOPPING.to_owned();
             return Err(ProcessError::Unavailable { reason });
         }
         if let Some(low) = self.node().space.low() {
-            let reason = format!("intake is paused: {low}");
+            let reason = format!("{INTAKE_PAUSED}: {low}");
             return Err(ProcessError::Unavailable { reason });
         }
         if let Some(hang) = self.node().metrics.open_writes.hang() {
-            let reason = format!("intake is paused: {hang}");
+            let reason = format!("{INTAKE_PAUSED}: {hang}");
             return Err(ProcessError::Unavailable { reason });
         }
         if let Some(fault) = self.node().identity.fault() {
-            let reason = format!("intake is paused: {fault}");
+            let reason = format!("{INTAKE_PAUSED}: {fault}");
             return Err(ProcessError::Unavailable { reason });
         }
         Ok(())
@@ -39,8 +40,7 @@ impl Manager {
         verdict: Verdict,
         now: SystemTime,
     ) -> Result<Submission, ProcessError> {
-        if let Some(reason) = chain.refusal(verdict.envelope()) {
-            let reason = reason.to_owned();
+        if let Some(reason) = refusal(chain, &verdict) {
             return Err(ProcessError::Unavailable { reason });
         }
         let checked = match verdict {
@@ -85,6 +85,19 @@ impl Manager {
             Err(_) => proposed,
         }
     }
+}
+
+/// Returns the reason why `chain` cannot take a valid envelope. A repeated idempotent submission is not an error.
+fn refusal(chain: &dyn Chain, verdict: &Verdict) -> Option<String> {
+    if verdict.envelope().idempotent_height().is_none() {
+        return chain.refusal(verdict.envelope()).map(str::to_owned);
+    }
+    let subject = match verdict {
+        Verdict::Ready(_) if chain.deduplicates() => return None,
+        Verdict::Ready(_) => "this consensus type",
+        Verdict::Update(_) => "config updates",
+    };
+    Some(format!("{NOT_IDEMPOTENT} for {subject}; submit a plain envelope"))
 }
 
 impl NodeContext {

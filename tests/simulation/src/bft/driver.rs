@@ -81,6 +81,7 @@ impl World<Bft> {
                 self.schedule_for(run, delay, Self::catch_up);
             }
             Action::ArmBatchTimer { token, after } => self.arm_batch_timer(run, token, after),
+            Action::Place(ticket, placement) => self.place(run, ticket, placement),
             Action::Resolve { tickets, outcome } => {
                 for ticket in &tickets {
                     let request = self

@@ -105,10 +105,12 @@ impl<P: Protocol> World<P> {
         if self.nodes[run.node].is_byzantine {
             return Ok(());
         }
-        let acknowledged = &mut self.invariants.acknowledged;
-        tickets
-            .into_iter()
-            .try_for_each(|ticket| acknowledged.resolved(run, ticket, outcome))
+        for ticket in tickets {
+            if !self.resolve_copy(run, ticket, outcome) {
+                self.invariants.acknowledged.resolved(run, ticket, outcome)?;
+            }
+        }
+        Ok(())
     }
 
     /// Sends a message from node to node.

@@ -195,7 +195,7 @@ impl<P: Protocol> World<P> {
         self.report_links(links, LinkEvent::Restored);
     }
 
-    fn report_links(&mut self, links: Vec<(usize, usize)>, event: LinkEvent) {
+    pub(super) fn report_links(&mut self, links: Vec<(usize, usize)>, event: LinkEvent) {
         for (from, to) in links {
             self.log(from, || format!("link to n{to}: {event:?}"));
             P::on_link(self, from, to, event);

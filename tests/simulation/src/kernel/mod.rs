@@ -16,6 +16,7 @@
 //! | `driver` | steps a core, writes its log, and sends its messages |
 //! | `network`, `log`, `atomic_file` | links and disks |
 //! | `faults`, `triggers`, `workload` | faults at random times and after protocol events; the clients |
+//! | `retries` | clients that submit idempotently, and outages of minutes |
 //! | [`material`] | keys, certificates and envelopes that all seeds share |
 //! | [`trace`] | the hash of a simulation, and its readable lines |
 
@@ -30,6 +31,7 @@ mod node;
 mod options;
 mod protocol;
 mod quorum;
+mod retries;
 mod rng;
 mod runner;
 pub mod trace;
@@ -50,7 +52,7 @@ pub use node::{Member, Node, Process, Run};
 pub use options::Options;
 pub use protocol::{Input, Protocol};
 pub use rng::Rng;
-pub use runner::{Report, run};
+pub use runner::{Report, run, run_with_retries};
 pub use triggers::{Trigger, Triggers};
 pub use workload::RESERVED_ENVELOPES;
 pub use world::{Invariants, World};

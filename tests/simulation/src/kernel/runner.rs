@@ -21,6 +21,8 @@ pub struct Report {
     pub hash: u64,
     pub blocks: usize,
     pub counts: Counts,
+    /// Idempotent submissions that ended with a position.
+    pub receipts: usize,
     /// Elapsed simulated time.
     pub time: Micros,
 }
@@ -29,6 +31,17 @@ pub struct Report {
 pub fn run<P: Protocol>(seed: u64, bug: Option<Bug>, verbose: bool) -> Report {
     let mut world = P::world(Rng::new(seed));
     world.bug = bug;
+    report(world, verbose)
+}
+
+/// Like [`run`], with clients that submit idempotently, and with an outage of minutes after the random faults.
+pub fn run_with_retries<P: Protocol>(seed: u64, verbose: bool) -> Report {
+    let mut world = P::world(Rng::new(seed));
+    world.add_retrying_clients();
+    report(world, verbose)
+}
+
+fn report<P: Protocol>(mut world: World<P>, verbose: bool) -> Report {
     world.trace.verbose = verbose;
     if verbose {
         println!("{:#?}\n{}", world.options, P::describe(&world));
@@ -43,6 +56,7 @@ pub fn run<P: Protocol>(seed: u64, bug: Option<Bug>, verbose: bool) -> Report {
         hash: world.trace.hash(),
         blocks: world.invariants.no_fork.chain().len(),
         counts: world.invariants.acknowledged.counts(),
+        receipts: world.receipts(),
         time: world.now,
     }
 }
@@ -61,7 +75,12 @@ impl<P: Protocol> World<P> {
         self.run_quorum_phase()?;
         self.heal();
         self.settle("after the faults")?;
-        P::finish(self)?;
+        if self.retries.reserved > 0 {
+            self.run_long_outage()?;
+            self.check_retries()?;
+        } else {
+            P::finish(self)?;
+        }
         chain::check(self.invariants.no_fork.chain())?;
         self.invariants
             .acknowledged

@@ -45,9 +45,9 @@ impl<P: Protocol> World<P> {
 
     /// Returns the index of an unused envelope, or occasionally of a used one.
     pub fn next_envelope(&mut self) -> usize {
-        let used = self.envelopes;
-        if used == QUORUM_ENVELOPES.start || (used > 0 && self.rng.chance(self.options.repeats)) {
-            return self.rng.index(used);
+        let (first, used) = (self.retries.reserved, self.envelopes);
+        if used == QUORUM_ENVELOPES.start || (used > first && self.rng.chance(self.options.repeats)) {
+            return first + self.rng.index(used - first);
         }
         if P::BYZANTINE {
             self.invariants

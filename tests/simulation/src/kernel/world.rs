@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use super::clock::Timeline;
 use super::network::Network;
+use super::retries::Retries;
 use super::trace::Trace;
 use super::{Member, Micros, Node, Options, Process, Protocol, Rng, Run, SimResult, Triggers};
 use crate::Bug;
@@ -41,6 +42,7 @@ pub struct World<P: Protocol> {
     pub envelopes: usize,
     /// How many config updates were requested.
     pub updates: u64,
+    pub(super) retries: Retries,
     pub trace: Trace,
     pub invariants: Invariants,
     pub protocol: P,
@@ -85,6 +87,7 @@ impl<P: Protocol> World<P> {
             wiped: None,
             envelopes: 0,
             updates: 0,
+            retries: Retries::default(),
             trace: Trace::default(),
             invariants,
             protocol,

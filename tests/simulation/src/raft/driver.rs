@@ -93,6 +93,11 @@ impl World<Raft> {
             }),
             Action::ArmBatchTimer { token, after } => self.arm_batch_timer(run, token, after),
             Action::DisarmBatchTimer => self.with_member(run, |member| member.batch_timer = None),
+            Action::Place(ticket, placement) => self.place(run, ticket, placement),
+            Action::ReadHistory(read) => self.schedule_for(run, QUERY_LATENCY, move |world, run| {
+                let older = read.run(|number| world.state(run).block(number).ok());
+                world.step(run, Event::HistoryRead(older))
+            }),
             Action::Resolve { tickets, outcome } => {
                 for ticket in &tickets {
                     if self.may_expire(run, *ticket) {

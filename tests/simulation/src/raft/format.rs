@@ -16,6 +16,7 @@ pub(super) fn event(event: &Event) -> String {
             format!("ConfigApplied {number}, sequence {}", config.sequence)
         }
         Event::Built(_) => "Built".to_owned(),
+        Event::HistoryRead(_) => "HistoryRead".to_owned(),
         Event::Pulled { block } => format!("Pulled {}", block_number(block)),
         Event::CaughtUp { tip, .. } => format!("CaughtUp {}", tip.number),
         other => format!("{other:?}"),

@@ -168,6 +168,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
 /// Each limit is its default, 1, or a value that a few blocks reach.
 fn draw_limits(rng: &mut Rng) -> Limits {
     let mut limits = Limits::default();
+    limits.history_requests = rng.fork().pick(&[20, 100, limits.history_requests]);
     for (limit, small) in [
         (&mut limits.open_writes, 3),
         (&mut limits.open_bytes, 10_000),

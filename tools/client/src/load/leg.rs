@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use protos::status::NOT_IDEMPOTENT;
 use tokio::time::Instant;
 
 use super::send::StreamWorkload;
@@ -19,6 +20,10 @@ pub(super) enum LegError {
     Broadcast(#[from] BroadcastError),
     #[error("no response within {0:?}")]
     Silence(Duration),
+    #[error(transparent)]
+    Submit(#[from] sdk::Error),
+    #[error("{NOT_IDEMPOTENT}: upgrade all orderers, and list at least 2f+1 members of a BFT channel")]
+    NotIdempotent,
 }
 
 impl LegError {

@@ -118,6 +118,8 @@ pub struct Load {
     lines: Vec<send::Line>,
     /// Number of consenters on BFT channels, whose envelopes go to all orderers.
     bft_consenters: Option<usize>,
+    /// One per stream if envelopes are submitted idempotently.
+    clients: Vec<sdk::Client>,
     signing_time: Duration,
     outcome: send::Outcome,
     resent: u64,
@@ -160,8 +162,24 @@ impl Load {
             signing_time,
             outcome: send::Outcome::default(),
             resent: 0,
+            clients: Vec::new(),
             cpu_before: None,
         })
+    }
+
+    /// Makes each stream use the idempotent submission of [`sdk::Client::submit`]. `file` must name the load's only channel.
+    pub fn submit_idempotently(&mut self, file: &sdk::ConnectionFile) -> Result<(), sdk::Error> {
+        let options = sdk::Options {
+            patience: self.spec.patience,
+            in_flight_max: self.spec.in_flight_max,
+            ..sdk::Options::default()
+        };
+        let mut file = file.clone();
+        for _ in 0..self.spec.streams {
+            self.clients.push(sdk::Client::new(&file, options)?);
+            file.orderers.rotate_left(1);
+        }
+        Ok(())
     }
 
     /// Starts the clock, sends all envelopes and waits for the responses.
@@ -201,7 +219,15 @@ impl Load {
 
     async fn pass(&mut self, selection: send::Selection, lines: Vec<send::Line>) {
         let consenters = self.bft_consenters;
-        let outcome = send::all(&self.spec, &self.tally, &selection, consenters, lines).await;
+        let outcome = send::all(
+            &self.spec,
+            &self.tally,
+            &selection,
+            consenters,
+            lines,
+            &self.clients,
+        )
+        .await;
         self.outcome.failures.extend(outcome.failures);
         self.outcome.losses.extend(outcome.losses);
     }

@@ -105,6 +105,7 @@ pub(super) async fn all(
     selection: &Selection,
     consenters: Option<usize>,
     lines: Vec<Line>,
+    clients: &[sdk::Client],
 ) -> Outcome {
     let targets: Arc<[Target]> = spec.targets.clone().into();
     let group =
@@ -124,6 +125,7 @@ pub(super) async fn all(
                 acknowledge: spec.acknowledge,
                 in_flight_max: spec.in_flight_max,
             },
+            client: clients.get(number).cloned(),
             rate: spec.rate,
             timeout: spec.patience,
             fail_over: spec.fail_over,
@@ -173,12 +175,14 @@ struct Stream {
     timeout: Duration,
     fail_over: bool,
     one_by_one: bool,
+    /// Submits the envelopes idempotently, if set.
+    client: Option<sdk::Client>,
 }
 
 impl Stream {
     /// Returns the error that ended the stream, if any, and the lost orderers.
     async fn run(self, line: Line) -> (Option<String>, Vec<Loss>) {
-        if self.one_by_one {
+        if self.one_by_one || self.client.is_some() {
             let (_, connection) = line;
             return (self.singles().run(&connection).await, Vec::new());
         }
@@ -192,6 +196,7 @@ impl Stream {
         SingleShotLoad {
             work: self.work,
             group: self.group,
+            client: self.client,
             options: self.options,
             rate: self.rate,
             timeout: self.timeout,

@@ -15,6 +15,8 @@ use crate::connection::Connection;
 /// The envelopes for one connection.
 pub(super) struct SingleShotLoad {
     pub(super) work: StreamWorkload,
+    /// Submits the envelopes idempotently, if set.
+    pub(super) client: Option<sdk::Client>,
     pub(super) group: Option<Group>,
     /// Number of concurrent streams, and the acknowledgement level.
     pub(super) options: BroadcastOptions,
@@ -61,6 +63,12 @@ impl SingleShotLoad {
             ..self.options
         };
         tally.sent(index, due.unwrap_or_else(|| tally.now()));
+        if let Some(client) = &self.client {
+            let is_ordered = client.submit_signed(tally.envelope(index)).await?;
+            return is_ordered
+                .then(|| tally.acknowledged(index))
+                .ok_or(LegError::NotIdempotent);
+        }
         let (sender, mut responses) = open(self.group.as_ref(), connection, options);
         // Fails only if the stream has ended, in which case the response contains the reason.
         let _ = sender.send(tally.envelope(index)).await;

@@ -79,6 +79,9 @@ pub(super) struct Args {
     /// Open a stream for each envelope, as Fabric's gateway does.
     #[arg(long, conflicts_with = "streams")]
     one_by_one: bool,
+    /// Submit idempotently, as the SDK does, on the connection file's channel. Implies --acknowledge committed.
+    #[arg(long, conflicts_with_all = ["one_by_one", "acknowledge", "channel", "read"])]
+    idempotent: bool,
     /// Number of connections shared by the streams with --one-by-one, distributed across all orderers [default: 4].
     #[arg(long, value_name = "N", requires = "one_by_one", value_parser = between::<usize>(1, STREAMS_MAX))]
     connections: Option<usize>,
@@ -155,7 +158,14 @@ impl Args {
         self.check_pid()?;
         let spec = self.spec(&connection, signers).await?;
         let bar = bar::for_load(&progress, spec.envelopes);
-        let run = async { Ok(load::run(&spec, &progress).await?) };
+        let run = async {
+            let mut load = load::Load::prepare(&spec, &progress, None).await?;
+            if self.idempotent {
+                load.submit_idempotently(&connection)?;
+            }
+            load.send().await;
+            Ok(load.finish().await.0)
+        };
         let report = stop::on_signal(run, &progress).await;
         bar.finish_and_clear();
         let report = report?;
@@ -192,7 +202,10 @@ impl Args {
             one_by_one: self.one_by_one,
             in_flight_max: self.in_flight.unwrap_or(in_flight),
             node_process: self.pid,
-            acknowledge: self.acknowledge.map(Into::into),
+            acknowledge: self
+                .acknowledge
+                .or(self.idempotent.then_some(AcknowledgeArg::Committed))
+                .map(Into::into),
             rate: self.rate,
             patience: self.patience,
             memory_bytes_max: self.memory << 20,

@@ -3,13 +3,9 @@
 use cli::Failure;
 use client::broadcast::BroadcastError;
 use client::participation::AdminError;
+use protos::status::{BODY_TOO_LARGE, CHANNEL_EXISTS, ENVELOPE_TOO_LARGE, INVALID_METHOD, MESSAGE_TOO_LARGE};
 
 use super::unless_certificate_required;
-
-/// Fragments of the reasons that Ordain and Fabric nodes give for oversized requests.
-const BODY_TOO_LARGE: &str = "request body too large";
-const MESSAGE_TOO_LARGE: &str = "received message larger than max";
-const ENVELOPE_TOO_LARGE: &str = "exceeds maximum allowed";
 
 pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel rejects envelopes larger than its AbsoluteMaxBytes, including config envelopes; send smaller \
      envelopes, or raise the limit with ordain config set-batch --absolute-bytes";
@@ -50,7 +46,7 @@ pub(super) fn admin(error: &AdminError) -> Failure {
         )),
         AdminError::Refused {
             status: 405, reason, ..
-        } if reason.starts_with("invalid request method") => {
+        } if reason.starts_with(INVALID_METHOD) => {
             failure.hint("this operation is supported by Ordain nodes only, not by Fabric orderers")
         }
         AdminError::Refused { status: 404, .. } => {
@@ -58,7 +54,7 @@ pub(super) fn admin(error: &AdminError) -> Failure {
         }
         AdminError::Refused {
             status: 405, reason, ..
-        } if reason.contains("already exists") => {
+        } if reason.contains(CHANNEL_EXISTS) => {
             failure.hint("the node has already joined this channel; see ordain channel info NAME")
         }
         AdminError::Refused { status: 405, .. } => {

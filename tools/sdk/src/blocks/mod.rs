@@ -6,8 +6,8 @@
 mod check;
 mod source;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use configtx::block_verify::BlockVerifyError;
@@ -49,23 +49,8 @@ pub(crate) enum FirstBlock {
 pub struct Blocks {
     ahead: mpsc::Receiver<Result<SealedBlock, Error>>,
     channel: Arc<Channel>,
-    followed_since: FollowedSince,
     is_stale: Arc<AtomicBool>,
     _reader: JoinSet<()>,
-}
-
-/// The time since which blocks have been followed without interruption.
-#[derive(Clone, Debug)]
-pub(crate) struct FollowedSince(Arc<Mutex<Instant>>);
-
-impl FollowedSince {
-    fn begin(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
-    }
-
-    pub(crate) fn since(&self) -> Instant {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Blocks {
@@ -83,7 +68,6 @@ impl Blocks {
             }
         };
         rotation.succeeded(&channel);
-        let followed_since = FollowedSince(Arc::new(Mutex::new(Instant::now())));
         let is_stale = Arc::new(AtomicBool::new(rotation.best_effort()));
         let mut connections = vec![None; channel.targets.len()];
         connections[rotation.node()] = Some(connection);
@@ -100,7 +84,6 @@ impl Blocks {
             previous: None,
             trust_expires: trust_expiry(&trust),
             stream: None,
-            followed_since: followed_since.clone(),
             is_stale: is_stale.clone(),
             checked_at: Instant::now(),
             stale_reported_at: Instant::now(),
@@ -111,7 +94,6 @@ impl Blocks {
         Ok(Self {
             ahead,
             channel,
-            followed_since,
             is_stale,
             _reader: task,
         })
@@ -135,10 +117,6 @@ impl Blocks {
     /// channel.
     pub fn may_be_stale(&self) -> bool {
         self.is_stale.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn followed_since(&self) -> FollowedSince {
-        self.followed_since.clone()
     }
 }
 
@@ -224,7 +202,6 @@ struct Reader {
     previous: Option<Hash>,
     trust_expires: Option<Instant>,
     stream: Option<DeliverStream>,
-    followed_since: FollowedSince,
     is_stale: Arc<AtomicBool>,
     /// When the other orderers were last checked.
     checked_at: Instant,
@@ -434,6 +411,5 @@ impl Reader {
 
     fn leave(&mut self) {
         self.stream = None;
-        self.followed_since.begin();
     }
 }

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use prost::Message as _;
+use protos::status::MESSAGE_TOO_LARGE;
 use protos::wire::common;
 use protos::wire::orderer::BroadcastResponse;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
@@ -30,9 +31,11 @@ use crate::connection::{Connection, describe};
 
 pub use group::BroadcastGroup;
 // Not part of the API: exported for the simulation.
-pub(crate) use group::{NONE_ACCEPTED, TOO_FEW};
+pub(crate) use group::{NONE_ACCEPTED, TOO_FEW, is_undecided};
+pub(crate) use protos::status::OUTCOME_UNKNOWN;
 #[doc(hidden)]
 pub use {
+    crate::submit::attempt::{Attempt, Conclusion},
     crate::submit::link::{SendOutcome, Verdicts},
     group::Tally,
 };
@@ -42,9 +45,6 @@ const PATH: &str = "/orderer.AtomicBroadcast/Broadcast";
 const ACKNOWLEDGE: &str = "x-acknowledge";
 /// The encoding of the most common response: SUCCESS without text (field 1 = 200).
 const PLAIN_SUCCESS: [u8; 3] = [0x08, 0xc8, 0x01];
-
-/// Prefix of rejections after which the envelope may still be committed.
-pub(crate) const OUTCOME_UNKNOWN: &str = "outcome unknown";
 
 /// The meaning of SUCCESS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,6 +154,17 @@ impl BroadcastError {
         }
     }
 
+    /// Returns the reason if the oldest in-flight envelope exceeds the server's message size limit.
+    pub(crate) fn message_too_large(&self) -> Option<String> {
+        let Self::Broken { source, .. } = self else {
+            return None;
+        };
+        let reason = source.message();
+        reason
+            .contains(MESSAGE_TOO_LARGE)
+            .then(|| format!("{reason}; send less data, or raise General.MaxRecvMsgSize on the orderers"))
+    }
+
     /// Whether another orderer, or the same one later, may accept the envelope.
     pub fn is_passing(&self) -> bool {
         match self {
@@ -211,11 +222,30 @@ enum Responses {
 ///
 /// Must be called within a tokio runtime, which drives the stream.
 pub fn open(connection: &Connection, options: BroadcastOptions) -> (BroadcastSender, BroadcastAnswers) {
-    let (messages, queue) = mpsc::channel(options.window());
+    let metadata = options.acknowledge.map(|level| (ACKNOWLEDGE, level.as_str()));
+    open_with_metadata(connection, options.window(), metadata)
+}
+
+/// Opens a stream for the messages in [`protos::idempotent`].
+pub(crate) fn open_idempotent(connection: &Connection, window: usize) -> (BroadcastSender, BroadcastAnswers) {
+    open_with_metadata(
+        connection,
+        window.min(Semaphore::MAX_PERMITS),
+        Some((protos::idempotent::METADATA, "true")),
+    )
+}
+
+fn open_with_metadata(
+    connection: &Connection,
+    window: usize,
+    metadata: Option<(&'static str, &'static str)>,
+) -> (BroadcastSender, BroadcastAnswers) {
+    let (messages, queue) = mpsc::channel(window);
     let mut request = Request::new(ReceiverStream::new(queue));
-    if let Some(level) = options.acknowledge {
-        let value = MetadataValue::from_static(level.as_str());
-        request.metadata_mut().insert(ACKNOWLEDGE, value);
+    if let Some((key, value)) = metadata {
+        request
+            .metadata_mut()
+            .insert(key, MetadataValue::from_static(value));
     }
     let connection = connection.clone();
     let opening = tokio::spawn(async move { connection.stream(PATH, request).await });
@@ -378,12 +408,27 @@ impl BroadcastAnswers {
                 });
             }
         }
+        self.count_response().map(Some)
+    }
+
+    /// Returns the next encoded response, whatever its status. Must not be called again after an error.
+    pub(crate) async fn next_message(&mut self) -> Result<Bytes, BroadcastError> {
+        let message = self.message().await.map_err(|source| self.broken(source))?;
+        let message = message.ok_or(BroadcastError::Ended {
+            acknowledged: self.responded,
+            unanswered: self.in_flight(),
+        })?;
+        self.count_response().map(|_| message)
+    }
+
+    fn count_response(&mut self) -> Result<u64, BroadcastError> {
+        let index = self.responded;
         if self.in_flight() == 0 {
             return Err(BroadcastError::Unasked { index });
         }
         self.responded += 1;
         self.window.add_permits(1);
-        Ok(Some(index))
+        Ok(index)
     }
 
     async fn message(&mut self) -> Result<Option<Bytes>, Status> {

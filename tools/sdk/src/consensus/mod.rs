@@ -107,6 +107,11 @@ impl Channel {
         Some(self.config().await.ok()?.consensus)
     }
 
+    /// Like [`consensus`](Self::consensus), with the reason for a failure.
+    pub(crate) async fn try_consensus(self: &Arc<Self>) -> Result<Consensus, NodeError> {
+        Ok(self.config().await?.consensus)
+    }
+
     /// Returns the consensus type. Fails if the channel may be BFT but too few orderers respond to confirm it.
     pub(crate) async fn certain_consensus(self: &Arc<Self>) -> Result<Consensus, NodeError> {
         match self.config().await {

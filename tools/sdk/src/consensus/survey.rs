@@ -88,7 +88,8 @@ impl Channel {
             configs: Vec::new(),
             errors: Vec::new(),
         };
-        let (mut requests, mut turns, mut late) = (JoinSet::new(), 0..listed, 0);
+        // Submissions wait for a refresh, so a spare request keeps one silent orderer from delaying it.
+        let (mut requests, mut turns, mut late) = (JoinSet::new(), 0..listed, usize::from(known.is_some()));
         let (start, mut deadline) = (Instant::now(), None);
         loop {
             let choice = survey.choice().map(|(_, config)| config);

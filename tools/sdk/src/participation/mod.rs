@@ -25,7 +25,7 @@ use crate::tls::{self, ClientTls, TlsError};
 pub use lag::stalled;
 
 /// Prefix of the [`reason`](ChannelInfo::reason) that a consenter reports when its MSP id or certificate is wrong.
-pub const IDENTITY_REFUSED: &str = "the channel does not accept the identity of this node";
+pub const IDENTITY_REFUSED: &str = protos::status::IDENTITY_REFUSED;
 
 const CHANNELS: &str = "/participation/v1/channels";
 /// Orderers may take up to two minutes to write a response.

@@ -6,12 +6,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message as _;
+use protos::status::Condition;
 use protos::wire::common::Status;
+use protos::wire::orderer::BroadcastResponse;
 use tokio::sync::{OnceCell, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::process::Process;
 use crate::broadcast::{
     self, Acknowledge, BroadcastAnswers, BroadcastError, BroadcastOptions, BroadcastSender,
 };
@@ -21,21 +23,9 @@ use crate::consensus::Consensus;
 /// How often the reader checks for an overdue response.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Prefixes of rejections which mean that the envelope was not accepted and subsequent ones were not read.
-const NOT_TAKEN: [&str; 6] = [
-    broadcast::TOO_FEW,
-    "no Raft leader",
-    "chain is stopped",
-    "chain is not started",
-    "intake is paused",
-    "normal transactions are rejected",
-];
-/// The rejection from an orderer that does not serve the channel. Another orderer may serve it.
-const NO_CHANNEL: &str = "channel does not exist";
-
-/// The outcome of sending an envelope on a stream. `P` identifies an orderer process.
+/// The outcome of sending an envelope on a stream.
 #[derive(Clone, Debug)]
-pub enum SendOutcome<P> {
+pub enum SendOutcome {
     /// The envelope was acknowledged at the level of the stream.
     Success,
     /// The envelope was not committed, and all orderers would reject it.
@@ -48,19 +38,14 @@ pub enum SendOutcome<P> {
     /// The envelope was not committed, and can be resent.
     NotTaken(String),
     /// The envelope may be committed soon, or never.
-    Lost {
-        /// The error that ended the stream.
-        reason: String,
-        /// The orderer process that received the envelope.
-        process: P,
-    },
+    Lost(String),
     /// The orderer reported that the envelope may be committed at any time.
     MayBeCommitted(String),
 }
 
 /// Whether a refusal concerns the orderer and not the envelope.
 pub(crate) fn concerns_orderer(reason: &str) -> bool {
-    reason.contains(NO_CHANNEL)
+    Condition::from_info(reason) == Condition::NoChannel
 }
 
 /// The current stream for one acknowledgement level, replaced when it ends.
@@ -115,7 +100,7 @@ impl Links {
         };
         if let Some(Consensus::Bft { consenters }) = self.channel.consensus().await {
             // A receipt is based on the block, so the responses need not prove the commit.
-            let stream = self.channel.group.open_unconfirmed(consenters, options);
+            let stream = self.channel.group.open_shared(consenters, options);
             return Arc::new(Link::new(self.channel.clone(), None, stream));
         }
         let mut rotation = Rotation::new(&self.channel, StaleReads::Never);
@@ -155,10 +140,10 @@ struct Queue {
 #[derive(Debug)]
 struct PendingResponse {
     sent: Instant,
-    reply: oneshot::Sender<SendOutcome<Process>>,
+    reply: oneshot::Sender<SendOutcome>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -196,7 +181,7 @@ impl Link {
     }
 
     /// Sends an envelope once the window has capacity, sets `is_sent`, and returns the outcome.
-    pub(super) async fn send(&self, envelope: Bytes, is_sent: &AtomicBool) -> SendOutcome<Process> {
+    pub(super) async fn send(&self, envelope: Bytes, is_sent: &AtomicBool) -> SendOutcome {
         let ended = || SendOutcome::NotTaken("the stream has ended".to_owned());
         let Ok(slot) = self.sender.ready().await else {
             return ended();
@@ -239,7 +224,7 @@ impl Reader {
         if end.as_ref().is_none_or(may_succeed_elsewhere) {
             self.prefer_next_orderer();
         }
-        let verdicts = Verdicts::from_stream_end(end, &Process::new(self.channel, self.node));
+        let verdicts = Verdicts::from_stream_end(end);
         let mut verdict = verdicts.first;
         for in_flight in rest {
             let _ = in_flight.reply.send(verdict); // the receiver may have been dropped
@@ -247,25 +232,38 @@ impl Reader {
         }
     }
 
-    /// Reads until the stream fails. Returns `None` if a response is overdue or the stream is no longer used.
+    /// Reads until the stream fails. Returns `None` if a response is overdue.
     async fn read(&mut self) -> Option<BroadcastError> {
         loop {
-            match timeout(POLL_INTERVAL, self.responses.next()).await {
-                Ok(Ok(Some(_))) => {
-                    if self.node.is_none() {
-                        self.channel.acknowledged.send_replace(());
-                    }
+            match timeout(POLL_INTERVAL, self.next_outcome()).await {
+                Ok(Ok(outcome)) => {
                     let responded = lock(&self.queue).in_flight.pop_front();
                     if let Some(responded) = responded {
-                        let _ = responded.reply.send(SendOutcome::Success);
+                        let _ = responded.reply.send(outcome);
                     }
                 }
-                Ok(Ok(None)) => return None,
                 Ok(Err(error)) => return Some(error),
                 Err(_) if self.is_overdue() => return None,
                 Err(_) => {}
             }
         }
+    }
+
+    async fn next_outcome(&mut self) -> Result<SendOutcome, BroadcastError> {
+        let (index, is_group) = (self.responses.acknowledged(), self.node.is_none());
+        let response = BroadcastResponse::decode(self.responses.next_message().await?);
+        let BroadcastResponse { status, info } =
+            response.map_err(|source| BroadcastError::Malformed { index, source })?;
+        if status == Status::Success as i32 {
+            if is_group {
+                self.channel.acknowledged.send_replace(());
+            }
+            return Ok(SendOutcome::Success);
+        }
+        if is_group && broadcast::is_undecided(&info) {
+            return Ok(SendOutcome::MayBeCommitted(info));
+        }
+        Err(BroadcastError::Refused { index, status, info })
     }
 
     fn is_overdue(&self) -> bool {
@@ -294,37 +292,40 @@ fn may_succeed_elsewhere(error: &BroadcastError) -> bool {
 
 /// The outcomes of the in-flight envelopes when a stream ends.
 #[derive(Debug)]
-pub struct Verdicts<P> {
+pub struct Verdicts {
     /// The outcome of the oldest envelope.
-    pub first: SendOutcome<P>,
+    pub first: SendOutcome,
     /// The outcome of all subsequent envelopes.
-    pub rest: SendOutcome<P>,
+    pub rest: SendOutcome,
 }
 
-impl<P: Clone> Verdicts<P> {
+impl Verdicts {
     /// Classifies the error that ended a stream. `None` is a timeout.
-    pub fn from_stream_end(end: Option<BroadcastError>, process: &P) -> Self {
-        let lost = |reason: String| SendOutcome::Lost {
-            reason,
-            process: process.clone(),
-        };
+    pub fn from_stream_end(end: Option<BroadcastError>) -> Self {
+        let skipped = "the stream ended because another envelope was rejected";
+        if let Some(reason) = end.as_ref().and_then(BroadcastError::message_too_large) {
+            let status = Status::RequestEntityTooLarge as i32;
+            return Self {
+                first: SendOutcome::Refused { status, reason },
+                rest: SendOutcome::NotTaken(skipped.to_owned()),
+            };
+        }
         let Some(BroadcastError::Refused { status, info, .. }) = end else {
             let reason = end.map_or("timed out waiting for a response".to_owned(), |end| {
                 end.to_string()
             });
             return Self {
-                first: lost(reason.clone()),
-                rest: lost(reason),
+                first: SendOutcome::Lost(reason.clone()),
+                rest: SendOutcome::Lost(reason),
             };
         };
-        let skipped = "the stream ended because another envelope was rejected";
         if status != Status::ServiceUnavailable as i32 {
             return Self {
                 first: SendOutcome::Refused { status, reason: info },
                 rest: SendOutcome::NotTaken(skipped.to_owned()),
             };
         }
-        if NOT_TAKEN.iter().any(|words| info.starts_with(words)) {
+        if info.starts_with(broadcast::TOO_FEW) || Condition::from_info(&info).is_not_taken() {
             return Self {
                 first: SendOutcome::NotTaken(info.clone()),
                 rest: SendOutcome::NotTaken(info),
@@ -337,8 +338,8 @@ impl<P: Clone> Verdicts<P> {
             };
         }
         Self {
-            first: lost(info),
-            rest: lost(skipped.to_owned()),
+            first: SendOutcome::Lost(info),
+            rest: SendOutcome::Lost(skipped.to_owned()),
         }
     }
 }

@@ -1,45 +1,41 @@
-//! Submits envelopes to any orderer and finds them in the blocks. Never resends an envelope while the first copy may
-//! still be committed.
+//! Submits envelopes, each at most once.
 //!
 //! ```text
-//! submit ──> Link: a shared stream to an orderer ─> response ┬─> not accepted: the next orderer
-//!    └─────> Watch: all new blocks ──> found: the receipt    └─> lost: sent again once it cannot be committed
+//! submit ──> idempotent: copies to any orderer, until the responses name a position
+//!               │ the orderers lack that guarantee
+//!               ├──> Link: one plain copy ──> not accepted: the next orderer
+//!               └──> Watch: all new blocks ──> found: the receipt; otherwise the outcome is unknown
 //! ```
-//!
-//! On BFT channels the stream goes to all orderers. A receipt is based only on the block, whose signatures were
-//! verified.
 
+pub(crate) mod attempt;
 pub(crate) mod confirmed;
+mod copies;
+mod idempotent;
 pub(crate) mod link;
-mod process;
 mod watch;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use protos::TxId;
+use protos::idempotent::Position;
+use protos::status::{NOT_IDEMPOTENT, ONLY_TRANSACTIONS};
 use protos::wire::common::HeaderType;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::Error;
 use crate::broadcast::{Acknowledge, NONE_ACCEPTED, status_name};
 use crate::channel::Channel;
 use crate::envelope::{Nonce, SignedEnvelope};
+use idempotent::IdempotentSubmissions;
 use link::{Links, SendOutcome};
-use process::Process;
-use watch::{Watch, WatchGuard};
+use watch::Watch;
 
-/// Maximum time for the other orderers to order or drop the envelopes that an orderer forwarded before its process
-/// exited: one election and one block, with typical settings.
-const SETTLE_WHEN_ENDED: Duration = Duration::from_secs(10);
 /// Delay before sending an unaccepted envelope to the next orderer.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// Part of the rejection from a channel that has migrated to BFT since its config was read.
-const ONLY_TRANSACTIONS: &str = "order endorser transactions";
 
 /// The final position of a submission in the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,9 +52,11 @@ pub struct Receipt {
 #[derive(Debug)]
 pub(crate) struct Submissions {
     channel: Arc<Channel>,
+    /// Created on first use, because its tasks need a runtime.
+    idempotent: OnceLock<IdempotentSubmissions>,
     committed: Links,
     accepted: Links,
-    /// Starts with the first submission that needs a receipt.
+    /// Starts with the first plain submission that needs a receipt.
     watch: OnceCell<Watch>,
 }
 
@@ -108,7 +106,7 @@ enum Outcome {
     /// The envelope may be committed at any time.
     MayBeCommitted,
     /// The envelope may be committed soon, or never.
-    Lost(Process),
+    Lost,
 }
 
 impl Submissions {
@@ -117,19 +115,45 @@ impl Submissions {
             committed: Links::new(channel.clone(), Acknowledge::Committed),
             accepted: Links::new(channel.clone(), Acknowledge::Accepted),
             channel,
+            idempotent: OnceLock::new(),
             watch: OnceCell::new(),
         }
     }
 
     /// Returns once the transaction is in a block.
     pub(crate) async fn submit(&self, data: Bytes) -> Result<Receipt, Error> {
+        let draft = Draft::new(data);
+        let tx_id = TxId::compute(&draft.nonce, self.channel.signer.creator());
+        let sign = |kind| Ok(draft.sign(&self.channel, kind)?.bytes);
+        match self.submit_idempotent(|| tx_id, sign).await? {
+            Some(position) => Ok(Receipt {
+                tx_id,
+                block: position.block.0,
+                index: position.index as usize,
+            }),
+            None => Box::pin(self.submit_plain(&draft)).await,
+        }
+    }
+
+    /// Returns `None` if the orderers lack idempotent submission.
+    pub(crate) async fn submit_idempotent(
+        &self,
+        tx_id: impl FnOnce() -> TxId,
+        sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
+    ) -> Result<Option<Position>, Error> {
+        let submissions = self
+            .idempotent
+            .get_or_init(|| IdempotentSubmissions::new(self.channel.clone()));
+        submissions.submit(tx_id, sign).await
+    }
+
+    async fn submit_plain(&self, draft: &Draft) -> Result<Receipt, Error> {
         let watch = self.watch.get_or_try_init(|| async {
             // Find a responsive orderer to start with.
             self.channel.consensus().await;
             Watch::open(self.channel.clone()).await
         });
         let watch = watch.await?;
-        let draft = Draft::new(data);
         let first = draft.sign(&self.channel, self.channel.data_type())?;
         let mut progress = Progress::default();
         let work = async {
@@ -195,7 +219,7 @@ impl Submissions {
     ) -> Result<(), Error> {
         match outcome.transpose()? {
             Some(Outcome::Success) => Ok(()),
-            Some(Outcome::MayBeCommitted | Outcome::Lost(_)) | None => Err(self.give_up(progress, tx_id)),
+            Some(Outcome::MayBeCommitted | Outcome::Lost) | None => Err(self.give_up(progress, tx_id)),
         }
     }
 
@@ -216,26 +240,31 @@ impl Submissions {
     ) -> Result<Receipt, Error> {
         // Register before sending, so that no block is missed.
         let mut expected = watch.expect(&signed.bytes);
-        loop {
-            let outcome = tokio::select! {
-                biased;
-                receipt = expected.found(signed.tx_id) => return receipt,
-                outcome = self.send_to_any(&self.committed, signed, progress) => outcome?,
-            };
-            let Outcome::Lost(process) = outcome else {
-                return expected.found(signed.tx_id).await;
-            };
-            let mut settle = self.channel.options.settle;
-            if settle > SETTLE_WHEN_ENDED && process.has_ended().await {
-                settle = SETTLE_WHEN_ENDED;
-            }
-            // A leader may hold the envelope for the batch timeout before it cuts a block.
-            settle += self.channel.batch_timeout();
-            if let Some(receipt) = settled(watch, &mut expected, signed.tx_id, settle).await {
-                return receipt;
-            }
-            progress.has_earlier_copy = true;
+        let outcome = tokio::select! {
+            biased;
+            receipt = expected.found(signed.tx_id) => return receipt,
+            outcome = self.send_to_any(&self.committed, signed, progress) => outcome?,
+        };
+        if !matches!(outcome, Outcome::Lost) {
+            return expected.found(signed.tx_id).await;
         }
+        // A leader may hold the envelope for the batch timeout before it cuts a block.
+        let settle = self
+            .channel
+            .options
+            .settle
+            .saturating_add(self.channel.batch_timeout());
+        timeout(settle, expected.found(signed.tx_id))
+            .await
+            .unwrap_or_else(|_| {
+                let cause = progress.reason.take().unwrap_or_default();
+                let reason =
+                    format!("{cause}; it was not resent, because {NOT_IDEMPOTENT} on these orderers");
+                Err(Error::Unknown {
+                    tx_id: signed.tx_id,
+                    reason,
+                })
+            })
     }
 
     /// Sends an envelope to each orderer in turn, until one may have accepted it.
@@ -262,7 +291,7 @@ impl Submissions {
                     continue;
                 }
                 SendOutcome::MayBeCommitted(reason) => (Outcome::MayBeCommitted, reason),
-                SendOutcome::Lost { reason, process } => (Outcome::Lost(process), reason),
+                SendOutcome::Lost(reason) => (Outcome::Lost, reason),
                 SendOutcome::NotTaken(reason) => {
                     progress.not_taken();
                     progress.reason = Some(reason);
@@ -287,28 +316,6 @@ impl Submissions {
             };
             progress.reason = Some(reason);
             return Ok(outcome);
-        }
-    }
-}
-
-/// Searches for an envelope until blocks have been followed for `settle` without interruption. Returns `None` if it was
-/// not committed.
-async fn settled(
-    watch: &Watch,
-    expected: &mut WatchGuard<'_>,
-    tx_id: TxId,
-    settle: Duration,
-) -> Option<Result<Receipt, Error>> {
-    let lost = Instant::now();
-    loop {
-        let due = watch.followed_since().max(lost) + settle;
-        if Instant::now() >= due {
-            return None;
-        }
-        tokio::select! {
-            biased;
-            receipt = expected.found(tx_id) => return Some(receipt),
-            () = sleep_until(due) => {}
         }
     }
 }

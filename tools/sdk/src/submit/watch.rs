@@ -9,11 +9,10 @@ use protos::wire::common::Envelope;
 use protos::{SealedBlock, TxId};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use super::Receipt;
 use crate::Error;
-use crate::blocks::{Blocks, FirstBlock, FollowedSince};
+use crate::blocks::{Blocks, FirstBlock};
 use crate::channel::{Channel, StaleReads};
 
 /// The waiters, keyed by payload, because an orderer can alter the rest of an envelope without invalidating the
@@ -35,22 +34,16 @@ pub(super) struct TxLocation {
 #[derive(Debug)]
 pub(super) struct Watch {
     waiting: Waiters,
-    followed_since: FollowedSince,
     _task: JoinSet<()>,
 }
 
 impl Watch {
     pub(super) async fn open(channel: Arc<Channel>) -> Result<Self, Error> {
-        // An envelope missing from a lagging orderer may still be in a block, and would then be sent twice.
         let blocks = Blocks::open(channel, FirstBlock::Next, StaleReads::Never).await?;
-        let (waiting, followed_since) = (Waiters::default(), blocks.followed_since());
+        let waiting = Waiters::default();
         let mut task = JoinSet::new();
         task.spawn(scan_blocks(blocks, waiting.clone()));
-        Ok(Self {
-            waiting,
-            followed_since,
-            _task: task,
-        })
+        Ok(Self { waiting, _task: task })
     }
 
     /// Looks for an envelope in all blocks from now on.
@@ -63,11 +56,6 @@ impl Watch {
             payload,
             found,
         }
-    }
-
-    /// Returns the time since which no block can have been missed or delayed by the source orderer.
-    pub(super) fn followed_since(&self) -> Instant {
-        self.followed_since.since()
     }
 }
 

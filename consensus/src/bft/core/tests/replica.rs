@@ -144,7 +144,7 @@ impl Replica {
             Action::EndCatchUp => return self.is_fetching.then(|| self.end_fetch()),
             Action::CatchUp => self.is_fetching = true,
             Action::Send { to, message, .. } => self.outbox.push((to.0, message)),
-            Action::SetPeers(_) | Action::Resolve { .. } | Action::Notice(_) => {}
+            Action::SetPeers(_) | Action::Place(..) | Action::Resolve { .. } | Action::Notice(_) => {}
             Action::Errored(_) | Action::Broken { .. } | Action::End(_) => {
                 panic!("member {} stopped: {action:?}", self.id)
             }

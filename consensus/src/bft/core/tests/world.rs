@@ -414,6 +414,7 @@ impl World {
                     assert_eq!(before, None, "ticket {} is resolved twice", ticket.0);
                 }
             }
+            Action::Place(..) => panic!("this world has no idempotent clients"),
             Action::Notice(notice) => node.notices.push(notice),
             Action::End(ended) => {
                 let last = node.core.as_ref().and_then(|core| core.last_write(Vec::new()));

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use protos::BlockNumber;
 use protos::block::{Hash, header_hash, is_config_block};
 use protos::wire::common::{Block, BlockHeader};
+use protos::{BlockNumber, Height};
 
 use super::{ApplyState, Link, OpenWrite};
 use crate::raft::core::Action;
@@ -55,7 +55,7 @@ impl ApplyState {
         let (number, hash) = (BlockNumber(header.number), header_hash(&header));
         let link = Link { number, hash };
         let facts = config_facts(&block);
-        let tickets = self.match_block(pending, &block, number, facts.as_ref());
+        let tickets = self.match_block(pending, &block, number, facts.as_ref(), ctx);
         if number <= self.tip.number {
             check_passed(self.passed, self.tip, &header, hash).map_err(|reason| failed(number.0, reason))?;
             self.passed = Some(link);
@@ -108,6 +108,27 @@ impl ApplyState {
         (self.index, self.term) = (entry.index, entry.term);
     }
 
+    pub(in crate::raft::core) fn durable_height(&self) -> Height {
+        self.open
+            .front()
+            .map_or(Height::of_tip(self.tip.number), |open| Height(open.number.0))
+    }
+
+    /// Resolves a ticket as soon as the committed block `number` is durable.
+    pub(in crate::raft::core) fn resolve_with(
+        &mut self,
+        number: BlockNumber,
+        ticket: TicketId,
+        ctx: &mut StepContext<'_>,
+    ) {
+        match self.open.iter_mut().find(|open| open.number == number) {
+            Some(OpenWrite { tickets, .. }) => {
+                tickets.insert(tickets.partition_point(|other| *other < ticket), ticket)
+            }
+            None => ctx.resolve(vec![ticket], Ok(number)),
+        }
+    }
+
     /// Updates the snapshot for followers to the last durable entry.
     pub(in crate::raft::core) fn update_snapshot(&self, node: &mut Node) {
         let (index, term) = self.durable;
@@ -123,11 +144,17 @@ impl ApplyState {
         block: &Block,
         number: BlockNumber,
         facts: Option<&ConfigFacts>,
+        ctx: &mut StepContext<'_>,
     ) -> Vec<TicketId> {
+        let mut tickets = if number > self.tip.number {
+            pending.take_idempotent(block, number, ctx)
+        } else {
+            Vec::new()
+        };
         let is_seen = number <= self.seen;
         self.set_seen(number);
-        if is_seen || pending.is_empty() {
-            return Vec::new();
+        if is_seen || !pending.has_plain() {
+            return tickets;
         }
         let found: Vec<_> = if let Some(facts) = facts {
             pending.take_config(&facts.update, number).into_iter().collect()
@@ -136,7 +163,7 @@ impl ApplyState {
             let found = entries.filter_map(|entry| pending.take_normal(entry, number));
             found.collect()
         };
-        let mut tickets: Vec<_> = found.into_iter().filter_map(|waiting| waiting.ticket).collect();
+        tickets.extend(found.into_iter().filter_map(|waiting| waiting.ticket));
         tickets.sort_unstable();
         tickets
     }

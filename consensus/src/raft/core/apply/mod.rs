@@ -312,6 +312,8 @@ impl ApplyState {
 
     /// Drops all in-flight writes and returns their tickets.
     pub(super) fn abandon(&mut self) -> Vec<TicketId> {
-        self.open.drain(..).flat_map(|open| open.tickets).collect()
+        let mut tickets: Vec<_> = self.open.drain(..).flat_map(|open| open.tickets).collect();
+        tickets.sort_unstable();
+        tickets
     }
 }

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use protos::{ConfigSeq, ConsenterId, Envelope};
+use protos::{ConfigSeq, ConsenterId, Envelope, Height};
 
 use super::Action;
 use super::context::{StepContext, View};
@@ -35,6 +35,8 @@ pub(super) struct Forwarder {
     timer: ResendTimer,
     /// Peers running other implementations, which do not deduplicate.
     plain: BTreeSet<ConsenterId>,
+    /// The newest term whose leader has declared that it deduplicates idempotent submissions.
+    deduplicating_term: u64,
 }
 
 /// Schedules retransmissions, with exponential backoff while the oldest pending envelope stays the same.
@@ -80,6 +82,10 @@ impl Forwarder {
         self.incarnation
     }
 
+    pub(super) fn note_deduplication(&mut self, term: u64) {
+        self.deduplicating_term = self.deduplicating_term.max(term);
+    }
+
     /// Suspends forwarding until log write `number` is durable.
     pub(super) fn hold_until(&mut self, number: u64) {
         self.removal_write = Some(number);
@@ -116,9 +122,15 @@ impl Forwarder {
         if self.term != view.node.term() {
             (self.term, self.next, self.last_number) = (view.node.term(), pending.first(), 0);
             self.timer = ResendTimer::default();
+            pending.numbered().for_each(|(_, waiting)| waiting.number = None);
         }
         let tip = view.apply.tip().number;
+        let deduplicates = leader == view.node.id() || self.deduplicating_term == self.term;
         for position in std::mem::replace(&mut self.next, pending.end())..pending.end() {
+            if !pending.check_copy(position, Height::of_tip(tip), deduplicates, ctx) {
+                self.next = position;
+                return;
+            }
             let number = (leader != view.node.id()).then_some(self.last_number + 1);
             let Some(waiting) = pending.mark_forwarded(position, tip, number) else {
                 continue;

@@ -20,8 +20,10 @@ impl Forwarder {
         pending: &PendingQueue,
         rest: Vec<Submission>,
     ) -> Option<LogWrite> {
-        let forwarded = pending.iter().take_while(|(position, _)| *position < self.next);
-        let envelopes = pending.iter().map(|(_, waiting)| SavedEnvelope {
+        // The clients of idempotent submissions resend them, and the next run could not deduplicate them.
+        let plain = || pending.iter().filter(|(_, waiting)| waiting.request.is_none());
+        let forwarded = plain().take_while(|(position, _)| *position < self.next);
+        let envelopes = plain().map(|(_, waiting)| SavedEnvelope {
             envelope: waiting.envelope.clone(),
             kind: waiting.kind,
             config_seq: waiting.config_seq,

@@ -43,6 +43,8 @@ impl World {
                         );
                     }
                 }
+                Action::Place(_, placement) => node.placements.push(placement),
+                Action::ReadHistory(read) => node.history_read = Some(read),
                 Action::Notice(notice) => node.notices.push(notice),
                 Action::FetchNewestConfig => node.config_query = true,
                 Action::FetchHeight(_) => node.height_query = true,
@@ -87,6 +89,16 @@ impl World {
             || self.sync(id)
             || self.write(id)
             || self.pull(id)
+            || self.read_history(id)
+    }
+
+    fn read_history(&mut self, id: u64) -> bool {
+        let node = self.nodes.get_mut(&id).unwrap();
+        let block = |number: BlockNumber| Some(node.ledger[usize::try_from(number.0).unwrap()].0.clone());
+        let older = node.history_read.take().map(|read| read.run(block));
+        older
+            .map(|older| self.step(id, Event::HistoryRead(older)))
+            .is_some()
     }
 
     /// Reports the channel as new if all reachable nodes have only the genesis block.

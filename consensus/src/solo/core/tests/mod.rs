@@ -22,6 +22,7 @@ use blockcutter::BatchLimits;
 use super::*;
 use crate::testing::{config, envelope, name, normal};
 
+mod idempotent;
 mod properties;
 
 /// Validation rules for one config sequence.
@@ -175,6 +176,7 @@ fn describe(action: &Action) -> String {
         }
         Action::ResolveOne { ticket, outcome } => format!("resolve {}: {}", ticket.0, outcome_text(outcome)),
         Action::Errored(error) => format!("errored: {error}"),
+        Action::Place(..) | Action::ReadHistory(_) => format!("{action:?}"),
         Action::Finish => "finish".to_owned(),
         Action::HandOver => "hand over".to_owned(),
     }

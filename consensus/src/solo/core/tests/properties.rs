@@ -157,6 +157,7 @@ impl Model {
                 assert_eq!(self.outcomes.insert(ticket.0, outcome), None, "told twice");
             }
             Action::Errored(error) => panic!("{error}"),
+            Action::Place(..) | Action::ReadHistory(_) => panic!("this model has no idempotent clients"),
             Action::Finish => self.finished = true,
             Action::HandOver => panic!("this model never changes the consensus type"),
         }

@@ -4,8 +4,10 @@
 //! |---|---|
 //! | `read` | the first stage: reads batches and submits them for validation |
 //! | `respond` | the last stage: responds to each envelope until one is rejected |
+//! | `idempotent` | the requests and responses of idempotent submission |
 //! | `single` | fast path for the first envelope, since most clients send only one |
 
+mod idempotent;
 mod read;
 mod respond;
 mod single;
@@ -37,6 +39,7 @@ const BATCHES_MAX: usize = 8;
 pub(super) struct Stream {
     pub(super) service: Arc<Broadcast>,
     pub(super) level: Acknowledge,
+    pub(super) is_idempotent: bool,
     pub(super) client: SocketAddr,
     pub(super) trace_parent: Option<TraceParent>,
     /// `None` if the client is not rate-limited.

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hyper::body::Body;
+use prost::Message as _;
+use protos::idempotent::IdempotentRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tonic::Status;
 
@@ -88,11 +90,12 @@ impl Stream {
     /// Submits a batch for validation. Returns false if the stream has ended.
     async fn check(
         &self,
-        batch: Vec<Bytes>,
+        mut batch: Vec<Bytes>,
         mut permit: OwnedSemaphorePermit,
         next: &mpsc::Sender<ReaderOutput>,
     ) -> bool {
         self.trace_batch(&batch);
+        self.discard_other_kind(&mut batch);
         drop(permit.split(permit.num_permits().saturating_sub(units(&batch))));
         let check = self.service.intake.check(batch, self.trace_parent).await;
         let permit = Arc::new(permit);
@@ -103,7 +106,11 @@ impl Stream {
     pub(super) fn trace_batch(&self, batch: &[Bytes]) {
         if let Some(trace) = &self.service.trace {
             for envelope in batch {
-                trace.record(envelope);
+                let request = self
+                    .is_idempotent
+                    .then(|| IdempotentRequest::decode(envelope.clone()).ok())
+                    .flatten();
+                trace.record(request.as_ref().map_or(envelope, |request| &request.envelope));
             }
         }
     }

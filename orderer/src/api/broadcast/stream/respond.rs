@@ -5,7 +5,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::{ResponseItem, Stream};
+use super::{ResponseItem, Stream, idempotent};
 use crate::api::broadcast::reply;
 use crate::codec::{ClientGone, ReplySink};
 use crate::config::Acknowledge;
@@ -35,7 +35,12 @@ impl Stream {
     ) -> Result<Option<Status>, ClientGone> {
         let refusal = match response {
             ResponseItem::Enqueued { envelopes, permit } => {
-                let refusal = self.acknowledge(envelopes, sink).await?;
+                let refusal = if self.is_idempotent {
+                    self.send_positions(envelopes, sink).await?;
+                    None
+                } else {
+                    self.acknowledge(envelopes, sink).await?
+                };
                 drop(permit);
                 refusal
             }
@@ -46,7 +51,12 @@ impl Stream {
             return Ok(None);
         };
         self.log(&refusal);
-        sink.send_messages(reply::refused(&refusal), 1).await?;
+        let message = if self.is_idempotent {
+            idempotent::refused(refusal)
+        } else {
+            reply::refused(&refusal)
+        };
+        sink.send_messages(message, 1).await?;
         Ok(Some(Status::ok("")))
     }
 
@@ -79,7 +89,7 @@ impl Stream {
         Ok(lost.map(|error| Refusal::unavailable(&channel, kind, loss_reason(&error), &error)))
     }
 
-    fn log(&self, refusal: &Refusal) {
+    pub(super) fn log(&self, refusal: &Refusal) {
         self.service.refusals.log(refusal, self.client);
         let Refusal {
             channel,
@@ -94,7 +104,7 @@ impl Stream {
 }
 
 /// Returns the metric label for `error`.
-fn loss_reason(error: &TicketError) -> &'static str {
+pub(super) fn loss_reason(error: &TicketError) -> &'static str {
     match error {
         TicketError::Dropped { .. } => "dropped",
         TicketError::Halted => "halted",

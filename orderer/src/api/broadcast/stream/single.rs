@@ -35,8 +35,9 @@ impl Stream {
         }
     }
 
-    async fn submit(&self, envelope: Bytes) -> ResponseItem {
+    async fn submit(&self, mut envelope: Bytes) -> ResponseItem {
         self.trace_batch(std::slice::from_ref(&envelope));
+        self.discard_other_kind(std::slice::from_mut(&mut envelope));
         match self.service.intake.submit(envelope, self.trace_parent).await {
             Ok(result) => ResponseItem::new(result, None),
             Err(error) => self.failed(&error),

@@ -5,17 +5,19 @@
 //! reject a height that precedes the blocks that they remember.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use configtx::bft;
 use protos::Height;
 use protos::envelope::{Opened, height_prefix};
+use protos::wire::common::Status;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{Orderer, Orderers};
-use crate::deliver::{BlockReader, DeliverService, Position, Seek};
+use crate::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 use crate::envelope::EnvelopeSigner;
 
 /// Age of a survey at which an envelope starts the next one.
@@ -24,6 +26,8 @@ const REFRESH_AGE: Duration = Duration::from_millis(250);
 const AGE_MAX: Duration = Duration::from_millis(1500);
 /// How long the last height is used while surveys fail. Later envelopes state no height.
 const FALLBACK_TIME: Duration = Duration::from_mins(1);
+/// Time without surveys after correct orderers have denied read access.
+const DENIED_DELAY: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for the remaining orderers to respond, because the first ones may be faulty or lagging.
 const GRACE_TIME: Duration = Duration::from_millis(300);
@@ -44,12 +48,14 @@ struct ChannelHeight {
 #[derive(Debug, Default)]
 struct Surveys {
     ended_at: Option<Instant>,
+    is_denied: bool,
     /// The result of the last successful survey, and its time.
     height: Option<(Height, Instant)>,
 }
 
 impl Surveys {
     fn is_newer_than(&self, age: Duration) -> bool {
+        let age = if self.is_denied { DENIED_DELAY } else { age };
         self.ended_at.is_some_and(|at| at.elapsed() < age)
     }
 
@@ -111,34 +117,45 @@ impl ChannelHeight {
     async fn survey(&self, consenters: usize) -> Option<Height> {
         let listed = self.orderers.len();
         let (report, reports) = mpsc::channel(listed.max(1));
+        let denials = Arc::new(AtomicUsize::new(0));
         for orderer in self.orderers.iter() {
+            let denials = Arc::clone(&denials);
             let (orderer, signer, report) = (Arc::clone(orderer), self.signer.clone(), report.clone());
             // The request outlives the survey, so that a distant orderer can finish connecting.
             tokio::spawn(async move {
-                if let Ok(Some(height)) = timeout(REQUEST_TIMEOUT, ask(&orderer, signer)).await {
-                    let _ = report.try_send(height); // the survey may have ended
-                } else {
-                    drop(report);
-                    orderer.forget_connection().await;
+                match timeout(REQUEST_TIMEOUT, ask(&orderer, signer)).await {
+                    Ok(Some(Ok(height))) => {
+                        let _ = report.try_send(height); // the survey may have ended
+                    }
+                    Ok(Some(Err(DeliverError::Refused { status }))) => {
+                        denials.fetch_add(usize::from(status == Status::Forbidden as i32), Ordering::Relaxed);
+                    }
+                    _ => {
+                        drop(report);
+                        orderer.forget_connection().await;
+                    }
                 }
             });
         }
         drop(report);
         // In a short list, one faulty orderer could otherwise lower the height until all members reject it.
         let faulty = bft::faulty_max(consenters).min(listed.saturating_sub(1) / 2);
-        attested(reports, listed, faulty).await
+        let height = attested(reports, listed, faulty).await;
+        let is_denied = height.is_none() && denials.load(Ordering::Relaxed) > faulty;
+        self.surveys.send_modify(|surveys| surveys.is_denied = is_denied);
+        height
     }
 }
 
-async fn ask(orderer: &Orderer, signer: EnvelopeSigner) -> Option<Height> {
+async fn ask(orderer: &Orderer, signer: EnvelopeSigner) -> Option<Result<Height, DeliverError>> {
     let reader = BlockReader::new(orderer.connection().await.ok()?, signer, DeliverService::Orderer);
     let seek = Seek {
         headers_only: true,
         best_effort: true,
         ..Seek::one(Position::Newest)
     };
-    let newest = reader.one(seek, REQUEST_TIMEOUT).await.ok()?;
-    Some(Height(newest.number().0.saturating_add(1)))
+    let newest = reader.one(seek, REQUEST_TIMEOUT).await;
+    Some(newest.map(|block| Height(block.number().0.saturating_add(1))))
 }
 
 /// Returns the greatest height that more than `faulty` orderers have reached.

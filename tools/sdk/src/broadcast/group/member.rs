@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use protos::status::Condition;
 use protos::wire::common::Status;
 use protos::wire::orderer::BroadcastResponse;
 use tokio::sync::{mpsc, watch};
@@ -26,9 +27,6 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// Time without a response after which sending to an orderer pauses. A stalled orderer that ignores stated
 /// heights could later repeat envelopes that the other orderers have committed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Suffixes of rejections from BFT orderers that already have the envelope in their pool or in a block
-/// (`docs/spec/bft.md` §3.2).
-const HAS_IT: [&str; 2] = ["request already exists", "request already processed"];
 
 /// The state of one envelope at one orderer.
 #[derive(Debug)]
@@ -159,7 +157,7 @@ impl Member {
     /// Handles a rejected envelope. The orderer has not read the subsequent ones.
     async fn refused(&mut self, index: u64, status: i32, info: String) {
         self.next = index + 1;
-        if HAS_IT.iter().any(|end| info.ends_with(end)) {
+        if Condition::from_info(&info) == Condition::AlreadySubmitted {
             return self.vote(index, DeliveryState::Accepted).await;
         }
         let is_passing = status == Status::ServiceUnavailable as i32;

@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
 
-use super::{BroadcastAnswers, BroadcastOptions, BroadcastSender, relay};
+use super::{BroadcastAnswers, BroadcastOptions, BroadcastSender, OUTCOME_UNKNOWN, relay};
 use crate::connection::{ConnectError, Connection, Target};
 use crate::envelope::EnvelopeSigner;
 use backlog::Backlog;
@@ -44,6 +44,13 @@ pub(crate) const NONE_ACCEPTED: &str = "outcome unknown: no orderer has accepted
 
 /// How long to wait for the remaining responses to an envelope that too many orderers object to.
 const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same once a quorum finds the envelope invalid. The remaining orderers can only make its outcome unknown.
+const INVALID_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Whether a group's response leaves an envelope's outcome to the blocks.
+pub(crate) fn is_undecided(info: &str) -> bool {
+    info.starts_with(OUTCOME_UNKNOWN) && !info.starts_with(NONE_ACCEPTED)
+}
 
 /// Maximum number of responses waiting to be counted.
 const VOTES_MAX: usize = 1024;
@@ -145,6 +152,18 @@ impl BroadcastGroup {
         self.open_with(Tally::new(self.orderers.len(), consenters), consenters, options)
     }
 
+    /// Like [`open_unconfirmed`](Self::open_unconfirmed), for independent submissions. The stream continues after an
+    /// [undecided](is_undecided) envelope, which one faulty orderer can cause by accepting an invalid envelope.
+    pub(crate) fn open_shared(
+        &self,
+        consenters: usize,
+        options: BroadcastOptions,
+    ) -> (BroadcastSender, BroadcastAnswers) {
+        let mut tally = Tally::new(self.orderers.len(), consenters);
+        tally.is_shared = true;
+        self.open_with(tally, consenters, options)
+    }
+
     /// Whether the group has enough correct orderers for their responses alone to prove a commit.
     pub(crate) fn outnumbers_faulty(&self, consenters: usize) -> bool {
         self.orderers.len() > 2 * bft::faulty_max(consenters)
@@ -198,6 +217,14 @@ async fn run(
         if failing != tally.failing() {
             (failing, deadline) = (tally.failing(), Instant::now() + LATE_RESPONSE_TIMEOUT);
         }
+        if tally.is_invalid() {
+            let wait = if tally.awaits_response() {
+                INVALID_RESPONSE_TIMEOUT
+            } else {
+                Duration::ZERO
+            };
+            deadline = deadline.min(Instant::now() + wait);
+        }
         tokio::select! {
             () = sleep_until(deadline), if failing.is_some() => {
                 // The tally must know of every copy that was sent.
@@ -247,7 +274,8 @@ fn count(tally: &mut Tally, vote: Vote) {
 /// Forwards the responses that are decided. Returns false after a rejection.
 fn forward_responses(tally: &mut Tally, responses: &mpsc::Sender<Bytes>) -> bool {
     while let Some(response) = tally.next_answer() {
-        let is_refusal = response.status != Status::Success as i32;
+        let is_refusal =
+            response.status != Status::Success as i32 && !(tally.is_shared && is_undecided(&response.info));
         // The channel has capacity for one response per envelope in the window.
         let sent = responses.try_send(response.encode_to_vec().into());
         if is_refusal || sent.is_err() {

@@ -34,6 +34,8 @@ pub struct Tally {
     /// Index of the oldest envelope without a response.
     first: u64,
     open: VecDeque<Votes>,
+    /// Whether the envelopes belong to independent submissions.
+    pub(super) is_shared: bool,
 }
 
 #[derive(Debug, Default)]
@@ -89,6 +91,7 @@ impl Tally {
             consenters,
             first: 0,
             open: VecDeque::new(),
+            is_shared: false,
         }
     }
 
@@ -178,6 +181,19 @@ impl Tally {
     /// Returns the index of the oldest pending envelope, if too many orderers object to it.
     pub(super) fn failing(&self) -> Option<u64> {
         self.lacks_quorum(self.open.front()?).then_some(self.first)
+    }
+
+    /// Whether a quorum has rejected the oldest pending envelope, and it would be reported as refused.
+    pub(super) fn is_invalid(&self) -> bool {
+        let has_quorum = |votes: &Votes| votes.refusals().count() >= bft::quorum(self.consenters);
+        self.open
+            .front()
+            .is_some_and(|votes| has_quorum(votes) && self.is_refused(votes))
+    }
+
+    /// Whether an orderer has yet to respond to a copy of the oldest pending envelope.
+    pub(super) fn awaits_response(&self) -> bool {
+        self.open.front().is_some_and(Votes::may_be_ordered)
     }
 
     /// Fails the oldest pending envelope without waiting for further responses. Sending must have stopped.

@@ -177,3 +177,45 @@ async fn rejection_by_all_running_members_is_a_refusal() {
     );
     assert_eq!(ordered(&one).len(), 7, "nothing behind it is ordered there");
 }
+
+/// Returns a group of `other` and three orderers that reject the second envelope of a stream.
+async fn with_three_refusing(other: SocketAddr) -> BroadcastGroup {
+    let mut addresses = vec![other];
+    for _ in 0..3 {
+        let faults = Faults {
+            refuse_at: Some(1),
+            stall_at: Some((1, Duration::from_millis(100))),
+            ..Faults::default()
+        };
+        addresses.push(orderer(faults).await.1);
+    }
+    BroadcastGroup::new(addresses.into_iter().map(target))
+}
+
+#[tokio::test]
+async fn refusal_does_not_wait_for_a_member_that_is_down() {
+    let (sender, mut responses) = with_three_refusing(unused_address())
+        .await
+        .open(4, BroadcastOptions::default());
+    sender.send(envelopes().remove(0)).await.unwrap();
+    responses.next().await.unwrap();
+    sender.send(envelopes().remove(1)).await.unwrap();
+    let refusal = timeout(LATE_RESPONSE_TIMEOUT, responses.next()).await.unwrap();
+    assert!(!refusal.unwrap_err().is_outcome_unknown());
+}
+
+#[tokio::test]
+async fn accepted_invalid_envelope_does_not_end_a_shared_stream() {
+    let (_, faulty) = orderer(Faults::default()).await;
+    let (sender, mut responses) = with_three_refusing(faulty)
+        .await
+        .open_shared(4, BroadcastOptions::default());
+    for envelope in envelopes().into_iter().take(3) {
+        sender.send(envelope).await.unwrap();
+    }
+    for status in [Status::Success, Status::ServiceUnavailable, Status::Success] {
+        let response =
+            protos::wire::orderer::BroadcastResponse::decode(responses.next_message().await.unwrap());
+        assert_eq!(response.unwrap().status(), status);
+    }
+}

@@ -23,7 +23,7 @@ const CACHED_CREATOR_BYTES_MAX: usize = 4096;
 /// Identifies a request within this node. Two ids are equal if and only if the requests have the same [`RequestInfo`].
 /// The transaction id is not used, because computing it would require hashing the creator's certificate for every
 /// envelope.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct RequestId {
     /// SHA-256 of the nonce, or of the config update.
     pub id: Hash,
@@ -51,7 +51,7 @@ pub struct UnreadableRequest;
 
 /// The hashes of recent creators.
 #[derive(Debug, Default)]
-pub(super) struct CreatorCache(BTreeMap<Vec<u8>, Hash>);
+pub(crate) struct CreatorCache(BTreeMap<Vec<u8>, Hash>);
 
 impl CreatorCache {
     fn hash(&mut self, creator: &[u8]) -> Hash {
@@ -134,13 +134,13 @@ impl Request {
         })
     }
 
-    pub(super) fn info(&self) -> RequestInfo {
+    pub(crate) fn info(&self) -> RequestInfo {
         RequestInfo(self.submission.envelope.entry().clone())
     }
 
     /// Whether a leader may propose the request without validating it again. A config may have become invalid, because
     /// certificate validity periods apply.
-    pub(super) fn is_checked(&self) -> bool {
+    pub(crate) fn is_checked(&self) -> bool {
         self.submission.kind == SubmissionKind::Normal && !self.is_renewed
     }
 }
@@ -151,24 +151,24 @@ impl RequestId {
         Self::with_cache(entry, &mut CreatorCache::default())
     }
 
-    pub(super) fn with_cache(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
+    pub(crate) fn with_cache(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
         Some(Identity::from_entry(entry)?.id(creators))
     }
 
-    /// Returns the ids of the entries whose headers can be read.
-    pub(super) fn from_entries(entries: &[Bytes]) -> Vec<Self> {
+    /// Returns one id per entry. An unreadable entry gets the default id, which no request has.
+    pub(crate) fn from_entries(entries: &[Bytes]) -> Vec<Self> {
         let mut creators = CreatorCache::default();
-        let identities = entries.iter().filter_map(Identity::from_entry);
-        identities.map(|identity| identity.id(&mut creators)).collect()
+        let ids = entries.iter().map(|entry| Self::with_cache(entry, &mut creators));
+        ids.map(Option::unwrap_or_default).collect()
     }
 
-    pub(super) fn from_opened(request: &Opened, creators: &mut CreatorCache) -> Option<Self> {
+    pub(crate) fn from_opened(request: &Opened, creators: &mut CreatorCache) -> Option<Self> {
         Some(Identity::from_opened(request)?.id(creators))
     }
 
     /// Returns the id of an envelope as submitted by a client. A config update has the same id as the config request
     /// created from it.
-    pub(super) fn from_submitted(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
+    pub(crate) fn from_submitted(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
         let opened = Opened::open(entry.clone()).ok()?;
         if opened.channel_header.r#type == HeaderType::ConfigUpdate as i32 {
             return Some(Identity::from_update(entry.clone())?.id(creators));

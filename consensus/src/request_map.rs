@@ -12,7 +12,7 @@ use super::request::RequestId;
     clippy::disallowed_types,
     reason = "the order of the entries is not observable"
 )]
-pub(super) struct RequestMap<V, K = RequestId>(std::collections::HashMap<K, V, RandomState>);
+pub(crate) struct RequestMap<V, K = RequestId>(std::collections::HashMap<K, V, RandomState>);
 
 impl<V, K: Eq + Hash> Default for RequestMap<V, K> {
     fn default() -> Self {
@@ -21,24 +21,19 @@ impl<V, K: Eq + Hash> Default for RequestMap<V, K> {
 }
 
 impl<V, K: Eq + Hash> RequestMap<V, K> {
-    pub(super) fn get(&self, id: &K) -> Option<&V> {
+    pub(crate) fn get(&self, id: &K) -> Option<&V> {
         self.0.get(id)
     }
 
-    pub(super) fn contains_key(&self, id: &K) -> bool {
+    pub(crate) fn contains_key(&self, id: &K) -> bool {
         self.0.contains_key(id)
     }
 
-    pub(super) fn insert(&mut self, id: K, value: V) -> Option<V> {
+    pub(crate) fn insert(&mut self, id: K, value: V) -> Option<V> {
         self.0.insert(id, value)
     }
 
-    pub(super) fn remove(&mut self, id: &K) -> Option<V> {
+    pub(crate) fn remove(&mut self, id: &K) -> Option<V> {
         self.0.remove(id)
-    }
-
-    #[cfg(test)]
-    pub(super) fn len(&self) -> usize {
-        self.0.len()
     }
 }

@@ -1,0 +1,309 @@
+//! The decisions of one idempotent submission: which orderers get a copy, and what their responses prove
+//! (`docs/spec/idempotent.md`). Time decides only when a copy is resent, never whether that is safe.
+
+use configtx::bft;
+use protos::Height;
+use protos::idempotent::{Disposition, IdempotentResponse, Position, QUERY};
+use protos::wire::common::Status;
+
+/// Ticks for which other orderers may still offer idempotent submission after one has declined it.
+const FALLBACK_TICKS: u32 = 2;
+/// Ticks after which f+1 heights or rejections are enough, although they may come from a lagging and a faulty orderer.
+const MINORITY_TICKS: u32 = 4;
+/// The greatest difference between heights that does not indicate a lagging or faulty orderer.
+const HEIGHT_SPREAD_MAX: u64 = 8;
+
+/// The end of an [`Attempt`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Conclusion {
+    /// More than f orderers report this position.
+    Ordered(Position),
+    /// No further copy will be accepted.
+    Rejected {
+        /// The most common response.
+        response: IdempotentResponse,
+        /// Whether an earlier copy may be in a block.
+        may_be_ordered: bool,
+    },
+    /// The orderers cannot give the guarantee, and no copy will be ordered.
+    Unsupported,
+}
+
+/// The state of one idempotent submission.
+#[derive(Debug)]
+pub struct Attempt {
+    faulty: usize,
+    quorum: usize,
+    /// The height that copies state. It never changes while a copy may be ordered.
+    height: Height,
+    orderers: Vec<OrdererState>,
+    /// The orderer to try first, if one at a time is enough.
+    next: usize,
+    ticks: u32,
+    /// Whether another orderer may be queried while a query is in flight.
+    may_hedge: bool,
+    /// Whether any orderer has received the envelope.
+    is_disclosed: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+struct OrdererState {
+    is_in_flight: bool,
+    /// Whether the orderer was tried since the last tick.
+    is_tried: bool,
+    /// Whether a copy that is no longer in flight may be ordered.
+    may_have_copy: bool,
+    response: Option<IdempotentResponse>,
+}
+
+impl OrdererState {
+    fn disposition(&self) -> Option<Disposition> {
+        self.response.as_ref().map(IdempotentResponse::disposition)
+    }
+
+    fn is_unsupported(&self) -> bool {
+        matches!(
+            self.disposition(),
+            Some(Disposition::Unrecognized | Disposition::Unsupported)
+        )
+    }
+
+    /// A `Retry` with a permanent status concerns only this orderer, for example because it lacks the channel.
+    fn has_rejected(&self) -> bool {
+        self.response
+            .as_ref()
+            .is_some_and(|response| match response.disposition() {
+                Disposition::Invalid => true,
+                Disposition::Retry => {
+                    !matches!(response.status(), Status::ServiceUnavailable | Status::Unknown)
+                }
+                _ => false,
+            })
+    }
+}
+
+impl Attempt {
+    /// `consenters` is the size of a BFT cluster, or 1 if every orderer is trusted. `height` is one that the channel has
+    /// reached, or [`QUERY`].
+    pub fn new(orderers: usize, consenters: usize, first: usize, height: Height) -> Self {
+        let mut attempt = Self {
+            faulty: 0,
+            quorum: 1,
+            height,
+            orderers: vec![OrdererState::default(); orderers],
+            next: first,
+            ticks: 0,
+            may_hedge: false,
+            is_disclosed: false,
+        };
+        attempt.restart(consenters);
+        attempt
+    }
+
+    /// Starts again with another cluster size. Earlier copies may still be ordered.
+    pub(super) fn restart(&mut self, consenters: usize) {
+        self.faulty = bft::faulty_max(consenters);
+        self.quorum = if self.faulty == 0 {
+            1
+        } else {
+            bft::quorum(consenters).min(self.orderers.len())
+        };
+        for orderer in &mut self.orderers {
+            *orderer = OrdererState {
+                may_have_copy: orderer.may_have_copy || (orderer.is_in_flight && self.height != QUERY),
+                ..OrdererState::default()
+            };
+        }
+    }
+
+    /// The response for a copy that was not sent.
+    pub fn unreachable(reason: String) -> IdempotentResponse {
+        IdempotentResponse::new(Disposition::Retry, Status::Unknown, reason)
+    }
+
+    /// The height to state with the next copy.
+    pub fn height(&self) -> Height {
+        self.height
+    }
+
+    /// Returns an orderer that must be sent a copy now.
+    pub fn next_recipient(&mut self) -> Option<usize> {
+        let is_waiting = self.faulty == 0 && self.count(|one| one.is_in_flight) > 0;
+        if !std::mem::take(&mut self.may_hedge) && is_waiting {
+            return None;
+        }
+        // A BFT member forwards its copy even to a leader that ignores stated heights.
+        let may_resend = self.faulty == 0 || self.count(OrdererState::is_unsupported) == 0;
+        let count = self.orderers.len();
+        let index = (self.next..self.next + count)
+            .map(|index| index % count)
+            .find(|index| {
+                let one = &self.orderers[*index];
+                let is_done = one.disposition() == Some(Disposition::Ordered);
+                !one.is_tried && !one.is_in_flight && !is_done && (may_resend || !one.may_have_copy)
+            })?;
+        (self.orderers[index].is_tried, self.orderers[index].is_in_flight) = (true, true);
+        self.next = index + 1;
+        Some(index)
+    }
+
+    /// Allows another round of copies.
+    pub fn tick(&mut self) -> Option<Conclusion> {
+        self.ticks = self.ticks.saturating_add(1);
+        let conclusion = self.conclude();
+        self.may_hedge = self.height == QUERY;
+        for orderer in &mut self.orderers {
+            orderer.is_tried = orderer.is_in_flight;
+        }
+        conclusion
+    }
+
+    /// Handles the response to a copy that stated `stated`. A lost response counts as [`Disposition::Unknown`].
+    pub fn receive(
+        &mut self,
+        from: usize,
+        stated: Height,
+        response: IdempotentResponse,
+    ) -> Option<Conclusion> {
+        self.is_disclosed |= response.status() != Status::Unknown;
+        if stated != self.height {
+            return None;
+        }
+        let orderer = &mut self.orderers[from];
+        orderer.may_have_copy |= stated != QUERY
+            && matches!(
+                response.disposition(),
+                Disposition::Unknown | Disposition::Ordered
+            );
+        (orderer.is_in_flight, orderer.response) = (false, Some(response));
+        self.conclude()
+    }
+
+    /// Whether the envelope may be ordered if the submission ends now. A faulty orderer can keep any copy.
+    pub fn may_be_ordered(&self) -> bool {
+        self.has_live_copy()
+            || (self.faulty > 0 && (self.is_disclosed || self.count(|one| one.is_in_flight) > 0))
+    }
+
+    /// Whether a correct orderer may have a copy that it will order.
+    pub(super) fn has_live_copy(&self) -> bool {
+        self.count(|one| self.is_live(one)) > 0
+    }
+
+    fn is_live(&self, orderer: &OrdererState) -> bool {
+        orderer.may_have_copy || (orderer.is_in_flight && self.height != QUERY)
+    }
+
+    fn count(&self, condition: impl Fn(&OrdererState) -> bool) -> usize {
+        self.orderers.iter().filter(|one| condition(one)).count()
+    }
+
+    fn responses(&self) -> impl Iterator<Item = &IdempotentResponse> + Clone {
+        self.orderers.iter().filter_map(|one| one.response.as_ref())
+    }
+
+    fn have_all_responded(&self) -> bool {
+        self.responses().count() == self.orderers.len()
+    }
+
+    fn conclude(&mut self) -> Option<Conclusion> {
+        if let Some(conclusion) = self
+            .position()
+            .map(Conclusion::Ordered)
+            .or_else(|| self.rejection())
+        {
+            return Some(conclusion);
+        }
+        if self.has_live_copy() {
+            return self.forgotten();
+        }
+        if let Some((orderer, height)) = self.attested_height().filter(|(_, height)| *height > self.height) {
+            (self.next, self.height) = (orderer, height);
+            self.orderers.fill(OrdererState::default());
+        }
+        let unsupported = self.count(OrdererState::is_unsupported);
+        let is_final = self.have_all_responded()
+            || self.ticks >= FALLBACK_TICKS
+            || (self.faulty > 0 && unsupported > self.faulty);
+        (unsupported > 0 && is_final).then_some(Conclusion::Unsupported)
+    }
+
+    fn position(&self) -> Option<Position> {
+        let positions = self.responses().filter_map(IdempotentResponse::position);
+        positions
+            .clone()
+            .find(|one| positions.clone().filter(|other| other == one).count() > self.faulty)
+    }
+
+    /// Returns the greatest height that a correct orderer has reached, and an orderer that reports it.
+    fn attested_height(&self) -> Option<(usize, Height)> {
+        let stale = self
+            .orderers
+            .iter()
+            .enumerate()
+            .filter(|(_, one)| one.disposition() == Some(Disposition::Stale));
+        let mut heights: Vec<_> = stale
+            .filter_map(|(index, one)| Some((one.response.as_ref()?.height, index)))
+            .collect();
+        heights.sort_unstable_by(|one, other| other.cmp(one));
+        let (height, orderer) = *heights.get(self.faulty)?;
+        let is_settled =
+            heights[0].0 - height <= HEIGHT_SPREAD_MAX || self.ticks > 0 || self.have_all_responded();
+        let has_enough = self.faulty == 0
+            || heights.len() + self.faulty >= self.orderers.len()
+            || self.ticks >= MINORITY_TICKS;
+        (has_enough && is_settled).then_some((orderer, Height(height)))
+    }
+
+    fn rejection(&self) -> Option<Conclusion> {
+        let is_invalid = |one: &OrdererState| one.disposition() == Some(Disposition::Invalid);
+        let invalid = self.count(is_invalid);
+        let is_final = invalid >= self.quorum
+            || (invalid > self.faulty && self.ticks >= MINORITY_TICKS)
+            || self.count(OrdererState::has_rejected) == self.orderers.len();
+        if !is_final {
+            return None;
+        }
+        let rejecting = self
+            .orderers
+            .iter()
+            .filter(|one| is_invalid(one) || invalid <= self.faulty);
+        // A silent BFT member cannot get the votes for an envelope that a quorum has rejected from the start.
+        let is_outvoted = self.faulty > 0
+            && self.count(|one| is_invalid(one) && !one.may_have_copy) >= self.quorum
+            && self.responses().all(|response| response.position().is_none());
+        Some(Conclusion::Rejected {
+            response: most_common(&rejecting.filter_map(|one| one.response.as_ref()))?.clone(),
+            may_be_ordered: self.has_live_copy() && !is_outvoted,
+        })
+    }
+
+    /// Gives up once no orderer can check back to the stated height.
+    fn forgotten(&self) -> Option<Conclusion> {
+        let stale = self.count(|one| one.disposition() == Some(Disposition::Stale));
+        if stale + self.faulty < self.orderers.len() {
+            return None;
+        }
+        Some(Conclusion::Rejected {
+            response: most_common(&self.responses())?.clone(),
+            may_be_ordered: true,
+        })
+    }
+}
+
+/// A faulty orderer must not choose the reported reason.
+fn most_common<'a>(
+    responses: &(impl Iterator<Item = &'a IdempotentResponse> + Clone),
+) -> Option<&'a IdempotentResponse> {
+    responses.clone().max_by_key(|one| {
+        let alike = responses.clone().filter(|other| other.status == one.status);
+        (
+            alike.clone().count(),
+            alike.filter(|other| other.info == one.info).count(),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests;

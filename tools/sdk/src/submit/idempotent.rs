@@ -1,0 +1,292 @@
+//! Runs each idempotent submission's [`Attempt`] on shared streams (`docs/spec/idempotent.md`).
+
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use configtx::bft;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use protos::idempotent::{Disposition, IdempotentRequest, IdempotentResponse, Position, QUERY};
+use protos::status::Condition;
+use protos::wire::common::HeaderType;
+use protos::{Height, TxId};
+use tokio::sync::{Mutex as AsyncMutex, MutexGuard, Semaphore};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::attempt::{Attempt, Conclusion};
+use super::copies::CopyStream;
+use super::link::lock;
+use crate::broadcast::status_name;
+use crate::channel::{Channel, NodeError};
+use crate::consensus::{CONFIG_TTL, Consensus};
+use crate::{Backoff, Error};
+
+/// Intervals between the ticks of an attempt.
+const TICKS: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(1));
+/// An older height is safe too, but the orderers might forget its blocks before a copy is resent.
+const HEIGHT_AGE_MAX: Duration = Duration::from_secs(1);
+/// Time before the client checks again whether it may read the config, or whether the orderers were upgraded.
+const RECHECK_INTERVAL: Duration = Duration::from_mins(1);
+/// The smallest BFT cluster that tolerates a faulty member.
+const BFT_CONSENTERS_MIN: usize = 4;
+
+#[derive(Debug)]
+pub(super) struct IdempotentSubmissions {
+    channel: Arc<Channel>,
+    orderers: Vec<OrdererStreams>,
+    window: Semaphore,
+    /// Locked until a submission has its height, so that concurrent submissions share one query.
+    cluster: AsyncMutex<Option<Cluster>>,
+    recent: Mutex<Recent>,
+}
+
+#[derive(Debug)]
+struct OrdererStreams {
+    node: usize,
+    copies: CopyStream,
+    /// For a query that would otherwise wait for the blocks of earlier copies.
+    queries: CopyStream,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Cluster {
+    /// See [`Attempt::new`].
+    consenters: usize,
+    is_bft: bool,
+    expires: Instant,
+}
+
+/// The results of recent submissions.
+#[derive(Debug, Default)]
+struct Recent {
+    height: Option<(Height, Instant)>,
+    orderer: Option<usize>,
+    unsupported_at: Option<Instant>,
+    /// Whether the orderers have rejected a header type, as only BFT members do.
+    is_bft: bool,
+    error: Option<String>,
+}
+
+impl IdempotentSubmissions {
+    pub(super) fn new(channel: Arc<Channel>) -> Self {
+        let streams = |node| OrdererStreams {
+            node,
+            copies: CopyStream::new(Arc::clone(&channel), node),
+            queries: CopyStream::new(Arc::clone(&channel), node),
+        };
+        let orderers = channel.distinct_nodes().map(streams).collect();
+        Self {
+            orderers,
+            window: Semaphore::new(channel.options.in_flight_max.clamp(1, Semaphore::MAX_PERMITS)),
+            cluster: AsyncMutex::default(),
+            recent: Mutex::default(),
+            channel,
+        }
+    }
+
+    /// Returns the position of the envelope from `sign`. Returns `None` if the guarantee is absent and no copy will be
+    /// ordered.
+    pub(super) async fn submit(
+        &self,
+        tx_id: impl FnOnce() -> TxId,
+        sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
+    ) -> Result<Option<Position>, Error> {
+        let mut attempt = None;
+        let concluded = timeout(self.channel.options.patience, self.conclude(&mut attempt, sign)).await;
+        let reason = match concluded {
+            Ok(Ok(Conclusion::Ordered(position))) => return Ok(Some(position)),
+            Ok(Ok(Conclusion::Rejected {
+                response,
+                may_be_ordered,
+            })) => {
+                let (status, reason) = (status_name(response.status), response.info);
+                if !may_be_ordered {
+                    return Err(Error::Refused { status, reason });
+                }
+                format!("a later attempt failed with {status}: {reason}")
+            }
+            Ok(result) if !attempt.as_ref().is_some_and(Attempt::has_live_copy) => {
+                return result.map(|_| None);
+            }
+            Ok(Ok(Conclusion::Unsupported)) => {
+                "the listed orderers can no longer confirm a position".to_owned()
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => lock(&self.recent)
+                .error
+                .clone()
+                .unwrap_or_else(|| "timed out waiting for a response".to_owned()),
+        };
+        if attempt.is_some_and(|attempt| attempt.may_be_ordered()) {
+            return Err(Error::Unknown {
+                tx_id: tx_id(),
+                reason,
+            });
+        }
+        Err(Error::Unavailable { reason })
+    }
+
+    /// Runs the attempt, and once more with another header type if the channel turns out to use BFT.
+    async fn conclude(
+        &self,
+        attempt: &mut Option<Attempt>,
+        sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
+    ) -> Result<Conclusion, Error> {
+        let _permit = self.window.acquire().await;
+        loop {
+            let mut known = self.cluster.lock().await;
+            let Some(cluster) = self.usable_cluster(&mut known).await else {
+                return Ok(Conclusion::Unsupported);
+            };
+            let attempt = attempt.get_or_insert_with(|| self.new_attempt(cluster));
+            attempt.restart(cluster.consenters);
+            let querying = (attempt.height() == QUERY).then_some(known);
+            let envelope = sign(if cluster.is_bft {
+                HeaderType::EndorserTransaction
+            } else {
+                HeaderType::Message
+            })?;
+            match self.run(attempt, &envelope, querying).await {
+                Conclusion::Rejected { response, .. }
+                    if !cluster.is_bft
+                        && Condition::from_info(&response.info) == Condition::OnlyTransactions =>
+                {
+                    lock(&self.recent).is_bft = true;
+                    self.channel.expire_config();
+                }
+                conclusion => return Ok(conclusion),
+            }
+        }
+    }
+
+    fn new_attempt(&self, cluster: Cluster) -> Attempt {
+        let recent = lock(&self.recent);
+        let preferred = self.channel.preferred.load(Ordering::Relaxed);
+        let first = recent
+            .orderer
+            .or_else(|| self.orderers.iter().position(|one| one.node == preferred));
+        let height = recent
+            .height
+            .filter(|(_, at)| at.elapsed() < HEIGHT_AGE_MAX)
+            .map_or(QUERY, |(height, _)| height);
+        Attempt::new(
+            self.orderers.len(),
+            cluster.consenters,
+            first.unwrap_or(0),
+            height,
+        )
+    }
+
+    /// Returns `None` if only the blocks can confirm a submission.
+    async fn usable_cluster(&self, known: &mut Option<Cluster>) -> Option<Cluster> {
+        if lock(&self.recent)
+            .unsupported_at
+            .is_some_and(|at| at.elapsed() < RECHECK_INTERVAL)
+        {
+            return None;
+        }
+        let is_bft = lock(&self.recent).is_bft;
+        if known.is_none_or(|known| known.expires <= Instant::now() || (is_bft && !known.is_bft)) {
+            *known = Box::pin(self.find_cluster(is_bft)).await;
+        }
+        known.filter(|cluster| self.orderers.len() > 2 * bft::faulty_max(cluster.consenters))
+    }
+
+    async fn find_cluster(&self, is_bft: bool) -> Option<Cluster> {
+        let (listed, mut backoff) = (self.orderers.len(), TICKS);
+        let (consenters, is_bft, lifetime) = loop {
+            match self.channel.try_consensus().await {
+                Ok(Consensus::Bft { consenters }) => break (consenters, true, CONFIG_TTL),
+                Ok(Consensus::CrashTolerant) if !is_bft => break (1, false, CONFIG_TTL),
+                // Without the current config, the listed orderers may be a BFT cluster.
+                Ok(Consensus::CrashTolerant) | Err(NodeError::Refused { .. }) => {
+                    let consenters = if is_bft {
+                        listed.max(BFT_CONSENTERS_MIN)
+                    } else {
+                        listed
+                    };
+                    break (consenters, is_bft, RECHECK_INTERVAL);
+                }
+                Err(NodeError::Untrusted(_)) => return None,
+                Err(error) => lock(&self.recent).error = Some(error.to_string()),
+            }
+            backoff.wait().await;
+        };
+        Some(Cluster {
+            consenters,
+            is_bft,
+            expires: Instant::now() + lifetime,
+        })
+    }
+
+    async fn run(
+        &self,
+        attempt: &mut Attempt,
+        envelope: &Bytes,
+        mut querying: Option<MutexGuard<'_, Option<Cluster>>>,
+    ) -> Conclusion {
+        let (mut copies, mut ticks, mut responder) = (FuturesUnordered::new(), TICKS, None);
+        let mut tick = pin!(sleep(ticks.next_pause()));
+        loop {
+            let (height, mut request) = (attempt.height(), None);
+            while let Some(to) = attempt.next_recipient() {
+                let request =
+                    request.get_or_insert_with(|| IdempotentRequest::wrap(envelope.clone(), height));
+                copies.push(self.send(to, height, request.clone()));
+            }
+            if let Some(_unlocked_afterwards) = querying.take_if(|_| height != QUERY) {
+                let mut recent = lock(&self.recent);
+                (recent.height, recent.orderer) = (Some((height, Instant::now())), responder);
+            }
+            let conclusion = tokio::select! {
+                biased;
+                Some((from, stated, response)) = copies.next() => {
+                    responder = Some(from);
+                    attempt.receive(from, stated, response)
+                }
+                () = &mut tick => {
+                    tick.set(sleep(ticks.next_pause()));
+                    attempt.tick()
+                }
+            };
+            if let Some(conclusion) = conclusion {
+                lock(&self.recent).record(&conclusion, responder);
+                return conclusion;
+            }
+        }
+    }
+
+    async fn send(&self, to: usize, stated: Height, request: Bytes) -> (usize, Height, IdempotentResponse) {
+        let OrdererStreams { copies, queries, .. } = &self.orderers[to];
+        let stream = if stated == QUERY && copies.is_busy() {
+            queries
+        } else {
+            copies
+        };
+        let response = stream.send(request).await;
+        if matches!(
+            response.disposition(),
+            Disposition::Retry | Disposition::Unknown | Disposition::Unsupported
+        ) {
+            lock(&self.recent).error = Some(response.info.clone());
+        }
+        (to, stated, response)
+    }
+}
+
+impl Recent {
+    fn record(&mut self, conclusion: &Conclusion, responder: Option<usize>) {
+        match conclusion {
+            Conclusion::Ordered(position) => {
+                self.height = self
+                    .height
+                    .max(Some((Height(position.block.0.saturating_add(1)), Instant::now())));
+                (self.orderer, self.error) = (responder, None);
+            }
+            Conclusion::Unsupported => self.unsupported_at = Some(Instant::now()),
+            Conclusion::Rejected { .. } => {}
+        }
+    }
+}
