@@ -18,6 +18,12 @@ pub struct Options {
     pub in_flight_max: usize,
 }
 
+impl Options {
+    pub(crate) fn window(&self) -> usize {
+        self.in_flight_max.clamp(1, tokio::sync::Semaphore::MAX_PERMITS)
+    }
+}
+
 impl Default for Options {
     fn default() -> Self {
         Self {

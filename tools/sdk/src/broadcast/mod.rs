@@ -228,11 +228,7 @@ pub fn open(connection: &Connection, options: BroadcastOptions) -> (BroadcastSen
 
 /// Opens a stream for the messages in [`protos::idempotent`].
 pub(crate) fn open_idempotent(connection: &Connection, window: usize) -> (BroadcastSender, BroadcastAnswers) {
-    open_with_metadata(
-        connection,
-        window.min(Semaphore::MAX_PERMITS),
-        Some((protos::idempotent::METADATA, "true")),
-    )
+    open_with_metadata(connection, window, Some((protos::idempotent::METADATA, "true")))
 }
 
 fn open_with_metadata(

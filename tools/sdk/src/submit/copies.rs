@@ -18,8 +18,6 @@ use crate::broadcast::{self, BroadcastError};
 use crate::channel::Channel;
 use crate::connection::Connection;
 
-/// Maximum number of copies that wait for a connection or for the stream's window.
-const QUEUED_MAX: usize = 256;
 /// How often the stream is checked for an overdue response.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// An idle connection is closed after this time, before a proxy or NAT drops it silently.
@@ -55,7 +53,7 @@ pub(super) struct CopyStream {
 impl CopyStream {
     /// Does not connect before the first copy.
     pub(super) fn new(channel: Arc<Channel>, node: usize) -> Self {
-        let ((sender, queue), is_busy) = (mpsc::channel(QUEUED_MAX), Arc::default());
+        let ((sender, queue), is_busy) = (mpsc::channel(channel.options.window()), Arc::default());
         let worker = Worker {
             channel,
             node,
@@ -123,7 +121,7 @@ impl Worker {
 
     /// Returns the rejection after which the orderer has read nothing, or the reason why the pending copies are lost.
     async fn use_stream(&mut self, connection: &Connection) -> IdempotentResponse {
-        let window = self.channel.options.in_flight_max.max(1);
+        let window = self.channel.options.window();
         let (sender, mut responses) = broadcast::open_idempotent(connection, window);
         self.pending.retain(|copy| !copy.reply.is_closed());
         for copy in &self.pending {

@@ -37,8 +37,8 @@ pub(super) struct IdempotentSubmissions {
     channel: Arc<Channel>,
     orderers: Vec<OrdererStreams>,
     window: Semaphore,
-    /// Locked until a submission has its height, so that concurrent submissions share one query.
-    cluster: AsyncMutex<Option<Cluster>>,
+    /// Locked by the submission that requests the config or the height, so that others can use its results.
+    query: AsyncMutex<()>,
     recent: Mutex<Recent>,
 }
 
@@ -61,6 +61,7 @@ struct Cluster {
 /// The results of recent submissions.
 #[derive(Debug, Default)]
 struct Recent {
+    cluster: Option<Cluster>,
     height: Option<(Height, Instant)>,
     orderer: Option<usize>,
     unsupported_at: Option<Instant>,
@@ -79,8 +80,8 @@ impl IdempotentSubmissions {
         let orderers = channel.distinct_nodes().map(streams).collect();
         Self {
             orderers,
-            window: Semaphore::new(channel.options.in_flight_max.clamp(1, Semaphore::MAX_PERMITS)),
-            cluster: AsyncMutex::default(),
+            window: Semaphore::new(channel.options.window()),
+            query: AsyncMutex::default(),
             recent: Mutex::default(),
             channel,
         }
@@ -136,13 +137,19 @@ impl IdempotentSubmissions {
     ) -> Result<Conclusion, Error> {
         let _permit = self.window.acquire().await;
         loop {
-            let mut known = self.cluster.lock().await;
-            let Some(cluster) = self.usable_cluster(&mut known).await else {
+            // A fair lock releases its waiters one by one, which would prevent batching under load.
+            let is_fresh = lock(&self.recent).is_fresh();
+            let query = if is_fresh {
+                None
+            } else {
+                Some(self.query.lock().await)
+            };
+            let Some(cluster) = self.usable_cluster().await else {
                 return Ok(Conclusion::Unsupported);
             };
             let attempt = attempt.get_or_insert_with(|| self.new_attempt(cluster));
             attempt.restart(cluster.consenters);
-            let querying = (attempt.height() == QUERY).then_some(known);
+            let querying = query.filter(|_| attempt.height() == QUERY);
             let envelope = sign(if cluster.is_bft {
                 HeaderType::EndorserTransaction
             } else {
@@ -167,10 +174,7 @@ impl IdempotentSubmissions {
         let first = recent
             .orderer
             .or_else(|| self.orderers.iter().position(|one| one.node == preferred));
-        let height = recent
-            .height
-            .filter(|(_, at)| at.elapsed() < HEIGHT_AGE_MAX)
-            .map_or(QUERY, |(height, _)| height);
+        let height = recent.fresh_height().unwrap_or(QUERY);
         Attempt::new(
             self.orderers.len(),
             cluster.consenters,
@@ -180,21 +184,20 @@ impl IdempotentSubmissions {
     }
 
     /// Returns `None` if only the blocks can confirm a submission.
-    async fn usable_cluster(&self, known: &mut Option<Cluster>) -> Option<Cluster> {
-        if lock(&self.recent)
-            .unsupported_at
-            .is_some_and(|at| at.elapsed() < RECHECK_INTERVAL)
-        {
+    async fn usable_cluster(&self) -> Option<Cluster> {
+        if lock(&self.recent).is_unsupported() {
             return None;
         }
-        let is_bft = lock(&self.recent).is_bft;
-        if known.is_none_or(|known| known.expires <= Instant::now() || (is_bft && !known.is_bft)) {
-            *known = Box::pin(self.find_cluster(is_bft)).await;
+        let mut known = lock(&self.recent).fresh_cluster();
+        if known.is_none() {
+            known = Box::pin(self.find_cluster()).await;
+            lock(&self.recent).cluster = known;
         }
         known.filter(|cluster| self.orderers.len() > 2 * bft::faulty_max(cluster.consenters))
     }
 
-    async fn find_cluster(&self, is_bft: bool) -> Option<Cluster> {
+    async fn find_cluster(&self) -> Option<Cluster> {
+        let is_bft = lock(&self.recent).is_bft;
         let (listed, mut backoff) = (self.orderers.len(), TICKS);
         let (consenters, is_bft, lifetime) = loop {
             match self.channel.try_consensus().await {
@@ -225,7 +228,7 @@ impl IdempotentSubmissions {
         &self,
         attempt: &mut Attempt,
         envelope: &Bytes,
-        mut querying: Option<MutexGuard<'_, Option<Cluster>>>,
+        mut querying: Option<MutexGuard<'_, ()>>,
     ) -> Conclusion {
         let (mut copies, mut ticks, mut responder) = (FuturesUnordered::new(), TICKS, None);
         let mut tick = pin!(sleep(ticks.next_pause()));
@@ -277,6 +280,25 @@ impl IdempotentSubmissions {
 }
 
 impl Recent {
+    fn fresh_cluster(&self) -> Option<Cluster> {
+        self.cluster
+            .filter(|known| Instant::now() < known.expires && (known.is_bft || !self.is_bft))
+    }
+
+    fn fresh_height(&self) -> Option<Height> {
+        let (height, at) = self.height?;
+        (at.elapsed() < HEIGHT_AGE_MAX).then_some(height)
+    }
+
+    fn is_unsupported(&self) -> bool {
+        self.unsupported_at
+            .is_some_and(|at| at.elapsed() < RECHECK_INTERVAL)
+    }
+
+    fn is_fresh(&self) -> bool {
+        self.is_unsupported() || (self.fresh_cluster().is_some() && self.fresh_height().is_some())
+    }
+
     fn record(&mut self, conclusion: &Conclusion, responder: Option<usize>) {
         match conclusion {
             Conclusion::Ordered(position) => {
