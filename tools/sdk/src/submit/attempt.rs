@@ -223,10 +223,8 @@ impl Attempt {
             self.orderers.fill(OrdererState::default());
         }
         let unsupported = self.count(OrdererState::is_unsupported);
-        let is_final = self.have_all_responded()
-            || self.ticks >= FALLBACK_TICKS
-            || (self.faulty > 0 && unsupported > self.faulty);
-        (unsupported > 0 && is_final).then_some(Conclusion::Unsupported)
+        let is_final = self.faulty > 0 || self.have_all_responded() || self.ticks >= FALLBACK_TICKS;
+        (unsupported > self.faulty && is_final).then_some(Conclusion::Unsupported)
     }
 
     fn position(&self) -> Option<Position> {
@@ -248,11 +246,17 @@ impl Attempt {
             .collect();
         heights.sort_unstable_by(|one, other| other.cmp(one));
         let (height, orderer) = *heights.get(self.faulty)?;
-        let is_settled =
-            heights[0].0 - height <= HEIGHT_SPREAD_MAX || self.ticks > 0 || self.have_all_responded();
-        let has_enough = self.faulty == 0
-            || heights.len() + self.faulty >= self.orderers.len()
-            || self.ticks >= MINORITY_TICKS;
+        let has_waited = self.ticks > 0 || self.have_all_responded();
+        let is_settled = has_waited || heights[0].0 - height <= HEIGHT_SPREAD_MAX;
+        // Up to f members without the guarantee count as the faulty ones.
+        let unsupported = self.count(OrdererState::is_unsupported);
+        let excused = if has_waited && unsupported <= self.faulty {
+            unsupported
+        } else {
+            0
+        };
+        let needed = self.quorum.min(self.orderers.len() - self.faulty);
+        let has_enough = heights.len() + excused >= needed || self.ticks >= MINORITY_TICKS;
         (has_enough && is_settled).then_some((orderer, Height(height)))
     }
 

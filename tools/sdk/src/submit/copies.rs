@@ -181,8 +181,11 @@ impl Worker {
     fn stream_ended(&mut self, error: &BroadcastError) -> IdempotentResponse {
         let too_large =
             |reason| IdempotentResponse::new(Disposition::Invalid, Status::RequestEntityTooLarge, reason);
+        // The status names the size. A proxy might send it before the responses to earlier copies.
+        let oldest = self.pending.front().map_or(0, |copy| copy.request.len());
         let rejection = error
             .message_too_large()
+            .filter(|reason| reason.contains(&format!("({oldest} ")))
             .and_then(|reason| self.respond(too_large(reason)));
         rejection.unwrap_or_else(|| lost(error.to_string()))
     }

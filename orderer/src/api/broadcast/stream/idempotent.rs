@@ -12,6 +12,7 @@ use super::Stream;
 use super::respond::loss_reason;
 use crate::codec::{self, ClientGone, ReplySink};
 use crate::multichannel::intake::{Enqueued, Refusal};
+use crate::processor::ProcessError;
 
 impl Stream {
     /// Empties each message whose kind does not match the stream's metadata, so that it is rejected in its turn.
@@ -60,10 +61,17 @@ impl Stream {
 }
 
 /// Returns the framed response for a copy that has not reached a chain.
-pub(super) fn refused(Refusal { status, info, .. }: Refusal) -> Bytes {
-    let disposition = match (Condition::from_info(&info), status) {
-        (Condition::NotIdempotent, _) => Disposition::Unsupported,
-        (Condition::NoChannel, _) | (_, Status::ServiceUnavailable) => Disposition::Retry,
+pub(super) fn refused(
+    Refusal {
+        status, info, reason, ..
+    }: Refusal,
+) -> Bytes {
+    let disposition = match status {
+        Status::ServiceUnavailable if Condition::from_info(&info) == Condition::NotIdempotent => {
+            Disposition::Unsupported
+        }
+        Status::ServiceUnavailable => Disposition::Retry,
+        _ if reason == ProcessError::UnknownChannel.reason() => Disposition::Retry,
         _ => Disposition::Invalid,
     };
     codec::framed(&IdempotentResponse::new(disposition, status, info).encode_to_vec())

@@ -119,3 +119,10 @@ fn lost_bft_copy_is_not_resent_beside_old_members() {
         assert_eq!(recipients(&mut attempt), expected);
     }
 }
+
+#[test]
+fn only_more_than_f_members_cause_the_fallback() {
+    for (responses, expected) in [("ONNN", None), ("OSSO", Some(Conclusion::Unsupported))] {
+        assert_eq!(respond(&mut Attempt::new(4, 4, 0, QUERY), responses), expected);
+    }
+}
