@@ -7,8 +7,8 @@ use protos::ConsenterId;
 use crate::bft::Limits;
 use crate::bft::options::BftConfig;
 use crate::bft::request::{Request, RequestId};
-use crate::bft::request_map::RequestMap;
 use crate::chain::SubmissionKind;
+use crate::request_map::RequestMap;
 use crate::ticket::TicketId;
 
 /// Position in order of arrival. Never reused.
