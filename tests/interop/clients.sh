@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the examples/python and examples/node packages: transactions submitted while nodes are killed appear in the
+# Tests the clients/python and clients/node packages: transactions submitted while nodes are killed appear in the
 # chain exactly once, with the IDs reported in advance.
 source lib/check.sh
 

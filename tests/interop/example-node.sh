@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the example in examples/node.
+# Tests the example in clients/node.
 source lib/check.sh
 source lib/example.sh
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the example in examples/python.
+# Tests the example in clients/python.
 source lib/check.sh
 source lib/example.sh
 

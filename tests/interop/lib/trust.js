@@ -1,15 +1,15 @@
 'use strict';
-// trust.js : tests block verification and refusals in examples/node with four members, of which the first is faulty.
+// trust.js : tests block verification and refusals in clients/node with four members, of which the first is faulty.
 
 const assert = require('node:assert/strict');
 const { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { test } = require('node:test');
-const { Client, RefusedError, UnknownOutcomeError } = require('../../../examples/node/lib/index.js');
-const { Block, Message, bftConsenters, encode, sha256 } = require('../../../examples/node/lib/messages.js');
-const { Orderer } = require('../../../examples/node/lib/orderer.js');
-const { Trust } = require('../../../examples/node/lib/trust.js');
+const { Client, RefusedError, UnknownOutcomeError } = require('../../../clients/node/lib/index.js');
+const { Block, Message, bftConsenters, encode, sha256 } = require('../../../clients/node/lib/messages.js');
+const { Orderer } = require('../../../clients/node/lib/orderer.js');
+const { Trust } = require('../../../clients/node/lib/trust.js');
 
 function chain(name) {
   const folder = join(__dirname, '../../vectors/ecdsa/chain', name);

@@ -22,8 +22,8 @@ fn page_shows_rust_example_verbatim() {
 fn page_links_examples_in_other_languages() {
     let page = read("docs/applications.md");
     for path in [
-        "examples/python/hello.py",
-        "examples/node/hello.js",
+        "clients/python/hello.py",
+        "clients/node/hello.js",
         "examples/go/hello.go",
         "examples/java/Hello.java",
     ] {
