@@ -223,6 +223,12 @@ class Block {
     return sha256(...this.entries).equals(this.dataHash);
   }
 
+  /** The channel that the first envelope names. */
+  channel() {
+    const envelope = new Message(this.entries[0] ?? Buffer.alloc(0));
+    return envelope.message(1).embedded(1).message(1).bytes(4).toString();
+  }
+
   /** Whether its only entry is a config. */
   isConfig() {
     const [only, second] = this.entries;
@@ -256,11 +262,26 @@ function bftConsenters(configBlock) {
   return new Map(consenters.map((consenter) => [consenter.uint32(1), consenter.bytes(5)]));
 }
 
+/**
+ * The `msp.FabricMSPConfig` of each orderer organisation.
+ * @param {Block} configBlock
+ */
+function ordererMsps(configBlock) {
+  const group = ordererGroup(configBlock);
+  const names = group.all(2).map((content) => new Message(content).bytes(1).toString());
+  const msps = names.map((name) => entry(entry(group, 2, name), 3, 'MSP').message(2));
+  return msps.filter((msp) => msp.uint32(1) === 0).map((msp) => msp.message(2));
+}
+
+/** @param {Block} configBlock */
+function ordererGroup(configBlock) {
+  const envelope = new Message(configBlock.entries[0] ?? Buffer.alloc(0));
+  return entry(envelope.message(1).message(2).embedded(1).embedded(2), 2, 'Orderer');
+}
+
 /** @param {Block} configBlock @param {string} key */
 function ordererValue(configBlock, key) {
-  const envelope = new Message(configBlock.entries[0] ?? Buffer.alloc(0));
-  const channel = envelope.message(1).message(2).embedded(1).embedded(2);
-  return entry(entry(channel, 2, 'Orderer'), 3, key).message(2);
+  return entry(ordererGroup(configBlock), 3, key).message(2);
 }
 
 /**
@@ -295,6 +316,7 @@ module.exports = {
   batchTimeout,
   bftConsenters,
   encode,
+  ordererMsps,
   sha256,
   statusName,
   withHeight,

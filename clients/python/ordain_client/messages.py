@@ -180,6 +180,10 @@ class Block:
         """Whether the entries match the header's data hash."""
         return hashlib.sha256(b"".join(self.entries)).digest() == self.data_hash
 
+    def channel(self) -> str:
+        """The channel that the first envelope names."""
+        return Message(b"".join(self.entries[:1])).message(1).embedded(1).message(1).text(4)
+
     def is_config(self) -> bool:
         """Whether its only entry is a config."""
         if len(self.entries) != 1:
@@ -205,9 +209,21 @@ def bft_consenters(config_block: Block) -> dict[int, bytes]:
     return {consenter.uint32(1): consenter.bytes(5) for consenter in consenters}
 
 
-def _orderer_value(config_block: Block, key: str) -> Message:
+def orderer_msps(config_block: Block) -> list[Message]:
+    """The `msp.FabricMSPConfig` of each orderer organisation."""
+    group = _orderer_group(config_block)
+    names = {Message(entry).text(1) for entry in group.all(2)}
+    msps = (_entry(_entry(group, 2, name), 3, "MSP").message(2) for name in names)
+    return [msp.message(2) for msp in msps if msp.uint32(1) == 0]
+
+
+def _orderer_group(config_block: Block) -> Message:
     channel = Message(config_block.entries[0]).message(1).message(2).embedded(1).embedded(2)
-    return _entry(_entry(channel, 2, "Orderer"), 3, key).message(2)
+    return _entry(channel, 2, "Orderer")
+
+
+def _orderer_value(config_block: Block, key: str) -> Message:
+    return _entry(_orderer_group(config_block), 3, key).message(2)
 
 
 def batch_timeout(config_block: Block) -> float:

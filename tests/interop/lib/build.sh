@@ -12,7 +12,7 @@ if [[ $language == rust ]]; then
     echo "$(cd "${CARGO_TARGET_DIR:-../../target}" && pwd)/debug/examples/hello"
     exit
 fi
-mapfile -t sources < <(find "../../examples/$language" -name node_modules -prune -o -name __pycache__ -prune -o -type f -print | sort)
+mapfile -t sources < <(find "../../examples/$language/" -name node_modules -prune -o -name __pycache__ -prune -o -type f -print | sort)
 sources+=(lib/build.sh lib/debian.sh "lib/build-$language.sh" ../../protos/proto/*/*.proto)
 key=$(cat "${sources[@]}" | sha256sum | cut -c1-16)
 built=${CARGO_TARGET_DIR:-$PWD/../../target}/interop-examples
