@@ -256,13 +256,13 @@ impl ConnectionFile {
         if self.orderers.is_empty() {
             return Err(ConnectionFileError::NoAddress("orderer address"));
         }
-        // A server name in the file applies to all nodes, and overrides those of a profile.
-        let files = self.tls.as_ref().filter(|files| files.server_name.is_none());
+        let files = self.tls.as_ref();
+        let server_name = files.and_then(|files| files.server_name.as_deref());
         let profile = files.and_then(|files| ConnectionProfile::read(&files.ca));
         let target = |orderer: &OrdererAddresses| {
             let address = orderer.address.parse()?;
             let tls = match (&profile, tls.clone()) {
-                (Some(profile), Some(shared)) => profile.node_tls(&address, shared)?,
+                (Some(profile), Some(shared)) => profile.node_tls(&address, shared, server_name)?,
                 (_, tls) => tls,
             };
             Ok(Target { address, tls })

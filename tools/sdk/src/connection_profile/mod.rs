@@ -5,6 +5,7 @@
 //! demand. No key is copied to disk.
 
 mod material;
+mod node;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use crate::connection::Address;
 use crate::connection_file::{
     ConnectionFile, ConnectionFileError, IdentityFiles, OrdererAddresses, TlsFiles,
 };
+use node::Node;
 
 /// The key of the entry that provides defaults for the other entries of its section.
 const DEFAULTS: &str = "_default";
@@ -93,7 +95,7 @@ impl ConnectionProfile {
         #[cfg(not(feature = "admin"))]
         let root: Value = root.unwrap_or_default();
         let sections = ["organizations", "orderers", "peers"];
-        let is_profile = root["identity"].is_null() && sections.iter().any(|name| root[name].is_object());
+        let is_profile = root["identity"].is_null() && sections.iter().any(|name| get(&root, &[name]).is_object());
         Ok(is_profile.then(|| Self {
             path: path.to_owned(),
             root,
@@ -107,16 +109,16 @@ impl ConnectionProfile {
 
     /// Returns the names of the profile's channels.
     pub fn channels(&self) -> Vec<&str> {
-        names(&self.root["channels"])
+        names(self.get(&["channels"]))
     }
 
     /// Converts the profile to a connection file for `channel`, or for its only channel if `None`. The channel, MSP ID
     /// and orderers are left empty if the profile lacks them.
     pub fn connection_file(&self, channel: Option<&str>) -> Result<ConnectionFile, ConnectionFileError> {
         let channel = channel.or(only(self.channels())).unwrap_or_default();
-        let listed = names(&self.root["channels"][channel]["orderers"]);
+        let listed = names(self.get(&["channels", channel, "orderers"]));
         let orderers = if listed.is_empty() {
-            names(&self.root["orderers"])
+            names(self.get(&["orderers"]))
         } else {
             listed
         };
@@ -131,7 +133,7 @@ impl ConnectionProfile {
             channel: channel.to_owned(),
             genesis: None,
             identity: IdentityFiles {
-                msp_id: text(&self.organisation()["mspid"]).unwrap_or_default(),
+                msp_id: text(get(self.organisation(), &["mspid"])).unwrap_or_default(),
                 msp: self.path.clone(),
             },
             identities: Vec::new(),
@@ -149,9 +151,9 @@ impl ConnectionProfile {
 
     /// Returns the peer addresses for the client's organisation, falling back to all peers.
     pub fn peers(&self) -> Result<Vec<String>, ConnectionFileError> {
-        let own = names(&self.organisation()["peers"]);
+        let own = names(get(self.organisation(), &["peers"]));
         let peers = if own.is_empty() {
-            names(&self.root["peers"])
+            names(self.get(&["peers"]))
         } else {
             own
         };
@@ -173,32 +175,38 @@ impl ConnectionProfile {
         names.iter().map(address).collect()
     }
 
-    /// Returns the organisation that `client.organization` selects by key or MSP ID. If that setting is absent, returns
-    /// the profile's only organisation. Returns null if there is no match.
+    fn get(&self, path: &[&str]) -> &Value {
+        get(&self.root, path)
+    }
+
+    /// Returns the organisation that `client.organization` selects, or else the profile's only organisation, or null.
     fn organisation(&self) -> &Value {
-        let all = &self.root["organizations"];
-        let name = match text(&self.root["client"]["organization"]) {
-            Some(wanted) => {
-                let by_key = names(all)
-                    .into_iter()
-                    .find(|name| name.eq_ignore_ascii_case(&wanted));
-                by_key.or_else(|| names(all).into_iter().find(|name| all[name]["mspid"] == wanted))
-            }
-            None => only(names(all)),
-        };
-        name.map_or(&Value::Null, |name| &all[name])
+        let all = self.get(&["organizations"]);
+        let selected = text(self.get(&["client", "organization"])).and_then(|wanted| {
+            // The Python SDK ignores the setting, and its profiles have `Org1` for `org1.example.com`.
+            let prefix = format!("{}.", wanted.to_lowercase());
+            let mut domains = names(all);
+            domains.retain(|name| name.to_lowercase().starts_with(&prefix));
+            Some(get(all, &[&wanted]))
+                .filter(|found| !found.is_null())
+                .or_else(|| self.organisation_with(&wanted))
+                .or_else(|| all.get(only(domains)?))
+        });
+        selected.or_else(|| all.get(only(names(all))?)).unwrap_or(&Value::Null)
+    }
+
+    fn organisation_with(&self, msp_id: &str) -> Option<&Value> {
+        let mut all = self.get(&["organizations"]).as_object()?.values();
+        all.find(|organisation| get(organisation, &["mspid"]) == msp_id)
     }
 
     fn node(&self, section: &str, name: &str) -> Node<'_> {
-        Node {
-            own: &self.root[section][name],
-            defaults: &self.root[section][DEFAULTS],
-        }
+        Node::new(&self.root, section, name)
     }
 
     fn nodes(&self) -> impl Iterator<Item = Node<'_>> {
         let section_names = move |section| {
-            names(&self.root[section])
+            names(self.get(&[section]))
                 .into_iter()
                 .map(move |name| self.node(section, name))
         };
@@ -206,40 +214,14 @@ impl ConnectionProfile {
     }
 }
 
-/// An entry of `orderers` or `peers`.
-struct Node<'a> {
-    own: &'a Value,
-    defaults: &'a Value,
-}
-
-impl<'a> Node<'a> {
-    fn get(&self, pointer: &str) -> &'a Value {
-        let found = self.own.pointer(pointer).or(self.defaults.pointer(pointer));
-        found.unwrap_or(&Value::Null)
-    }
-
-    fn url(&self) -> Option<String> {
-        text(&self.own["url"])
-    }
-
-    fn has_address(&self, address: &Address) -> bool {
-        let parsed = self
-            .url()
-            .and_then(|url| url.trim_end_matches('/').parse::<Address>().ok());
-        parsed.as_ref() == Some(address)
-    }
-
-    fn uses_tls(&self) -> bool {
-        match self.url().unwrap_or_default().split_once("://") {
-            Some((scheme, _)) => !scheme.eq_ignore_ascii_case("grpc"),
-            None => text(self.get("/grpcOptions/allow-insecure")).is_none_or(|allowed| allowed != "true"),
-        }
-    }
-
-    fn server_name(&self) -> Option<String> {
-        text(self.get("/grpcOptions/ssl-target-name-override"))
-            .or_else(|| text(self.get("/grpcOptions/hostnameOverride")))
-    }
+/// Returns the value at `path`, or null. Keys are case-insensitive, as in the Go SDK.
+fn get<'a>(value: &'a Value, path: &[&str]) -> &'a Value {
+    let child = |parent: &'a Value, key: &&str| {
+        let map = parent.as_object()?;
+        let similar = || map.iter().find(|(name, _)| name.eq_ignore_ascii_case(key));
+        map.get(*key).or_else(|| Some(similar()?.1))
+    };
+    path.iter().try_fold(value, child).unwrap_or(&Value::Null)
 }
 
 /// Returns the keys of a map or the elements of a list, because profiles use both forms.

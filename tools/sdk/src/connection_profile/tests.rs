@@ -106,6 +106,8 @@ fn identity_loads_from_each_form_of_user() {
             json!({"signedCert": {"path": user_path(certificate)}, "adminPrivateKey": {"path": user_path("msp/keystore")}}),
             "User1",
         ),
+        (json!({"users": {"a": {"cert": user_path(certificate), "private_key": user_path("msp/keystore/priv_sk")}}}), "User1"),
+        (json!({"cryptopath": "{username}@org1.vec.test/msp"}), "Admin"),
         (json!({"cryptoPath": "{username}@org1.vec.test/msp"}), "Admin"),
     ] {
         organisation["mspid"] = "Org1MSP".into();
@@ -165,4 +167,58 @@ fn only_set_variables_are_expanded() {
         expand("${A}/${B}/${A}{username}${", variable),
         "x/${B}/x{username}${"
     );
+}
+
+#[test]
+fn client_certificate_of_a_node_is_read_in_each_dialect() {
+    let [certificate, key] = ["tls/client.crt", "tls/client.key"].map(user_path);
+    let [certificate_pem, key_pem] = ["tls/client.crt", "tls/client.key"].map(user_pem);
+    for mut node in [
+        json!({"tlsCACerts": {"path": "ca.pem"}, "clientCert": {"path": certificate}, "clientKey": {"path": key}}),
+        json!({"tlsCACerts": {"path": "ca.pem, ca.pem", "client": {"certfile": certificate, "keyfile": key}}}),
+        json!({"tlscacerts": {"path": "ca.pem", "client": {"certPem": certificate_pem, "keyPem": key_pem}}}),
+        json!({"grpcOptions": {"pemFile": "ca.pem", "clientCertFile": certificate, "clientKeyFile": key}}),
+        json!({"grpcOptions": {"pem": user_pem("tls/ca.crt"), "clientCert": certificate_pem, "clientKey": key_pem}}),
+    ] {
+        node["url"] = "127.0.0.1:7050".into();
+        let (_folder, file) = read("p.json", &json!({"orderers": {"a": node}}).to_string());
+        let tls = file.unwrap().targets().unwrap().remove(0).tls.unwrap();
+        assert!(tls.certificate_hash().is_some(), "{node}");
+    }
+}
+
+#[test]
+fn python_profile_gives_organisation_server_name_and_plaintext() {
+    let profile = json!({
+        "client": {"organization": "Org1"},
+        "organizations": {"org1.test": {"mspid": "Org1MSP"}, "org2.test": {"mspid": "Org2MSP"}},
+        "orderers": {"a": {
+            "url": "127.0.0.1:7050", "tlsCACerts": {"path": ""},
+            "grpcOptions": {"grpc.ssl_target_name_override": "a.test"},
+        }},
+    });
+    let (_folder, file) = read("p.json", &profile.to_string());
+    let file = file.unwrap();
+    assert_eq!((file.identity.msp_id.as_str(), &file.tls), ("Org1MSP", &None));
+    let profile = ConnectionProfile::behind(&file).unwrap();
+    assert_eq!(profile.node("orderers", "a").server_name().unwrap(), "a.test");
+}
+
+#[test]
+fn go_profile_applies_matchers_and_the_credential_store() {
+    let profile = json!({
+        "Client": {"credentialStore": {"path": ".", "cryptoStore": {"path": user_path("msp")}}},
+        "organizations": {"Org1": {"mspID": "Org1MSP"}},
+        "orderers": {"a.test": {"URL": "127.0.0.1:1"}},
+        "entityMatchers": {"orderer": [
+            {"pattern": "b.test", "urlSubstitutionExp": "127.0.0.1:2", "mappedHost": "a.test"},
+            {"pattern": r"(\w*)a\.test", "urlSubstitutionExp": "127.0.0.1:3", "mappedHost": "a.test"},
+        ]},
+    });
+    let (folder, file) = read("p.json", &profile.to_string());
+    let certificate = user_pem("msp/signcerts/User1@org1.vec.test-cert.pem");
+    fs::write(folder.path().join("ann@Org1MSP-cert.pem"), certificate).unwrap();
+    let file = file.unwrap();
+    assert_eq!(addresses(&file), ["127.0.0.1:3"]);
+    assert_eq!(file.signing_identity().unwrap().msp_id(), "Org1MSP");
 }
