@@ -42,7 +42,9 @@ class ChannelConfig {
   isOrderer(serializedIdentity) {
     if (this.#lastOrderer?.equals(serializedIdentity)) return true;
     const identity = new Message(serializedIdentity);
-    const isValid = this.#msps.some((msp) => msp.bytes(1).equals(identity.bytes(1)) && isMember(identity.bytes(2), msp));
+    const isValid = this.#msps.some(
+      (msp) => msp.bytes(1).equals(identity.bytes(1)) && isMember(identity.bytes(2), msp),
+    );
     if (isValid) this.#lastOrderer = Buffer.from(serializedIdentity);
     return isValid;
   }

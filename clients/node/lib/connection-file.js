@@ -1,12 +1,26 @@
 'use strict';
 // Reads the connection file: the channel, the client identity and the nodes (docs/start.md).
 
-const { X509Certificate } = require('node:crypto');
+const { X509Certificate, createPrivateKey } = require('node:crypto');
 const { readFileSync } = require('node:fs');
 const { dirname, resolve } = require('node:path');
 const { FileError } = require('./errors.js');
 const { Block, sha256 } = require('./messages.js');
 const { Signer, readIdentity } = require('./signer.js');
+
+const IDENTITY = { msp_id: '', msp: '' };
+const TLS = { ca: '', 'certificate?': '', 'key?': '', 'server_name?': '' };
+/** A question mark indicates an optional field. */
+const SCHEMA = {
+  channel: '',
+  'genesis?': '',
+  identity: IDENTITY,
+  'identities?': [IDENTITY],
+  'tls?': TLS,
+  'admin_tls?': TLS,
+  'operations_tls?': TLS,
+  orderers: [{ address: '', 'admin?': '', 'operations?': '' }],
+};
 
 /**
  * @typedef {object} TlsFiles
@@ -41,8 +55,11 @@ const { Signer, readIdentity } = require('./signer.js');
  */
 function readConnectionFile(path) {
   try {
-    /** @type {Settings} */
     const settings = JSON.parse(readFileSync(path, 'utf8').replace(/^\uFEFF/, ''));
+    if (settings?.organizations) {
+      throw new Error('this is a Fabric connection profile; write a connection file (docs/start.md)');
+    }
+    validate(settings, SCHEMA, '');
     return open(settings, dirname(path));
   } catch (error) {
     throw new FileError(`${path}: ${error instanceof Error ? error.message : error}`, { cause: error });
@@ -54,20 +71,85 @@ function readConnectionFile(path) {
  * @param {string} folder
  * @returns {Connection}
  */
-function open({ channel, genesis: genesisFile, identity, orderers, tls }, folder) {
-  if (!channel || !identity?.msp_id || !identity.msp || !orderers?.length) {
-    throw new Error('channel, identity (with msp_id and msp) and orderers are required');
+function open({ channel, genesis, identity, orderers, tls: tlsFiles }, folder) {
+  if (!/^[a-z][a-z0-9.-]{0,248}$/.test(channel)) {
+    throw new Error(`channel '${channel}' is invalid: use a-z, digits, '.' and '-', and start with a letter`);
   }
-  const addresses = orderers.map((orderer) => orderer.address);
-  /** @param {string | undefined} file */
-  const read = (file) => (file ? readFileSync(resolve(folder, file)) : null);
-  const certificate = read(tls?.certificate);
-  const hash = certificate ? sha256(new X509Certificate(certificate).raw) : Buffer.alloc(0);
+  if (!orderers.length) throw new Error('orderers is empty');
+  const addresses = orderers.map((orderer) => parseAddress(orderer.address));
+  const tls = tlsFiles ? loadTls(tlsFiles, folder) : undefined;
+  const hash = tls?.certificate ? sha256(new X509Certificate(tls.certificate).raw) : Buffer.alloc(0);
   const signer = new Signer(channel, readIdentity(identity.msp_id, resolve(folder, identity.msp)), hash);
-  const genesis = genesisFile ? new Block(readFileSync(resolve(folder, genesisFile))) : undefined;
-  if (!tls) return { signer, addresses, genesis };
-  const ca = readFileSync(resolve(folder, tls.ca));
-  return { signer, addresses, genesis, tls: { ca, certificate, key: read(tls.key), serverName: tls.server_name } };
+  return { signer, addresses, tls, genesis: genesis ? loadGenesis(resolve(folder, genesis)) : undefined };
 }
 
-module.exports = { readConnectionFile };
+/** @param {any} value @param {any} schema @param {string} name */
+function validate(value, schema, name) {
+  if (value === undefined || value === null) throw new Error(`${name || 'the content'} is missing`);
+  if (typeof value !== typeof schema || Array.isArray(value) !== Array.isArray(schema)) {
+    const container = Array.isArray(schema) ? 'a list' : 'an object';
+    throw new Error(`${name || 'the content'} must be ${schema === '' ? 'a string' : container}`);
+  }
+  if (Array.isArray(value)) {
+    value.forEach((element, index) => validate(element, schema[0], `${name}[${index}]`));
+  } else if (typeof value === 'object') {
+    const [fields, prefix] = [Object.keys(schema).map((key) => key.replace('?', '')), name && `${name}.`];
+    const unknown = Object.keys(value).find((key) => !fields.includes(key));
+    if (unknown) throw new Error(`unknown field ${prefix}${unknown}; expected ${fields.join(', ')}`);
+    for (const key of fields.filter((field) => field in schema || (value[field] ?? null) !== null)) {
+      validate(value[key], schema[key] ?? schema[`${key}?`], prefix + key);
+    }
+  }
+}
+
+/** @param {string} text */
+function parseAddress(text) {
+  const [, address, port] = /^(?:\w+:\/\/)?((?:[\w.-]+|\[[\w:.%]+\]):(\d+))\/*$/.exec(text.trim()) ?? [];
+  if (address && Number(port) <= 65535) return address;
+  throw new Error(`'${text}' is not a valid address; expected HOST:PORT, such as orderer.example.com:7050`);
+}
+
+/** @param {TlsFiles} files @param {string} folder */
+function loadTls(files, folder) {
+  /** @param {string | undefined} file */
+  const read = (file) => (file ? readFileSync(resolve(folder, file)) : null);
+  const [ca, certificate, key] = [read(files.ca), read(files.certificate), read(files.key)];
+  if (!ca?.includes('CERTIFICATE-----')) throw new Error(`tls.ca: ${files.ca} has no PEM certificate`);
+  if (!certificate !== !key) throw new Error('tls.certificate and tls.key must be specified together');
+  try {
+    if (certificate && key && !new X509Certificate(certificate).checkPrivateKey(createPrivateKey(key))) {
+      throw new Error('the key does not match the certificate');
+    }
+  } catch (cause) {
+    throw new Error(`tls.certificate ${files.certificate} with tls.key ${files.key}: ${cause}`, { cause });
+  }
+  return { ca, certificate, key, serverName: files.server_name };
+}
+
+/** @param {string} path */
+function loadGenesis(path) {
+  try {
+    const block = new Block(readFileSync(path));
+    if (block.number === 0 && block.isConfig() && block.hasItsData()) return block;
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+  }
+  throw new Error(`${path} is not a genesis block: expected an intact config block with number 0`);
+}
+
+/**
+ * The next step after a failed connection.
+ * @param {Connection} connection
+ */
+function connectionAdvice({ tls }) {
+  if (!tls) return 'check that the node is running; if it uses TLS, add tls to the connection file';
+  if (tls.certificate && Date.parse(new X509Certificate(tls.certificate).validTo) < Date.now()) {
+    return "the TLS client certificate has expired: renew it, or correct this machine's clock";
+  }
+  return (
+    'check that the node is running; if TLS fails, check tls.ca and tls.server_name, whether the node ' +
+    "requires a client certificate, and this machine's clock"
+  );
+}
+
+module.exports = { connectionAdvice, readConnectionFile };

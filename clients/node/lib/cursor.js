@@ -21,6 +21,7 @@ class Cursor {
    * @param {string} path
    */
   constructor(path) {
+    if (typeof path !== 'string') throw new TypeError(`a cursor needs the path of its file, not ${typeof path}`);
     this.#path = path;
     try {
       this.place = JSON.parse(readFileSync(path, 'utf8'));
@@ -30,15 +31,16 @@ class Cursor {
     }
     const { channel, block, hash, index } = this.place ?? {};
     const isPlace = typeof channel === 'string' && typeof hash === 'string';
-    if (!isPlace || !Number.isSafeInteger(block) || !Number.isSafeInteger(index))
+    if (!isPlace || ![block, index].every((number) => Number.isSafeInteger(number) && Number(number) >= 0))
       throw this.#wrong('not a valid cursor file');
   }
 
   /**
    * Marks this transaction as processed. Blocks until the file is synced to disk.
-   * @param {import('./client.js').Transaction} transaction
+   * @param {{ place: Place }} transaction
    */
   save(transaction) {
+    if (!transaction?.place?.hash) throw new TypeError('a cursor saves a transaction from follow()');
     const aside = `${this.#path}.new`;
     synced(aside, 'w', (file) => writeFileSync(file, JSON.stringify(transaction.place)));
     renameSync(aside, this.#path);

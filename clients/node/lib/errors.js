@@ -17,7 +17,14 @@ class FileError extends ClientError {}
 class UnavailableError extends ClientError {}
 
 /** The orderers rejected the request permanently. A submitted transaction was not ordered. Fix the cause. */
-class RefusedError extends ClientError {}
+class RefusedError extends ClientError {
+  /** @param {string} message @param {ErrorOptions & { status?: number }} [options] */
+  constructor(message, options) {
+    super(message, options);
+    /** The `common.Status` of the rejection, if there was a single one. */
+    this.status = options?.status;
+  }
+}
 
 /** The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel. */
 class UntrustedError extends ClientError {}

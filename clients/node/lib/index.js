@@ -13,8 +13,9 @@ const {
   UntrustedError,
 } = require('./errors.js');
 
-/** @typedef {import('./client.js').SignedTransaction} SignedTransaction */
-/** @typedef {import('./client.js').Transaction} Transaction */
+/** @typedef {import('./transaction.js').Receipt} Receipt */
+/** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
+/** @typedef {import('./transaction.js').Transaction} Transaction */
 
 module.exports = {
   Client,

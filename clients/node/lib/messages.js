@@ -199,8 +199,10 @@ class Block {
     this.entries = block.message(2).all(1);
     /** The first slot of the metadata: a value and its signatures. */
     this.metadata = new Message(block.message(3).all(1)[0] ?? Buffer.alloc(0));
+    // Early versions of Fabric stored the number only in the second slot.
+    const naming = this.metadata.bytes(1).length ? this.metadata.bytes(1) : block.message(3).all(1)[1];
     /** Number of the latest config block. */
-    this.lastConfig = this.metadata.message(1).message(1).number(1);
+    this.lastConfig = new Message(naming ?? Buffer.alloc(0)).message(1).number(1);
   }
 
   /** SHA-256 of the header, to which the next block links. */

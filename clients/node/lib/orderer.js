@@ -1,135 +1,116 @@
 'use strict';
 // Calls to one orderer.
 
-const { connect, isIP } = require('node:net');
-const { setTimeout: sleep } = require('node:timers/promises');
+const { isIP } = require('node:net');
 const { checkServerIdentity } = require('node:tls');
 const grpc = require('@grpc/grpc-js');
+const { connectionAdvice } = require('./connection-file.js');
 const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
-const { Block, Message, Status, statusName } = require('./messages.js');
+const { Block, Message, Status, encode, statusName } = require('./messages.js');
+const { Answer, DELIVER_CAUSES, Disposition, Text } = require('./statuses.js');
 
 // All times are in milliseconds.
 
-/** Connection timeout. */
+/** Timeout for connecting, and for requests that need no consensus. */
 const CONNECT = 5_000;
 /** Response timeout. */
 const SILENCE = 10_000;
-/** Period during which an unacknowledged envelope may still be ordered. Orderers retry for 60 seconds. */
-const SETTLE = 65_000;
-/** Replaces SETTLE if the orderer's process has exited: one election and one block, with default settings. */
-const SETTLE_WHEN_ENDED = 10_000;
-
-/** Prefixes of rejections after which the envelope is not ordered and another orderer may accept it. */
-const NOT_TAKEN = [
-  'no Raft leader',
-  'chain is stopped',
-  'chain is not started',
-  'intake is paused',
-  'normal transactions are rejected',
-];
-/** Prefix of rejections after which the envelope may still be ordered at any time. */
-const OUTCOME_UNKNOWN = 'outcome unknown';
+/** An orderer that takes longer to respond is not waited for if others have responded. */
+const SLOW = 500;
+/** Bytes per millisecond, by which the timeout of a submission grows. */
+const UPLOAD_RATE_MIN = 500;
+const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL, RESOURCE_EXHAUSTED, UNAVAILABLE } = grpc.status;
+const NO_RESPONSE = [CANCELLED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE];
 
 /** No new block arrived within the timeout. */
 class IdleError extends UnavailableError {}
-
-/** The orderer does not have the channel, or the block. */
-class NotFoundError extends RefusedError {}
-
-/**
- * The result of a broadcast. The envelope may still be ordered for `pending` milliseconds.
- * @typedef {{ status: number, reason: string, pending: number, isUnsent?: boolean }} Answer
- */
 
 /** @param {Buffer} bytes */
 const unchanged = (bytes) => bytes;
 
 /** One orderer of the connection file. */
 class Orderer {
-  #connect;
+  /** Whether the orderer has failed to respond, and has not responded since. */
+  isSuspect = false;
+  pingedAt = -Infinity;
+  #heardAt = -Infinity;
+  #file;
   #client;
-  /**
-   * An idle connection that detects when the orderer exits. HTTP/2 can miss the exit permanently if it happens during a
-   * write, so nothing is written to this connection.
-   */
-  #idle;
-  /** @type {Set<grpc.ClientDuplexStream<Buffer, Buffer>>} */
+  /** @type {Set<grpc.ClientReadableStream<Buffer>>} */
   #streams = new Set();
-  #isWatched = false;
   #isClosed = false;
+  #wasInMaintenance = false;
 
-  /**
-   * @param {string} address
-   * @param {import('./connection-file.js').Connection['tls']} tls
-   */
-  constructor(address, tls) {
+  /** @param {string} address @param {import('./connection-file.js').Connection} file */
+  constructor(address, file) {
     this.address = address;
-    this.port = Number(address.slice(address.lastIndexOf(':') + 1));
-    this.host = address.slice(0, address.lastIndexOf(':')).replace(/^\[|\]$/g, '');
-    // Blocks may be larger than the 4 MB that gRPC accepts by default.
-    /** @type {grpc.ClientOptions} */
-    const options = { 'grpc.max_receive_message_length': -1, 'grpc.use_local_subchannel_pool': 1 };
-    let credentials = grpc.credentials.createInsecure();
-    if (tls) {
-      const name = tls.serverName ?? this.host;
-      // Node.js warns about an IP address as the server name and does not send it. It is still verified.
-      options['grpc.ssl_target_name_override'] = isIP(name) ? 'localhost' : name;
-      credentials = grpc.credentials.createSsl(tls.ca, tls.key, tls.certificate, {
-        checkServerIdentity: (_, certificate) => checkServerIdentity(name, certificate),
-      });
-    }
-    this.#connect = () => new grpc.Client(address, credentials, options);
+    this.#file = file;
     this.#client = this.#connect();
-    this.#idle = this.#connect();
   }
 
-  /** Closes the connections and cancels their calls. */
+  #connect() {
+    /** @type {grpc.ClientOptions} */
+    const options = {
+      'grpc.max_receive_message_length': -1, // blocks may exceed the default of 4 MB
+      'grpc.max_reconnect_backoff_ms': 2000,
+      'grpc.use_local_subchannel_pool': 1, // otherwise a new client reuses a dead connection
+    };
+    const { tls } = this.#file;
+    if (!tls) return new grpc.Client(this.address, grpc.credentials.createInsecure(), options);
+    const name = tls.serverName ?? this.address.replace(/^\[|\]?:\d+$/g, '');
+    // Node.js warns about an IP address as the server name and does not send it. It is still verified.
+    options['grpc.ssl_target_name_override'] = isIP(name) ? 'localhost' : name;
+    const credentials = grpc.credentials.createSsl(tls.ca, tls.key, tls.certificate, {
+      checkServerIdentity: (_, certificate) => checkServerIdentity(name, certificate),
+    });
+    return new grpc.Client(this.address, credentials, options);
+  }
+
+  /** Closes the connection and cancels its calls. */
   close() {
     this.#isClosed = true;
+    this.#disconnect();
+  }
+
+  #disconnect() {
+    this.isSuspect = true;
     for (const stream of this.#streams) stream.cancel();
     this.#client.close();
-    this.#idle.close();
   }
 
-  /**
-   * Sends an envelope, and waits until it is in a durable block.
-   * @param {Buffer} envelope
-   * @returns {Promise<Answer>}
-   */
-  async submit(envelope) {
-    if (this.#isClosed) throw new ClosedError();
-    if (!(await this.#isConnected())) {
-      return {
-        status: Status.SERVICE_UNAVAILABLE,
-        reason: `cannot connect to ${this.address}`,
-        pending: 0,
-        isUnsent: true,
-      };
-    }
-    const metadata = new grpc.Metadata();
-    metadata.set('x-acknowledge', 'committed');
+  /** Rejects unless the orderer responds. Without this, a message that was never sent looks like a lost one. */
+  async ping(unlessHeardWithin = 0) {
+    this.pingedAt = performance.now();
+    if (!this.isSuspect && this.pingedAt - this.#heardAt < unlessHeardWithin) return;
     try {
-      for await (const answer of this.#call('Broadcast', envelope, SILENCE, metadata)) {
-        const message = new Message(answer);
-        return this.#judge(message.number(1), message.bytes(2).toString());
-      }
+      await only(this.#call('/grpc.health.v1.Health/Check', Buffer.alloc(0), CONNECT));
     } catch (error) {
-      return this.#judge(Status.SERVICE_UNAVAILABLE, this.#describe(error));
+      if (error instanceof ClosedError) throw error;
+      if (isServiceError(error) && NO_RESPONSE.includes(error.code)) throw new UnavailableError(this.#describe(error));
     }
-    return this.#judge(Status.SERVICE_UNAVAILABLE, `${this.address} closed the stream without a response`);
   }
 
   /**
-   * @param {number} status
-   * @param {string} reason
-   * @returns {Promise<Answer>}
+   * Sends a request, and waits until its envelope is in a durable block.
+   * @param {Buffer} request
+   * @param {boolean} isIdempotent
    */
-  async #judge(status, reason) {
-    if (status !== Status.SERVICE_UNAVAILABLE || NOT_TAKEN.some((start) => reason.startsWith(start))) {
-      return { status, reason, pending: 0 };
+  async submit(request, isIdempotent) {
+    const metadata = new grpc.Metadata();
+    if (isIdempotent) metadata.set('x-idempotent', 'true');
+    else metadata.set('x-acknowledge', 'committed');
+    const timeout = SILENCE + Math.floor(request.length / UPLOAD_RATE_MIN);
+    try {
+      const response = await only(this.#call('/orderer.AtomicBroadcast/Broadcast', request, timeout, { metadata }));
+      return Answer.read(response, isIdempotent);
+    } catch (error) {
+      if (error instanceof RangeError) return new Answer(Disposition.UNKNOWN, `${this.address} sent no valid response`);
+      if (!isServiceError(error)) throw error;
+      if (error.code === RESOURCE_EXHAUSTED && error.details.includes(Text.MESSAGE_TOO_LARGE)) {
+        return new Answer(Disposition.INVALID, error.details, Status.REQUEST_ENTITY_TOO_LARGE);
+      }
+      return new Answer(Disposition.UNKNOWN, this.#describe(error));
     }
-    if (reason.startsWith(OUTCOME_UNKNOWN)) return { status, reason, pending: Infinity };
-    return { status, reason, pending: (await this.#hasEnded()) ? SETTLE_WHEN_ENDED : SETTLE };
   }
 
   /**
@@ -138,24 +119,19 @@ class Orderer {
    * @param {number} timeMax
    * @returns {AsyncGenerator<Block, void>}
    */
-  async *deliver(request, timeMax) {
+  async *deliver(request, timeMax, mayIdle = false) {
     try {
-      for await (const answer of this.#call('Deliver', request, timeMax)) {
-        const message = new Message(answer);
+      for await (const response of this.#call('/orderer.AtomicBroadcast/Deliver', request, timeMax, { mayIdle })) {
+        const message = new Message(response);
         const status = message.number(1);
         if (status === Status.SUCCESS) return;
-        if (status === Status.SERVICE_UNAVAILABLE) {
-          throw new UnavailableError(`${this.address} is not currently ordering the channel`);
-        }
-        const Refusal = status === Status.NOT_FOUND ? NotFoundError : RefusedError;
-        if (status) throw new Refusal(`${this.address} delivers no blocks: ${statusName(status)}`);
+        if (status) throw await this.#deliverError(status);
         yield new Block(message.bytes(2));
       }
     } catch (error) {
-      if (this.#isClosed) throw new ClosedError();
       if (error instanceof RangeError) throw new UntrustedError(`${this.address} sent no block: ${error.message}`);
       if (!isServiceError(error)) throw error;
-      const Kind = error.code === grpc.status.DEADLINE_EXCEEDED ? IdleError : UnavailableError;
+      const Kind = mayIdle && error.code === DEADLINE_EXCEEDED ? IdleError : UnavailableError;
       throw new Kind(this.#describe(error), { cause: error });
     }
   }
@@ -170,23 +146,54 @@ class Orderer {
     throw new UnavailableError(`${this.address} sent no block`);
   }
 
+  /** @param {number} status */
+  async #deliverError(status) {
+    if (status === Status.FORBIDDEN && (await this.#isInMaintenance())) {
+      return new UnavailableError(`${this.address}: the channel is in maintenance mode`);
+    }
+    const cause = DELIVER_CAUSES[status] ?? "see the node's log";
+    const message = `${this.address} delivers no blocks: ${statusName(status)}: ${cause}`;
+    if (status === Status.SERVICE_UNAVAILABLE) return new UnavailableError(message);
+    return new RefusedError(message, { status });
+  }
+
+  /** Only Broadcast reports the mode. The probe has a malformed signature header, so it cannot be ordered. */
+  async #isInMaintenance() {
+    const header = encode({ 1: encode({ 1: 3, 4: this.#file.signer.channel }), 2: Buffer.of(0xff) });
+    const { reason } = await this.submit(encode({ 1: encode({ 1: header }) }), false);
+    // The mode may have ended between the refusal and the probe.
+    const was = this.#wasInMaintenance;
+    this.#wasInMaintenance = reason.startsWith(Text.MAINTENANCE);
+    return this.#wasInMaintenance || was;
+  }
+
   /**
    * Yields the responses to one request. The call is cancelled when the caller stops reading.
-   * @param {'Broadcast' | 'Deliver'} method
+   * @param {string} path
    * @param {Buffer} request
-   * @param {number} timeMax
-   * @param {grpc.Metadata} [metadata]
+   * @param {number} timeout
    * @returns {AsyncGenerator<Buffer, void>}
    */
-  async *#call(method, request, timeMax, metadata = new grpc.Metadata()) {
+  async *#call(path, request, timeout, { metadata = new grpc.Metadata(), mayIdle = false } = {}) {
     if (this.#isClosed) throw new ClosedError();
-    const options = { deadline: Date.now() + timeMax };
-    const path = `/orderer.AtomicBroadcast/${method}`;
-    const stream = this.#client.makeBidiStreamRequest(path, unchanged, unchanged, metadata, options);
+    const [client, started, options] = [this.#client, performance.now(), { deadline: Date.now() + timeout }];
+    const stream = client.makeServerStreamRequest(path, unchanged, unchanged, request, metadata, options);
     this.#streams.add(stream);
-    stream.end(request);
     try {
-      yield* stream;
+      for await (const response of stream) {
+        [this.#heardAt, this.isSuspect] = [performance.now(), false];
+        yield response;
+      }
+    } catch (error) {
+      if (this.#isClosed) throw new ClosedError();
+      if (isServiceError(error) && error.code !== DEADLINE_EXCEEDED) {
+        this.isSuspect = NO_RESPONSE.includes(error.code);
+      } else if (!mayIdle && this.#heardAt < started && client === this.#client) {
+        // A proxy or NAT may have dropped the connection without a reset.
+        this.#disconnect();
+        this.#client = this.#connect();
+      }
+      throw error;
     } finally {
       this.#streams.delete(stream);
       stream.on('error', () => {}); // reports only that the call was cancelled
@@ -194,76 +201,24 @@ class Orderer {
     }
   }
 
-  /** @param {unknown} error */
+  /** @param {grpc.ServiceError} error */
   #describe(error) {
-    return `${this.address}: ${isServiceError(error) ? error.details : error}`;
-  }
-
-  /** Connects if necessary. Without this, a message that was never sent would look like a lost one. */
-  async #isConnected() {
-    const deadline = Date.now() + CONNECT;
-    const areReady = await Promise.all([this.#client, this.#idle].map((client) => isReady(client, deadline)));
-    if (this.#isClosed || !areReady.every(Boolean)) return false;
-    if (!this.#isWatched) {
-      this.#isWatched = true;
-      const channel = this.#idle.getChannel();
-      channel.watchConnectivityState(grpc.connectivityState.READY, Infinity, () => {
-        this.#isWatched = false;
-        if (!this.#isClosed) this.#reconnect();
-      });
-    }
-    return true;
-  }
-
-  /** Cancels the calls of a closed connection. */
-  #reconnect() {
-    this.#client.close();
-    this.#client = this.#connect();
-    for (const stream of this.#streams) stream.cancel();
-  }
-
-  /** Returns whether the port is closed. The OS closes a listener a few milliseconds after its connections. */
-  async #hasEnded() {
-    for (const pause of [10, 100, 200, 300, 500, 0]) {
-      const code = await this.#connectingFails();
-      // A closing listener resets the connections that it has not accepted.
-      if (code && code !== 'ECONNRESET') return code === 'ECONNREFUSED';
-      await sleep(pause);
-    }
-    return false;
-  }
-
-  /** @returns {Promise<string | undefined>} the error's code */
-  #connectingFails() {
-    return new Promise((resolve) => {
-      const socket = connect({ host: this.host, port: this.port, timeout: CONNECT });
-      /** @param {string} [code] */
-      const end = (code) => {
-        socket.destroy();
-        resolve(code);
-      };
-      socket.on('connect', () => end());
-      socket.on('timeout', () => end('ETIMEDOUT'));
-      socket.on('error', (error) => end('code' in error ? String(error.code) : error.message));
-    });
+    return `no response from ${this.address}: ${error.details}; ${connectionAdvice(this.#file)}`;
   }
 }
 
 /**
- * Connects and returns whether it succeeded.
- * @param {grpc.Client} client
- * @param {number} deadline
+ * Reading to the end avoids a cancellation, which orderers log.
+ * @param {AsyncIterable<Buffer>} responses
  */
-async function isReady(client, deadline) {
-  const { READY, SHUTDOWN, TRANSIENT_FAILURE } = grpc.connectivityState;
-  const channel = client.getChannel();
-  for (;;) {
-    const state = channel.getConnectivityState(true);
-    if (state === READY || state === SHUTDOWN) return state === READY;
-    /** @type {Error | undefined} */
-    const late = await new Promise((resolve) => channel.watchConnectivityState(state, deadline, resolve));
-    if (late || channel.getConnectivityState(false) === TRANSIENT_FAILURE) return false;
+async function only(responses) {
+  let first;
+  for await (const response of responses) {
+    if (first) throw new RangeError('more than one response');
+    first = response;
   }
+  if (!first) throw new RangeError('no response');
+  return first;
 }
 
 /**
@@ -274,4 +229,4 @@ function isServiceError(error) {
   return error instanceof Error && 'code' in error && 'details' in error;
 }
 
-module.exports = { CONNECT, IdleError, NotFoundError, Orderer, SETTLE, SILENCE };
+module.exports = { CONNECT, IdleError, Orderer, SILENCE, SLOW };

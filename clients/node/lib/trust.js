@@ -1,36 +1,15 @@
 'use strict';
-// Block verification. Raft orderers are trusted, but no single member of a BFT channel is.
+// Block verification. One orderer's signature suffices on Raft, but no single member of a BFT channel is trusted.
 
-const { X509Certificate, verify } = require('node:crypto');
+const { ChannelConfig, faultyMax } = require('./config.js');
 const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
-const { Message, bftConsenters } = require('./messages.js');
+const { bftConsenters } = require('./messages.js');
 
 /** @typedef {import('./messages.js').Block} Block */
-/** @typedef {Map<number, Buffer>} Consenters Certificates by id; empty unless the type is BFT. */
+/** @typedef {Map<number, ChannelConfig>} Configs Verified configs by block number. */
 
-/** A block may have this many signatures, or four per consenter. */
-const SIGNATURES_MAX_FLOOR = 64;
-/** Prefix of a nonce that identifies the view of its signature. */
-const MADE_FOR = Buffer.from('for view');
 /** How many hashes of verified blocks are kept. A block that links to none of them must be confirmed. */
 const RECENT_MAX = 256;
-
-/**
- * How many members of a BFT channel may be faulty.
- * @param {number} members
- */
-function faultyMax(members) {
-  return Math.floor(Math.max(members - 1, 0) / 3);
-}
-
-/**
- * The channel that the first envelope names.
- * @param {Block} block
- */
-function channelOf(block) {
-  const envelope = new Message(block.entries[0] ?? Buffer.alloc(0));
-  return envelope.message(1).embedded(1).message(1).bytes(4).toString();
-}
 
 /**
  * The client's knowledge of its channel's consensus type and consenters.
@@ -41,11 +20,12 @@ class Trust {
   #genesis;
   #fetch;
   #mostConsenters;
-  /** @type {Map<Node, number>} */
+  /** @type {Map<Node, { lastConfig: number, consenters: number }>} */
   #reported = new Map();
-  /** @type {Map<number, Consenters>} */
+  /** @type {Configs} A config that was accepted under Raft's rules proves nothing after a migration. */
+  #raftProven = new Map();
+  /** @type {Configs} */
   #proven = new Map();
-  #channel = '';
   /** @type {Set<string>} */
   #configHashes = new Set();
   /** @type {string[]} */
@@ -71,30 +51,44 @@ class Trust {
   /** How many nodes must agree: f + 1, or all listed nodes if there are fewer. One under Raft. */
   get witnesses() {
     const listed = this.#nodes.length;
-    const consenters = this.#proven.get(Math.max(...this.#proven.keys()))?.size;
+    const consenters = this.#proven.get(Math.max(...this.#proven.keys()))?.consenters.size;
     // Any node can claim a number of consenters, so that number is the last resort.
     const members = consenters || (listed >= 4 ? listed : this.#mostConsenters);
     return this.isBft ? Math.min(faultyMax(Math.max(members, listed)) + 1, listed) : 1;
   }
 
+  /** The greatest number of BFT consenters that a node currently reports, without verification. */
+  get claimedConsenters() {
+    return Math.max(0, ...[...this.#reported.values()].map(({ consenters }) => consenters)) || this.#mostConsenters;
+  }
+
   /**
-   * Reads the configs that the nodes' newest blocks refer to. Up to `members` nodes may have the channel.
+   * Reads the config that a node's newest block refers to.
+   * @param {Node} node
+   * @param {Block} newest
+   */
+  async observe(node, { lastConfig }) {
+    if (this.#reported.get(node)?.lastConfig === lastConfig) return;
+    try {
+      const consenters = bftConsenters(await this.#fetch(node, lastConfig)).size;
+      this.#mostConsenters = Math.max(this.#mostConsenters, consenters);
+      this.#reported.set(node, { lastConfig, consenters });
+    } catch (error) {
+      if (!(error instanceof RangeError)) throw error;
+      throw new UntrustedError(`config block ${lastConfig} is malformed: ${error.message}`);
+    }
+  }
+
+  /**
+   * Determines the consensus type from the nodes' newest blocks. Up to `members` nodes may have the channel.
    * @param {{ orderer: Node, newest: Block }[]} found
    * @param {number} members
    */
   async learn(found, members) {
-    const results = await Promise.allSettled(
-      found.map(async ({ orderer, newest }) => {
-        if (this.isBft || this.#reported.get(orderer) === newest.lastConfig) return;
-        const consenters = bftConsenters(await this.#fetch(orderer, newest.lastConfig));
-        this.#mostConsenters = Math.max(this.#mostConsenters, consenters.size);
-        this.#reported.set(orderer, newest.lastConfig);
-      }),
-    );
-    const answers = results.filter((result) => result.status === 'fulfilled').length;
+    await Promise.all(found.map(({ orderer, newest }) => this.observe(orderer, newest)));
     // A single member could hide a migration to BFT.
-    if (!this.isBft && answers <= faultyMax(members)) {
-      throw new UnavailableError(`too few orderers responded to be trusted: ${answers} of ${members}`);
+    if (!this.isBft && found.length <= faultyMax(members)) {
+      throw new UnavailableError(`too few orderers responded to be trusted: ${found.length} of ${members}`);
     }
   }
 
@@ -104,26 +98,25 @@ class Trust {
    * @param {Node} source
    */
   async check(block, source) {
-    if (!this.isBft) return;
     try {
-      await this.#prove(block, source);
+      await this.#prove(block, source, this.isBft ? this.#proven : this.#raftProven);
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
       throw new UntrustedError(`block ${block.number} cannot be verified: ${error.message}`);
     }
   }
 
-  /** @param {Block} block @param {Node} source */
-  async #prove(block, source) {
+  /** @param {Block} block @param {Node} source @param {Configs} proven */
+  async #prove(block, source, proven) {
     if (!block.hasItsData() || !block.isWellFormed()) {
       throw new UntrustedError(`block ${block.number} does not match the data hash in its header`);
     }
-    const consenters = await this.#signers(block, source);
-    if (consenters.size) {
-      if (!hasQuorum(block, consenters)) {
+    const config = await this.#signingConfig(block, source, proven);
+    if (config?.consenters.size) {
+      if (!config.hasSigned(block)) {
         throw new UntrustedError(`block ${block.number} lacks the signatures of a quorum`);
       }
-      if (channelOf(block) !== this.#channel) {
+      if (block.channel() !== config.channel) {
         throw new UntrustedError(`block ${block.number} belongs to another channel`);
       }
       await this.#proveInChain(block, source);
@@ -133,32 +126,34 @@ class Trust {
       }
     } else {
       await this.#confirm(block, source);
+      if (config && !config.hasSigned(block)) {
+        throw new UntrustedError(`block ${block.number} lacks a valid signature of an orderer organisation`);
+      }
     }
-    if (block.number === 0) this.#channel = channelOf(block);
+    if (block.isConfig()) proven.set(block.number, new ChannelConfig(block));
+    if (proven !== this.#proven) return;
+    if (block.isConfig()) this.#configHashes.add(block.hash().toString('hex'));
     if (this.#recentHashes.push(block.hash().toString('hex')) > RECENT_MAX) this.#recentHashes.shift();
   }
 
   /**
-   * The consenters of the proven config under which `block` was signed.
+   * The verified config under which `block` was signed.
    * @param {Block} block
    * @param {Node} source
-   * @returns {Promise<Consenters>}
+   * @param {Configs} proven
    */
-  async #signers(block, source) {
-    if (block.number === 0) return new Map();
+  async #signingConfig(block, source, proven) {
+    if (block.number === 0) return undefined;
     const naming = block.lastConfig < block.number ? block : await this.#fetch(source, block.number - 1);
     const number = Math.min(naming.lastConfig, block.number - 1);
-    const known = this.#proven.get(number);
+    const known = proven.get(number);
     if (known) return known;
     const config = await this.#fetch(source, number);
     if (config.number !== number || !config.isConfig()) {
       throw new UntrustedError(`block ${number} is referenced as a config block but is not one`);
     }
-    await this.#prove(config, source);
-    const consenters = bftConsenters(config);
-    this.#configHashes.add(config.hash().toString('hex'));
-    this.#proven.set(number, consenters);
-    return consenters;
+    await this.#prove(config, source, proven);
+    return proven.get(number);
   }
 
   /**
@@ -222,35 +217,4 @@ class Trust {
   }
 }
 
-/**
- * Whether a quorum of the consenters has signed the block in one view (docs/spec/bft.md).
- * @param {Block} block
- * @param {Consenters} consenters
- */
-function hasQuorum(block, consenters) {
-  const signatures = block.metadata.all(2);
-  if (signatures.length > Math.max(SIGNATURES_MAX_FLOOR, 4 * consenters.size)) return false;
-  const valid = signatures.flatMap((content) => {
-    const signature = new Message(content);
-    const header = signature.message(3);
-    const [signer, nonce] = [header.uint32(1), header.bytes(2)];
-    const certificate = consenters.get(signer);
-    const signed = Buffer.concat([block.metadata.bytes(1), signature.bytes(3), block.headerBytes()]);
-    if (!certificate || !verifies(certificate, signed, signature.bytes(2))) return [];
-    const namesView = nonce.length >= 16 && nonce.subarray(0, 8).equals(MADE_FOR);
-    return [{ signer, view: namesView ? nonce.toString('hex', 8, 16) : undefined }];
-  });
-  const quorum = Math.ceil((consenters.size + faultyMax(consenters.size) + 1) / 2);
-  return valid.some(({ view }) => {
-    const together = valid.filter((other) => other.view === undefined || other.view === view);
-    return new Set(together.map(({ signer }) => signer)).size >= quorum;
-  });
-}
-
-/** @param {Buffer} certificate @param {Buffer} signed @param {Buffer} signature */
-function verifies(certificate, signed, signature) {
-  const key = new X509Certificate(certificate).publicKey;
-  return verify(key.asymmetricKeyType === 'ed25519' ? null : 'sha256', signed, key, signature);
-}
-
-module.exports = { Trust, faultyMax };
+module.exports = { Trust };

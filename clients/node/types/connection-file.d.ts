@@ -31,6 +31,11 @@ export type Connection = {
     } | undefined;
 };
 /**
+ * The next step after a failed connection.
+ * @param {Connection} connection
+ */
+export function connectionAdvice({ tls }: Connection): string;
+/**
  * @typedef {object} TlsFiles
  * @property {string} ca
  * @property {string} [certificate]

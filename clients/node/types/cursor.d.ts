@@ -22,8 +22,10 @@ export class Cursor {
     place: Place | undefined;
     /**
      * Marks this transaction as processed. Blocks until the file is synced to disk.
-     * @param {import('./client.js').Transaction} transaction
+     * @param {{ place: Place }} transaction
      */
-    save(transaction: import("./client.js").Transaction): void;
+    save(transaction: {
+        place: Place;
+    }): void;
     #private;
 }

@@ -12,6 +12,12 @@ export class FileError extends ClientError {
 }
 /** The orderers rejected the request permanently. A submitted transaction was not ordered. Fix the cause. */
 export class RefusedError extends ClientError {
+    /** @param {string} message @param {ErrorOptions & { status?: number }} [options] */
+    constructor(message: string, options?: ErrorOptions & {
+        status?: number;
+    });
+    /** The `common.Status` of the rejection, if there was a single one. */
+    status: number | undefined;
 }
 /** No orderer is currently available. A submitted transaction was not ordered. Retry. */
 export class UnavailableError extends ClientError {

@@ -1,5 +1,6 @@
-export type SignedTransaction = import("./client.js").SignedTransaction;
-export type Transaction = import("./client.js").Transaction;
+export type Receipt = import("./transaction.js").Receipt;
+export type SignedTransaction = import("./transaction.js").SignedTransaction;
+export type Transaction = import("./transaction.js").Transaction;
 import { Client } from "./client.js";
 import { ClientError } from "./errors.js";
 import { ClosedError } from "./errors.js";

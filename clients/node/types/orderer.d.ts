@@ -1,45 +1,33 @@
-/**
- * The result of a broadcast. The envelope may still be ordered for `pending` milliseconds.
- */
-export type Answer = {
-    status: number;
-    reason: string;
-    pending: number;
-    isUnsent?: boolean;
-};
-/** Connection timeout. */
+/** Timeout for connecting, and for requests that need no consensus. */
 export const CONNECT: 5000;
 /** No new block arrived within the timeout. */
 export class IdleError extends UnavailableError {
 }
-/** The orderer does not have the channel, or the block. */
-export class NotFoundError extends RefusedError {
-}
 /** One orderer of the connection file. */
 export class Orderer {
-    /**
-     * @param {string} address
-     * @param {import('./connection-file.js').Connection['tls']} tls
-     */
-    constructor(address: string, tls: import("./connection-file.js").Connection["tls"]);
+    /** @param {string} address @param {import('./connection-file.js').Connection} file */
+    constructor(address: string, file: import("./connection-file.js").Connection);
+    /** Whether the orderer has failed to respond, and has not responded since. */
+    isSuspect: boolean;
+    pingedAt: number;
     address: string;
-    port: number;
-    host: string;
-    /** Closes the connections and cancels their calls. */
+    /** Closes the connection and cancels its calls. */
     close(): void;
+    /** Rejects unless the orderer responds. Without this, a message that was never sent looks like a lost one. */
+    ping(unlessHeardWithin?: number): Promise<void>;
     /**
-     * Sends an envelope, and waits until it is in a durable block.
-     * @param {Buffer} envelope
-     * @returns {Promise<Answer>}
+     * Sends a request, and waits until its envelope is in a durable block.
+     * @param {Buffer} request
+     * @param {boolean} isIdempotent
      */
-    submit(envelope: Buffer): Promise<Answer>;
+    submit(request: Buffer, isIdempotent: boolean): Promise<Answer>;
     /**
      * Requests blocks.
      * @param {Buffer} request
      * @param {number} timeMax
      * @returns {AsyncGenerator<Block, void>}
      */
-    deliver(request: Buffer, timeMax: number): AsyncGenerator<Block, void>;
+    deliver(request: Buffer, timeMax: number, mayIdle?: boolean): AsyncGenerator<Block, void>;
     /**
      * Requests one block.
      * @param {Buffer} request
@@ -48,10 +36,10 @@ export class Orderer {
     block(request: Buffer, timeMax: number): Promise<Block>;
     #private;
 }
-/** Period during which an unacknowledged envelope may still be ordered. Orderers retry for 60 seconds. */
-export const SETTLE: 65000;
 /** Response timeout. */
 export const SILENCE: 10000;
+/** An orderer that takes longer to respond is not waited for if others have responded. */
+export const SLOW: 500;
 import { UnavailableError } from "./errors.js";
-import { RefusedError } from "./errors.js";
+import { Answer } from "./statuses.js";
 import { Block } from "./messages.js";

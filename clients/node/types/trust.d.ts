@@ -1,8 +1,8 @@
 export type Block = import("./messages.js").Block;
 /**
- * Certificates by id; empty unless the type is BFT.
+ * Verified configs by block number.
  */
-export type Consenters = Map<number, Buffer>;
+export type Configs = Map<number, ChannelConfig>;
 /**
  * The client's knowledge of its channel's consensus type and consenters.
  * @template Node
@@ -18,8 +18,16 @@ export class Trust<Node> {
     get isBft(): boolean;
     /** How many nodes must agree: f + 1, or all listed nodes if there are fewer. One under Raft. */
     get witnesses(): number;
+    /** The greatest number of BFT consenters that a node currently reports, without verification. */
+    get claimedConsenters(): number;
     /**
-     * Reads the configs that the nodes' newest blocks refer to. Up to `members` nodes may have the channel.
+     * Reads the config that a node's newest block refers to.
+     * @param {Node} node
+     * @param {Block} newest
+     */
+    observe(node: Node, { lastConfig }: Block): Promise<void>;
+    /**
+     * Determines the consensus type from the nodes' newest blocks. Up to `members` nodes may have the channel.
      * @param {{ orderer: Node, newest: Block }[]} found
      * @param {number} members
      */
@@ -35,8 +43,4 @@ export class Trust<Node> {
     check(block: Block, source: Node): Promise<void>;
     #private;
 }
-/**
- * How many members of a BFT channel may be faulty.
- * @param {number} members
- */
-export function faultyMax(members: number): number;
+import { ChannelConfig } from "./config.js";

@@ -11,7 +11,8 @@ with Client("connection.json") as client:
         cursor.save(committed)
 """
 
-from .client import Client, SignedTransaction, Transaction
+from .async_client import AsyncClient
+from .client import Client
 from .cursor import Cursor
 from .errors import (
     ClientError,
@@ -22,13 +23,16 @@ from .errors import (
     UnknownOutcomeError,
     UntrustedError,
 )
+from .transaction import Receipt, SignedTransaction, Transaction
 
 __all__ = [
+    "AsyncClient",
     "Client",
     "ClientError",
     "ClosedError",
     "Cursor",
     "FileError",
+    "Receipt",
     "RefusedError",
     "SignedTransaction",
     "Transaction",

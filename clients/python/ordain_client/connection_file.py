@@ -2,18 +2,35 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
-import ssl
+import re
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
 import grpc
+from cryptography import x509
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from .errors import FileError
 from .messages import Block
 from .signer import Signer, read_identity
+
+IDENTITY = {"msp_id": str, "msp": str}
+TLS = {"ca": str, "certificate?": str, "key?": str, "server_name?": str}
+SCHEMA = {
+    "channel": str,
+    "genesis?": str,
+    "identity": IDENTITY,
+    "identities?": [IDENTITY],
+    "tls?": TLS,
+    "admin_tls?": TLS,
+    "operations_tls?": TLS,
+    "orderers": [{"address": str, "admin?": str, "operations?": str}],
+}
+"""A question mark indicates an optional field."""
 
 
 @dataclass(frozen=True)
@@ -26,34 +43,94 @@ class ConnectionFile:
     """None if TLS is disabled."""
     server_name: str | None
     genesis: Block | None
+    tls_certificate: x509.Certificate | None = None
 
     @classmethod
     def read(cls, path: Path) -> ConnectionFile:
         """Reads the connection file and the files that it refers to."""
         try:
             settings = json.loads(path.read_text(encoding="utf-8-sig"))
-            return cls._of(settings, path.parent)
-        except KeyError as error:
-            raise FileError(f"{path}: {error} is missing") from error
+            if isinstance(settings, dict) and "organizations" in settings:
+                raise ValueError("this is a Fabric connection profile; write a connection file (docs/start.md)")
+            _validate(settings, SCHEMA, "")
+            return cls._load(settings, path.parent)
         except (OSError, TypeError, ValueError) as error:
             raise FileError(f"{path}: {error}") from error
 
     @classmethod
-    def _of(cls, settings: dict[str, Any], folder: Path) -> ConnectionFile:
-        identity, tls = settings["identity"], settings.get("tls")
-        addresses = [orderer["address"] for orderer in settings["orderers"]]
+    def _load(cls, settings: dict[str, Any], folder: Path) -> ConnectionFile:
+        channel, identity, tls = settings["channel"], settings["identity"], settings.get("tls") or {}
+        if not re.fullmatch(r"[a-z][a-z0-9.-]{0,248}", channel):
+            raise ValueError(f"channel {channel!r} is invalid: use a-z, digits, '.' and '-', and start with a letter")
+        addresses = [_address(orderer["address"]) for orderer in settings["orderers"]]
         if not addresses:
             raise ValueError("orderers is empty")
-        credentials, certificate_hash = None, b""
-        if tls:
-            key, certificate = (
-                (folder / tls[name]).read_bytes() if name in tls else None for name in ("key", "certificate")
-            )
-            credentials = grpc.ssl_channel_credentials((folder / tls["ca"]).read_bytes(), key, certificate)
-            if certificate:
-                certificate_hash = hashlib.sha256(ssl.PEM_cert_to_DER_cert(certificate.decode())).digest()
-        signer = Signer(
-            settings["channel"], read_identity(identity["msp_id"], folder / identity["msp"]), certificate_hash
+        credentials, certificate = _load_tls(tls, folder) if tls else (None, None)
+        certificate_hash = certificate.fingerprint(SHA256()) if certificate else b""
+        signer = Signer(channel, read_identity(identity["msp_id"], folder / identity["msp"]), certificate_hash)
+        genesis = _load_genesis(folder / settings["genesis"]) if settings.get("genesis") else None
+        return cls(signer, addresses, credentials, tls.get("server_name"), genesis, certificate)
+
+    def connection_advice(self) -> str:
+        """The next step after a failed connection."""
+        if not self.credentials:
+            return "check that the node is running; if it uses TLS, add tls to the connection file"
+        if self.tls_certificate and self.tls_certificate.not_valid_after_utc < datetime.now(timezone.utc):
+            return "the TLS client certificate has expired: renew it, or correct this machine's clock"
+        return (
+            "check that the node is running; if TLS fails, check tls.ca and tls.server_name, whether the node "
+            "requires a client certificate, and this machine's clock"
         )
-        genesis = Block.read((folder / settings["genesis"]).read_bytes()) if settings.get("genesis") else None
-        return cls(signer, addresses, credentials, tls.get("server_name") if tls else None, genesis)
+
+
+def _validate(value: Any, schema: Any, name: str) -> None:
+    kind = str if schema is str else type(schema)
+    if not isinstance(value, kind):
+        expected = "a string" if kind is str else "a list" if kind is list else "an object"
+        raise ValueError(f"{name or 'the content'} " + ("is missing" if value is None else f"must be {expected}"))
+    if isinstance(value, list):
+        for index, element in enumerate(value):
+            _validate(element, schema[0], f"{name}[{index}]")
+    if isinstance(value, dict):
+        fields, prefix = {key.rstrip("?"): inner for key, inner in schema.items()}, name and f"{name}."
+        if unknown := value.keys() - fields.keys():
+            raise ValueError(f"unknown field {prefix}{min(unknown)}; expected {', '.join(fields)}")
+        for key, inner in fields.items():
+            if key in schema or value.get(key) is not None:
+                _validate(value.get(key), inner, prefix + key)
+
+
+def _address(text: str) -> str:
+    found = re.fullmatch(r"(?:\w+://)?((?:[\w.-]+|\[[\w:.%]+\]):(\d+))/*", text.strip(), re.ASCII)
+    if not found or int(found[2]) > 65535:
+        raise ValueError(f"{text!r} is not a valid address; expected HOST:PORT, such as orderer.example.com:7050")
+    return found[1]
+
+
+def _load_tls(tls: dict[str, str], folder: Path) -> tuple[grpc.ChannelCredentials, x509.Certificate | None]:
+    ca, key, chain = (
+        (folder / tls[one]).read_bytes() if tls.get(one) else None for one in ("ca", "key", "certificate")
+    )
+    if b"CERTIFICATE-----" not in (ca or b""):
+        raise ValueError(f"tls.ca: {tls['ca']} has no PEM certificate")
+    if key is None and chain is None:
+        return grpc.ssl_channel_credentials(ca), None
+    if key is None or chain is None:
+        raise ValueError("tls.certificate and tls.key must be specified together")
+    try:
+        certificate = x509.load_pem_x509_certificate(chain)
+        if load_pem_private_key(key, password=None).public_key() != certificate.public_key():
+            raise ValueError("the key does not match the certificate")
+    except (TypeError, ValueError) as error:
+        raise ValueError(f"tls.certificate {tls['certificate']} with tls.key {tls['key']}: {error}") from error
+    return grpc.ssl_channel_credentials(ca, key, chain), certificate
+
+
+def _load_genesis(path: Path) -> Block:
+    try:
+        block = Block.read(path.read_bytes())
+        if block.number or not block.is_config() or not block.has_its_data():
+            raise ValueError("expected an intact config block with number 0")
+    except ValueError as error:
+        raise ValueError(f"{path} is not a genesis block: {error}") from error
+    return block

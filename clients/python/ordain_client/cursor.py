@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from .errors import FileError
 
 if TYPE_CHECKING:
-    from .client import Transaction
+    from .transaction import Transaction
 
 
 @dataclass(frozen=True)
@@ -36,6 +36,8 @@ class Cursor:
         try:
             fields = json.loads(self._path.read_text(encoding="utf-8"))
             place = Place(str(fields["channel"]), int(fields["block"]), str(fields["hash"]), int(fields["index"]))
+            if min(place.block, place.index) < 0:
+                raise ValueError("block and index must not be negative")
         except FileNotFoundError:
             return
         except (KeyError, OSError, TypeError, ValueError) as error:
@@ -44,6 +46,8 @@ class Cursor:
 
     def save(self, transaction: Transaction) -> None:
         """Marks this transaction as processed. Blocks until the file is synced to disk."""
+        if not isinstance(getattr(transaction, "place", None), Place):
+            raise TypeError(f"a cursor saves a Transaction from follow(), not {type(transaction).__name__}")
         aside = self._path.with_name(self._path.name + ".new")
         with aside.open("w", encoding="utf-8") as file:
             json.dump(asdict(transaction.place), file)

@@ -16,6 +16,11 @@ class UnavailableError(ClientError):
 class RefusedError(ClientError):
     """The orderers rejected the request permanently. A submitted transaction was not ordered. Fix the cause."""
 
+    def __init__(self, *args: object, status: int | None = None) -> None:
+        super().__init__(*args)
+        self.status = status
+        """The `common.Status` of the rejection, if there was a single one."""
+
 
 class UntrustedError(ClientError):
     """The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel."""
@@ -37,3 +42,7 @@ class UnknownOutcomeError(ClientError):
             "submit the same signed transaction again, or look for its id among the transactions"
         )
         self.tx_id = tx_id
+        self._reason = reason
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.tx_id, self._reason), self.__dict__

@@ -161,8 +161,10 @@ class Block:
         """Decodes a block."""
         block = Message(content)
         header = block.message(1)
-        signatures = Message((block.message(3).all(1) or [b""])[0])
-        last_config = signatures.message(1).message(1).number(1)
+        slots = [*block.message(3).all(1), b"", b""]
+        signatures = Message(slots[0])
+        # Early versions of Fabric stored the number only in the second slot.
+        last_config = (signatures.message(1) if signatures.bytes(1) else Message(slots[1])).message(1).number(1)
         entries = block.message(2).all(1)
         return cls(header.number(1), header.bytes(2), header.bytes(3), entries, last_config, signatures)
 

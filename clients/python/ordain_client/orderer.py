@@ -3,161 +3,162 @@
 from __future__ import annotations
 
 import math
-import queue
-import socket
+import threading
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import TypeAlias
 
 import grpc
 
-from .errors import ClosedError, RefusedError, UnavailableError, UntrustedError
-from .messages import Block, Message, Status, status_name
+from .connection_file import ConnectionFile
+from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UntrustedError
+from .messages import Block, Message, Status, encode, status_name
+from .statuses import DELIVER_CAUSES, MAINTENANCE, MESSAGE_TOO_LARGE, Answer, Disposition
 
 CONNECT = 5.0
-"""Connection timeout, in seconds."""
+"""Timeout in seconds for connecting, and for requests that need no consensus."""
 SILENCE = 10.0
 """Response timeout."""
-SETTLE = 65.0
-"""How long an unacknowledged envelope may still be ordered. Orderers retry for 60 seconds."""
-SETTLE_WHEN_ENDED = 10.0
-"""Replaces SETTLE if the orderer's process has exited: one election and one block, with default settings."""
-
-NOT_TAKEN = (
-    "no Raft leader",
-    "chain is stopped",
-    "chain is not started",
-    "intake is paused",
-    "normal transactions are rejected",
-)
-"""Prefixes of rejections after which the envelope is not ordered and another orderer may accept it."""
-OUTCOME_UNKNOWN = "outcome unknown"
-"""Prefix of rejections after which the envelope may still be ordered at any time."""
-
-
-Call: TypeAlias = "grpc.StreamStreamMultiCallable[bytes, bytes]"
+SLOW = 0.5
+"""An orderer that takes longer to respond is not waited for if others have responded."""
+UPLOAD_RATE_MIN = 500_000
+"""Bytes per second, by which the timeout of a submission grows."""
+NO_RESPONSE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
 
 
 class IdleError(UnavailableError):
     """No new block arrived within the timeout."""
 
 
-class NotFoundError(RefusedError):
-    """The orderer does not have the channel, or the block."""
-
-
-@dataclass(frozen=True)
-class Answer:
-    """The result of a broadcast."""
-
-    status: int
-    reason: str
-    pending: float = 0.0
-    """For how many seconds it may still be ordered."""
-    is_sent: bool = True
-
-
 class Orderer:
     """One orderer of the connection file."""
 
-    def __init__(self, address: str, credentials: grpc.ChannelCredentials | None, server_name: str | None) -> None:
+    def __init__(self, address: str, file: ConnectionFile) -> None:
         self.address = address
-        self._is_closed = False
-        # Blocks may be larger than the 4 MB that gRPC accepts by default.
-        options: list[tuple[str, str | int]] = [("grpc.max_receive_message_length", -1)]
-        if server_name:
-            options.append(("grpc.ssl_target_name_override", server_name))
-        if credentials:
-            self._connection = grpc.secure_channel(address, credentials, options)
-        else:
-            self._connection = grpc.insecure_channel(address, options)
-        self._broadcast: Call = self._connection.stream_stream("/orderer.AtomicBroadcast/Broadcast")
-        self._deliver: Call = self._connection.stream_stream("/orderer.AtomicBroadcast/Deliver")
+        self.is_suspect = False
+        """Whether the orderer has failed to respond, and has not responded since."""
+        self.pinged_at = self._heard_at = -math.inf
+        self._file = file
+        self._is_closed = self._was_in_maintenance = False
+        self._lock = threading.Lock()
+        self._connection = self._connect()
+
+    def _connect(self) -> grpc.Channel:
+        options: list[tuple[str, str | int]] = [
+            ("grpc.max_receive_message_length", -1),  # blocks may exceed the default of 4 MB
+            ("grpc.max_reconnect_backoff_ms", 2000),
+            ("grpc.use_local_subchannel_pool", 1),  # otherwise a new channel reuses a dead connection
+        ]
+        if self._file.server_name:
+            options.append(("grpc.ssl_target_name_override", self._file.server_name))
+        if self._file.credentials:
+            return grpc.secure_channel(self.address, self._file.credentials, options)
+        return grpc.insecure_channel(self.address, options)
 
     def close(self) -> None:
         """Closes the connection and cancels its calls."""
-        self._is_closed = True
-        self._connection.close()
+        with self._lock:
+            self._is_closed = self.is_suspect = True
+            self._connection.close()
 
-    def submit(self, envelope: bytes) -> Answer:
-        """Sends an envelope, and waits until it is in a durable block."""
-        if self._is_closed:
-            raise ClosedError
-        if not self._is_connected():
-            return Answer(Status.SERVICE_UNAVAILABLE, f"cannot connect to {self.address}", is_sent=False)
-        committed = (("x-acknowledge", "committed"),)
+    def ping(self, unless_heard_within: float = 0.0) -> None:
+        """Raises unless the orderer responds. Without this, a message that was never sent looks like a lost one."""
+        self.pinged_at = time.monotonic()
+        if not self.is_suspect and self.pinged_at - self._heard_at < unless_heard_within:
+            return
         try:
-            answer = Message(next(self._broadcast(iter([envelope]), timeout=SILENCE, metadata=committed)))
-            status, reason = answer.number(1), answer.text(2)
-        except (grpc.RpcError, StopIteration, ValueError) as error:
-            return Answer(Status.SERVICE_UNAVAILABLE, self._describe(error), self._settle())
-        if status != Status.SERVICE_UNAVAILABLE or reason.startswith(NOT_TAKEN):
-            return Answer(status, reason)
-        return Answer(status, reason, math.inf if reason.startswith(OUTCOME_UNKNOWN) else self._settle())
+            next(self._call("/grpc.health.v1.Health/Check", b"", CONNECT), None)
+        except grpc.RpcError as error:
+            if error.code() in NO_RESPONSE:
+                raise UnavailableError(self._describe(error)) from error
 
-    def deliver(self, request: bytes, time_max: float) -> Iterator[Block]:
+    def submit(self, request: bytes, is_idempotent: bool) -> Answer:
+        """Sends a request, and waits until its envelope is in a durable block."""
+        mode = ("x-idempotent", "true") if is_idempotent else ("x-acknowledge", "committed")
+        timeout = SILENCE + len(request) / UPLOAD_RATE_MIN
+        try:
+            # Reading to the end avoids a cancellation, which orderers log.
+            (response,) = self._call("/orderer.AtomicBroadcast/Broadcast", request, timeout, (mode,))
+            return Answer.read(response, is_idempotent)
+        except grpc.RpcError as error:
+            if error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED and MESSAGE_TOO_LARGE in str(error.details()):
+                return Answer(Disposition.INVALID, str(error.details()), Status.REQUEST_ENTITY_TOO_LARGE)
+            return Answer(Disposition.UNKNOWN, self._describe(error))
+        except ValueError:
+            return Answer(Disposition.UNKNOWN, f"{self.address} sent no valid response")
+
+    def deliver(self, request: bytes, time_max: float, *, may_idle: bool = False) -> Iterator[Block]:
         """Requests blocks and yields them as they arrive."""
         try:
-            return self._blocks(self._deliver(iter([request]), timeout=time_max))
-        except ValueError as error:  # gRPC's error for a closed channel
-            raise ClosedError from error
-
-    def _blocks(self, answers: Iterator[bytes]) -> Iterator[Block]:
-        try:
-            for answer in answers:
-                message = Message(answer)
-                status = message.number(1)
-                if status == Status.SUCCESS:
+            for response in self._call("/orderer.AtomicBroadcast/Deliver", request, time_max, may_idle=may_idle):
+                message = Message(response)
+                if (status := message.number(1)) == Status.SUCCESS:
                     return
-                if status == Status.SERVICE_UNAVAILABLE:
-                    raise UnavailableError(f"{self.address} is not currently ordering the channel")
                 if status:
-                    kind = NotFoundError if status == Status.NOT_FOUND else RefusedError
-                    raise kind(f"{self.address} delivers no blocks: {status_name(status)}")
+                    raise self._deliver_error(status)
                 yield Block.read(message.bytes(2))
         except grpc.RpcError as error:
-            is_idle = isinstance(error, grpc.Call) and error.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+            is_idle = may_idle and error.code() is grpc.StatusCode.DEADLINE_EXCEEDED
             raise (IdleError if is_idle else UnavailableError)(self._describe(error)) from error
         except ValueError as error:
             raise UntrustedError(f"{self.address} sent no block: {error}") from error
 
-    def _describe(self, error: Exception) -> str:
-        reason = error.details() if isinstance(error, grpc.Call) else None
-        return f"{self.address}: {reason or str(error) or 'the stream ended without a response'}"
+    def _deliver_error(self, status: int) -> ClientError:
+        if status == Status.FORBIDDEN and self._is_in_maintenance():
+            return UnavailableError(f"{self.address}: the channel is in maintenance mode")
+        cause = DELIVER_CAUSES.get(status, "see the node's log")
+        message = f"{self.address} delivers no blocks: {status_name(status)}: {cause}"
+        if status == Status.SERVICE_UNAVAILABLE:
+            return UnavailableError(message)
+        return RefusedError(message, status=status)
 
-    def _is_connected(self) -> bool:
-        """Connects if necessary. Without this, a message that was never sent would look like a lost one."""
-        states: queue.SimpleQueue[grpc.ChannelConnectivity] = queue.SimpleQueue()
-        report = states.put
-        self._connection.subscribe(report, try_to_connect=True)
+    def _is_in_maintenance(self) -> bool:
+        """Only Broadcast reports the mode. The probe has a malformed signature header, so it cannot be ordered."""
+        header = encode({1: encode({1: 3, 4: self._file.signer.channel}), 2: b"\xff"})
+        is_now = self.submit(encode({1: encode({1: header})}), False).reason.startswith(MAINTENANCE)
+        # The mode may have ended between the refusal and the probe.
+        was, self._was_in_maintenance = self._was_in_maintenance, is_now
+        return is_now or was
+
+    def _call(
+        self,
+        path: str,
+        request: bytes,
+        timeout: float,
+        metadata: tuple[tuple[str, str], ...] = (),
+        may_idle: bool = False,
+    ) -> Iterator[bytes]:
+        with self._lock:
+            if self._is_closed:
+                raise ClosedError
+            connection, started = self._connection, time.monotonic()
+            method: grpc.UnaryStreamMultiCallable[bytes, bytes] = connection.unary_stream(path)
+            call = method(request, timeout=timeout, metadata=metadata)
         try:
-            while (state := states.get(timeout=CONNECT)) is not grpc.ChannelConnectivity.READY:
-                if state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
-                    return False
-        except queue.Empty:
-            return False
+            for response in call:
+                self._heard_at, self.is_suspect = time.monotonic(), False
+                yield response
+        except (grpc.RpcError, ValueError) as error:
+            if self._is_closed:
+                raise ClosedError from error
+            if isinstance(error, ValueError):  # gRPC's error for a closed channel
+                raise UnavailableError(f"the connection to {self.address} was lost") from error
+            if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
+                self.is_suspect = error.code() in NO_RESPONSE
+            elif not may_idle and self._heard_at < started:
+                self._replace(connection)
+            raise
         finally:
-            self._connection.unsubscribe(report)
-        return True
+            call.cancel()
 
-    def _settle(self) -> float:
-        return SETTLE_WHEN_ENDED if self._has_ended() else SETTLE
+    def _replace(self, connection: grpc.Channel) -> None:
+        """A proxy or NAT may have dropped the connection without a reset."""
+        with self._lock:
+            if connection is self._connection and not self._is_closed:
+                self._connection, self.is_suspect = self._connect(), True
+                connection.close()
 
-    def _has_ended(self) -> bool:
-        """Returns whether the port is closed. The OS closes a listener a few milliseconds after its connections."""
-        host, _, port = self.address.rpartition(":")
-        for pause in (0.01, 0.1, 0.2, 0.3, 0.5, 0.0):
-            try:
-                socket.create_connection((host.strip("[]"), int(port)), CONNECT).close()
-            except ConnectionRefusedError:
-                return True
-            except ConnectionResetError:
-                pass  # a closing listener resets the connections that it has not accepted
-            except OSError:
-                return False
-            time.sleep(pause)
-        return False
+    def _describe(self, error: grpc.RpcError) -> str:
+        return f"no response from {self.address}: {error.details()}; {self._file.connection_advice()}"
 
 
 def only_block(blocks: Iterator[Block]) -> Block:

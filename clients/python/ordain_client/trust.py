@@ -1,4 +1,4 @@
-"""Block verification. Raft orderers are trusted, but no single member of a BFT channel is."""
+"""Block verification. One orderer's signature suffices on Raft, but no single member of a BFT channel is trusted."""
 
 from __future__ import annotations
 
@@ -9,27 +9,14 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Generic, TypeVar
 
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519
-from cryptography.x509 import load_pem_x509_certificate
-
+from .config import ChannelConfig, faulty_max
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
-from .messages import Block, Message, bft_consenters
+from .messages import Block, bft_consenters
 
-SIGNATURES_MAX_FLOOR = 64
-"""A block may have this many signatures, or four per consenter."""
-MADE_FOR = b"for view"
-"""Prefix of a nonce that identifies the view of its signature."""
 RECENT_MAX = 256
 """How many hashes of verified blocks are kept. A block that links to none of them must be confirmed."""
 
 Node = TypeVar("Node")
-
-
-def faulty_max(members: int) -> int:
-    """How many members of a BFT channel may be faulty."""
-    return max(members - 1, 0) // 3
 
 
 class Trust(Generic[Node]):
@@ -41,9 +28,10 @@ class Trust(Generic[Node]):
         self._genesis = genesis
         self._fetch = fetch
         self._most_consenters = len(bft_consenters(genesis)) if genesis else 0
-        self._reported: dict[Node, int] = {}
-        self._proven: dict[int, Mapping[int, bytes]] = {}
-        self._channel = b""
+        self._reported: dict[Node, tuple[int, int]] = {}
+        # A config that was accepted under Raft's rules proves nothing after a migration.
+        self._raft_proven: dict[int, ChannelConfig] = {}
+        self._proven: dict[int, ChannelConfig] = {}
         self._lock = threading.Lock()
         self._config_hashes: set[bytes] = set()
         self._recent_hashes: deque[bytes] = deque(maxlen=RECENT_MAX)
@@ -57,48 +45,61 @@ class Trust(Generic[Node]):
     def witnesses(self) -> int:
         """How many nodes must agree: f + 1, or all listed nodes if there are fewer. One under Raft."""
         proven, listed = self._proven.copy(), len(self._nodes)
-        consenters = len(proven[max(proven)]) if proven else 0
+        consenters = len(proven[max(proven)].consenters) if proven else 0
         # Any node can claim a number of consenters, so that number is the last resort.
         members = consenters or (listed if listed >= 4 else self._most_consenters)
         return min(faulty_max(max(members, listed)) + 1, listed) if self.is_bft else 1
 
+    @property
+    def claimed_consenters(self) -> int:
+        """The greatest number of BFT consenters that a node currently reports, without verification."""
+        return max((count for _, count in self._reported.copy().values()), default=0) or self._most_consenters
+
+    def observe(self, node: Node, newest: Block) -> None:
+        """Reads the config that a node's newest block refers to."""
+        if node in self._reported and self._reported[node][0] == newest.last_config:
+            return
+        try:
+            consenters = len(bft_consenters(self._fetch(node, newest.last_config)))
+        except ValueError as error:
+            raise UntrustedError(f"config block {newest.last_config} is malformed: {error}") from error
+        with self._lock:
+            self._most_consenters = max(self._most_consenters, consenters)
+            self._reported[node] = (newest.last_config, consenters)
+
     def learn(self, newest: Mapping[Node, Block], members: int) -> None:
-        """Reads the configs that the nodes' newest blocks refer to. Up to `members` nodes may have the channel."""
-        answers, failure = 0, None
+        """Determines the consensus type from the nodes' newest blocks. Up to `members` nodes may have the channel."""
         for node, block in newest.items():
-            try:
-                if not self.is_bft and self._reported.get(node) != block.last_config:
-                    consenters = bft_consenters(self._fetch(node, block.last_config))
-                    self._most_consenters = max(self._most_consenters, len(consenters))
-                    self._reported[node] = block.last_config
-                answers += 1
-            except (ClientError, ValueError) as error:
-                failure = error
+            self.observe(node, block)
         # A single member could hide a migration to BFT.
-        if not self.is_bft and answers <= faulty_max(members):
-            raise UnavailableError(f"too few orderers responded to be trusted: {failure or f'{answers} of {members}'}")
+        if not self.is_bft and len(newest) <= faulty_max(members):
+            raise UnavailableError(f"too few orderers responded to be trusted: {len(newest)} of {members}")
 
     def check(self, block: Block, source: Node) -> None:
         """Raises an error unless `block` is verified. Configs are fetched from `source`, which delivered the block."""
-        if not self.is_bft:
-            return
+        proven = self._proven if self.is_bft else self._raft_proven
         try:
             # Walk back to a verified config, then verify forward.
             unproven = [(block, self._signing_config(block, source))]
-            while (number := unproven[-1][1]) is not None and number not in self._proven:
+            while (number := unproven[-1][1]) is not None and number not in proven:
                 config = self._fetch(source, number)
                 if config.number != number or not config.is_config():
                     raise UntrustedError(f"block {number} is referenced as a config block but is not one")
                 unproven.append((config, self._signing_config(config, source)))
             for each, number in reversed(unproven):
-                self._prove(each, {} if number is None else self._proven[number], source)
-                with self._lock:
-                    self._recent_hashes.append(each.hash())
+                self._prove(each, None if number is None else proven[number], source)
+                if proven is self._proven:
+                    self._remember(each)
                 if each.is_config():
-                    self._config_hashes.add(each.hash())
-                    self._proven[each.number] = bft_consenters(each)
+                    proven[each.number] = ChannelConfig(each)
         except ValueError as error:
             raise UntrustedError(f"block {block.number} cannot be verified: {error}") from error
+
+    def _remember(self, block: Block) -> None:
+        with self._lock:
+            self._recent_hashes.append(block.hash())
+            if block.is_config():
+                self._config_hashes.add(block.hash())
 
     def _signing_config(self, block: Block, source: Node) -> int | None:
         """The number of the config block under which `block` was signed; None for block 0."""
@@ -108,13 +109,13 @@ class Trust(Generic[Node]):
             return block.last_config
         return min(self._fetch(source, block.number - 1).last_config, block.number - 1)
 
-    def _prove(self, block: Block, consenters: Mapping[int, bytes], source: Node) -> None:
+    def _prove(self, block: Block, config: ChannelConfig | None, source: Node) -> None:
         if not block.has_its_data() or not block.is_well_formed():
             raise UntrustedError(f"block {block.number} does not match the data hash in its header")
-        if consenters:
-            if not _has_quorum(block, consenters):
+        if config and config.consenters:
+            if not config.has_signed(block):
                 raise UntrustedError(f"block {block.number} lacks the signatures of a quorum")
-            if _channel_of(block) != self._channel:
+            if block.channel() != config.channel:
                 raise UntrustedError(f"block {block.number} belongs to another channel")
             self._prove_in_chain(block, source)
         elif block.number == 0 and self._genesis:
@@ -122,8 +123,8 @@ class Trust(Generic[Node]):
                 raise UntrustedError("block 0 is not the genesis block of the connection file")
         else:
             self._confirm(block, source)
-        if block.number == 0:
-            self._channel = _channel_of(block)
+            if config and not config.has_signed(block):
+                raise UntrustedError(f"block {block.number} lacks a valid signature of an orderer organisation")
 
     def _prove_in_chain(self, block: Block, source: Node) -> None:
         """The same consenters may sign for several channels, so a block needs a hash link or confirmations."""
@@ -175,39 +176,3 @@ class Trust(Generic[Node]):
                 found = self._fetch(node, number).hash()
         finally:
             hashes.put(found)
-
-
-def _channel_of(block: Block) -> bytes:
-    """The channel that the first envelope names."""
-    return Message(b"".join(block.entries[:1])).message(1).embedded(1).message(1).bytes(4)
-
-
-def _has_quorum(block: Block, consenters: Mapping[int, bytes]) -> bool:
-    """Whether a quorum of the consenters has signed the block in one view (docs/spec/bft.md)."""
-    signatures = block.metadata.all(2)
-    if len(signatures) > max(SIGNATURES_MAX_FLOOR, 4 * len(consenters)):
-        return False
-    by_view: dict[bytes | None, set[int]] = {None: set()}
-    for signature in map(Message, signatures):
-        header = signature.message(3)
-        signer, nonce = header.uint32(1), header.bytes(2)
-        signed = block.metadata.bytes(1) + signature.bytes(3) + block.header_bytes()
-        if signer in consenters and _verifies(consenters[signer], signed, signature.bytes(2)):
-            view = nonce[8:16] if nonce.startswith(MADE_FOR) and len(nonce) >= 16 else None
-            by_view.setdefault(view, set()).add(signer)
-    quorum = (len(consenters) + faulty_max(len(consenters)) + 2) // 2
-    return any(len(signers | by_view[None]) >= quorum for signers in by_view.values())
-
-
-def _verifies(certificate: bytes, signed: bytes, signature: bytes) -> bool:
-    key = load_pem_x509_certificate(certificate).public_key()
-    try:
-        if isinstance(key, ec.EllipticCurvePublicKey):
-            key.verify(signature, signed, ec.ECDSA(hashes.SHA256()))
-        elif isinstance(key, ed25519.Ed25519PublicKey):
-            key.verify(signature, signed)
-        else:
-            return False
-    except InvalidSignature:
-        return False
-    return True

@@ -9,6 +9,8 @@ const { test } = require('node:test');
 const { Client, RefusedError, UnknownOutcomeError } = require('../../../clients/node/lib/index.js');
 const { Block, Message, bftConsenters, encode, sha256 } = require('../../../clients/node/lib/messages.js');
 const { Orderer } = require('../../../clients/node/lib/orderer.js');
+const { Chain } = require('../../../clients/node/lib/chain.js');
+const { Answer, Disposition, Text } = require('../../../clients/node/lib/statuses.js');
 const { Trust } = require('../../../clients/node/lib/trust.js');
 
 function chain(name) {
@@ -104,34 +106,118 @@ test('the last running member needs hash links', async () => {
   await assert.rejects(trust(unlinked, [], bft[0]).check(bft[3], 0), /another channel/);
 });
 
-/** Submits to members that respond with `statuses` and order nothing. No connection is opened. */
-async function submit(context, statuses, pending = 0, onSigned = () => {}) {
-  const msp = join(__dirname, '../../vectors/ecdsa/crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test/msp');
-  const orderers = statuses.map((_, index) => ({ address: `127.0.0.1:${index + 1}` }));
-  const folder = mkdtempSync(join(tmpdir(), 'trust-'));
-  const file = join(folder, 'connection.json');
-  writeFileSync(file, JSON.stringify({ channel: 'bft-four', identity: { msp_id: 'OrdererMSP', msp }, orderers }));
-  const client = new Client(file, { patience: 2000 });
-  rmSync(folder, { recursive: true });
-  context.mock.method(Orderer.prototype, 'submit', async function () {
-    return { status: statuses[orderers.findIndex(({ address }) => address === this.address)], reason: '', pending };
-  });
-  context.mock.method(Orderer.prototype, 'block', async () => bft[0]);
-  context.mock.method(Orderer.prototype, 'deliver', () => [bft[0]]);
-  const transaction = client.sign('an order');
-  onSigned(transaction);
-  await client.submit(transaction).finally(() => client.close());
-}
-
-test('a refusal needs two of four', async (context) => {
-  await assert.rejects(submit(context, [403, 403, 403, 403]), RefusedError);
-  await assert.rejects(submit(context, [403, 200, 200, 200]), UnknownOutcomeError);
-  await assert.rejects(submit(context, [403, 503, 503, 503]), UnknownOutcomeError);
+test('a Raft block needs the signature of an orderer', async () => {
+  const believing = trust(raft, raft, raft[0]);
+  for (const block of [...raft].reverse()) await believing.check(block, 0);
+  for (const signature of ['', raft[2].metadata.bytes(2)]) {
+    const metadata = new Message(encode({ 1: raft[1].metadata.bytes(1), 2: signature }));
+    await assert.rejects(believing.check(altered(raft[1], { metadata }), 0), /signature/);
+  }
 });
 
-test('an unknown outcome of one member does not rule out a resend', async (context) => {
-  const signed = [];
-  const submitted = submit(context, [503, 503, 503, 503], Infinity, (transaction) => signed.push(transaction));
-  await assert.rejects(submitted, UnknownOutcomeError);
-  assert.ok(Number.isFinite(signed[0].pendingUntil));
+const msp = join(__dirname, '../../vectors/ecdsa/crypto/peerOrganizations/org1.vec.test/users/User1@org1.vec.test/msp');
+const FORBIDDEN = new Answer(Disposition.INVALID, 'forbidden', 403);
+const [PAUSED, LOST] = [new Answer(Disposition.RETRY, 'paused'), new Answer(Disposition.UNKNOWN, 'no response')];
+const ordered = (block) => Answer.read(encode({ 1: 200, 12: Disposition.ORDERED, 13: block }), true);
+const stale = (height) => Answer.read(encode({ 1: 503, 12: Disposition.STALE, 15: height }), true);
+
+function clientWith(length = 1, changes = {}) {
+  const orderers = Array.from({ length }, (_, port) => ({ address: `127.0.0.1:${port}` }));
+  const folder = mkdtempSync(join(tmpdir(), 'trust-'));
+  const settings = { channel: 'bft-four', identity: { msp_id: 'Org1MSP', msp }, orderers, ...changes };
+  try {
+    writeFileSync(join(folder, 'connection.json'), JSON.stringify(settings));
+    return new Client(join(folder, 'connection.json'), { patience: 500 });
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+}
+
+/** Four BFT or fewer Raft members, which are silent without an answer. No connection is opened. */
+function members(answers, isOld = false) {
+  const copies = [];
+  Orderer.prototype.ping = async () => {};
+  Orderer.prototype.deliver = () => (answers.length === 4 ? bft : raft).slice(0, 1);
+  Orderer.prototype.submit = async function (request, isIdempotent) {
+    const [member, height] = [Number(this.address.at(-1)), new Message(request).number(14)];
+    if (isIdempotent && isOld) return Answer.read(encode({ 1: 400 }), true);
+    if (isIdempotent && !height && answers[member]) return stale(1 + copies.length);
+    copies.push({ member, height });
+    return answers[member] ?? new Promise(() => {});
+  };
+  return { client: clientWith(answers.length), copies };
+}
+
+test('a refusal needs two of four', async () => {
+  for (const isOld of [false, true]) {
+    await assert.rejects(members(Array(4).fill(FORBIDDEN), isOld).client.submit('x'), RefusedError);
+    for (const others of [LOST, PAUSED]) {
+      await assert.rejects(members([FORBIDDEN, others, others, others], isOld).client.submit('x'), UnknownOutcomeError);
+    }
+  }
+});
+
+test('a position needs two of four', async () => {
+  assert.equal((await members([ordered(9), ordered(5), ordered(5), LOST]).client.submitWithReceipt('x')).block, 5);
+  await assert.rejects(members([ordered(9), ordered(5), LOST, LOST]).client.submit('x'), UnknownOutcomeError);
+});
+
+test('copies in doubt keep their height', async () => {
+  const { client, copies } = members([LOST, stale(9), PAUSED]);
+  const transaction = client.sign('x');
+  for (let count = 0; count < 2; count += 1) await assert.rejects(client.submit(transaction), UnknownOutcomeError);
+  assert.ok(copies.length > 3 && copies.every(({ height }) => height === 1));
+});
+
+test('old orderers get no second copy', async () => {
+  const { client, copies } = members([PAUSED, LOST, LOST], true);
+  const transaction = client.sign('x');
+  await assert.rejects(client.submit(transaction), UnknownOutcomeError);
+  await assert.rejects(client.submit({ ...transaction, pendingUntil: 1 }), UnknownOutcomeError);
+  assert.equal(copies.filter(({ member }) => member).length, 1);
+});
+
+test('a refusal after a lost copy is an unknown outcome', () =>
+  assert.rejects(members([LOST, FORBIDDEN]).client.submit('x'), UnknownOutcomeError));
+
+test('a silent orderer is asked only once', async () => {
+  const { client, copies } = members([undefined, ordered(5)]);
+  for (let count = 0; count < 3; count += 1) await client.submit('x');
+  assert.equal(copies.map(({ member }) => member).join(), '0,1,1,1');
+});
+
+test('follow returns signer and time, and drops repeats', async (context) => {
+  const [client, found] = [clientWith(), []];
+  const entries = Array(2).fill(client.sign('x').envelope);
+  context.mock.method(Chain.prototype, 'follow', () => [altered(bft[1], { entries })]);
+  for await (const transaction of client.follow(0, { dropRepeats: true })) found.push(transaction);
+  assert.equal(found.length, 1);
+  assert.match(found[0].signer, /^CN=User1@org1.vec.test,/);
+  assert.ok(found[0].time.getFullYear() > 2020);
+});
+
+test('invalid arguments are rejected', async () => {
+  const { client } = members([LOST]);
+  for (const start of ['4', null, 1.5, -1]) await assert.rejects(client.follow(start).next(), /start must/);
+  for (const data of [7, null, { a: 1 }, [1]]) await assert.rejects(client.submit(data), /data must/);
+  for (const options of [{ patience: '5' }, { timeout: 5 }, 5])
+    assert.throws(() => new Client('f', options), TypeError);
+});
+
+test('an invalid connection file names the field', () => {
+  for (const [changes, message] of [
+    [{ TLS: {} }, /unknown field TLS/],
+    [{ channel: 'My channel' }, /channel/],
+    [{ orderers: ['127.0.0.1:1'] }, /must be an object/],
+    [{ orderers: [{ address: '127.0.0.1' }] }, /HOST:PORT/],
+    [{ tls: { ca: join(msp, '../tls/ca.crt'), key: join(msp, '../tls/client.key') } }, /together/],
+    [{ genesis: __filename }, /not a genesis block/],
+  ]) {
+    assert.throws(() => clientWith(1, changes), { name: 'FileError', message });
+  }
+});
+
+test('status texts are those of the nodes', () => {
+  const source = readFileSync(join(__dirname, '../../../protos/src/status.rs'), 'utf8');
+  for (const [name, text] of Object.entries(Text)) assert.ok(source.includes(`${name}: &str = "${text}";`), name);
 });

@@ -2,16 +2,30 @@
 
 import hashlib
 import json
-import math
+import pickle
+import threading
 import unittest
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from unittest.mock import patch
 
-from ordain_client import Client, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError
+from ordain_client import (
+    Client,
+    FileError,
+    RefusedError,
+    UnavailableError,
+    UnknownOutcomeError,
+    UntrustedError,
+    statuses,
+)
+from ordain_client.chain import Chain
 from ordain_client.messages import Block, Message, bft_consenters, encode
-from ordain_client.orderer import Answer, Orderer
+from ordain_client.orderer import Orderer
+from ordain_client.signer import read_identity
+from ordain_client.statuses import Answer, Disposition
 from ordain_client.trust import Trust
 
 
@@ -21,6 +35,9 @@ def chain(name: str) -> list[Block]:
 
 
 BFT, RAFT = chain("bft-four"), chain("raft-three")
+ROOT = Path(__file__).resolve().parents[3]
+MSP = ROOT / "tests/vectors/ecdsa/crypto/peerOrganizations/org1.vec.test/users/User1@org1.vec.test/msp"
+USER = read_identity("OrdererMSP", MSP)
 
 
 def trust(first: list[Block], others: list[Block], genesis: Block | None) -> Trust[int]:
@@ -37,6 +54,16 @@ class TrustTest(unittest.TestCase):
         repeated = Message(encode({1: slot.bytes(1)}) + first + second + second)
         with self.assertRaisesRegex(UntrustedError, "quorum"):
             believing.check(replace(BFT[3], metadata=repeated), 0)
+
+    def test_raft_block_needs_the_signature_of_an_orderer(self) -> None:
+        believing = trust(RAFT, RAFT, RAFT[0])
+        for block in reversed(RAFT):
+            believing.check(block, 0)
+        value, header = RAFT[1].metadata.bytes(1), encode({1: USER.creator})
+        by_user = encode({1: header, 2: USER.sign(value + header + RAFT[1].header_bytes())})
+        for signature in (b"", RAFT[2].metadata.bytes(2), by_user):
+            with self.assertRaisesRegex(UntrustedError, "signature"):
+                believing.check(replace(RAFT[1], metadata=Message(encode({1: value, 2: signature}))), 0)
 
     def test_moved_boundaries_between_entries_are_rejected(self) -> None:
         split = replace(BFT[1], entries=[b"", *BFT[1].entries])
@@ -111,44 +138,131 @@ class EncodingTest(unittest.TestCase):
             self.assertRaises(ValueError, Message, bytes.fromhex(unbalanced))
 
 
-FORBIDDEN, PAUSED, ACCEPTED = Answer(403, "forbidden"), Answer(503, "intake is paused"), Answer(200, "")
+FORBIDDEN, PAUSED = Answer(Disposition.INVALID, "forbidden", 403), Answer(Disposition.RETRY, "intake is paused")
+LOST = Answer(Disposition.UNKNOWN, "no response")
 
 
-def submit(*answers: Answer) -> None:
-    """Submits to members that respond with `answers` and order nothing. No connection is opened."""
-    vectors = (Path(__file__).parent / "../../vectors/ecdsa").resolve()
-    msp = vectors / "crypto/ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test/msp"
-    by_address = {f"127.0.0.1:{port}": answer for port, answer in enumerate(answers, 1)}
+def ordered(block: int) -> Answer:
+    return Answer(Disposition.ORDERED, "", 200, (block, 0))
+
+
+def client_with(count: int = 1, **changes: object) -> Client:
     connection = {
         "channel": "bft-four",
-        "identity": {"msp_id": "OrdererMSP", "msp": str(msp)},
-        "orderers": [{"address": address} for address in by_address],
+        "identity": {"msp_id": "Org1MSP", "msp": str(MSP)},
+        "orderers": [{"address": f"127.0.0.1:{port}"} for port in range(count)],
     }
+    with NamedTemporaryFile("w") as file:
+        print(json.dumps(connection | changes), file=file, flush=True)
+        return Client(file.name, patience=0.5)
+
+
+@contextmanager
+def members(*answers: Answer | None, is_old: bool = False) -> Iterator[tuple[Client, list[tuple[int, int]]]]:
+    """Yields a client of four BFT or fewer Raft members, and the member and stated height of each copy that it sends.
+
+    A member without an answer is silent. No connection is opened.
+    """
+    copies: list[tuple[int, int]] = []
+
+    def submit(orderer: Orderer, request: bytes, is_idempotent: bool) -> Answer:
+        member, height = int(orderer.address[-1]), Message(request).number(14)
+        if is_idempotent and is_old:
+            return Answer.read(encode({1: 400}), True)
+        if is_idempotent and not height and answers[member]:
+            return Answer(Disposition.STALE, "", height=1 + len(copies))
+        copies.append((member, height))
+        if not answers[member]:
+            threading.Event().wait()
+        return answers[member] or LOST
+
     with (
-        NamedTemporaryFile("w") as file,
-        patch.object(Orderer, "submit", lambda orderer, _: by_address[orderer.address]),
-        patch.object(Orderer, "deliver", lambda *_: iter(BFT[:1])),
+        patch.object(Orderer, "submit", submit),
+        patch.object(Orderer, "ping", lambda *_: None),
+        patch.object(Orderer, "deliver", lambda *_, **__: iter((BFT if len(answers) == 4 else RAFT)[:1])),
+        client_with(len(answers)) as client,
     ):
-        print(json.dumps(connection), file=file, flush=True)
-        with Client(file.name, patience=2) as client:
-            client.submit("an order")
+        yield client, copies
 
 
-class RefusalTest(unittest.TestCase):
+class SubmissionTest(unittest.TestCase):
     def test_refusal_needs_two_of_four(self) -> None:
-        with self.assertRaises(RefusedError):
-            submit(FORBIDDEN, FORBIDDEN, FORBIDDEN, FORBIDDEN)
-        for others in (ACCEPTED, PAUSED):
-            with self.assertRaises(UnknownOutcomeError):
-                submit(FORBIDDEN, others, others, others)
+        for is_old in (False, True):
+            with members(*[FORBIDDEN] * 4, is_old=is_old) as (client, _):
+                self.assertRaisesRegex(RefusedError, "writers policy", client.submit, "x")
+            for others in (LOST, PAUSED):
+                with members(FORBIDDEN, others, others, others, is_old=is_old) as (client, _):
+                    self.assertRaises(UnknownOutcomeError, client.submit, "x")
 
-    def test_unknown_outcome_of_one_member_is_followed_by_a_resend(self) -> None:
-        with (
-            patch("ordain_client.client.SETTLE", 0.01),
-            patch.object(Client, "_batch_timeout", lambda _: 0.0),
-            self.assertRaisesRegex(UnknownOutcomeError, "forbidden"),
-        ):
-            submit(Answer(503, "outcome unknown", math.inf), FORBIDDEN, FORBIDDEN, FORBIDDEN)
+    def test_position_needs_two_of_four(self) -> None:
+        with members(ordered(9), ordered(5), ordered(5), LOST) as (client, _):
+            self.assertEqual(client.submit_with_receipt("x").block, 5)
+        with members(ordered(9), ordered(5), LOST, LOST) as (client, _):
+            self.assertRaises(UnknownOutcomeError, client.submit, "x")
+
+    def test_copies_in_doubt_keep_their_height(self) -> None:
+        with members(LOST, Answer(Disposition.STALE, "", height=9), PAUSED) as (client, copies):
+            transaction = client.sign("x")
+            for _ in range(2):
+                self.assertRaises(UnknownOutcomeError, client.submit, transaction)
+            self.assertEqual(set(copies), {(0, 1), (1, 1), (2, 1)})
+
+    def test_old_orderers_get_no_second_copy(self) -> None:
+        with members(PAUSED, LOST, LOST, is_old=True) as (client, copies), patch("ordain_client.submission.SETTLE", -9):
+            transaction = client.sign("x")
+            for _ in range(2):
+                self.assertRaises(UnknownOutcomeError, client.submit, transaction)
+            self.assertEqual(len([member for member, _ in copies if member]), 1)
+
+    def test_refusal_after_a_lost_copy_is_an_unknown_outcome(self) -> None:
+        with members(LOST, FORBIDDEN) as (client, _):
+            self.assertRaises(UnknownOutcomeError, client.submit, "x")
+
+    def test_silent_orderer_is_asked_only_once(self) -> None:
+        with members(None, ordered(5)) as (client, copies):
+            for _ in range(3):
+                client.submit("x")
+            self.assertEqual([member for member, _ in copies], [0, 1, 1, 1])
+
+
+class InterfaceTest(unittest.TestCase):
+    def test_follow_returns_signer_and_time_and_drops_repeats(self) -> None:
+        with client_with() as client:
+            block = replace(BFT[1], entries=[client.sign("x").envelope] * 2)
+            with patch.object(Chain, "follow", lambda *_: iter([block])):
+                self.assertEqual(len(list(client.follow())), 2)
+                (only,) = client.follow(drop_repeats=True)
+        self.assertIn("CN=User1@org1.vec.test", only.signer)
+        self.assertTrue(only.time and only.time.year > 2020)
+
+    def test_invalid_arguments_are_rejected(self) -> None:
+        with client_with() as client:
+            for start in ("4", None, 1.5, True, -1):
+                self.assertRaisesRegex((TypeError, ValueError), "start", client.follow, start)
+            for data in (7, None, {"a": 1}):
+                self.assertRaisesRegex(TypeError, "data", client.sign, data)
+        self.assertRaisesRegex(TypeError, "patience", Client, "file", patience="5")
+
+    def test_invalid_connection_file_names_the_field(self) -> None:
+        for changes, expected in [
+            ({"TLS": {}}, "unknown field TLS"),
+            ({"channel": "My channel"}, "channel"),
+            ({"orderers": ["127.0.0.1:1"]}, "must be an object"),
+            ({"orderers": [{"address": "127.0.0.1"}]}, "HOST:PORT"),
+            ({"tls": {"ca": str(MSP / "../tls/ca.crt"), "key": str(MSP / "../tls/client.key")}}, "together"),
+            ({"genesis": __file__}, "not a genesis block"),
+        ]:
+            self.assertRaisesRegex(FileError, expected, client_with, **changes)
+
+    def test_errors_survive_pickling(self) -> None:
+        for error in (UnknownOutcomeError("abc", "no response"), RefusedError("no", status=403)):
+            copy = pickle.loads(pickle.dumps(error))
+            self.assertEqual((str(copy), vars(copy)), (str(error), vars(error)))
+
+    def test_status_texts_are_those_of_the_nodes(self) -> None:
+        source = (ROOT / "protos/src/status.rs").read_text()
+        for text in (*statuses.NOT_TAKEN, *statuses.ADVICE, statuses.ONLY_TRANSACTIONS):
+            self.assertIn(f'&str = "{text}";', source)
 
 
 unittest.main()

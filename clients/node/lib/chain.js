@@ -1,0 +1,265 @@
+'use strict';
+// Reads verified blocks from any orderer that has them.
+
+const { randomBytes } = require('node:crypto');
+const { setTimeout: sleep } = require('node:timers/promises');
+const { faultyMax } = require('./config.js');
+const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
+const { gather, suspectsLast } = require('./gather.js');
+const { Block, HeaderType, Status, encode } = require('./messages.js');
+const { CONNECT, IdleError, Orderer, SILENCE } = require('./orderer.js');
+const { Trust } = require('./trust.js');
+
+// All times are in milliseconds.
+
+/** Polling interval. */
+const PAUSE = 200;
+/** Time until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE. */
+const STREAM = 60_000;
+/** Number of blocks cached for submissions that search for their transaction. By default a block is at most 10 MB. */
+const RECENT_MAX = 8;
+const FOR_EVER = Number.MAX_SAFE_INTEGER;
+
+/**
+ * Repeats `attempt` while it rejects with UnavailableError, for up to `patience`.
+ * @template Result
+ * @param {() => Promise<Result>} attempt
+ * @param {number} patience
+ */
+async function retry(attempt, patience) {
+  for (const deadline = performance.now() + patience; ; await sleep(PAUSE)) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!(error instanceof UnavailableError) || performance.now() >= deadline) throw error;
+    }
+  }
+}
+
+/** The blocks of a channel. */
+class Chain {
+  /** @type {Map<Orderer, number>} */
+  #avoidedUntil = new Map();
+  /** @type {Map<number, Promise<Block>>} */
+  #recent = new Map();
+  /** @type {Promise<{ orderer: Orderer, newest: Block }> | undefined} */
+  #newest;
+  #newestAt = -Infinity;
+
+  /** @param {import('./connection-file.js').Connection} file */
+  constructor(file) {
+    this.signer = file.signer;
+    this.orderers = [...new Set(file.addresses)].map((address) => new Orderer(address, file));
+    this.trust = new Trust(this.orderers, file.genesis, (orderer, number) =>
+      orderer.block(this.#seek(number, number, true), SILENCE),
+    );
+  }
+
+  /** Returns the most advanced orderer and its newest header, as of at most `ageMax` ago. */
+  async newest(ageMax = 0) {
+    const now = performance.now();
+    // Callers that arrive during a survey share the next one.
+    const previous = await this.#newest?.catch((error) => error);
+    if (!this.#newest || now - this.#newestAt >= (previous instanceof UnavailableError ? 0 : ageMax)) {
+      [this.#newestAt, this.#newest] = [performance.now(), this.#survey()];
+    }
+    return this.#newest;
+  }
+
+  /**
+   * Yields the blocks from `number` on, until the client is closed.
+   * @param {number} number
+   * @param {number} patience
+   * @returns {AsyncGenerator<Block, void>}
+   */
+  async *follow(number, patience) {
+    /** @type {Block | undefined} */
+    let previous;
+    for (let heard = performance.now(); ;) {
+      let isWaiting = false;
+      try {
+        const { orderer, newest, isOrdering } = await this.#chooseReader();
+        if (number > newest.number + 1) {
+          throw new UnavailableError(`block ${number} is not available yet: the newest block is ${newest.number}`);
+        }
+        if (number > newest.number && !isOrdering) {
+          throw new UnavailableError(
+            'no orderer is currently ordering the channel; all available blocks have been read',
+          );
+        }
+        isWaiting = number > newest.number;
+        for await (const { block, source } of this.#deliver(orderer, number, isWaiting ? FOR_EVER : newest.number)) {
+          await this.#check(previous, block, number, source);
+          yield block;
+          [previous, number, heard] = [block, number + 1, performance.now()];
+        }
+      } catch (error) {
+        if (error instanceof ClosedError) return;
+        if (!(error instanceof UnavailableError) || (!isWaiting && performance.now() - heard >= patience)) throw error;
+        if (error instanceof IdleError) heard = performance.now();
+        else await sleep(PAUSE);
+      }
+    }
+  }
+
+  /**
+   * Returns a verified block.
+   * @param {number} number
+   */
+  block(number) {
+    const block = this.#recent.get(number) ?? this.#readBlock(number);
+    this.#recent.set(number, block);
+    block.catch(() => this.#recent.delete(number));
+    const [oldest] = this.#recent.keys();
+    if (this.#recent.size > RECENT_MAX && oldest !== undefined) this.#recent.delete(oldest);
+    return block;
+  }
+
+  /** @param {number} number */
+  async #readBlock(number) {
+    for await (const { block, source } of this.#deliver((await this.newest(PAUSE)).orderer, number, number)) {
+      await this.#check(undefined, block, number, source);
+      return block;
+    }
+    throw new UnavailableError(`block ${number} was not delivered`);
+  }
+
+  /**
+   * Yields blocks with their sources. Other orderers are asked for a block that `preferred` does not deliver.
+   * @param {Orderer} preferred
+   * @param {number} first
+   * @param {number} last
+   * @returns {AsyncGenerator<{ block: Block, source: Orderer }, void>}
+   */
+  async *#deliver(preferred, first, last) {
+    /** @type {Map<Orderer, Error>} */
+    const errors = new Map();
+    const [waits, sources] = [last === FOR_EVER, [preferred, ...suspectsLast(this.orderers)]];
+    for (let source; (source = sources.find((orderer) => !errors.has(orderer)));) {
+      try {
+        if (errors.size && this.#isAvoided(source)) {
+          throw new UnavailableError(`${source.address} has delivered an invalid block`);
+        }
+        for await (const block of source.deliver(this.#seek(first, last, !waits), waits ? SILENCE : STREAM, waits)) {
+          yield { block, source };
+          first += 1;
+          errors.clear();
+        }
+        if (first > last) return;
+        throw new UnavailableError(`${source.address} ended the stream before block ${first}`);
+      } catch (error) {
+        if (waits && error instanceof UnavailableError) throw error;
+        errors.set(source, ordererFault(error));
+      }
+    }
+    const causes = [...errors.values()];
+    const Kind = causes.every((error) => error instanceof RefusedError) ? RefusedError : UnavailableError;
+    const pruned = causes.some(isNotFound) ? ', which may be pruned' : '';
+    throw new Kind(`no orderer delivers block ${first}${pruned}: ${causes.map((error) => error.message).join('; ')}`);
+  }
+
+  /**
+   * Verifies the block that follows `previous`. After a fault, other orderers are tried.
+   * @param {Block | undefined} previous
+   * @param {Block} block
+   * @param {number} number
+   * @param {Orderer} source
+   */
+  async #check(previous, block, number, source) {
+    try {
+      if (block.number !== number || (previous && !block.previousHash.equals(previous.hash()))) {
+        throw new UntrustedError(`block ${number} does not continue the chain that was followed`);
+      }
+      await this.trust.check(block, source);
+    } catch (error) {
+      const { message } = ordererFault(error);
+      this.#avoidedUntil.set(source, performance.now() + STREAM);
+      if (this.orderers.every((orderer) => this.#isAvoided(orderer))) throw error;
+      throw new UnavailableError(`${source.address}: ${message}`, { cause: error });
+    }
+  }
+
+  /** @param {Orderer} orderer */
+  #isAvoided(orderer) {
+    return performance.now() < (this.#avoidedUntil.get(orderer) ?? 0);
+  }
+
+  /** Returns an orderer, its newest block, and whether it is ordering the channel. Prefers one that is. */
+  async #chooseReader() {
+    try {
+      return { ...(await this.#survey()), isOrdering: true };
+    } catch (error) {
+      if (!(error instanceof UnavailableError)) throw error;
+      return { ...(await this.#survey(true)), isOrdering: false };
+    }
+  }
+
+  /** Returns the most advanced orderer and its newest header. `isBestEffort` allows orderers that may lag. */
+  async #survey(isBestEffort = false) {
+    const [request, listed] = [this.#seek(undefined, undefined, isBestEffort), this.orderers.length];
+    const needed = Math.max(2 * faultyMax(listed) + 1, Math.ceil(listed / 2));
+    const results = await gather(this.orderers, (orderer) => this.#tip(orderer, request).catch(ordererFault), {
+      isEnough: (tips) =>
+        Math.max(tips.filter((tip) => tip instanceof Block).length, tips.filter(denies).length) >= needed,
+    });
+    const found = this.orderers.flatMap((orderer) => {
+      const newest = results.get(orderer);
+      return newest instanceof Block ? [{ orderer, newest }] : [];
+    });
+    const errors = [...results.values()].filter((result) => result instanceof Error);
+    if (errors.filter(denies).length >= needed && found.length <= faultyMax(listed)) throw errors.find(denies);
+    // An orderer that forbids reading still counts as a member: all correct ones do so during a migration.
+    const members = listed - errors.filter(isNotFound).length;
+    const others = found.filter(({ orderer }) => !this.#isAvoided(orderer));
+    const usable = (others.length ? others : found).sort((a, b) => b.newest.number - a.newest.number);
+    // Faulty members may claim any height.
+    const chosen = usable[this.trust.isBft ? Math.min(faultyMax(members), usable.length - 1) : 0];
+    if (!chosen) throw errors.find((error) => error instanceof UnavailableError) ?? errors[0];
+    await this.trust.learn(found, members);
+    return chosen;
+  }
+
+  /** @param {Orderer} orderer @param {Buffer} request */
+  async #tip(orderer, request) {
+    const newest = await orderer.block(request, CONNECT);
+    await this.trust.observe(orderer, newest);
+    return newest;
+  }
+
+  /**
+   * Builds a request for blocks. Without numbers, requests the header of the newest block.
+   * @param {number | undefined} first
+   * @param {number | undefined} last
+   * @param {boolean} isBestEffort
+   */
+  #seek(first, last, isBestEffort) {
+    /** @param {number | undefined} number */
+    const position = (number) => encode(number === undefined ? { 1: '' } : { 3: encode({ 1: number }) });
+    const isHeader = first === undefined;
+    const seek = encode({ 1: position(first), 2: position(last), 4: Number(isBestEffort), 5: Number(isHeader) });
+    return this.signer.envelope(HeaderType.DELIVER_SEEK_INFO, seek, randomBytes(24));
+  }
+}
+
+/**
+ * Returns an error that concerns one orderer, and throws any other.
+ * @param {unknown} error
+ * @returns {Error}
+ */
+function ordererFault(error) {
+  if (error instanceof RefusedError || error instanceof UnavailableError || error instanceof UntrustedError)
+    return error;
+  throw error;
+}
+
+/** @param {unknown} result */
+function denies(result) {
+  return result instanceof RefusedError && !isNotFound(result);
+}
+
+/** @param {unknown} error */
+function isNotFound(error) {
+  return error instanceof RefusedError && error.status === Status.NOT_FOUND;
+}
+
+module.exports = { Chain, PAUSE, retry };

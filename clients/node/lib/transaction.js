@@ -1,0 +1,93 @@
+'use strict';
+// Transactions before and after they are ordered.
+
+const { X509Certificate } = require('node:crypto');
+const { HeaderType, Message } = require('./messages.js');
+const { transactionId } = require('./signer.js');
+
+/**
+ * The position of an ordered transaction.
+ * @typedef {{ txId: string, block: number, index: number }} Receipt
+ */
+
+/**
+ * A transaction that is safe to resubmit. This object records its attempts, so that it is ordered only once.
+ * @typedef {object} SignedTransaction
+ * @property {string} txId
+ * @property {Buffer} data
+ * @property {Buffer} nonce
+ * @property {number} type
+ * @property {Buffer} envelope
+ * @property {number} [firstBlock] The earliest block that can contain it. Absent if it was never sent.
+ * @property {number} pendingUntil Until when blocks are searched for a copy that must not be resent; 0 without one.
+ * @property {string} doubt Why the outcome is unknown.
+ * @property {boolean} isOrdered
+ * @property {boolean} [hasEarlierCopy] Whether a BFT member has seen it. A faulty one may order it after rejecting it.
+ * @property {string[]} holders The address of the orderer for each copy that may be ordered.
+ * @property {Receipt} [receipt]
+ */
+
+/**
+ * A transaction in a block.
+ * @typedef {object} Transaction
+ * @property {Buffer} data
+ * @property {string} txId
+ * @property {string} mspId Organisation of the submitter.
+ * @property {Buffer} certificate The signer's certificate in PEM.
+ * @property {string} signer The subject of the certificate; empty for an Idemix identity.
+ * @property {Date} [time] The time that the signer has stated. Orderers do not check it.
+ * @property {number} block
+ * @property {import('./cursor.js').Place} place
+ */
+
+/**
+ * The transactions of a block, without configs.
+ * @param {string} channel
+ * @param {import('./messages.js').Block} block
+ * @returns {Generator<Transaction, void>}
+ */
+function* transactions(channel, block) {
+  const hash = block.hash().toString('hex');
+  for (const [index, entry] of block.entries.entries()) {
+    const transaction = readTransaction(entry, { channel, block: block.number, hash, index });
+    if (transaction) yield transaction;
+  }
+}
+
+/** @param {Buffer} entry @param {import('./cursor.js').Place} place */
+function readTransaction(entry, place) {
+  try {
+    const payload = new Message(entry).message(1);
+    const header = payload.embedded(1);
+    const [channelHeader, signatureHeader] = [header.message(1), header.message(2)];
+    if (channelHeader.uint32(1) === HeaderType.CONFIG) return undefined;
+    const [creator, stamp] = [signatureHeader.message(1), channelHeader.embedded(3)];
+    const time = new Date(stamp.number(1) * 1000 + stamp.uint32(2) / 1e6);
+    return {
+      data: payload.bytes(2),
+      txId: transactionId(signatureHeader.bytes(2), signatureHeader.bytes(1)),
+      mspId: creator.bytes(1).toString(),
+      certificate: creator.bytes(2),
+      get signer() {
+        return subject(creator.bytes(2));
+      },
+      time: channelHeader.all(3).length && !Number.isNaN(time.getTime()) ? time : undefined,
+      block: place.block,
+      place,
+    };
+  } catch (error) {
+    if (error instanceof RangeError) return undefined; // orderers accept none of these
+    throw error;
+  }
+}
+
+/** @param {Buffer} certificate */
+function subject(certificate) {
+  try {
+    return new X509Certificate(certificate).subject.split('\n').reverse().join(',');
+  } catch {
+    return '';
+  }
+}
+
+module.exports = { transactions };

@@ -1,0 +1,38 @@
+/** The blocks of a channel. */
+export class Chain {
+    /** @param {import('./connection-file.js').Connection} file */
+    constructor(file: import("./connection-file.js").Connection);
+    signer: import("./signer.js").Signer;
+    orderers: Orderer[];
+    trust: Trust<Orderer>;
+    /** Returns the most advanced orderer and its newest header, as of at most `ageMax` ago. */
+    newest(ageMax?: number): Promise<{
+        orderer: Orderer;
+        newest: Block;
+    }>;
+    /**
+     * Yields the blocks from `number` on, until the client is closed.
+     * @param {number} number
+     * @param {number} patience
+     * @returns {AsyncGenerator<Block, void>}
+     */
+    follow(number: number, patience: number): AsyncGenerator<Block, void>;
+    /**
+     * Returns a verified block.
+     * @param {number} number
+     */
+    block(number: number): Promise<Block>;
+    #private;
+}
+/** Polling interval. */
+export const PAUSE: 200;
+/**
+ * Repeats `attempt` while it rejects with UnavailableError, for up to `patience`.
+ * @template Result
+ * @param {() => Promise<Result>} attempt
+ * @param {number} patience
+ */
+export function retry<Result>(attempt: () => Promise<Result>, patience: number): Promise<Result>;
+import { Orderer } from "./orderer.js";
+import { Trust } from "./trust.js";
+import { Block } from "./messages.js";

@@ -1,0 +1,21 @@
+export type Orderer = import("./orderer.js").Orderer;
+/** @typedef {import('./orderer.js').Orderer} Orderer */
+/**
+ * Collects results until `isDone`, or until SLOW after `isEnough`.
+ *
+ * Orderers are called `stagger` apart, or as soon as no call is pending. Suspects are called only if needed.
+ * @template Result
+ * @param {Orderer[]} orderers
+ * @param {(orderer: Orderer) => Promise<Result>} call
+ * @param {{ isEnough: (all: Result[]) => boolean, isDone?: (all: Result[]) => boolean, stagger?: number }} rules
+ */
+export function gather<Result>(orderers: Orderer[], call: (orderer: Orderer) => Promise<Result>, { isEnough, isDone, stagger }: {
+    isEnough: (all: Result[]) => boolean;
+    isDone?: (all: Result[]) => boolean;
+    stagger?: number;
+}): Promise<Map<import("./orderer.js").Orderer, Result>>;
+/**
+ * Also checks in the background whether the suspects have recovered.
+ * @param {Orderer[]} orderers
+ */
+export function suspectsLast(orderers: Orderer[]): import("./orderer.js").Orderer[];

@@ -1,0 +1,78 @@
+"""The client for asyncio. It runs the calls of `Client` on threads, so both behave alike."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+from pathlib import Path
+from typing import TypeVar
+
+from .client import Client
+from .connection_file import ConnectionFile
+from .cursor import Cursor
+from .gather import spawn
+from .transaction import Receipt, SignedTransaction, Transaction
+
+IN_FLIGHT_MAX = 256
+"""Further calls wait, because each call occupies a thread."""
+
+Result = TypeVar("Result")
+
+
+class AsyncClient:
+    """Has the methods of `Client`. A cancelled submission may still be ordered, and is safe to repeat if presigned."""
+
+    def __init__(self, connection_file: str | Path, *, patience: float = 180.0) -> None:
+        self._file, self._patience = ConnectionFile.read(Path(connection_file)), patience
+        self._client = Client(self._file, patience=patience)
+        self._open = {self._client}
+        self._slots = asyncio.Semaphore(IN_FLIGHT_MAX)
+
+    async def __aenter__(self) -> AsyncClient:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Closes the connections, which ends `follow`."""
+        while self._open:
+            self._open.pop().close()
+
+    def sign(self, data: bytes | str) -> SignedTransaction:
+        """Signs a transaction without sending it."""
+        return self._client.sign(data)
+
+    async def height(self) -> int:
+        """Returns the number of blocks in the channel."""
+        return await self._run(self._client.height)
+
+    async def submit(self, data: bytes | str | SignedTransaction) -> str:
+        """Submits a transaction and returns its ID once it is in a block."""
+        return (await self.submit_with_receipt(data)).tx_id
+
+    async def submit_with_receipt(self, data: bytes | str | SignedTransaction) -> Receipt:
+        """Like `submit`, but also returns the block and the index of the transaction."""
+        return await self._run(lambda: self._client.submit_with_receipt(data))
+
+    async def follow(self, start: int | Cursor = 0, *, drop_repeats: bool = False) -> AsyncGenerator[Transaction, None]:
+        """Yields transactions as `Client.follow` does."""
+        if not self._open:
+            return
+        # Closing a separate client stops the thread that waits for a block.
+        with Client(self._file, patience=self._patience) as reader:
+            batches = reader._batches(start, drop_repeats)
+            self._open.add(reader)
+            try:
+                while (batch := await asyncio.wrap_future(spawn(lambda: next(batches, None)))) is not None:
+                    for transaction in batch:
+                        yield transaction
+            finally:
+                self._open.discard(reader)
+
+    async def _run(self, call: Callable[[], Result]) -> Result:
+        await self._slots.acquire()
+        result = asyncio.wrap_future(spawn(call))
+        # The thread keeps its slot after a cancellation.
+        result.add_done_callback(lambda _: self._slots.release())
+        return await asyncio.shield(result)

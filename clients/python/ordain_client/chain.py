@@ -1,0 +1,199 @@
+"""Reads verified blocks from any orderer that has them."""
+
+from __future__ import annotations
+
+import math
+import secrets
+import threading
+import time
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from typing import TypeVar
+
+from .config import faulty_max
+from .connection_file import ConnectionFile
+from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UntrustedError
+from .gather import gather
+from .messages import Block, HeaderType, Status, encode
+from .orderer import CONNECT, SILENCE, IdleError, Orderer, only_block
+from .trust import Trust
+
+PAUSE = 0.2
+"""Polling interval, in seconds."""
+FOR_EVER = 2**64 - 1
+STREAM = 60.0
+"""Seconds until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE."""
+RECENT_MAX = 8
+"""Number of blocks cached for submissions that search for their transaction. By default a block is at most 10 MB."""
+
+Result = TypeVar("Result")
+
+
+def retry(attempt: Callable[[], Result], patience: float) -> Result:
+    """Repeats `attempt` while it raises UnavailableError, for up to `patience` seconds."""
+    deadline = time.monotonic() + patience
+    while True:
+        try:
+            return attempt()
+        except UnavailableError:
+            if time.monotonic() >= deadline:
+                raise
+            time.sleep(PAUSE)
+
+
+class Chain:
+    """The blocks of a channel."""
+
+    def __init__(self, file: ConnectionFile) -> None:
+        self.signer = file.signer
+        self.orderers = [Orderer(address, file) for address in dict.fromkeys(file.addresses)]
+        self.trust = Trust(self.orderers, file.genesis, self._fetch)
+        self.block = lru_cache(RECENT_MAX)(self._block)
+        self._avoided_until: dict[Orderer, float] = {}
+        self._lock = threading.Lock()
+        self._newest_at = -math.inf
+        self._newest: tuple[Orderer, Block] | ClientError = UnavailableError()
+
+    def newest(self, age_max: float = 0.0) -> tuple[Orderer, Block]:
+        """Returns the most advanced orderer and its newest header, as of at most `age_max` seconds ago."""
+        now = time.monotonic()
+        with self._lock:
+            if now - self._newest_at >= (0 if isinstance(self._newest, UnavailableError) else age_max):
+                started = time.monotonic()
+                try:
+                    self._newest = self._survey()
+                except ClientError as error:
+                    self._newest = error
+                self._newest_at = started
+            if isinstance(self._newest, ClientError):
+                raise self._newest.with_traceback(None)
+            return self._newest
+
+    def follow(self, number: int, patience: float) -> Iterator[Block]:
+        """Yields the blocks from `number` on, until the client is closed."""
+        previous: Block | None = None
+        heard = time.monotonic()
+        while True:
+            is_waiting = False
+            try:
+                orderer, newest, is_ordering = self._choose_reader()
+                if number > newest.number + 1:
+                    raise UnavailableError(f"block {number} is not available yet: the newest block is {newest.number}")
+                last = newest.number if number <= newest.number else FOR_EVER
+                if last == FOR_EVER and not is_ordering:
+                    raise UnavailableError(
+                        "no orderer is currently ordering the channel; all available blocks have been read"
+                    )
+                is_waiting = last == FOR_EVER
+                for block, source in self._deliver(orderer, number, last):
+                    self._check(previous, block, number, source)
+                    yield block
+                    previous, number, heard = block, number + 1, time.monotonic()
+            except ClosedError:
+                return
+            except UnavailableError as error:
+                if isinstance(error, IdleError):
+                    heard = time.monotonic()
+                elif not is_waiting and time.monotonic() - heard >= patience:
+                    raise
+                else:
+                    time.sleep(PAUSE)
+
+    def _block(self, number: int) -> Block:
+        block, source = next(self._deliver(self.newest(PAUSE)[0], number, number))
+        self._check(None, block, number, source)
+        return block
+
+    def _deliver(self, preferred: Orderer, first: int, last: int) -> Iterator[tuple[Block, Orderer]]:
+        """Yields blocks with their sources. Other orderers are asked for a block that `preferred` does not deliver."""
+        errors: dict[Orderer, ClientError] = {}
+        waits = last == FOR_EVER
+        sources = [preferred, *sorted(self.orderers, key=lambda orderer: orderer.is_suspect)]
+        while (source := next((one for one in sources if one not in errors), None)) is not None:
+            try:
+                if errors and self._is_avoided(source):
+                    raise UnavailableError(f"{source.address} has delivered an invalid block")
+                request = self._seek(first, last, best_effort=not waits)
+                for block in source.deliver(request, SILENCE if waits else STREAM, may_idle=waits):
+                    yield block, source
+                    first, errors = first + 1, {}
+                if first > last:
+                    return
+                raise UnavailableError(f"{source.address} ended the stream before block {first}")
+            except (RefusedError, UnavailableError, UntrustedError) as error:
+                if waits and isinstance(error, UnavailableError):
+                    raise
+                errors[source] = error
+        kind = RefusedError if all(isinstance(error, RefusedError) for error in errors.values()) else UnavailableError
+        pruned = ", which may be pruned" if any(map(_is_not_found, errors.values())) else ""
+        raise kind(f"no orderer delivers block {first}{pruned}: {'; '.join(map(str, errors.values()))}")
+
+    def _check(self, previous: Block | None, block: Block, number: int, source: Orderer) -> None:
+        """Verifies the block that follows `previous`. After a fault, other orderers are tried."""
+        try:
+            if block.number != number or (previous and block.previous_hash != previous.hash()):
+                raise UntrustedError(f"block {number} does not continue the chain that was followed")
+            self.trust.check(block, source)
+        except (RefusedError, UnavailableError, UntrustedError) as error:
+            self._avoided_until[source] = time.monotonic() + STREAM
+            if all(map(self._is_avoided, self.orderers)):
+                raise
+            raise UnavailableError(f"{source.address}: {error}") from error
+
+    def _is_avoided(self, orderer: Orderer) -> bool:
+        return time.monotonic() < self._avoided_until.get(orderer, -math.inf)
+
+    def _fetch(self, orderer: Orderer, number: int) -> Block:
+        return only_block(orderer.deliver(self._seek(number, number, best_effort=True), SILENCE))
+
+    def _choose_reader(self) -> tuple[Orderer, Block, bool]:
+        """Returns an orderer, its newest block, and whether it is ordering the channel. Prefers one that is."""
+        try:
+            return *self._survey(), True
+        except UnavailableError:
+            return *self._survey(best_effort=True), False
+
+    def _survey(self, best_effort: bool = False) -> tuple[Orderer, Block]:
+        """Returns the most advanced orderer and its newest header. `best_effort` allows orderers that may lag."""
+        request, listed = self._seek(None, None, best_effort=best_effort), len(self.orderers)
+        needed = max(2 * faulty_max(listed) + 1, (listed + 1) // 2)
+        results = gather(
+            self.orderers,
+            lambda orderer: self._tip(orderer, request),
+            is_enough=lambda tips: max(sum(isinstance(tip, Block) for tip in tips), sum(map(_denies, tips))) >= needed,
+        )
+        found = {orderer: tip for orderer in self.orderers if isinstance(tip := results.get(orderer), Block)}
+        errors = [error for error in results.values() if isinstance(error, ClientError)]
+        if sum(map(_denies, errors)) >= needed and len(found) <= faulty_max(listed):
+            raise next(filter(_denies, errors))
+        if not found:
+            raise next((error for error in errors if isinstance(error, UnavailableError)), errors[0])
+        # An orderer that forbids reading still counts as a member: all correct ones do so during a migration.
+        members = listed - sum(map(_is_not_found, errors))
+        self.trust.learn(found, members)
+        usable = [item for item in found.items() if not self._is_avoided(item[0])] or list(found.items())
+        usable.sort(key=lambda item: -item[1].number)
+        # Faulty members may claim any height.
+        return usable[min(faulty_max(members), len(usable) - 1) if self.trust.is_bft else 0]
+
+    def _tip(self, orderer: Orderer, request: bytes) -> Block | ClientError:
+        try:
+            newest = only_block(orderer.deliver(request, CONNECT))
+            self.trust.observe(orderer, newest)
+        except (RefusedError, UnavailableError, UntrustedError) as error:
+            return error
+        return newest
+
+    def _seek(self, first: int | None, last: int | None, *, best_effort: bool) -> bytes:
+        """Builds a request for blocks. None stands for the newest block."""
+        start, stop = (encode({1: b""} if number is None else {3: encode({1: number})}) for number in (first, last))
+        seek = encode({1: start, 2: stop, 4: int(best_effort), 5: int(first is None)})
+        return self.signer.envelope(HeaderType.DELIVER_SEEK_INFO, seek, secrets.token_bytes(24))
+
+
+def _denies(result: object) -> bool:
+    return isinstance(result, RefusedError) and not _is_not_found(result)
+
+
+def _is_not_found(error: ClientError) -> bool:
+    return isinstance(error, RefusedError) and error.status == Status.NOT_FOUND
