@@ -45,6 +45,9 @@ pub use node_files::add_node;
 /// detected within one to two seconds.
 const TICK_INTERVAL: &str = "100ms";
 
+/// The batch timeout of new networks: short for a single envelope, yet long enough to fill blocks under load.
+pub const BATCH_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(25);
+
 /// Describes a network to create.
 #[derive(Clone, Debug)]
 pub struct NetworkSpec {

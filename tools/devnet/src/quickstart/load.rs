@@ -13,7 +13,6 @@ use tokio::time::sleep;
 use super::channel::{Channel, common_height};
 use super::error::QuickstartError;
 use super::failover::{Failover, FailoverError, FailoverReport};
-use super::layout::BATCH_TIMEOUT;
 use super::status::StatusPoller;
 
 /// Bytes of data in each envelope.
@@ -26,7 +25,7 @@ const IN_FLIGHT_MAX: usize = 1200;
 /// How long to wait for another block while acknowledged envelopes are missing.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after which every in-flight envelope is in a block, because incomplete blocks have been cut by then.
-const SETTLE_TIME: Duration = BATCH_TIMEOUT.saturating_mul(3);
+const SETTLE_TIME: Duration = Duration::from_millis(750);
 
 pub(super) struct LoadResult {
     pub report: LoadReport,

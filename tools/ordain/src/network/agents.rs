@@ -3,7 +3,6 @@
 use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use client::connection::Address;
 use client::crypto::{OrgKind, OrgPaths};
@@ -13,8 +12,6 @@ use devnet::program;
 use super::nodes::Ports;
 use super::{CRYPTO, Failure};
 
-/// Batch timeout. Short, because a user trying out payments waits for each one.
-pub(super) const BATCH_TIMEOUT: Duration = Duration::from_millis(250);
 const PROGRAM: &str = "ordain-agent";
 /// Port offset between consecutive agents.
 const STEP: u16 = 10;

@@ -119,10 +119,10 @@ impl Init {
         let consensus = self.consensus.into();
         let keys = NetworkKeys::new(consensus, self.requested_key()?);
         let clients = self.clients(keys.clients)?;
-        let mut batch = BatchSpec::default();
-        if self.agents.is_some() {
-            batch.timeout = agents::BATCH_TIMEOUT;
-        }
+        let batch = BatchSpec {
+            timeout: devnet::network::BATCH_TIMEOUT,
+            ..BatchSpec::default()
+        };
         let spec = NetworkSpec {
             channel: self.channel,
             orderers: self.orderer_org.without_nodes(keys.orderers)?,

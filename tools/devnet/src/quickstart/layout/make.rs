@@ -1,7 +1,7 @@
 //! Creates the network in a new folder.
 
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use client::connection_file::OrdererAddresses;
 use client::crypto::{KeyType, OrgKind, OrgSpec};
@@ -14,9 +14,6 @@ use super::{CHANNEL, LayoutError, NodeCount, WantedNetwork};
 use crate::arguments::NetworkKeys;
 use crate::network::{self, ChannelCapability, ConsensusKind, NetworkSpec, Organisation};
 use crate::ports::{Ports, address};
-
-/// The batch timeout, kept short because quickstart users send single envelopes.
-pub(in super::super) const BATCH_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The connection file is written last.
 pub(super) fn make(
@@ -50,7 +47,7 @@ pub(super) fn make(
         consensus,
         capability: ChannelCapability::default(),
         batch: BatchSpec {
-            timeout: BATCH_TIMEOUT,
+            timeout: network::BATCH_TIMEOUT,
             ..BatchSpec::default()
         },
         head: settings::HEAD,

@@ -19,7 +19,6 @@ use client::connection_file::{ConnectionFile, ConnectionFileError};
 use configtx::Bundle;
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
 pub use files::NodeFiles;
-pub(super) use make::BATCH_TIMEOUT;
 use protos::SealedBlock;
 use protos::id::ChannelIdError;
 
