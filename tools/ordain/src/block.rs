@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use client::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
+use client::deliver::{DeliverError, DeliverService, Position, Seek};
 use protos::BlockNumber;
+use sdk::blocks::BlockSource;
 
-use super::connect::{ConnectionArgs, connect_to_read};
+use super::connect::{ConnectionArgs, choose};
+use super::deliver::failover::on_any_node;
 use super::files::{self, Output};
 use super::{Failure, decode};
 
@@ -51,20 +53,21 @@ impl Args {
 
 async fn fetch(connection: ConnectionArgs, number: u64) -> Result<Vec<u8>, Failure> {
     let file = connection.resolve()?;
-    let signer = file.signer()?;
-    let reached = connect_to_read(&file.targets()?, &signer).await?;
+    let nodes = BlockSource::new(&file.targets()?, file.signer()?, DeliverService::Orderer);
+    choose(&nodes).await?;
     let seek = Seek {
         best_effort: true,
         fail_if_missing: true,
         ..Seek::one(Position::Number(BlockNumber(number)))
     };
-    let reader = BlockReader::new(reached.connection, signer, DeliverService::Orderer);
-    match reader.one(seek, FETCH_TIMEOUT).await {
+    let fetch = async |node| match nodes.reader(node).await?.one(seek, FETCH_TIMEOUT).await {
         Err(DeliverError::Refused { status: 404 }) => Err(Failure::new(format!(
             "{} does not have block {number} of channel {}",
-            reached.address, file.channel
+            nodes.address(node),
+            file.channel
         ))
         .hint("run ordain channel info to see the channel's height and which blocks have been pruned")),
         block => Ok(block?.bytes().to_vec()),
-    }
+    };
+    on_any_node(&nodes, fetch).await
 }

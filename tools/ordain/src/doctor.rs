@@ -6,7 +6,6 @@ use std::time::{Duration, SystemTime};
 
 use client::ConnectionFile;
 use client::config_update;
-use client::connection::connect_first;
 use client::consenters::RunningNodes;
 use client::diagnostics::{Code, Diagnosis, Finding, channel, config, nodes};
 use client::envelope::EnvelopeSigner;
@@ -181,10 +180,8 @@ async fn delivered_config(file: &ConnectionFile, channel: ChannelId) -> Result<B
     let identity = file.signing_identity().map_err(|error| error.to_string())?;
     let signer = EnvelopeSigner::new(Arc::new(identity), channel);
     let targets = file.targets().map_err(|error| error.to_string())?;
-    let (_, connection) = connect_first(&targets).await.map_err(|errors| {
-        let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
-        errors.join("; ")
-    })?;
+    let reached = crate::connect::connect_to_read(&targets, &signer).await;
+    let connection = reached.map_err(|failure| failure.to_string())?.connection;
     let fetched = config_update::newest_config(&connection, &signer).await;
     Ok(fetched.map_err(|error| error.to_string())?.bundle)
 }

@@ -1,4 +1,4 @@
-//! Reads a channel whose first node serves invalid or foreign blocks.
+//! Uses a channel whose first node serves invalid or foreign blocks, or sends false refusals.
 
 mod program;
 
@@ -134,4 +134,37 @@ async fn future_block_is_reported_while_a_member_is_broken() {
         "deliver -c connection.json --from 999 --timeout 60s",
     ));
     assert!(error.contains("block 999 does not exist yet"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn config_update_is_refused_only_by_two_of_four() {
+    let refusing = |status, info| Faults {
+        refuse_at: Some(0),
+        refuse_with: Some((status, info)),
+        ..Faults::default()
+    };
+    let invalid = refusing(400, "invalid");
+    let admin = Path::new(env!("CARGO_MANIFEST_DIR")).join(
+        "../../tests/vectors/ecdsa/crypto/ordererOrganizations/ord.vec.test/users/Admin@ord.vec.test/msp",
+    );
+    let command = format!(
+        "config set-batch --max-messages 7 --yes --no-wait --wait-max 1s -c connection.json --sign-as OrdererMSP={}",
+        admin.display()
+    );
+    for (others, expected) in [
+        (Faults::default(), None),
+        (invalid, Some("refused the update")),
+        (
+            refusing(503, protos::status::INTAKE_PAUSED),
+            Some("not confirmed"),
+        ),
+    ] {
+        let network = Network::with_faults(&[invalid, others, others, others]).await;
+        let blocks = network.raft.bft_from_genesis().blocks;
+        network.serve(&blocks, &blocks);
+        let output = ordain(network.folder.path(), &command);
+        let errors = stderr(&output);
+        assert_eq!(output.status.success(), expected.is_none(), "{errors}");
+        assert!(errors.contains(expected.unwrap_or_default()), "{errors}");
+    }
 }

@@ -203,6 +203,8 @@ pub(crate) struct Rotation {
     best_effort: bool,
     /// Whether an orderer in this round responded but is not ordering the channel.
     has_idle: bool,
+    /// Whether maintenance mode caused the last denial of read access.
+    was_in_maintenance: bool,
     node: usize,
     /// The number of failed requests since the last success.
     failures: usize,
@@ -218,6 +220,7 @@ impl Rotation {
             stale_reads,
             best_effort: false,
             has_idle: false,
+            was_in_maintenance: false,
             node: channel.preferred.load(Ordering::Relaxed),
             failures: 0,
             refusals: 0,
@@ -250,6 +253,7 @@ impl Rotation {
     /// Returns an error if all orderers reject the request, or requests have failed for too long. The failure count is
     /// then reset.
     pub(crate) async fn failed(&mut self, channel: &Channel, error: NodeError) -> Result<(), Error> {
+        let error = self.unless_in_maintenance(channel, error).await;
         if self.failures == 0 {
             (self.since, self.best_effort) = (Instant::now(), false);
         }
@@ -276,6 +280,19 @@ impl Rotation {
             sleep(ROUND_BACKOFF.pause_after(rounds)).await;
         }
         Ok(())
+    }
+
+    /// Makes a denial of read access temporary if maintenance mode has caused it.
+    async fn unless_in_maintenance(&mut self, channel: &Channel, error: NodeError) -> NodeError {
+        if !matches!(error, NodeError::Refused { status, .. } if status == Status::Forbidden as i32) {
+            return error;
+        }
+        let is_in_maintenance = Box::pin(channel.is_in_maintenance(self.node)).await;
+        // The mode may have ended between the denial and the probe.
+        if std::mem::replace(&mut self.was_in_maintenance, is_in_maintenance) || is_in_maintenance {
+            return NodeError::Temporary("the channel is in maintenance mode".to_owned());
+        }
+        error
     }
 
     fn may_query_idle(&self) -> bool {

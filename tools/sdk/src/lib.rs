@@ -61,6 +61,7 @@ mod error;
 mod fake_orderer;
 mod follow;
 pub mod history;
+mod maintenance;
 pub mod msp_folder;
 mod options;
 mod orderer;

@@ -196,7 +196,10 @@ impl Args {
             rate: self.rate,
             patience: self.patience,
             memory_bytes_max: self.memory << 20,
-            ..LoadSpec::new(reachable(connection.targets()?).await?, signers)
+            ..LoadSpec::new(
+                reachable(connection.targets()?, signers.first().cloned()).await?,
+                signers,
+            )
         })
     }
 

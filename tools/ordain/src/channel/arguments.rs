@@ -1,14 +1,15 @@
 //! Arguments shared by the `ordain channel` subcommands. The flags of osnadmin are also accepted.
 
+use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use client::connection::Address;
 use client::connection_file::{ConnectionFile, TlsFiles};
-use client::participation::{AdminClient, AdminError};
+use client::participation::{AdminClient, AdminError, ChannelInfo};
 use client::tls::ClientTls;
 use protos::ChannelId;
 
-use crate::connect::{TlsArgs, Wait, connection_file, unreachable};
+use crate::connect::{TlsArgs, Wait, connection_file, in_turn, unreachable};
 use crate::{Failure, admin_tls};
 
 #[derive(Debug, clap::Args)]
@@ -149,24 +150,59 @@ impl AdminArgs {
     /// Returns the chosen node, or the first responsive node in the connection file. Reports any fallback to a later
     /// node.
     pub(super) async fn any(self) -> Result<AdminClient, Failure> {
+        self.first_passing(|client| async move { client.list().await.map(|_| true) })
+            .await
+    }
+
+    /// Like [`any`](Self::any), but prefers a node that has `channel` in a state that `is_suitable`.
+    pub(super) async fn any_with(
+        self,
+        channel: &ChannelId,
+        is_suitable: fn(&ChannelInfo) -> bool,
+    ) -> Result<AdminClient, Failure> {
+        let test = |client: AdminClient| {
+            let channel = channel.clone();
+            async move { Ok(is_suitable(&client.info(&channel).await?)) }
+        };
+        self.first_passing(test).await
+    }
+
+    /// Returns the first node that passes `test`, or else the first one that responds.
+    async fn first_passing<F>(self, test: impl Fn(AdminClient) -> F) -> Result<AdminClient, Failure>
+    where
+        F: Future<Output = Result<bool, AdminError>> + Send + 'static,
+    {
         let clients = self.clients().await?;
         if let [only] = &clients[..] {
             return Ok(only.clone());
         }
-        let mut errors = Vec::new();
-        for client in clients {
-            let what = format!("a response from {}", client.url());
-            let response = Wait::default().until(what, client.list()).await?;
-            if let Err(error @ AdminError::Transport { .. }) = response {
-                errors.push(error);
-                continue;
-            }
-            for error in errors {
-                eprintln!("{error}; using {}", client.url());
-            }
-            return Ok(client);
+        let tests = in_turn(clients.iter().cloned().map(test), |result| {
+            matches!(result, Ok(true))
+        });
+        let results = Wait::default()
+            .until("a response from an admin listener", tests)
+            .await?;
+        let responded = results
+            .iter()
+            .filter(|(_, result)| !matches!(result, Err(AdminError::Transport { .. })));
+        let Some(&(chosen, _)) = responded.min_by_key(|(_, result)| Reverse(result.as_ref().ok().copied()))
+        else {
+            return Err(unreachable(
+                results
+                    .into_iter()
+                    .filter_map(|(_, result)| result.err())
+                    .collect(),
+            ));
+        };
+        for (index, skipped) in clients[..chosen].iter().map(AdminClient::url).enumerate() {
+            let reason = match results.iter().find(|(other, _)| *other == index) {
+                Some((_, Err(error @ AdminError::Transport { .. }))) => error.to_string(),
+                Some(_) => format!("{skipped} does not serve the channel"),
+                None => format!("no response from {skipped}"),
+            };
+            eprintln!("{reason}; using {}", clients[chosen].url());
         }
-        Err(unreachable(errors))
+        Ok(clients[chosen].clone())
     }
 
     /// Returns the chosen node, or the first node in the connection file, whether or not it is reachable. Used by

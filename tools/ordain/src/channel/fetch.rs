@@ -4,15 +4,14 @@ use std::cmp::Reverse;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
-use client::participation::{AdminClient, AdminError, BlockChoice};
+use client::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo};
 use protos::{ChannelId, SealedBlock, block};
 use serde::Serialize;
 
-use super::super::connect::unreachable;
+use super::super::connect::{Wait, in_turn, unreachable};
 use super::super::files::Output;
 use super::super::{Failure, output};
 use super::arguments::AdminArgs;
-use super::await_response;
 
 /// Fetch one block of a channel from a node.
 ///
@@ -92,40 +91,44 @@ async fn from_any(
     channel: &ChannelId,
     choice: BlockChoice,
 ) -> Result<SealedBlock, Failure> {
+    let requests = nodes
+        .iter()
+        .map(|node| from_one(node.clone(), channel.clone(), choice));
+    let responses = in_turn(requests, |response| {
+        response.as_ref().is_ok_and(|(info, _)| info.is_ordering())
+    });
     let (mut found, mut errors) = (Vec::new(), Vec::new());
-    for node in nodes {
-        match await_response(&node, async { Ok(node.info(channel).await) }).await? {
-            Ok(info) => {
-                let is_ordering = info.is_ordering();
-                found.push((info, node));
-                if is_ordering {
-                    break;
-                }
-            }
+    for (node, response) in Wait::default().until("the block", responses).await? {
+        match response {
+            Ok((info, block)) => found.push((info, block, nodes[node].url())),
             Err(error) => errors.push(error),
         }
     }
-    found.sort_by_key(|(info, _)| (!info.is_ordering(), Reverse(info.height)));
-    for (info, node) in found {
-        match await_response(&node, async { Ok(node.block(channel, choice).await) }).await? {
-            Ok(block) => {
-                for error in errors {
-                    eprintln!("{error}; using {}", node.url());
-                }
-                if !info.is_ordering() && matches!(choice, BlockChoice::Newest | BlockChoice::Config) {
-                    eprintln!(
-                        "neither {} nor any other node is currently ordering {channel}: there may be newer blocks",
-                        node.url()
-                    );
-                }
-                return Ok(block);
-            }
-            Err(error) => errors.push(error),
-        }
+    let best = found
+        .into_iter()
+        .min_by_key(|(info, ..)| (!info.is_ordering(), Reverse(info.height)));
+    let Some((info, block, url)) = best else {
+        // A node's response about the channel is more informative than a connection error.
+        errors.sort_by_key(|error| matches!(error, AdminError::Transport { .. }));
+        return Err(unreachable(errors));
+    };
+    for error in errors {
+        eprintln!("{error}; using {url}");
     }
-    // A node's response about the channel is more informative than a connection error.
-    errors.sort_by_key(|error| matches!(error, AdminError::Transport { .. }));
-    Err(unreachable(errors))
+    if !info.is_ordering() && matches!(choice, BlockChoice::Newest | BlockChoice::Config) {
+        eprintln!(
+            "neither {url} nor any other node is currently ordering {channel}: there may be newer blocks"
+        );
+    }
+    Ok(block)
+}
+
+async fn from_one(
+    node: AdminClient,
+    channel: ChannelId,
+    choice: BlockChoice,
+) -> Result<(ChannelInfo, SealedBlock), AdminError> {
+    Ok((node.info(&channel).await?, node.block(&channel, choice).await?))
 }
 
 /// Writes a block. Also prints the block number, unless the block itself is written to standard output.

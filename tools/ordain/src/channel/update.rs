@@ -60,13 +60,21 @@ pub(super) async fn submit(
 ) -> Result<ChannelInfo, Failure> {
     client.info(channel).await?;
     let update = UpdateEnvelope::from_bytes(envelope.clone())?;
-    match current_config(client, channel).await {
+    let current = current_config(client, channel).await;
+    let is_bft = current.as_ref().is_ok_and(|current| current.orderer().is_bft());
+    match current {
         // The node rejects this update, and scripts written for osnadmin expect the node's response.
         Ok(current) if consenters::applied(&current, &update).is_none() => {}
         Ok(current) => preflight.check_as_operator(&current, &update, file).await?,
         Err(cause) => preflight.check_without_config(&update, &cause)?,
     }
-    Ok(client.update(envelope).await?)
+    let response = client.update(envelope).await;
+    if is_bft && response.is_err() {
+        eprintln!(
+            "the response of one BFT member does not prove the outcome; ordain config submit asks the others too"
+        );
+    }
+    Ok(response?)
 }
 
 /// Fails with older Fabric orderers, which do not serve blocks on their admin listeners.

@@ -29,6 +29,7 @@ mod file;
 mod migrate;
 mod needs;
 mod new_node;
+mod offer;
 mod preflight;
 mod report;
 mod rotate;

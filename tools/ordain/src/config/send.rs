@@ -2,26 +2,20 @@
 
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
-use client::broadcast::{self, BroadcastError, BroadcastOptions};
-use client::config_update::{OrderedUpdate, UpdateEnvelope, wait_until_ordered};
-use client::connection_file::OrdererAddresses;
-use client::participation::{AdminClient, AdminError};
+use client::config_update::{OrderedUpdate, UpdateEnvelope, WaitError, wait_until_ordered};
+use client::connection::{ConnectError, Target};
 use configtx::Bundle;
 use protos::{BlockNumber, ConfigSeq};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::super::connect::Wait;
-use super::super::failure::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max};
-use super::super::{Failure, admin_tls, membership, prompt};
+use super::super::connect::{NOTICE_DELAY, Wait, in_turn, unreachable};
+use super::super::{Failure, membership, prompt};
+use super::offer::{Offer, Refusal};
 use super::session::Session;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// Rejection reasons returned for a second or two after a consenter joins or the leader changes.
-const LIVENESS_UNKNOWN: [&str; 2] = ["not known yet which consenters are alive", " 0 out of "];
-
-/// Prefix of a rejection that is permanent despite its `SERVICE_UNAVAILABLE` status.
-const REFUSED_BY_CONSENSUS: &str = "consensus refuses the config";
+/// How long to search the blocks for an update that no node has acknowledged.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Submitting")]
@@ -74,22 +68,30 @@ impl SendArgs {
         sequence: ConfigSeq,
         update: &UpdateEnvelope,
     ) -> Result<Option<OrderedUpdate>, Failure> {
-        let first = session.config().await?.newest.next();
+        let current = session.config().await?;
+        let mut offer = Box::pin(Offer::new(session, self.admin.as_deref(), &current.bundle)).await?;
         let submit = async || {
             let sealed = update.try_seal(&session.identity, rand::random(), SystemTime::now());
-            let sealed = sealed.map_err(Failure::from)?;
-            match &self.admin {
-                None => by_broadcast(session, sealed).await,
-                Some(address) => by_rest(session, address, sealed).await,
-            }
+            Box::pin(offer.round(sealed.map_err(Failure::from)?)).await
         };
-        if let Err(refusal) = submit_with_retries(self.wait_max, submit).await {
+        let find = |time_max| find_block(session, current.newest.next(), update, time_max);
+        let Err(refusal) = submit_with_retries(self.wait_max, submit).await else {
+            if self.no_wait {
+                return Ok(None);
+            }
+            return Ok(Some(find(self.wait_max).await??));
+        };
+        let Some(doubt) = Box::pin(offer.doubt(sequence)).await else {
             return Err(explain_conflict(refusal, session, sequence).await);
+        };
+        match find(SEARCH_TIMEOUT.min(self.wait_max)).await {
+            Ok(Ok(ordered)) => Ok(Some(ordered)),
+            Ok(Err(overtaken @ WaitError::Overtaken { .. })) => Err(overtaken.into()),
+            _ => Err(Failure::new(format!("the update is not confirmed: {doubt}")).hint(
+                "the update may still be ordered; run ordain config fetch to check whether it has taken effect. \
+                 It cannot be applied twice",
+            )),
         }
-        if self.no_wait {
-            return Ok(None);
-        }
-        self.wait(session, first, update).await.map(Some)
     }
 
     /// Waits until the consenters that an ordered `update` adds or removes take effect.
@@ -104,40 +106,52 @@ impl SendArgs {
             membership::wait_for_change(&session.file, (current, update), ordered, self.wait_max).await;
         }
     }
-
-    async fn wait(
-        &self,
-        session: &Session,
-        first: BlockNumber,
-        update: &UpdateEnvelope,
-    ) -> Result<OrderedUpdate, Failure> {
-        let (connection, signer) = (&session.connection, &session.signer);
-        let ordered = wait_until_ordered(connection, signer, first, update, self.wait_max);
-        Ok(Wait::default()
-            .until("the block containing the update", ordered)
-            .await??)
-    }
 }
 
-struct Refusal {
-    failure: Failure,
-    /// The node's reason, if the update was not ordered and a retry may succeed.
-    temporary: Option<String>,
-}
-
-impl From<Failure> for Refusal {
-    fn from(failure: Failure) -> Self {
-        Self {
-            failure,
-            temporary: None,
+/// Waits until any node has the block of `update`. The outer error means that no node is reachable.
+async fn find_block(
+    session: &Session,
+    first: BlockNumber,
+    update: &UpdateEnvelope,
+    time_max: Duration,
+) -> Result<Result<OrderedUpdate, WaitError>, Failure> {
+    let on_node = |target: &Target| {
+        let (target, signer, update) = (target.clone(), session.signer.clone(), update.clone());
+        Box::pin(async move {
+            let connection = target.connect().await?;
+            Ok::<_, ConnectError>(wait_until_ordered(&connection, &signer, first, &update, time_max).await)
+        })
+    };
+    let targets = session.file.targets()?;
+    let search = in_turn(targets.iter().map(on_node), |found| matches!(found, Ok(Ok(_))));
+    let (mut errors, mut failures) = (Vec::new(), Vec::new());
+    for (node, found) in Wait::default()
+        .until("the block containing the update", search)
+        .await?
+    {
+        match found {
+            Ok(Ok(ordered)) => {
+                if node > 0 {
+                    // The next update is computed from the config of the session's node.
+                    let _ = timeout(NOTICE_DELAY, on_node(&targets[0])).await;
+                }
+                return Ok(Ok(ordered));
+            }
+            Ok(Err(failure)) => failures.push(failure),
+            Err(error) => errors.push(error),
         }
     }
+    // One node's report that the update is outdated does not count while another is still waiting for it.
+    let failure = failures
+        .into_iter()
+        .min_by_key(|failure| !matches!(failure, WaitError::Timeout { .. }));
+    failure.map(Err).ok_or_else(|| unreachable(errors))
 }
 
 /// Retries while the refusal is temporary, for at most `timeout`.
 async fn submit_with_retries(
     timeout: Duration,
-    submit: impl AsyncFn() -> Result<(), Refusal>,
+    mut submit: impl AsyncFnMut() -> Result<(), Refusal>,
 ) -> Result<(), Failure> {
     let started_at = Instant::now();
     let mut is_reported = false;
@@ -154,10 +168,6 @@ async fn submit_with_retries(
     Ok(())
 }
 
-fn is_liveness_unknown(reason: &str) -> bool {
-    LIVENESS_UNKNOWN.iter().any(|text| reason.contains(text))
-}
-
 /// Explains a refusal if another update has changed the config meanwhile.
 async fn explain_conflict(refusal: Failure, session: &Session, sequence: ConfigSeq) -> Failure {
     match session.config().await {
@@ -172,104 +182,11 @@ async fn explain_conflict(refusal: Failure, session: &Session, sequence: ConfigS
     }
 }
 
-async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
-    let submit = broadcast::submit_all(&session.connection, BroadcastOptions::default(), [sealed]);
-    let sent = Wait::default().until("a response to the update", submit).await?;
-    let Err(error) = sent else { return Ok(()) };
-    let BroadcastError::Refused { status, info, .. } = &error else {
-        return Err(Failure::from(error).into());
-    };
-    let may_pass = error.is_passing() && !error.is_outcome_unknown() && !info.contains(REFUSED_BY_CONSENSUS);
-    let is_temporary = may_pass || is_liveness_unknown(info);
-    let name = broadcast::status_name(*status);
-    let failure = if error.is_outcome_unknown() {
-        Failure::new(format!("the update is not confirmed: {name} {info}")).hint(
-            "the update may still be ordered; run ordain config fetch to check whether it has taken effect. \
-                 It cannot be applied twice",
-        )
-    } else {
-        Failure::new(format!("the node refused the update: {name} {info}")).hint(advice(*status, info))
-    };
-    Err(Refusal {
-        failure,
-        temporary: is_temporary.then(|| info.clone()),
-    })
-}
-
-/// Returns advice for a rejection with this `common.Status` and reason.
-fn advice(status: i32, info: &str) -> &'static str {
-    const CORRECT_IT: &str = "this update can never be ordered; correct it and collect the signatures again";
-    match status {
-        400 if info.contains("invalid consenter mapping") => CORRECT_IT,
-        503 if info.contains(REFUSED_BY_CONSENSUS) => CORRECT_IT,
-        400 if info.contains("certificate") => {
-            "the update was rejected because of a certificate, not a signature. A consenter's certificate \
-             must be valid and issued by a TLS CA in an orderer organisation's MSP; add a CA with ordain \
-             config set-org-msp"
-        }
-        400 if is_above_absolute_max(info) => ABOVE_ABSOLUTE_MAX,
-        403 => {
-            "the connection's identity must satisfy the channel's writers policy, and in maintenance mode \
-             the orderers' writers policy: use a connection file whose identity satisfies these policies"
-        }
-        503 => {
-            "the update was not ordered; submit it again shortly, or run ordain status to check whether the \
-             channel is ready"
-        }
-        _ => "run ordain config explain to see which signatures the policies require and who has signed",
-    }
-}
-
-async fn by_rest(session: &Session, address: &str, sealed: Bytes) -> Result<(), Refusal> {
-    let mut file = session.file.clone();
-    if !address.is_empty() {
-        file.orderers = vec![OrdererAddresses {
-            address: address.to_owned(),
-            admin: Some(address.to_owned()),
-            operations: None,
-        }];
-    }
-    file.admin_tls = admin_tls::resolve(&file, None).await?;
-    let clients: Vec<AdminClient> = file.admins().map_err(Failure::from)?;
-    let first = clients.into_iter().next();
-    let client = first.ok_or_else(|| Failure::usage("no node with an admin listener was specified"))?;
-    let Err(error) = client.update(sealed).await else {
-        return Ok(());
-    };
-    let temporary = match &error {
-        AdminError::Refused { reason, .. } if is_liveness_unknown(reason) => Some(reason.clone()),
-        _ => None,
-    };
-    Err(Refusal {
-        failure: error.into(),
-        temporary,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
 
     use super::*;
-
-    #[test]
-    fn temporary_and_permanent_refusals_are_distinguished() {
-        assert!(advice(503, "").contains("submit it again shortly"));
-        assert!(advice(503, "consensus refuses the config: policy").contains("never be ordered"));
-        assert!(advice(403, "").contains("writers policy"));
-        assert!(advice(400, "policy is not satisfied").contains("which signatures"));
-        let too_large = "message payload is 11 bytes and exceeds maximum allowed 10 bytes";
-        assert!(advice(400, too_large).contains("AbsoluteMaxBytes"));
-        let consenter = "consenter h:1 has invalid certificate: verifying tls client cert";
-        assert!(advice(400, consenter).contains("TLS CA"));
-        let alive =
-            |count| format!("is invalid: {count} out of 13 nodes are alive, configuration will result in");
-        assert!(is_liveness_unknown(&alive(0)));
-        assert!(!is_liveness_unknown(&alive(10)));
-        let not_yet_known =
-            "it is not known yet which consenters are alive: the leader has not told this node";
-        assert!(is_liveness_unknown(not_yet_known));
-    }
 
     /// Returns the number of attempts, and the result, for an update that is rejected `refusals` times.
     async fn tries(refusals: u32, passes: bool, timeout: Duration) -> (u32, bool) {

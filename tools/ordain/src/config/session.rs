@@ -17,6 +17,8 @@ use super::super::{Failure, admin_tls};
 
 /// Timeout for querying a new node.
 const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after which the config is read over a new connection. The node or the connection may have failed during a prompt.
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node that lags by fewer blocks than this counts as caught up.
 const LAG_TOLERANCE: u64 = 10;
 
@@ -185,7 +187,11 @@ impl Session {
     }
 
     pub(super) async fn config(&self) -> Result<FetchedConfig, Failure> {
-        let config = newest_config(&self.connection, &self.signer);
-        Ok(Wait::default().until("the channel's config", config).await??)
+        let config = timeout(CONFIG_TIMEOUT, newest_config(&self.connection, &self.signer));
+        if let Ok(config) = Wait::default().until("the channel's config", config).await? {
+            return Ok(config?);
+        }
+        let reached = Box::pin(connect_to_read(&self.file.targets()?, &self.signer)).await?;
+        Ok(newest_config(&reached.connection, &self.signer).await?)
     }
 }

@@ -15,7 +15,9 @@ use client::deliver::DeliverService;
 use super::Failure;
 pub(super) use file::{connection_file, default_file, is_same_address, lists};
 pub(super) use profile::refuse_profile;
-pub(super) use reach::{ConnectedOrderer, choose, connect, connect_to_read, reachable, unreachable};
+pub(super) use reach::{
+    ConnectedOrderer, choose, connect_to_read, connect_to_write, in_turn, reachable, unreachable,
+};
 pub(super) use wait::{NOTICE_DELAY, Wait};
 
 #[derive(Debug, Args)]

@@ -1,14 +1,21 @@
 //! Connects to the orderers listed in the connection file.
 
+use std::cmp::Reverse;
 use std::fmt::Display;
+use std::time::Duration;
 
-use client::connection::{self, Address, ConnectError, Connection, Target};
+use client::connection::{Address, ConnectError, Connection, Target};
 use client::deliver::DeliverService;
 use client::envelope::EnvelopeSigner;
-use sdk::blocks::{BlockSource, Tip};
+use sdk::blocks::{BlockSource, ReadError, Tip};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::Wait;
 use crate::Failure;
+
+/// Time without a response after which the next node is asked too.
+const HEDGE_DELAY: Duration = Duration::from_secs(2);
 
 pub(crate) struct ConnectedOrderer {
     /// Index in the connection file.
@@ -19,28 +26,60 @@ pub(crate) struct ConnectedOrderer {
     pub(crate) is_stale: bool,
 }
 
-/// Connects to the first reachable orderer. Prints its address unless it is the first orderer in the list.
-pub(crate) async fn connect(targets: &[Target]) -> Result<ConnectedOrderer, Failure> {
-    let names: Vec<String> = targets.iter().map(|target| target.address.to_string()).collect();
-    let what = format!("a response from {}", names.join(" or "));
-    let connecting = connection::connect_first(targets);
-    let (index, connection) = Wait::default()
-        .until(what, connecting)
-        .await?
-        .map_err(unreachable)?;
-    if index > 0 {
-        eprintln!(
-            "cannot reach {}; using {}",
-            names[..index].join(", "),
-            names[index]
-        );
+/// Starts each request when the previous one has ended or is slow, until a response `is_final`. Returns the responses
+/// with the indexes of their requests, in that order.
+pub(crate) async fn in_turn<T: Send + 'static>(
+    requests: impl Iterator<Item = impl Future<Output = T> + Send + 'static>,
+    is_final: impl Fn(&T) -> bool,
+) -> Vec<(usize, T)> {
+    let (mut requests, mut pending, mut responses) = (requests.enumerate(), JoinSet::new(), Vec::new());
+    while !responses.last().is_some_and(|(_, response)| is_final(response)) {
+        if let Some((index, request)) = requests.next() {
+            pending.spawn(async move { (index, request.await) });
+        }
+        match timeout(HEDGE_DELAY, pending.join_next()).await {
+            Ok(Some(response)) => responses.extend(response.ok()),
+            Ok(None) => break,
+            Err(_) => {}
+        }
     }
-    Ok(ConnectedOrderer {
-        index,
-        address: targets[index].address.clone(),
-        connection,
-        is_stale: false,
-    })
+    responses.sort_by_key(|(index, _)| *index);
+    responses
+}
+
+/// The state of a connected node, from the least to the most preferred.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum NodeState {
+    Silent,
+    LacksChannel,
+    /// The next request reports the reason.
+    Rejects,
+    Delivers(Tip),
+}
+
+async fn probe(source: BlockSource, node: usize) -> Result<(NodeState, Connection), ConnectError> {
+    let connection = source.connect(node).await?;
+    let state = match source.tip(node).await {
+        Ok(tip) => NodeState::Delivers(tip),
+        Err(ReadError::Connect(error)) => return Err(error),
+        Err(error) if error.is_not_found() => NodeState::LacksChannel,
+        Err(error) if error.is_transient() => NodeState::Silent,
+        Err(_) => NodeState::Rejects,
+    };
+    Ok((state, connection))
+}
+
+/// Like [`connect_to_read`], but does not probe a single orderer.
+pub(crate) async fn connect_to_write(
+    targets: &[Target],
+    signer: &EnvelopeSigner,
+) -> Result<(usize, Connection), Failure> {
+    if let [only] = targets {
+        let what = format!("a response from {}", only.address);
+        return Ok((0, Wait::default().until(what, only.connect()).await??));
+    }
+    let reached = connect_to_read(targets, signer).await?;
+    Ok((reached.index, reached.connection))
 }
 
 /// Connects to the orderer that [`choose`] finds.
@@ -63,38 +102,35 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
         .nodes_from(0)
         .map(|node| source.address(node).to_string())
         .collect();
-    let (mut errors, mut skipped) = (Vec::<ConnectError>::new(), Vec::new());
-    let survey = async {
-        let mut best: Option<(Option<Tip>, usize, Connection)> = None;
-        for node in source.nodes_from(0) {
-            let connection = match source.connect(node).await {
-                Ok(connection) => connection,
-                Err(error) => {
-                    skipped.push(names[node].as_str());
-                    errors.push(error);
-                    continue;
-                }
-            };
-            // A node that rejects the request is the last choice. The next request reports the reason.
-            let tip = source.tip(node).await.ok();
-            if best.as_ref().is_none_or(|(best, ..)| tip > *best) {
-                best = Some((tip, node, connection));
-            }
-            if tip.is_some_and(|tip| tip.is_fresh) {
-                break;
-            }
-        }
-        best
-    };
+    let probes = source.nodes_from(0).map(|node| probe(source.clone(), node));
+    let survey = in_turn(
+        probes,
+        |probed| matches!(probed, Ok((NodeState::Delivers(tip), _)) if tip.is_fresh),
+    );
     let what = format!("a response from {}", names.join(" or "));
-    let best = Wait::default().until(what, survey).await?;
-    let (tip, index, connection) = best.ok_or_else(|| unreachable(errors))?;
+    let (mut connected, mut errors, mut asked) = (Vec::new(), Vec::new(), 0);
+    for (node, probed) in Wait::default().until(what, survey).await? {
+        asked = node + 1;
+        match probed {
+            Ok((state, connection)) => connected.push((state, node, connection)),
+            Err(error) => errors.push(error),
+        }
+    }
+    let skipped = (0..asked).filter(|node| connected.iter().all(|(_, other, _)| other != node));
+    let skipped: Vec<_> = skipped.map(|node| names[node].as_str()).collect();
+    let best = connected
+        .into_iter()
+        .max_by_key(|(state, node, _)| (*state, Reverse(*node)));
+    let (state, index, connection) = best.ok_or_else(|| unreachable(errors))?;
     source.prefer(index);
     let (address, channel) = (source.address(index), source.channel());
     if !skipped.is_empty() {
         eprintln!("cannot reach {}; using {address}", skipped.join(", "));
     }
-    let stale = tip.filter(|tip| !tip.is_fresh);
+    let stale = match state {
+        NodeState::Delivers(tip) if !tip.is_fresh => Some(tip),
+        _ => None,
+    };
     if let Some(number) = stale.map(|tip| tip.height.saturating_sub(1)) {
         eprintln!(
             "no node is currently ordering {channel}; {address} has blocks up to {number}, but there may be \
@@ -109,21 +145,33 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
     })
 }
 
-/// Returns the reachable orderers (at least one) and reports the others. A single orderer is not probed, because there
-/// is no alternative.
-pub(crate) async fn reachable(targets: Vec<Target>) -> Result<Vec<Target>, Failure> {
-    if targets.len() == 1 {
+/// Returns the reachable orderers that have the channel of `signer` (at least one orderer), and reports the others. A
+/// single orderer is not probed, because there is no alternative.
+pub(crate) async fn reachable(
+    targets: Vec<Target>,
+    signer: Option<EnvelopeSigner>,
+) -> Result<Vec<Target>, Failure> {
+    let Some(signer) = signer.filter(|_| targets.len() > 1) else {
         return Ok(targets);
-    }
-    let (mut good, mut errors) = (Vec::new(), Vec::new());
-    for target in targets {
-        match target.connect().await {
+    };
+    let source = BlockSource::new(&targets, signer, DeliverService::Orderer);
+    let (mut good, mut useless, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    for (node, target) in targets.into_iter().enumerate() {
+        match probe(source.clone(), node).await {
+            Ok((NodeState::Silent | NodeState::LacksChannel, _)) => useless.push(target),
             Ok(_) => good.push(target),
             Err(error) => errors.push(error),
         }
     }
     if good.is_empty() {
+        // The next request reports the reason.
+        good = std::mem::take(&mut useless);
+    }
+    if good.is_empty() {
         return Err(unreachable(errors));
+    }
+    for target in useless {
+        eprintln!("not used: {} does not serve {}", target.address, source.channel());
     }
     for error in errors {
         eprintln!("not used: {error}");

@@ -79,6 +79,9 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
         BroadcastError::Refused { .. } if error.is_outcome_unknown() => {
             failure.hint("the envelope may still be ordered; look it up with ordain find before resending it")
         }
+        BroadcastError::Refused { info, .. } if info.contains(protos::status::IDENTITY_EXPIRED) => {
+            failure.hint("renew the identity's certificate, or select another identity with --msp")
+        }
         BroadcastError::Refused { status: 503, .. } => failure
             .hint("this node cannot order transactions on the channel at the moment: try another node, or retry shortly"),
         BroadcastError::Refused { info, .. } if is_above_absolute_max(info) => {

@@ -404,7 +404,25 @@ impl Reader {
         if !best_effort || !self.switch_to_first(nodes(0), false, last).await {
             self.switch_to_first(nodes(1), best_effort, self.next).await;
         }
+        self.drop_dead_connection().await;
         self.checked_at = Instant::now();
+    }
+
+    /// Checks the connection of a silent stream, which a proxy or NAT may have dropped without a reset.
+    async fn drop_dead_connection(&mut self) {
+        let node = self.rotation.node();
+        let Some(connection) = self.connections[node].clone().filter(|_| self.stream.is_some()) else {
+            return;
+        };
+        let response = timeout(
+            self.channel.options.connect,
+            self.channel.newest(&connection, true),
+        )
+        .await;
+        if response.is_err() || matches!(response, Ok(Err(NodeError::Temporary(_)))) {
+            self.connections[node] = None;
+            self.leave();
+        }
     }
 
     /// Switches to the first of these orderers that has block `number`. Returns false if none has it.

@@ -31,7 +31,7 @@ use crate::tls::{ClientTls, TlsConnection, TlsError};
 use transport::Transport;
 
 /// Timeout for the TCP and TLS handshakes combined.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the first byte from a plaintext server.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Per-stream flow control window. It holds a few large blocks, so that fetching does not wait for acknowledgements.

@@ -40,7 +40,10 @@ impl ConnectionProfile {
     fn node_cas(&self, node: &Node<'_>) -> Result<Vec<Vec<u8>>, ConnectionFileError> {
         let entry = node.tls_cas();
         match (self.pem(entry), path(entry).filter(|list| list.contains(','))) {
-            (Err(_), Some(list)) => list.split(',').filter_map(|file| self.pem(&file.trim().into()).transpose()).collect(),
+            (Err(_), Some(list)) => list
+                .split(',')
+                .filter_map(|file| self.pem(&file.trim().into()).transpose())
+                .collect(),
             (pem, _) => Ok(pem?.into_iter().collect()),
         }
     }
@@ -82,7 +85,8 @@ impl ConnectionProfile {
         if shared.certificate_hash().is_none()
             && let Some((certificate, key)) = &self.pair(node.tls_client())?
         {
-            shared = ClientTls::new(&self.tls_cas()?, Some(ClientCertificate { certificate, key })).map_err(invalid)?;
+            shared = ClientTls::new(&self.tls_cas()?, Some(ClientCertificate { certificate, key }))
+                .map_err(invalid)?;
         }
         let Some(name) = server_name.map(str::to_owned).or_else(|| node.server_name()) else {
             return Ok(Some(shared));
@@ -94,17 +98,26 @@ impl ConnectionProfile {
     /// `cryptoPath`, or a user in the Go SDK's credential store.
     pub(crate) fn signing_identity(&self, msp_id: &str) -> Result<SigningIdentity, ConnectionFileError> {
         let own = self.organisation();
-        let other = self.organisation_with(msp_id).filter(|_| get(own, &["mspid"]) != msp_id);
+        let other = self
+            .organisation_with(msp_id)
+            .filter(|_| get(own, &["mspid"]) != msp_id);
         let organisation = other.unwrap_or(own);
-        let administrator = (get(organisation, &["signedCert"]), get(organisation, &["adminPrivateKey"]));
+        let administrator = (
+            get(organisation, &["signedCert"]),
+            get(organisation, &["adminPrivateKey"]),
+        );
         let users = get(organisation, &["users"]).as_object().into_iter().flatten();
         let users = users.map(|(_, user)| {
             let key = first_set([get(user, &["key"]), get(user, &["private_key"])]);
             (get(user, &["cert"]), key)
         });
         let folder = self.msp_folder(organisation);
-        let stored = self.stored_user(msp_id).filter(|_| !folder.as_deref().is_some_and(Path::is_dir));
-        let stored = stored.as_ref().map(|(certificate, keystore)| (certificate, keystore));
+        let stored = self
+            .stored_user(msp_id)
+            .filter(|_| !folder.as_deref().is_some_and(Path::is_dir));
+        let stored = stored
+            .as_ref()
+            .map(|(certificate, keystore)| (certificate, keystore));
         for (certificate, key) in [administrator].into_iter().chain(users).chain(stored) {
             if let Some(certificate) = self.pem(certificate)?
                 && let Some(identity) = self.with_key(msp_id, &String::from_utf8_lossy(&certificate), key)?
@@ -112,7 +125,7 @@ impl ConnectionProfile {
                 return Ok(identity);
             }
         }
-        let folder = folder            .ok_or_else(|| ProfileError::NoIdentity.in_file(&self.path))?;
+        let folder = folder.ok_or_else(|| ProfileError::NoIdentity.in_file(&self.path))?;
         Ok(msp_folder::signing_identity(&folder, msp_id)?)
     }
 
@@ -142,12 +155,18 @@ impl ConnectionProfile {
 
     /// Returns the paths of the first stored certificate of an organisation, and of the keystore.
     fn stored_user(&self, msp_id: &str) -> Option<(Value, Value)> {
-        let (store, suffix) = (self.get(&["client", "credentialStore"]), format!("@{msp_id}-cert.pem"));
+        let (store, suffix) = (
+            self.get(&["client", "credentialStore"]),
+            format!("@{msp_id}-cert.pem"),
+        );
         let files = fs::read_dir(self.file(store)?).ok()?.flatten();
         let files = files.filter_map(|file| file.file_name().into_string().ok());
         let name = files.filter(|name| name.ends_with(&suffix)).min()?;
         let (certificates, keys) = (path(store)?, path(get(store, &["cryptoStore"]))?);
-        Some((format!("{certificates}/{name}").into(), format!("{keys}/keystore").into()))
+        Some((
+            format!("{certificates}/{name}").into(),
+            format!("{keys}/keystore").into(),
+        ))
     }
 
     fn msp_folder(&self, organisation: &Value) -> Option<PathBuf> {
@@ -167,7 +186,10 @@ impl ConnectionProfile {
     /// Returns the content of an entry, or `None` if the entry is empty.
     fn pem(&self, entry: &Value) -> Result<Option<Vec<u8>>, ConnectionFileError> {
         let pem = get(entry, &["pem"]);
-        let embedded = entry.as_str().filter(|text| text.contains("-----BEGIN")).or(pem.as_str());
+        let embedded = entry
+            .as_str()
+            .filter(|text| text.contains("-----BEGIN"))
+            .or(pem.as_str());
         let embedded = embedded.map_or_else(|| names(pem).join("\n"), str::to_owned);
         if !embedded.trim().is_empty() {
             return Ok(Some(embedded.into_bytes()));

@@ -95,7 +95,8 @@ impl ConnectionProfile {
         #[cfg(not(feature = "admin"))]
         let root: Value = root.unwrap_or_default();
         let sections = ["organizations", "orderers", "peers"];
-        let is_profile = root["identity"].is_null() && sections.iter().any(|name| get(&root, &[name]).is_object());
+        let is_profile =
+            root["identity"].is_null() && sections.iter().any(|name| get(&root, &[name]).is_object());
         Ok(is_profile.then(|| Self {
             path: path.to_owned(),
             root,
@@ -192,7 +193,9 @@ impl ConnectionProfile {
                 .or_else(|| self.organisation_with(&wanted))
                 .or_else(|| all.get(only(domains)?))
         });
-        selected.or_else(|| all.get(only(names(all))?)).unwrap_or(&Value::Null)
+        selected
+            .or_else(|| all.get(only(names(all))?))
+            .unwrap_or(&Value::Null)
     }
 
     fn organisation_with(&self, msp_id: &str) -> Option<&Value> {

@@ -60,7 +60,9 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn has_address(&self, address: &Address) -> bool {
-        let parsed = self.url().and_then(|url| url.trim_end_matches('/').parse::<Address>().ok());
+        let parsed = self
+            .url()
+            .and_then(|url| url.trim_end_matches('/').parse::<Address>().ok());
         parsed.as_ref() == Some(address)
     }
 
@@ -70,7 +72,10 @@ impl<'a> Node<'a> {
         }
         // The Python SDK requires both keys, and uses plaintext if the path is empty.
         let is_python_plaintext = !self.option(GRPC_SERVER_NAME).is_null()
-            && self.tls_cas().get("path").is_some_and(|path| text(path).is_none())
+            && self
+                .tls_cas()
+                .get("path")
+                .is_some_and(|path| text(path).is_none())
             && get(self.tls_cas(), &["pem"]).is_null();
         let allowed = text(self.option("allow-insecure"));
         !is_python_plaintext && allowed.is_none_or(|allowed| !allowed.eq_ignore_ascii_case("true"))
@@ -82,7 +87,11 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn tls_cas(&self) -> &'a Value {
-        first_set([self.get(&["tlsCACerts"]), self.option("pem"), self.option("pemFile")])
+        first_set([
+            self.get(&["tlsCACerts"]),
+            self.option("pem"),
+            self.option("pemFile"),
+        ])
     }
 
     /// Returns the entries of the certificate and the key for mutual TLS.

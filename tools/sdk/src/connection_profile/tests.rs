@@ -106,7 +106,10 @@ fn identity_loads_from_each_form_of_user() {
             json!({"signedCert": {"path": user_path(certificate)}, "adminPrivateKey": {"path": user_path("msp/keystore")}}),
             "User1",
         ),
-        (json!({"users": {"a": {"cert": user_path(certificate), "private_key": user_path("msp/keystore/priv_sk")}}}), "User1"),
+        (
+            json!({"users": {"a": {"cert": user_path(certificate), "private_key": user_path("msp/keystore/priv_sk")}}}),
+            "User1",
+        ),
         (json!({"cryptopath": "{username}@org1.vec.test/msp"}), "Admin"),
         (json!({"cryptoPath": "{username}@org1.vec.test/msp"}), "Admin"),
     ] {

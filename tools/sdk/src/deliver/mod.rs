@@ -102,7 +102,8 @@ pub(crate) fn explanation(status: i32) -> &'static str {
              certificate does not match the certificate hash in the request"
         }
         Ok(common::Status::Forbidden) => {
-            ": the identity does not satisfy the channel's readers policy, or has expired"
+            ": the identity does not satisfy the channel's readers policy, or has expired, or the channel is in \
+             maintenance mode"
         }
         Ok(common::Status::NotFound) => ": the node does not serve this channel, or has no such block",
         Ok(common::Status::ServiceUnavailable) => ": consensus is currently unavailable on the channel",

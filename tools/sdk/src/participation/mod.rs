@@ -335,7 +335,10 @@ pub fn http(
     let setup = |error: &(dyn std::error::Error + 'static)| AdminError::Setup {
         reason: innermost(error),
     };
-    let mut builder = reqwest::Client::builder().no_proxy().timeout(timeout);
+    let mut builder = reqwest::Client::builder()
+        .no_proxy()
+        .connect_timeout(crate::connection::CONNECT_TIMEOUT)
+        .timeout(timeout);
     let mut base = format!("http://{address}");
     if let Some(tls) = tls {
         let name = tls.name_for(address.host())?.to_str().into_owned();

@@ -1,0 +1,121 @@
+//! `ordain broadcast`
+
+mod route;
+mod stream;
+
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::ValueEnum;
+use client::broadcast::{Acknowledge, BroadcastOptions};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::sync::mpsc;
+
+use super::Failure;
+use super::connect::ConnectionArgs;
+use super::genesis::duration;
+use route::Route;
+use stream::Stream;
+
+/// Submit data to a channel.
+///
+/// Each line of standard input, or each file if files are specified, is sent as one signed envelope. The transaction id
+/// of each acknowledged envelope is printed on a separate line. The command stops at the first rejected envelope and
+/// prints the reason. It continues with the next node if one cannot accept envelopes, and waits for maintenance mode
+/// to end. It never resends an envelope that may have been accepted.
+///
+/// On a BFT channel, each envelope is sent to all nodes in the connection file, and is acknowledged once a quorum has
+/// accepted it.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Examples:
+  echo hello | ordain broadcast -c ordain-quickstart/connection.json
+  ordain broadcast -c connection.json --acknowledge committed report.pdf
+  seq 1000 | ordain broadcast -c connection.json --in-flight 100")]
+pub(super) struct Args {
+    /// Files to submit, each as one envelope. If no files are specified, each line of standard input is submitted.
+    files: Vec<PathBuf>,
+    /// Send the files unchanged; they must be signed, serialized envelopes.
+    #[arg(long, requires = "files")]
+    raw: bool,
+    /// When to acknowledge an envelope [default: the node's setting].
+    #[arg(long, value_enum)]
+    acknowledge: Option<AcknowledgeArg>,
+    /// Maximum number of in-flight envelopes.
+    #[arg(long, value_name = "N", default_value = "128")]
+    in_flight: NonZeroUsize,
+    /// How long to wait for the next outstanding response, such as 10s [default: no limit].
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    timeout: Option<Duration>,
+    /// Print a JSON object for each acknowledged envelope, with its zero-based index and its `tx_id` (or its file, with
+    /// --raw).
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum AcknowledgeArg {
+    /// As soon as the node has accepted the envelope for ordering.
+    Accepted,
+    /// When the envelope is in a durable block.
+    Committed,
+}
+
+impl From<AcknowledgeArg> for Acknowledge {
+    fn from(level: AcknowledgeArg) -> Self {
+        match level {
+            AcknowledgeArg::Accepted => Self::Accepted,
+            AcknowledgeArg::Committed => Self::Committed,
+        }
+    }
+}
+
+/// A line or a file.
+struct Input {
+    content: Bytes,
+    /// The name of a file that is an envelope already.
+    raw_file: Option<String>,
+}
+
+impl Args {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let options = BroadcastOptions {
+            acknowledge: self.acknowledge.map(Acknowledge::from),
+            in_flight_max: self.in_flight.get(),
+        };
+        let route = Route::new(self.connection.resolve()?, options, self.timeout)?;
+        let stream = Stream::open(route, self.json).await?;
+        let (inputs, queue) = mpsc::channel(1);
+        let mut sending = Box::pin(stream.run(queue));
+        // A rejection stops the command even while standard input stays open.
+        tokio::select! {
+            read = read_inputs(self.files, self.raw, inputs) => read.and(sending.await),
+            sent = &mut sending => sent,
+        }
+    }
+}
+
+async fn read_inputs(files: Vec<PathBuf>, raw: bool, inputs: mpsc::Sender<Input>) -> Result<(), Failure> {
+    let send = async |content: Vec<u8>, raw_file| {
+        let content = content.into();
+        inputs
+            .send(Input { content, raw_file })
+            .await
+            .map_err(Failure::new)
+    };
+    if files.is_empty() {
+        let mut lines = BufReader::new(tokio::io::stdin()).split(b'\n');
+        while let Some(line) = lines.next_segment().await.map_err(Failure::new)? {
+            send(line, None).await?;
+        }
+    }
+    for file in files {
+        let content = tokio::fs::read(&file).await;
+        let content = content.map_err(|error| Failure::unreadable(&file, &error))?;
+        send(content, raw.then(|| file.display().to_string())).await?;
+    }
+    Ok(())
+}

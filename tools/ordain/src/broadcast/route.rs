@@ -1,0 +1,150 @@
+//! Selects the nodes that `ordain broadcast` sends to.
+
+use std::time::{Duration, Instant};
+
+use client::ConnectionFile;
+use client::broadcast::{
+    self, Acknowledge, BroadcastAnswers, BroadcastError, BroadcastOptions, BroadcastSender,
+};
+use client::connection::Target;
+use client::envelope::EnvelopeSigner;
+use protos::status::Condition;
+use protos::wire::common::HeaderType;
+
+use crate::Failure;
+use crate::connect::{Wait, connect_to_write, lenient_client};
+
+/// How long to wait for maintenance mode to end without `--timeout`. A migration takes a few seconds.
+const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// An open stream.
+pub(super) struct Link {
+    /// Name of the remote node or quorum, for messages.
+    pub(super) name: String,
+    /// Peers close their event streams when they read an endorser transaction that no peer created, but BFT channels
+    /// order only that type.
+    pub(super) kind: HeaderType,
+    pub(super) sender: BroadcastSender,
+    pub(super) responses: BroadcastAnswers,
+}
+
+pub(super) struct Route {
+    file: ConnectionFile,
+    pub(super) signer: EnvelopeSigner,
+    pub(super) options: BroadcastOptions,
+    pub(super) timeout: Option<Duration>,
+    /// The current node is the first.
+    targets: Vec<Target>,
+    /// How many nodes, at the end of `targets`, have rejected the oldest pending envelope.
+    rejections: usize,
+    /// Whether the last query has found no BFT channel.
+    is_crash_tolerant: bool,
+    maintenance_since: Option<Instant>,
+}
+
+impl Route {
+    pub(super) fn new(
+        file: ConnectionFile,
+        options: BroadcastOptions,
+        timeout: Option<Duration>,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            signer: file.signer()?,
+            targets: file.targets()?,
+            file,
+            options,
+            timeout,
+            rejections: 0,
+            is_crash_tolerant: false,
+            maintenance_since: None,
+        })
+    }
+
+    /// Opens a stream over new connections: to one node, or to all nodes on a BFT channel.
+    pub(super) async fn open(&mut self) -> Result<Link, Failure> {
+        let mut kind = HeaderType::Message;
+        if !self.is_crash_tolerant
+            && let Some((sender, responses)) = self.open_group().await?
+        {
+            kind = HeaderType::EndorserTransaction;
+            if self.targets.len() > 1 || self.options.acknowledge == Some(Acknowledge::Committed) {
+                let names: Vec<_> = self
+                    .targets
+                    .iter()
+                    .map(|target| target.address.to_string())
+                    .collect();
+                let name = format!("a quorum of {}", names.join(", "));
+                return Ok(Link {
+                    name,
+                    kind,
+                    sender,
+                    responses,
+                });
+            }
+        }
+        let untried = self.targets.len() - self.rejections;
+        let (index, connection) = connect_to_write(&self.targets[..untried], &self.signer).await?;
+        self.targets[..untried].rotate_left(index);
+        let name = self.targets[0].address.to_string();
+        let (sender, responses) = broadcast::open(&connection, self.options);
+        Ok(Link {
+            name,
+            kind,
+            sender,
+            responses,
+        })
+    }
+
+    async fn open_group(&mut self) -> Result<Option<(BroadcastSender, BroadcastAnswers)>, Failure> {
+        let client = lenient_client(&self.file)?;
+        let opening = client.bft_broadcast(self.options);
+        let group = Wait::default()
+            .until("the channel's consensus type", opening)
+            .await??;
+        self.is_crash_tolerant = group.is_none();
+        Ok(group)
+    }
+
+    pub(super) fn succeeded(&mut self) {
+        (self.rejections, self.maintenance_since) = (0, None);
+    }
+
+    /// Returns another stream if `error` shows that no pending envelope was accepted, and a retry may succeed.
+    pub(super) async fn after(&mut self, error: &BroadcastError) -> Option<Link> {
+        // A BFT member may order an envelope that it has rejected.
+        let (BroadcastError::Refused { info, .. }, true) = (error, self.is_crash_tolerant) else {
+            return None;
+        };
+        match Condition::from_info(info) {
+            // The channel has migrated to BFT.
+            Condition::OnlyTransactions => {
+                self.is_crash_tolerant = false;
+                return self
+                    .open()
+                    .await
+                    .ok()
+                    .filter(|link| link.kind != HeaderType::Message);
+            }
+            Condition::Maintenance if self.maintenance_since.is_none() => {
+                eprintln!("waiting for maintenance mode to end");
+                self.maintenance_since = Some(Instant::now());
+            }
+            condition if condition.is_not_taken() => {}
+            _ => return None,
+        }
+        if let Some(since) = self.maintenance_since {
+            if since.elapsed() >= self.timeout.unwrap_or(MAINTENANCE_TIMEOUT) {
+                return None;
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        } else if self.rejections + 1 < self.targets.len() {
+            eprintln!("{}: {info}; trying the next node", self.targets[0].address);
+            self.targets.rotate_left(1);
+            self.rejections += 1;
+        } else {
+            return None;
+        }
+        self.open().await.ok()
+    }
+}

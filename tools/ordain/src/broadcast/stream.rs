@@ -1,0 +1,200 @@
+//! Sends envelopes in order, and prints their acknowledgements.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::time::{Duration, Instant, SystemTime};
+
+use client::broadcast::BroadcastError;
+use serde::Serialize;
+use tokio::sync::mpsc;
+
+use super::Input;
+use super::route::{Link, Route};
+use crate::connect::NOTICE_DELAY;
+use crate::{Failure, output};
+
+/// Interval between checks for overdue responses.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// An idle stream is replaced after this time, because a proxy or NAT may have dropped it without a reset.
+const IDLE_MAX: Duration = Duration::from_millis(750);
+
+/// The output line for an acknowledged envelope.
+#[derive(Debug, Serialize)]
+struct AckLine {
+    /// Zero-based index of the envelope.
+    index: u64,
+    #[serde(flatten)]
+    name: EnvelopeName,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum EnvelopeName {
+    TxId(String),
+    File(String),
+}
+
+impl fmt::Display for EnvelopeName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::TxId(name) | Self::File(name)) = self;
+        f.write_str(name)
+    }
+}
+
+/// An in-flight envelope. It keeps its nonce, and so its ID, when it is signed again.
+struct Pending {
+    name: EnvelopeName,
+    input: Input,
+    nonce: [u8; 24],
+}
+
+pub(super) struct Stream {
+    route: Route,
+    link: Link,
+    has_link_ended: bool,
+    json: bool,
+    pending: VecDeque<Pending>,
+    acknowledged: u64,
+    /// Time of the last response, or of the first envelope after a pause.
+    active_at: Instant,
+    /// Whether the delay of the next response has been reported.
+    is_reported: bool,
+}
+
+impl Stream {
+    pub(super) async fn open(mut route: Route, json: bool) -> Result<Self, Failure> {
+        Ok(Self {
+            link: route.open().await?,
+            route,
+            has_link_ended: false,
+            json,
+            pending: VecDeque::new(),
+            acknowledged: 0,
+            active_at: Instant::now(),
+            is_reported: false,
+        })
+    }
+
+    pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<Input>) -> Result<(), Failure> {
+        let (mut checks, mut end) = (tokio::time::interval(POLL_INTERVAL), None);
+        while end.is_none() || !self.pending.is_empty() {
+            let has_capacity = self.pending.len() < self.route.options.in_flight_max;
+            tokio::select! {
+                biased;
+                response = self.link.responses.next(), if !self.has_link_ended => self.receive(response).await?,
+                _ = checks.tick() => self.check_delay()?,
+                input = inputs.recv(), if end.is_none() && has_capacity => end = match input {
+                    Some(input) => self.submit(input).await.err().map(Err),
+                    None => Some(Ok(())),
+                },
+            }
+        }
+        // Nodes log a stream that ends without a half-close.
+        drop(self.link.sender);
+        let _ = tokio::time::timeout(IDLE_MAX, self.link.responses.next()).await;
+        end.unwrap_or(Ok(()))
+    }
+
+    async fn submit(&mut self, input: Input) -> Result<(), Failure> {
+        if self.pending.is_empty() && (self.has_link_ended || self.active_at.elapsed() >= IDLE_MAX) {
+            (self.link, self.has_link_ended) = (self.route.open().await?, false);
+        }
+        self.send(input, rand::random()).await
+    }
+
+    async fn send(&mut self, input: Input, nonce: [u8; 24]) -> Result<(), Failure> {
+        let content = input.content.clone();
+        let (name, envelope) = if let Some(file) = &input.raw_file {
+            (EnvelopeName::File(file.clone()), content)
+        } else {
+            let signed = self
+                .route
+                .signer
+                .try_sign(self.link.kind, content, nonce, SystemTime::now())?;
+            (EnvelopeName::TxId(signed.tx_id.to_string()), signed.bytes)
+        };
+        if self.pending.is_empty() {
+            self.active_at = Instant::now();
+        }
+        self.pending.push_back(Pending { name, input, nonce });
+        let _ = self.link.sender.send(envelope).await; // the responses report why a stream has ended
+        Ok(())
+    }
+
+    async fn receive(&mut self, response: Result<Option<u64>, BroadcastError>) -> Result<(), Failure> {
+        (self.active_at, self.is_reported) = (Instant::now(), false);
+        match response {
+            _ if self.pending.is_empty() => self.has_link_ended = true,
+            Ok(Some(_)) => self.print_acknowledged()?,
+            Ok(None) => {
+                let (acknowledged, unanswered) = (self.acknowledged, self.pending.len() as u64);
+                return Err(self.failure(BroadcastError::Ended {
+                    acknowledged,
+                    unanswered,
+                }));
+            }
+            Err(error) => {
+                let link = self.route.after(&error).await;
+                self.link = link.ok_or_else(|| self.failure(error))?;
+                for Pending { input, nonce, .. } in std::mem::take(&mut self.pending) {
+                    self.send(input, nonce).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn print_acknowledged(&mut self) -> Result<(), Failure> {
+        let (Some(Pending { name, .. }), index) = (self.pending.pop_front(), self.acknowledged) else {
+            return Ok(());
+        };
+        self.acknowledged += 1;
+        self.route.succeeded();
+        if self.json {
+            return output::json(&AckLine { index, name });
+        }
+        output::line(name)
+    }
+
+    fn failure(&self, mut error: BroadcastError) -> Failure {
+        if error.is_outcome_unknown() {
+            self.print_unacknowledged();
+        }
+        // The error counts only the envelopes of the last stream.
+        if let BroadcastError::Refused { index, .. } = &mut error {
+            *index = self.acknowledged;
+        }
+        error.into()
+    }
+
+    /// Prints the ids of envelopes with an unknown outcome, so that the user can search for them.
+    fn print_unacknowledged(&self) {
+        for Pending { name, .. } in &self.pending {
+            eprintln!("unanswered: {name}");
+        }
+    }
+
+    /// Reports an overdue response, or fails after the timeout.
+    fn check_delay(&mut self) -> Result<(), Failure> {
+        let (from, count, late) = (&self.link.name, self.pending.len(), self.active_at.elapsed());
+        if count == 0 {
+            return Ok(());
+        }
+        if let Some(timeout) = self.route.timeout.filter(|timeout| late >= *timeout) {
+            self.print_unacknowledged();
+            let message = format!("no response from {from} within {timeout:?}; envelopes in flight: {count}");
+            return Err(Failure::new(message).hint(
+                "these envelopes may or may not be ordered: search for their ids with ordain find before \
+                 sending them again; ordain status shows whether the nodes are healthy",
+            ));
+        }
+        if late >= NOTICE_DELAY && !self.is_reported {
+            eprintln!(
+                "waiting for a response from {from}; envelopes in flight: {count}; ordain status shows \
+                 whether the nodes are healthy"
+            );
+            self.is_reported = true;
+        }
+        Ok(())
+    }
+}

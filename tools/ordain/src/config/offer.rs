@@ -1,0 +1,310 @@
+//! Offers a config update to one node after another. This is safe, because an update cannot be applied twice.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::broadcast::{self, BroadcastError, BroadcastOptions};
+use client::config_update::newest_config;
+use client::connection::Target;
+use client::connection_file::OrdererAddresses;
+use client::participation::{AdminClient, AdminError};
+use configtx::{Bundle, bft};
+use protos::status::{Condition, MESSAGE_TOO_LARGE};
+use protos::{ChannelId, ConfigSeq};
+use tokio::time::timeout;
+
+use super::session::Session;
+use crate::connect::{Wait, lenient_client};
+use crate::failure::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max};
+use crate::{Failure, admin_tls};
+
+/// Time without a response after which the next node is tried.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct Refusal {
+    pub(super) failure: Failure,
+    /// The node's reason, if a retry may succeed.
+    pub(super) temporary: Option<String>,
+}
+
+impl From<Failure> for Refusal {
+    fn from(failure: Failure) -> Self {
+        Self {
+            failure,
+            temporary: None,
+        }
+    }
+}
+
+/// Why a node has not accepted the update, from the most to the least informative.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    Temporary,
+    Invalid,
+    Unknown,
+    /// The node is unreachable, or lacks the channel.
+    Absent,
+}
+
+struct Rejection {
+    cause: Cause,
+    reason: String,
+    failure: Failure,
+}
+
+impl Rejection {
+    fn new(cause: Cause, error: impl Into<Failure>) -> Self {
+        let failure: Failure = error.into();
+        Self {
+            cause,
+            reason: failure.to_string(),
+            failure,
+        }
+    }
+}
+
+pub(super) struct Offer<'a> {
+    session: &'a Session,
+    /// Each node, with its admin listener if the update is submitted there.
+    nodes: Vec<(Target, Option<AdminClient>)>,
+    /// How many nodes must find the update invalid: more than f, or all if fewer are listed.
+    witnesses: usize,
+    may_be_faulty: bool,
+    /// The nodes that found the update invalid in the last round.
+    refusers: Vec<usize>,
+    /// Whether a node may have accepted the update without a response.
+    is_pending: bool,
+    reason: String,
+}
+
+impl<'a> Offer<'a> {
+    /// `admin` is the value of `--admin`.
+    pub(super) async fn new(
+        session: &'a Session,
+        admin: Option<&str>,
+        current: &Bundle,
+    ) -> Result<Self, Failure> {
+        let nodes = nodes(session, admin).await?;
+        let mut consenters = current
+            .orderer()
+            .is_bft()
+            .then(|| current.orderer().consenters.len());
+        if bft::faulty_max(nodes.len()) > 0 {
+            // `current` comes from a single node, which could hide the consensus type.
+            consenters = consenters.max(lenient_client(&session.file)?.bft_consenters().await);
+        }
+        let faulty = consenters.map_or(0, bft::faulty_max);
+        Ok(Self {
+            session,
+            witnesses: nodes.len().min(faulty + 1),
+            nodes,
+            may_be_faulty: faulty > 0,
+            refusers: Vec::new(),
+            is_pending: false,
+            reason: String::new(),
+        })
+    }
+
+    /// Tries each node once, until one accepts the update or enough find it invalid.
+    pub(super) async fn round(&mut self, sealed: Bytes) -> Result<(), Refusal> {
+        let mut rejections = Vec::new();
+        self.refusers.clear();
+        for node in 0..self.nodes.len() {
+            let response = self.send(node, sealed.clone());
+            let Err(rejection) = Wait::default()
+                .until("a response to the update", response)
+                .await?
+            else {
+                return Ok(());
+            };
+            self.is_pending |= rejection.cause == Cause::Unknown;
+            self.refusers
+                .extend((rejection.cause == Cause::Invalid).then_some(node));
+            rejections.push(rejection);
+            if self.refusers.len() == self.witnesses {
+                rejections.retain(|rejection| rejection.cause == Cause::Invalid);
+                break;
+            }
+        }
+        let rejection = rejections.into_iter().min_by_key(|rejection| rejection.cause);
+        let Rejection {
+            cause,
+            reason,
+            failure,
+        } = rejection.ok_or_else(|| Failure::usage("no node specified"))?;
+        self.reason.clone_from(&reason);
+        let temporary = (cause == Cause::Temporary).then_some(reason);
+        Err(Refusal { failure, temporary })
+    }
+
+    async fn send(&self, node: usize, sealed: Bytes) -> Result<(), Rejection> {
+        let (target, admin) = &self.nodes[node];
+        let response = match admin {
+            Some(admin) => {
+                timeout(
+                    RESPONSE_TIMEOUT,
+                    by_rest(admin, self.session.signer.channel(), sealed),
+                )
+                .await
+            }
+            None => timeout(RESPONSE_TIMEOUT, by_broadcast(target, sealed)).await,
+        };
+        let silent = || Failure::new(format!("no response from {}", target.address));
+        response.map_err(|_| Rejection::new(Cause::Unknown, silent()))?
+    }
+
+    /// Returns the last rejection, unless the rejections prove that the update for config `sequence` is in no block.
+    pub(super) async fn doubt(self, sequence: ConfigSeq) -> Option<String> {
+        if self.reason.is_empty() || !(self.is_pending || self.may_be_faulty) {
+            return None;
+        }
+        let mut is_proven = !self.is_pending && self.refusers.len() == self.witnesses;
+        // If a faulty member has ordered the update, correct ones reject it as outdated.
+        for &node in &self.refusers {
+            is_proven =
+                is_proven && timeout(RESPONSE_TIMEOUT, self.sequence(node)).await == Ok(Some(sequence));
+        }
+        (!is_proven).then_some(self.reason)
+    }
+
+    async fn sequence(&self, node: usize) -> Option<ConfigSeq> {
+        let connection = self.nodes[node].0.connect().await.ok()?;
+        Some(
+            newest_config(&connection, &self.session.signer)
+                .await
+                .ok()?
+                .bundle
+                .sequence(),
+        )
+    }
+}
+
+/// Returns each listed node once.
+async fn nodes(
+    session: &Session,
+    admin: Option<&str>,
+) -> Result<Vec<(Target, Option<AdminClient>)>, Failure> {
+    let (mut file, mut seen) = (session.file.clone(), std::collections::BTreeSet::new());
+    file.orderers.retain(|node| seen.insert(node.address.clone()));
+    match admin {
+        None => return Ok(file.targets()?.into_iter().map(|target| (target, None)).collect()),
+        Some("") => file.orderers.retain(|node| node.admin.is_some()),
+        Some(address) => {
+            file.orderers = vec![OrdererAddresses {
+                address: session.address()?.to_string(),
+                admin: Some(address.to_owned()),
+                operations: None,
+            }];
+        }
+    }
+    let admins = admin_tls::listeners(&file)
+        .await?
+        .into_iter()
+        .map(|(_, admin)| Some(admin));
+    Ok(file.targets()?.into_iter().zip(admins).collect())
+}
+
+async fn by_broadcast(target: &Target, sealed: Bytes) -> Result<(), Rejection> {
+    let connection = target
+        .connect()
+        .await
+        .map_err(|error| Rejection::new(Cause::Absent, error))?;
+    let Err(error) = broadcast::submit_all(&connection, BroadcastOptions::default(), [sealed]).await else {
+        return Ok(());
+    };
+    let (status, info) = match &error {
+        BroadcastError::Refused { status, info, .. } => (*status, info),
+        BroadcastError::Broken { source, .. } if source.message().contains(MESSAGE_TOO_LARGE) => {
+            return Err(Rejection::new(Cause::Invalid, error));
+        }
+        _ => return Err(Rejection::new(Cause::Unknown, error)),
+    };
+    let reason = format!("{} {info}", broadcast::status_name(status));
+    Err(Rejection {
+        cause: cause(info, error.is_passing()),
+        failure: Failure::new(format!("the node refused the update: {reason}")).hint(advice(status, info)),
+        reason,
+    })
+}
+
+async fn by_rest(admin: &AdminClient, channel: &ChannelId, sealed: Bytes) -> Result<(), Rejection> {
+    admin
+        .info(channel)
+        .await
+        .map_err(|error| Rejection::new(Cause::Absent, error))?;
+    admin
+        .update(sealed)
+        .await
+        .map(drop)
+        .map_err(|error| match &error {
+            AdminError::Refused { status, reason } => Rejection {
+                cause: cause(reason, *status == 503),
+                reason: reason.clone(),
+                failure: error.into(),
+            },
+            _ => Rejection::new(Cause::Unknown, error),
+        })
+}
+
+fn cause(info: &str, is_unavailable: bool) -> Cause {
+    match Condition::from_info(info) {
+        Condition::OutcomeUnknown | Condition::AlreadySubmitted => Cause::Unknown,
+        Condition::NoChannel => Cause::Absent,
+        Condition::LivenessUnknown | Condition::Unavailable => Cause::Temporary,
+        condition if is_unavailable && condition != Condition::ConfigRefused => Cause::Temporary,
+        _ => Cause::Invalid,
+    }
+}
+
+/// Returns advice for a rejection with this `common.Status` and reason.
+fn advice(status: i32, info: &str) -> &'static str {
+    let condition = Condition::from_info(info);
+    match status {
+        _ if condition == Condition::ConfigRefused => {
+            "this update can never be ordered; correct it and collect the signatures again"
+        }
+        400 if condition == Condition::InvalidCertificate => {
+            "the update was rejected because of a certificate, not a signature. A consenter's certificate \
+             must be valid and issued by a TLS CA in an orderer organisation's MSP; add a CA with ordain \
+             config set-org-msp"
+        }
+        400 if is_above_absolute_max(info) => ABOVE_ABSOLUTE_MAX,
+        403 => {
+            "the connection's identity must satisfy the channel's writers policy, and in maintenance mode \
+             the orderers' writers policy: use a connection file whose identity satisfies these policies"
+        }
+        503 => {
+            "the update was not ordered; submit it again shortly, or run ordain status to check whether the \
+             channel is ready"
+        }
+        _ => "run ordain config explain to see which signatures the policies require and who has signed",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_liveness_unknown(info: &str) -> bool {
+        cause(info, false) == Cause::Temporary
+    }
+
+    #[test]
+    fn temporary_and_permanent_refusals_are_distinguished() {
+        assert!(advice(503, "").contains("submit it again shortly"));
+        assert!(advice(503, "consensus refuses the config: policy").contains("never be ordered"));
+        assert!(advice(403, "").contains("writers policy"));
+        assert!(advice(400, "policy is not satisfied").contains("which signatures"));
+        let too_large = "message payload is 11 bytes and exceeds maximum allowed 10 bytes";
+        assert!(advice(400, too_large).contains("AbsoluteMaxBytes"));
+        let consenter = "consenter h:1 has invalid certificate: verifying tls client cert";
+        assert!(advice(400, consenter).contains("TLS CA"));
+        let alive =
+            |count| format!("is invalid: {count} out of 13 nodes are alive, configuration will result in");
+        assert!(is_liveness_unknown(&alive(0)));
+        assert!(!is_liveness_unknown(&alive(10)));
+        let not_yet_known =
+            "it is not known yet which consenters are alive: the leader has not told this node";
+        assert!(is_liveness_unknown(not_yet_known));
+    }
+}
