@@ -33,6 +33,8 @@ works "a network" "$INTEROP_ORDAIN" network init "$network" \
     --nodes "127.0.0.1:${port[0]},127.0.0.1:${port[1]},127.0.0.1:${port[2]}"
 for number in 1 2 3; do start "$number"; done
 works "the join" timeout 30 bash -c "until '$INTEROP_ORDAIN' channel join -c '$network/connection.json'; do sleep 0.2; done"
+# Keeps submissions in flight while the nodes are killed.
+works "slow blocks" "$INTEROP_ORDAIN" config set-batch --timeout 2s --yes -c "$network/connection.json"
 
 "$python/python" lib/clients.py "$network/connection.json" $count \
     >"$network/python.log" 2>&1 &

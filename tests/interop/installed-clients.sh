@@ -31,8 +31,6 @@ python=$(dirname "$(lib/build.sh python)")/python
 project=$(dirname "$(lib/build.sh node)")
 read -ra port <<<"$(node lib/free-ports.js 2)"
 works "a network" "$INTEROP_ORDAIN" network init "$network" --nodes "127.0.0.1:${port[0]},127.0.0.1:${port[1]}"
-# Without this, each of about 30 sequential submissions waits for the batch timeout of 2 s.
-export ORDERER_GENERAL_BROADCAST_CUTWHENIDLE=true
 for number in 1 2; do
     (cd "$network/orderer$number" && ORDERER_FILELEDGER_SEGMENTSIZE='4 KB' exec "$INTEROP_ORDERER" >log 2>&1) &
     nodes+=($!)

@@ -1,0 +1,14 @@
+#!/usr/bin/env bash
+# Runs the table of conditions in docs/applications.md against the SDK, `ordain`, Python and Node.js. Without
+# INTEROP_ALL_CONDITIONS, runs only some of the rows that need no timeouts.
+source lib/check.sh
+
+python=$(dirname "$(lib/build.sh python)")/python
+NODE_PATH=$(dirname "$(lib/build.sh node)")/node_modules
+INTEROP_SDK=$(dirname "$(lib/build.sh rust)")/conditions
+export NODE_PATH INTEROP_SDK
+
+raft=(no_channel maintenance expired) bft=(closed_connection)
+[[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || raft=() bft=()
+works "the table on Raft" "$python" -B lib/conditions/table.py etcdraft "${raft[@]}"
+works "the table on BFT" "$python" -B lib/conditions/table.py BFT "${bft[@]}"

@@ -1,0 +1,229 @@
+"""table.py CONSENSUS [ROW...] : runs the table of conditions in docs/applications.md against every client."""
+
+import http.cookiejar
+import os
+import shutil
+import signal
+import sys
+import time
+import urllib.parse
+import urllib.request
+from collections.abc import Callable
+from contextlib import ExitStack
+from datetime import timedelta
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from network import Network, Process, Proxy
+
+HERE = Path(__file__).resolve().parent
+LIBRARIES = [[os.environ["INTEROP_SDK"]], [sys.executable, str(HERE / "driver.py")], ["node", str(HERE / "driver.js")]]
+TX_ID = "^[0-9a-f]{64}$"
+READS = ["deliver", "block 2", "find {}", "proof {}", "backup -o copy", "bench --read", "config fetch"]
+"""Commands that use Deliver. The argument is an early transaction."""
+ADMIN_READS = ["channel list", "channel info", "channel fetch 2 -o two.block"]
+WRITES = [
+    "bench -n 20",
+    "config set-batch --max-messages 77 --yes",
+    "config set-batch --max-messages 78 --yes --admin",
+    "config set-batch --max-messages 79 --output update.pb",
+    "channel update --envelope update.pb",
+]
+"""All config commands submit as `set-batch` does."""
+REPORTS = ["status --once", "doctor", "node log-level"]
+"""Commands that address every node, and so may fail. They must still report on the healthy ones."""
+
+
+def writers(network: Network) -> list[Process]:
+    libraries = [Process(network, [*library, "submit", "connection.json"]) for library in LIBRARIES]
+    return [*libraries, network.ordain("broadcast --acknowledge committed")]
+
+
+def readers(network: Network) -> list[Process]:
+    libraries = [Process(network, [*library, "follow", "connection.json"]) for library in LIBRARIES]
+    return [*libraries, network.ordain("deliver --follow")]
+
+
+class Clients:
+    """A running writer and reader of each kind."""
+
+    def __init__(self, network: Network) -> None:
+        self.writers, self.readers, self.rounds = writers(network), readers(network), 0
+        self.ids: list[str] = []
+        self.send()
+        self.confirm()
+
+    def send(self) -> None:
+        self.rounds += 1
+        for writer in self.writers:
+            writer.send("x" * 5000)
+
+    def confirm(self) -> None:
+        """Every reader gets every transaction once."""
+        self.ids = [tx_id for writer in self.writers for tx_id in writer.expect(TX_ID, self.rounds)]
+        for reader in self.readers:
+            for tx_id in self.ids:
+                assert len(reader.expect(tx_id)) == 1, f"{tx_id} is repeated: {reader}"
+
+
+def assert_unaffected(network: Network, cause: Callable[[], object]) -> Clients:
+    """Running clients continue after `cause`, and new ones work."""
+    running = Clients(network)
+    cause()
+    network.until_ordering()
+    time.sleep(1)  # makes the clients idle
+    running.send()
+    Clients(network)
+    running.confirm()
+    reports = [network.ordain(command) for command in REPORTS]
+    for process in [network.ordain(command.format(running.ids[0])) for command in READS + ADMIN_READS]:
+        assert process.status() == 0, process
+    assert_console_reads(network)
+    for report in reports:
+        assert report.status() in (0, 1, 3) and report.output(), report
+    for command in WRITES:
+        network.succeed(command)
+    return running
+
+
+def assert_console_reads(network: Network) -> None:
+    link = network.ordain("console").expect(r"http://\S+")[0]
+    cookies = urllib.request.HTTPCookieProcessor(http.cookiejar.CookieJar())
+    browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), cookies)
+    browser.open(link)
+    assert browser.open(urllib.parse.urljoin(link, "/api/blocks/2")).status == 200
+
+
+def assert_fail(processes: list[Process], explanation: str, line: str = "x") -> None:
+    for process in processes:
+        process.send(line)
+    for process in processes:
+        assert process.status() == 1, process
+        process.expect(explanation)
+
+
+def reading_commands(network: Network) -> list[Process]:
+    return [network.ordain(command.format("0" * 64)) for command in [*READS, *WRITES[:2], "console"]]
+
+
+def dead(network: Network) -> None:
+    assert_unaffected(network, network.nodes[0].kill)
+
+
+def silent(network: Network) -> None:
+    network.add_proxies()
+    assert_unaffected(network, lambda: setattr(network.proxies[0], "is_silent", True))
+
+
+def paused(network: Network) -> None:
+    clients = assert_unaffected(network, lambda: network.nodes[0].child.send_signal(signal.SIGSTOP))
+    network.nodes[0].child.send_signal(signal.SIGCONT)
+    network.until_ordering()
+    clients.send()
+    clients.confirm()
+
+
+def full(network: Network) -> None:
+    assert_unaffected(network, lambda: network.restart(0, ORDERER_GENERAL_DISKGUARD_MINFREE="1000000 GB"))
+
+
+def pruned(network: Network) -> None:
+    def prune() -> None:
+        for _ in range(4):
+            network.succeed("broadcast --acknowledge committed genesis.block")
+        network.succeed("channel prune mychannel --older-than 0s --last-copy")
+        assert network.ordain(f"block 2 --orderer 127.0.0.1:{network.ports[0]}").status() == 1
+
+    assert_unaffected(network, prune)
+
+
+def removed(network: Network) -> None:
+    assert_unaffected(network, lambda: network.succeed(f"config remove-consenter 127.0.0.1:{network.ports[0]} --yes"))
+
+
+def no_channel(network: Network) -> None:
+    def wipe() -> None:
+        network.nodes[0].kill()
+        shutil.rmtree(network.folder / "orderer1/data")
+        network.restart(0)
+
+    assert_unaffected(network, wipe)
+
+
+def closed_connection(network: Network) -> None:
+    network.add_proxies()
+    assert_unaffected(network, lambda: list(map(Proxy.close_connections, network.proxies)))
+
+
+def lost_connection(network: Network) -> None:
+    network.add_proxies()
+    assert_unaffected(network, lambda: list(map(Proxy.forget_connections, network.proxies)))
+
+
+def maintenance(network: Network) -> None:
+    clients = Clients(network)
+    network.succeed("config maintenance on --yes")
+    for port in network.ports:
+        network.ordain(f"deliver --follow --timeout 1s --orderer 127.0.0.1:{port}").status()
+    if network.is_bft:
+        assert_fail([clients.writers.pop()], "maintenance")
+    clients.send()
+    assert_fail(reading_commands(network), "maintenance")
+    network.succeed("config maintenance off --yes")
+    clients.confirm()
+
+
+def expired(network: Network) -> None:
+    organisation = network.folder / "crypto/peerOrganizations/org1.example.com"
+    (file,), (key_file,) = organisation.glob("users/User1*/msp/signcerts/*"), organisation.glob("ca/*_sk")
+    old = x509.load_pem_x509_certificate(file.read_bytes())
+    key = serialization.load_pem_private_key(key_file.read_bytes(), None)
+    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    start = old.not_valid_before_utc
+    new = x509.CertificateBuilder(
+        old.issuer, old.subject, old.public_key(), 1, start, start + timedelta(seconds=5), list(old.extensions)
+    )
+    file.write_bytes(new.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM))
+    assert_fail(writers(network) + readers(network) + reading_commands(network), "expired")
+
+
+def wrong_clock(network: Network) -> None:
+    # Every clock is wrong by more than this.
+    network.restart_all(ORDERER_GENERAL_AUTHENTICATION_TIMEWINDOW="1ns")
+    network.until_ordering()
+    assert_fail(readers(network) + reading_commands(network), "clock")
+    for writer in writers(network):
+        writer.send("x")
+        writer.expect(TX_ID)
+
+
+def oversized(network: Network) -> None:
+    network.succeed("config set-batch --absolute-bytes 200000 --preferred-bytes 100000 --yes")
+    network.restart_all(ORDERER_GENERAL_MAXRECVMSGSIZE="1000000")
+    network.until_ordering()
+    assert_fail(writers(network), "[Rr]efused.*exceeds maximum allowed", "x" * 300_000)
+    assert_fail(writers(network), "MaxRecvMsgSize", "x" * 2_000_000)
+
+
+NODE_ROWS = [dead, silent, paused, full, pruned, removed, no_channel]
+ROWS = [*NODE_ROWS, closed_connection, lost_connection, maintenance, expired, wrong_clock, oversized]
+
+
+def main(consensus: str, *names: str) -> int:
+    rows, failures = {row.__name__: row for row in ROWS}, 0
+    for name in names or rows:
+        try:
+            with ExitStack() as cleanup:
+                rows[name](Network(Path(os.environ["INTEROP_FOLDER"], f"{consensus}-{name}"), consensus, cleanup))
+            print("pass", consensus, name, flush=True)
+        except AssertionError as error:
+            failures += 1
+            print("FAIL", consensus, name, error, flush=True)
+    return failures
+
+
+# Stops the nodes when the runner's timeout ends this script.
+signal.signal(signal.SIGTERM, signal.default_int_handler)
+sys.exit(main(*sys.argv[1:]))
