@@ -11,4 +11,4 @@ export NODE_PATH INTEROP_SDK
 raft=(no_channel maintenance expired) bft=(closed_connection)
 [[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || raft=() bft=()
 works "the table on Raft" "$python" -B lib/conditions/table.py etcdraft "${raft[@]}"
-works "the table on BFT" "$python" -B lib/conditions/table.py BFT "${bft[@]}"
+works "the table on BFT" "$python" -B lib/conditions/table.py bft "${bft[@]}"

@@ -101,7 +101,7 @@ class Network:
     """A channel on three Raft nodes or four BFT nodes."""
 
     def __init__(self, folder: Path, consensus: str, cleanup: ExitStack) -> None:
-        self.folder, self.cleanup, self.is_bft = folder, cleanup, consensus == "BFT"
+        self.folder, self.cleanup, self.is_bft = folder, cleanup, consensus == "bft"
         finder = ["node", str(Path(__file__).parent / "../free-ports.js"), "4" if self.is_bft else "3"]
         self.ports = [int(port) for port in subprocess.check_output(finder).split()]
         nodes = ",".join(f"127.0.0.1:{port}" for port in self.ports)

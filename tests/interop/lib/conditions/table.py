@@ -6,6 +6,7 @@ import shutil
 import signal
 import sys
 import time
+import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Callable
@@ -14,8 +15,8 @@ from datetime import timedelta
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from network import Network, Process, Proxy
 
 HERE = Path(__file__).resolve().parent
@@ -24,8 +25,8 @@ TX_ID = "^[0-9a-f]{64}$"
 READS = ["deliver", "block 2", "find {}", "proof {}", "backup -o copy", "bench --read", "config fetch"]
 """Commands that use Deliver. The argument is an early transaction."""
 ADMIN_READS = ["channel list", "channel info", "channel fetch 2 -o two.block"]
+BENCH = "bench -n 20"
 WRITES = [
-    "bench -n 20",
     "config set-batch --max-messages 77 --yes",
     "config set-batch --max-messages 78 --yes --admin",
     "config set-batch --max-messages 79 --output update.pb",
@@ -68,7 +69,7 @@ class Clients:
                 assert len(reader.expect(tx_id)) == 1, f"{tx_id} is repeated: {reader}"
 
 
-def assert_unaffected(network: Network, cause: Callable[[], object]) -> Clients:
+def assert_unaffected(network: Network, cause: Callable[[], object], bench_error: str = "") -> Clients:
     """Running clients continue after `cause`, and new ones work."""
     running = Clients(network)
     cause()
@@ -80,20 +81,27 @@ def assert_unaffected(network: Network, cause: Callable[[], object]) -> Clients:
     reports = [network.ordain(command) for command in REPORTS]
     for process in [network.ordain(command.format(running.ids[0])) for command in READS + ADMIN_READS]:
         assert process.status() == 0, process
-    assert_console_reads(network)
+    assert '"number":2' in console(network, "/api/blocks/2")
     for report in reports:
         assert report.status() in (0, 1, 3) and report.output(), report
+    if bench_error:
+        assert_fail([network.ordain(BENCH)], bench_error)
+    else:
+        network.succeed(BENCH)
     for command in WRITES:
         network.succeed(command)
     return running
 
 
-def assert_console_reads(network: Network) -> None:
+def console(network: Network, path: str) -> str:
     link = network.ordain("console").expect(r"http://\S+")[0]
     cookies = urllib.request.HTTPCookieProcessor(http.cookiejar.CookieJar())
     browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), cookies)
     browser.open(link)
-    assert browser.open(urllib.parse.urljoin(link, "/api/blocks/2")).status == 200
+    try:
+        return str(browser.open(urllib.parse.urljoin(link, path)).read())
+    except urllib.error.HTTPError as error:
+        return str(error.read())
 
 
 def assert_fail(processes: list[Process], explanation: str, line: str = "x") -> None:
@@ -104,8 +112,9 @@ def assert_fail(processes: list[Process], explanation: str, line: str = "x") -> 
         process.expect(explanation)
 
 
-def reading_commands(network: Network) -> list[Process]:
-    return [network.ordain(command.format("0" * 64)) for command in [*READS, *WRITES[:2], "console"]]
+def assert_commands_fail(network: Network, explanation: str) -> None:
+    assert_fail([network.ordain(command.format("0" * 64)) for command in [*READS, BENCH, WRITES[0]]], explanation)
+    assert explanation in (page := console(network, "/api/blocks/1")), page
 
 
 def dead(network: Network) -> None:
@@ -126,7 +135,8 @@ def paused(network: Network) -> None:
 
 
 def full(network: Network) -> None:
-    assert_unaffected(network, lambda: network.restart(0, ORDERER_GENERAL_DISKGUARD_MINFREE="1000000 GB"))
+    error = "" if network.is_bft else "intake is paused"
+    assert_unaffected(network, lambda: network.restart(0, ORDERER_GENERAL_DISKGUARD_MINFREE="1000000 GB"), error)
 
 
 def pruned(network: Network) -> None:
@@ -170,7 +180,7 @@ def maintenance(network: Network) -> None:
     if network.is_bft:
         assert_fail([clients.writers.pop()], "maintenance")
     clients.send()
-    assert_fail(reading_commands(network), "maintenance")
+    assert_commands_fail(network, "maintenance")
     network.succeed("config maintenance off --yes")
     clients.confirm()
 
@@ -180,20 +190,22 @@ def expired(network: Network) -> None:
     (file,), (key_file,) = organisation.glob("users/User1*/msp/signcerts/*"), organisation.glob("ca/*_sk")
     old = x509.load_pem_x509_certificate(file.read_bytes())
     key = serialization.load_pem_private_key(key_file.read_bytes(), None)
-    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    assert isinstance(key, ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey)
     start = old.not_valid_before_utc
     new = x509.CertificateBuilder(
         old.issuer, old.subject, old.public_key(), 1, start, start + timedelta(seconds=5), list(old.extensions)
     )
-    file.write_bytes(new.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM))
-    assert_fail(writers(network) + readers(network) + reading_commands(network), "expired")
+    file.write_bytes(new.sign(key, old.signature_hash_algorithm).public_bytes(serialization.Encoding.PEM))
+    assert_fail(writers(network) + readers(network), "expired")
+    assert_commands_fail(network, "expired")
 
 
 def wrong_clock(network: Network) -> None:
     # Every clock is wrong by more than this.
     network.restart_all(ORDERER_GENERAL_AUTHENTICATION_TIMEWINDOW="1ns")
     network.until_ordering()
-    assert_fail(readers(network) + reading_commands(network), "clock")
+    assert_fail(readers(network), "clock")
+    assert_commands_fail(network, "clock")
     for writer in writers(network):
         writer.send("x")
         writer.expect(TX_ID)
