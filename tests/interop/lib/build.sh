@@ -8,11 +8,11 @@ cd "$(dirname "$0")/.."
 language=$1
 if [[ $language == rust ]]; then
     # Cargo tracks changes itself. With these flags it builds the crates as it does for the tests.
-    cargo build --quiet --locked --workspace --example hello --manifest-path ../../Cargo.toml
+    cargo build --quiet --locked --workspace --example hello --example conditions --manifest-path ../../Cargo.toml
     echo "$(cd "${CARGO_TARGET_DIR:-../../target}" && pwd)/debug/examples/hello"
     exit
 fi
-mapfile -t sources < <(find "../../examples/$language" -name node_modules -prune -o -name __pycache__ -prune -o -type f -print | sort)
+mapfile -t sources < <(find "../../examples/$language/" -name node_modules -prune -o -name __pycache__ -prune -o -type f -print | sort)
 sources+=(lib/build.sh lib/debian.sh "lib/build-$language.sh" ../../protos/proto/*/*.proto)
 key=$(cat "${sources[@]}" | sha256sum | cut -c1-16)
 built=${CARGO_TARGET_DIR:-$PWD/../../target}/interop-examples

@@ -1,0 +1,74 @@
+'use strict';
+// The position of an application in the chain, in a file that survives a crash.
+
+const { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeFileSync } = require('node:fs');
+const { dirname } = require('node:path');
+const { FileError } = require('./errors.js');
+
+/**
+ * A position in a chain. The block header's hash identifies the chain, and the index in the block starts at 0.
+ * @typedef {{ channel: string, block: number, hash: string, index: number }} Place
+ */
+
+/** A file that stores the last transaction that an application processed. Compatible with the `sdk` crate. */
+class Cursor {
+  #path;
+  /** @type {Place | undefined} */
+  place;
+
+  /**
+   * Reads the file. If it does not exist, the cursor starts at the channel's first transaction.
+   * @param {string} path
+   */
+  constructor(path) {
+    if (typeof path !== 'string') throw new TypeError(`a cursor needs the path of its file, not ${typeof path}`);
+    this.#path = path;
+    try {
+      this.place = JSON.parse(readFileSync(path, 'utf8'));
+    } catch (error) {
+      if (!(error instanceof Error && 'code' in error && error.code === 'ENOENT')) throw this.#wrong(error);
+      return;
+    }
+    const { channel, block, hash, index } = this.place ?? {};
+    const isPlace = typeof channel === 'string' && typeof hash === 'string';
+    if (!isPlace || ![block, index].every((number) => Number.isSafeInteger(number) && Number(number) >= 0))
+      throw this.#wrong('not a valid cursor file');
+  }
+
+  /**
+   * Marks this transaction as processed. Blocks until the file is synced to disk.
+   * @param {{ place: Place }} transaction
+   */
+  save(transaction) {
+    if (!transaction?.place?.hash) throw new TypeError('a cursor saves a transaction from follow()');
+    const aside = `${this.#path}.new`;
+    synced(aside, 'w', (file) => writeFileSync(file, JSON.stringify(transaction.place)));
+    renameSync(aside, this.#path);
+    // The rename is durable once the directory is synced.
+    synced(dirname(this.#path), 'r', () => {});
+    this.place = transaction.place;
+  }
+
+  /** @param {unknown} reason */
+  #wrong(reason) {
+    return new FileError(`cursor ${this.#path}: ${reason}; to begin with the first transaction, delete it`);
+  }
+}
+
+/**
+ * Opens a path, runs an operation on it, and syncs it before returning.
+ * @param {string} path
+ * @param {'r' | 'w'} mode
+ * @param {(file: number) => void} work
+ */
+function synced(path, mode, work) {
+  const file = openSync(path, mode);
+  try {
+    work(file);
+    fsyncSync(file);
+  } finally {
+    closeSync(file);
+  }
+}
+
+module.exports = { Cursor };

@@ -1,0 +1,232 @@
+'use strict';
+// Calls to one orderer.
+
+const { isIP } = require('node:net');
+const { checkServerIdentity } = require('node:tls');
+const grpc = require('@grpc/grpc-js');
+const { connectionAdvice } = require('./connection-file.js');
+const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
+const { Block, Message, Status, encode, statusName } = require('./messages.js');
+const { Answer, DELIVER_CAUSES, Disposition, Text } = require('./statuses.js');
+
+// All times are in milliseconds.
+
+/** Timeout for connecting, and for requests that need no consensus. */
+const CONNECT = 5_000;
+/** Response timeout. */
+const SILENCE = 10_000;
+/** An orderer that takes longer to respond is not waited for if others have responded. */
+const SLOW = 500;
+/** Bytes per millisecond, by which the timeout of a submission grows. */
+const UPLOAD_RATE_MIN = 500;
+const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL, RESOURCE_EXHAUSTED, UNAVAILABLE } = grpc.status;
+const NO_RESPONSE = [CANCELLED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE];
+
+/** No new block arrived within the timeout. */
+class IdleError extends UnavailableError {}
+
+/** @param {Buffer} bytes */
+const unchanged = (bytes) => bytes;
+
+/** One orderer of the connection file. */
+class Orderer {
+  /** Whether the orderer has failed to respond, and has not responded since. */
+  isSuspect = false;
+  pingedAt = -Infinity;
+  #heardAt = -Infinity;
+  #file;
+  #client;
+  /** @type {Set<grpc.ClientReadableStream<Buffer>>} */
+  #streams = new Set();
+  #isClosed = false;
+  #wasInMaintenance = false;
+
+  /** @param {string} address @param {import('./connection-file.js').Connection} file */
+  constructor(address, file) {
+    this.address = address;
+    this.#file = file;
+    this.#client = this.#connect();
+  }
+
+  #connect() {
+    /** @type {grpc.ClientOptions} */
+    const options = {
+      'grpc.max_receive_message_length': -1, // blocks may exceed the default of 4 MB
+      'grpc.max_reconnect_backoff_ms': 2000,
+      'grpc.use_local_subchannel_pool': 1, // otherwise a new client reuses a dead connection
+    };
+    const { tls } = this.#file;
+    if (!tls) return new grpc.Client(this.address, grpc.credentials.createInsecure(), options);
+    const name = tls.serverName ?? this.address.replace(/^\[|\]?:\d+$/g, '');
+    // Node.js warns about an IP address as the server name and does not send it. It is still verified.
+    options['grpc.ssl_target_name_override'] = isIP(name) ? 'localhost' : name;
+    const credentials = grpc.credentials.createSsl(tls.ca, tls.key, tls.certificate, {
+      checkServerIdentity: (_, certificate) => checkServerIdentity(name, certificate),
+    });
+    return new grpc.Client(this.address, credentials, options);
+  }
+
+  /** Closes the connection and cancels its calls. */
+  close() {
+    this.#isClosed = true;
+    this.#disconnect();
+  }
+
+  #disconnect() {
+    this.isSuspect = true;
+    for (const stream of this.#streams) stream.cancel();
+    this.#client.close();
+  }
+
+  /** Rejects unless the orderer responds. Without this, a message that was never sent looks like a lost one. */
+  async ping(unlessHeardWithin = 0) {
+    this.pingedAt = performance.now();
+    if (!this.isSuspect && this.pingedAt - this.#heardAt < unlessHeardWithin) return;
+    try {
+      await only(this.#call('/grpc.health.v1.Health/Check', Buffer.alloc(0), CONNECT));
+    } catch (error) {
+      if (error instanceof ClosedError) throw error;
+      if (isServiceError(error) && NO_RESPONSE.includes(error.code)) throw new UnavailableError(this.#describe(error));
+    }
+  }
+
+  /**
+   * Sends a request, and waits until its envelope is in a durable block.
+   * @param {Buffer} request
+   * @param {boolean} isIdempotent
+   */
+  async submit(request, isIdempotent) {
+    const metadata = new grpc.Metadata();
+    if (isIdempotent) metadata.set('x-idempotent', 'true');
+    else metadata.set('x-acknowledge', 'committed');
+    const timeout = SILENCE + Math.floor(request.length / UPLOAD_RATE_MIN);
+    try {
+      const response = await only(this.#call('/orderer.AtomicBroadcast/Broadcast', request, timeout, { metadata }));
+      return Answer.read(response, isIdempotent);
+    } catch (error) {
+      if (error instanceof RangeError) return new Answer(Disposition.UNKNOWN, `${this.address} sent no valid response`);
+      if (!isServiceError(error)) throw error;
+      if (error.code === RESOURCE_EXHAUSTED && error.details.includes(Text.MESSAGE_TOO_LARGE)) {
+        return new Answer(Disposition.INVALID, error.details, Status.REQUEST_ENTITY_TOO_LARGE);
+      }
+      return new Answer(Disposition.UNKNOWN, this.#describe(error));
+    }
+  }
+
+  /**
+   * Requests blocks.
+   * @param {Buffer} request
+   * @param {number} timeMax
+   * @returns {AsyncGenerator<Block, void>}
+   */
+  async *deliver(request, timeMax, mayIdle = false) {
+    try {
+      for await (const response of this.#call('/orderer.AtomicBroadcast/Deliver', request, timeMax, { mayIdle })) {
+        const message = new Message(response);
+        const status = message.number(1);
+        if (status === Status.SUCCESS) return;
+        if (status) throw await this.#deliverError(status);
+        yield new Block(message.bytes(2));
+      }
+    } catch (error) {
+      if (error instanceof RangeError) throw new UntrustedError(`${this.address} sent no block: ${error.message}`);
+      if (!isServiceError(error)) throw error;
+      const Kind = mayIdle && error.code === DEADLINE_EXCEEDED ? IdleError : UnavailableError;
+      throw new Kind(this.#describe(error), { cause: error });
+    }
+  }
+
+  /**
+   * Requests one block.
+   * @param {Buffer} request
+   * @param {number} timeMax
+   */
+  async block(request, timeMax) {
+    for await (const block of this.deliver(request, timeMax)) return block;
+    throw new UnavailableError(`${this.address} sent no block`);
+  }
+
+  /** @param {number} status */
+  async #deliverError(status) {
+    if (status === Status.FORBIDDEN && (await this.#isInMaintenance())) {
+      return new UnavailableError(`${this.address}: the channel is in maintenance mode`);
+    }
+    const cause = DELIVER_CAUSES[status] ?? "see the node's log";
+    const message = `${this.address} delivers no blocks: ${statusName(status)}: ${cause}`;
+    if (status === Status.SERVICE_UNAVAILABLE) return new UnavailableError(message);
+    return new RefusedError(message, { status });
+  }
+
+  /** Only Broadcast reports the mode. The probe has a malformed signature header, so it cannot be ordered. */
+  async #isInMaintenance() {
+    const header = encode({ 1: encode({ 1: 3, 4: this.#file.signer.channel }), 2: Buffer.of(0xff) });
+    const { reason } = await this.submit(encode({ 1: encode({ 1: header }) }), false);
+    // The mode may have ended between the refusal and the probe.
+    const was = this.#wasInMaintenance;
+    this.#wasInMaintenance = reason.startsWith(Text.MAINTENANCE);
+    return this.#wasInMaintenance || was;
+  }
+
+  /**
+   * Yields the responses to one request. The call is cancelled when the caller stops reading.
+   * @param {string} path
+   * @param {Buffer} request
+   * @param {number} timeout
+   * @returns {AsyncGenerator<Buffer, void>}
+   */
+  async *#call(path, request, timeout, { metadata = new grpc.Metadata(), mayIdle = false } = {}) {
+    if (this.#isClosed) throw new ClosedError();
+    const [client, started, options] = [this.#client, performance.now(), { deadline: Date.now() + timeout }];
+    const stream = client.makeServerStreamRequest(path, unchanged, unchanged, request, metadata, options);
+    this.#streams.add(stream);
+    try {
+      for await (const response of stream) {
+        [this.#heardAt, this.isSuspect] = [performance.now(), false];
+        yield response;
+      }
+    } catch (error) {
+      if (this.#isClosed) throw new ClosedError();
+      if (isServiceError(error) && error.code !== DEADLINE_EXCEEDED) {
+        this.isSuspect = NO_RESPONSE.includes(error.code);
+      } else if (!mayIdle && this.#heardAt < started && client === this.#client) {
+        // A proxy or NAT may have dropped the connection without a reset.
+        this.#disconnect();
+        this.#client = this.#connect();
+      }
+      throw error;
+    } finally {
+      this.#streams.delete(stream);
+      stream.on('error', () => {}); // reports only that the call was cancelled
+      stream.cancel();
+    }
+  }
+
+  /** @param {grpc.ServiceError} error */
+  #describe(error) {
+    return `no response from ${this.address}: ${error.details}; ${connectionAdvice(this.#file)}`;
+  }
+}
+
+/**
+ * Reading to the end avoids a cancellation, which orderers log.
+ * @param {AsyncIterable<Buffer>} responses
+ */
+async function only(responses) {
+  let first;
+  for await (const response of responses) {
+    if (first) throw new RangeError('more than one response');
+    first = response;
+  }
+  if (!first) throw new RangeError('no response');
+  return first;
+}
+
+/**
+ * @param {unknown} error
+ * @returns {error is grpc.ServiceError}
+ */
+function isServiceError(error) {
+  return error instanceof Error && 'code' in error && 'details' in error;
+}
+
+module.exports = { CONNECT, IdleError, Orderer, SILENCE, SLOW };

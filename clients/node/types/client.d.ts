@@ -1,0 +1,49 @@
+export type SignedTransaction = import("./transaction.js").SignedTransaction;
+export class Client {
+    /**
+     * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
+     * @param {string} connectionFile
+     * @param {{ patience?: number }} [options]
+     */
+    constructor(connectionFile: string, options?: {
+        patience?: number;
+    });
+    /** Closes the connections, which ends `follow`. Safe to call twice. */
+    close(): void;
+    /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
+    height(): Promise<number>;
+    /**
+     * Signs a transaction without sending it. Save its ID to find it if your program exits before the response.
+     * @param {string | Uint8Array} data
+     * @returns {SignedTransaction}
+     */
+    sign(data: string | Uint8Array): SignedTransaction;
+    /**
+     * Submits a transaction and resolves to its ID once it is in a block. It is ordered only once.
+     * @param {string | Uint8Array | SignedTransaction} data
+     */
+    submit(data: string | Uint8Array | SignedTransaction): Promise<string>;
+    /**
+     * Like `submit`, but also returns the block and the index of the transaction.
+     * @param {string | Uint8Array | SignedTransaction} data
+     */
+    submitWithReceipt(data: string | Uint8Array | SignedTransaction): Promise<import("./transaction.js").Receipt>;
+    /**
+     * Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
+     *
+     * Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel is
+     * not ordering. After an error, follow again from the cursor.
+     *
+     * `dropRepeats` skips a transaction whose ID is among the last 200,000 that this call has read.
+     * @param {number | Cursor} [start]
+     * @param {{ dropRepeats?: boolean }} [options]
+     * @returns {AsyncGenerator<import('./transaction.js').Transaction, void>}
+     */
+    follow(start?: number | Cursor, options?: {
+        dropRepeats?: boolean;
+    }): AsyncGenerator<import("./transaction.js").Transaction, void>;
+    /** For `using client = new Client(file)`. */
+    [Symbol.dispose](): void;
+    #private;
+}
+import { Cursor } from "./cursor.js";

@@ -1,0 +1,68 @@
+export type TlsFiles = {
+    ca: string;
+    certificate?: string | undefined;
+    key?: string | undefined;
+    server_name?: string | undefined;
+};
+export type Settings = {
+    channel: string;
+    genesis?: string | undefined;
+    identity: {
+        msp_id: string;
+        msp: string;
+    };
+    tls?: TlsFiles | undefined;
+    orderers: {
+        address: string;
+    }[];
+};
+/**
+ * The loaded contents of a connection file. `tls` is absent without TLS.
+ */
+export type Connection = {
+    signer: Signer;
+    addresses: string[];
+    genesis?: Block | undefined;
+    tls?: {
+        ca: Buffer;
+        certificate: Buffer | null;
+        key: Buffer | null;
+        serverName?: string;
+    } | undefined;
+};
+/**
+ * The next step after a failed connection.
+ * @param {Connection} connection
+ */
+export function connectionAdvice({ tls }: Connection): string;
+/**
+ * @typedef {object} TlsFiles
+ * @property {string} ca
+ * @property {string} [certificate]
+ * @property {string} [key]
+ * @property {string} [server_name]
+ */
+/**
+ * @typedef {object} Settings
+ * @property {string} channel
+ * @property {string} [genesis]
+ * @property {{ msp_id: string, msp: string }} identity
+ * @property {TlsFiles} [tls]
+ * @property {{ address: string }[]} orderers
+ */
+/**
+ * The loaded contents of a connection file. `tls` is absent without TLS.
+ * @typedef {object} Connection
+ * @property {Signer} signer
+ * @property {string[]} addresses
+ * @property {Block} [genesis]
+ * @property {{ ca: Buffer, certificate: Buffer | null, key: Buffer | null, serverName?: string }} [tls]
+ */
+/**
+ * Reads the connection file and the files that it refers to.
+ * @param {string} path
+ * @returns {Connection}
+ */
+export function readConnectionFile(path: string): Connection;
+import { Signer } from "./signer.js";
+import { Block } from "./messages.js";

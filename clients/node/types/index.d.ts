@@ -1,0 +1,13 @@
+export type Receipt = import("./transaction.js").Receipt;
+export type SignedTransaction = import("./transaction.js").SignedTransaction;
+export type Transaction = import("./transaction.js").Transaction;
+import { Client } from "./client.js";
+import { ClientError } from "./errors.js";
+import { ClosedError } from "./errors.js";
+import { Cursor } from "./cursor.js";
+import { FileError } from "./errors.js";
+import { RefusedError } from "./errors.js";
+import { UnavailableError } from "./errors.js";
+import { UnknownOutcomeError } from "./errors.js";
+import { UntrustedError } from "./errors.js";
+export { Client, ClientError, ClosedError, Cursor, FileError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError };

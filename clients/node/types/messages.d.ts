@@ -1,0 +1,112 @@
+/** A block. Has no data if only the header was requested. */
+export class Block {
+    /** @param {Buffer} content */
+    constructor(content: Buffer);
+    number: number;
+    previousHash: Buffer<ArrayBufferLike>;
+    dataHash: Buffer<ArrayBufferLike>;
+    entries: Buffer<ArrayBufferLike>[];
+    /** The first slot of the metadata: a value and its signatures. */
+    metadata: Message;
+    /** Number of the latest config block. */
+    lastConfig: number;
+    /** SHA-256 of the header, to which the next block links. */
+    hash(): NonSharedBuffer;
+    /** The header in DER. */
+    headerBytes(): Buffer<ArrayBuffer>;
+    /** Whether the entries match the header's data hash. */
+    hasItsData(): boolean;
+    /** The channel that the first envelope names. */
+    channel(): string;
+    /** Whether its only entry is a config. */
+    isConfig(): boolean;
+    /** Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries. */
+    isWellFormed(): boolean;
+}
+export namespace HeaderType {
+    let MESSAGE: number;
+    let CONFIG: number;
+    let ENDORSER_TRANSACTION: number;
+    let DELIVER_SEEK_INFO: number;
+}
+/** A decoded message. The constructor throws if the bytes are malformed. */
+export class Message {
+    /** @param {Buffer} content */
+    constructor(content: Buffer);
+    /**
+     * The value of a numeric field; 0 if it is missing. Numbers above 2^53 lose precision.
+     * @param {number} field
+     */
+    number(field: number): number;
+    /**
+     * The value of a 32-bit field. Protobuf ignores higher bits.
+     * @param {number} field
+     */
+    uint32(field: number): number;
+    /**
+     * The values of a repeated field.
+     * @param {number} field
+     * @returns {Buffer[]}
+     */
+    all(field: number): Buffer[];
+    /**
+     * The value of a field; empty if it is missing.
+     * @param {number} field
+     */
+    bytes(field: number): Buffer<ArrayBufferLike>;
+    /**
+     * The serialized message in the last value of a field.
+     * @param {number} field
+     */
+    message(field: number): Message;
+    /**
+     * The value of a field of a message type. Protobuf merges all its occurrences.
+     * @param {number} field
+     */
+    embedded(field: number): Message;
+    #private;
+}
+export namespace Status {
+    let SUCCESS: number;
+    let BAD_REQUEST: number;
+    let FORBIDDEN: number;
+    let NOT_FOUND: number;
+    let REQUEST_ENTITY_TOO_LARGE: number;
+    let INTERNAL_SERVER_ERROR: number;
+    let NOT_IMPLEMENTED: number;
+    let SERVICE_UNAVAILABLE: number;
+}
+/**
+ * Returns the batch timeout of a config block, in milliseconds.
+ * @param {Block} configBlock
+ */
+export function batchTimeout(configBlock: Block): number;
+/**
+ * The certificates of the consenters by id; empty unless the channel is of type BFT.
+ * @param {Block} configBlock
+ * @returns {Map<number, Buffer>}
+ */
+export function bftConsenters(configBlock: Block): Map<number, Buffer>;
+/**
+ * Encodes a message from a map of field numbers to values.
+ * @param {Record<number, number | string | Uint8Array>} fields
+ */
+export function encode(fields: Record<number, number | string | Uint8Array>): Buffer<ArrayBuffer>;
+/**
+ * The `msp.FabricMSPConfig` of each orderer organisation.
+ * @param {Block} configBlock
+ */
+export function ordererMsps(configBlock: Block): Message[];
+/** @param {...Uint8Array} parts */
+export function sha256(...parts: Uint8Array[]): NonSharedBuffer;
+/**
+ * The name of a status, or its number.
+ * @param {number} status
+ */
+export function statusName(status: number): string;
+/**
+ * Prefixes an envelope with the statement that it is in no block below `height`.
+ * @param {Buffer} envelope
+ * @param {number} height
+ */
+export function withHeight(envelope: Buffer, height: number): Buffer<ArrayBuffer>;

@@ -1,0 +1,46 @@
+export type Block = import("./messages.js").Block;
+/**
+ * Verified configs by block number.
+ */
+export type Configs = Map<number, ChannelConfig>;
+/**
+ * The client's knowledge of its channel's consensus type and consenters.
+ * @template Node
+ */
+export class Trust<Node> {
+    /**
+     * @param {Node[]} nodes
+     * @param {Block | undefined} genesis
+     * @param {(node: Node, number: number) => Promise<Block>} fetch Resolves to the block with a number from a node.
+     */
+    constructor(nodes: Node[], genesis: Block | undefined, fetch: (node: Node, number: number) => Promise<Block>);
+    /** Whether the genesis block or any node has shown a BFT config. Once true, it stays true. */
+    get isBft(): boolean;
+    /** How many nodes must agree: f + 1, or all listed nodes if there are fewer. One under Raft. */
+    get witnesses(): number;
+    /** The greatest number of BFT consenters that a node currently reports, without verification. */
+    get claimedConsenters(): number;
+    /**
+     * Reads the config that a node's newest block refers to.
+     * @param {Node} node
+     * @param {Block} newest
+     */
+    observe(node: Node, { lastConfig }: Block): Promise<void>;
+    /**
+     * Determines the consensus type from the nodes' newest blocks. Up to `members` nodes may have the channel.
+     * @param {{ orderer: Node, newest: Block }[]} found
+     * @param {number} members
+     */
+    learn(found: {
+        orderer: Node;
+        newest: Block;
+    }[], members: number): Promise<void>;
+    /**
+     * Rejects unless `block` is verified. Configs are fetched from `source`, which delivered the block.
+     * @param {Block} block
+     * @param {Node} source
+     */
+    check(block: Block, source: Node): Promise<void>;
+    #private;
+}
+import { ChannelConfig } from "./config.js";

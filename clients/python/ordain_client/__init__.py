@@ -1,0 +1,42 @@
+"""Client library for submitting transactions to a channel and following committed transactions.
+
+with Client("connection.json") as client:
+    transaction = client.sign("hello")
+    print(transaction.tx_id)
+    client.submit(transaction)
+
+    cursor = Cursor("seen.cursor")
+    for committed in client.follow(cursor):
+        print(committed.msp_id, committed.data)
+        cursor.save(committed)
+"""
+
+from .async_client import AsyncClient
+from .client import Client
+from .cursor import Cursor
+from .errors import (
+    ClientError,
+    ClosedError,
+    FileError,
+    RefusedError,
+    UnavailableError,
+    UnknownOutcomeError,
+    UntrustedError,
+)
+from .transaction import Receipt, SignedTransaction, Transaction
+
+__all__ = [
+    "AsyncClient",
+    "Client",
+    "ClientError",
+    "ClosedError",
+    "Cursor",
+    "FileError",
+    "Receipt",
+    "RefusedError",
+    "SignedTransaction",
+    "Transaction",
+    "UnavailableError",
+    "UnknownOutcomeError",
+    "UntrustedError",
+]

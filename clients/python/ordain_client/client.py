@@ -1,0 +1,120 @@
+"""A channel client that fails over between orderers."""
+
+from __future__ import annotations
+
+import atexit
+import operator
+import secrets
+from collections import OrderedDict
+from collections.abc import Iterator
+from pathlib import Path
+from typing import SupportsIndex, TypeVar
+
+from .chain import FOR_EVER, Chain, retry
+from .connection_file import ConnectionFile
+from .cursor import Cursor, Place
+from .errors import UntrustedError
+from .messages import Message
+from .submission import Submitter
+from .transaction import Receipt, SignedTransaction, Transaction, transactions
+
+__all__ = ["Client", "SignedTransaction", "Transaction"]
+
+REPEATS_WINDOW = 200_000
+"""How many transaction IDs `drop_repeats` remembers."""
+
+AnyClient = TypeVar("AnyClient", bound="Client")
+
+
+class Client:
+    """The client of a channel. It is thread-safe, and a context manager that closes it."""
+
+    def __init__(self, connection_file: str | Path | ConnectionFile, *, patience: float = 180.0) -> None:
+        """Reads a connection file. `patience` is the timeout in seconds for any call that makes no progress."""
+        if isinstance(patience, bool) or not isinstance(patience, int | float):
+            raise TypeError(f"patience must be a number of seconds, not {patience!r}")
+        if not patience >= 0:
+            raise ValueError(f"patience must be at least 0 seconds, not {patience}")
+        if not isinstance(connection_file, ConnectionFile):
+            connection_file = ConnectionFile.read(Path(connection_file))
+        self._signer = connection_file.signer
+        self._chain = Chain(connection_file)
+        self._submitter = Submitter(self._chain)
+        self._patience = patience
+        # gRPC can deadlock if a channel is still open when the interpreter shuts down.
+        atexit.register(self.close)
+
+    def __enter__(self: AnyClient) -> AnyClient:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connections, which ends `follow`. Safe to call twice, and called automatically at exit."""
+        atexit.unregister(self.close)
+        for orderer in self._chain.orderers:
+            orderer.close()
+
+    def height(self) -> int:
+        """Returns the number of blocks in the channel. Following from this number delivers only new transactions."""
+        return retry(self._chain.newest, self._patience)[1].number + 1
+
+    def sign(self, data: bytes | str) -> SignedTransaction:
+        """Signs a transaction without sending it. Save its ID to find it if your program exits before the response."""
+        if not isinstance(data, bytes | bytearray | memoryview | str):
+            raise TypeError(f"data must be bytes or str, not {type(data).__name__}; serialize it first")
+        data = data.encode() if isinstance(data, str) else bytes(data)
+        nonce, kind = secrets.token_bytes(24), self._submitter.kind
+        return SignedTransaction(self._signer.tx_id(nonce), data, nonce, kind, self._signer.envelope(kind, data, nonce))
+
+    def submit(self, data: bytes | str | SignedTransaction) -> str:
+        """Submits a transaction and returns its ID once it is in a block. It is ordered only once."""
+        return self.submit_with_receipt(data).tx_id
+
+    def submit_with_receipt(self, data: bytes | str | SignedTransaction) -> Receipt:
+        """Like `submit`, but also returns the block and the index of the transaction."""
+        transaction = data if isinstance(data, SignedTransaction) else self.sign(data)
+        channel = Message(transaction.envelope).message(1).embedded(1).message(1).text(4)
+        if channel != self._signer.channel:
+            raise ValueError(f"the transaction is signed for channel {channel}, not {self._signer.channel}")
+        return self._submitter.submit(transaction, self._patience)
+
+    def follow(self, start: int | Cursor = 0, *, drop_repeats: bool = False) -> Iterator[Transaction]:
+        """Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
+
+        Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel
+        is not ordering. After an error, follow again from the cursor.
+
+        `drop_repeats` skips a transaction whose ID is among the last 200,000 that this call has read.
+        """
+        return (transaction for batch in self._batches(start, drop_repeats) for transaction in batch)
+
+    def _batches(self, start: int | Cursor, drop_repeats: bool) -> Iterator[list[Transaction]]:
+        """Validates `start` immediately, and returns the transactions block by block."""
+        if isinstance(start, Cursor):
+            return self._read(start.place.block if start.place else 0, start.place, drop_repeats)
+        if isinstance(start, bool) or not isinstance(start, SupportsIndex):
+            raise TypeError(f"start must be a block number (int) or a Cursor, not {start!r}")
+        if not 0 <= start < FOR_EVER:
+            raise ValueError(f"start must be a block number from 0, not {start}; height() returns the next one")
+        return self._read(operator.index(start), None, drop_repeats)
+
+    def _read(self, first: int, place: Place | None, drop_repeats: bool) -> Iterator[list[Transaction]]:
+        if place and place.channel != self._signer.channel:
+            raise UntrustedError(f"the cursor belongs to channel {place.channel}")
+        seen: OrderedDict[str, None] = OrderedDict()
+        for block in self._chain.follow(first, self._patience):
+            if place and block.number == place.block and block.hash().hex() != place.hash:
+                raise UntrustedError(f"block {block.number} does not match the cursor's block hash")
+            done = place.index if place and block.number == place.block else -1
+            found = transactions(self._signer.channel, block)
+            yield [one for one in found if (not drop_repeats or _is_new(one.tx_id, seen)) and one.place.index > done]
+
+
+def _is_new(tx_id: str, seen: OrderedDict[str, None]) -> bool:
+    is_new = tx_id not in seen
+    seen[tx_id] = None
+    if len(seen) > REPEATS_WINDOW:
+        seen.popitem(last=False)
+    return is_new

@@ -1,0 +1,63 @@
+"""The position of an application in the chain, in a file that survives a crash."""
+
+from __future__ import annotations
+
+import json
+import os
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from .errors import FileError
+
+if TYPE_CHECKING:
+    from .transaction import Transaction
+
+
+@dataclass(frozen=True)
+class Place:
+    """A position in a chain."""
+
+    channel: str
+    block: int
+    hash: str
+    """Hash of the block's header in hex, which identifies the chain."""
+    index: int
+    """Index in the block, from 0."""
+
+
+class Cursor:
+    """A file that stores the last transaction that an application processed. Compatible with the `sdk` crate."""
+
+    def __init__(self, path: str | Path) -> None:
+        """Reads the file. If it does not exist, the cursor starts at the channel's first transaction."""
+        self._path = Path(path)
+        self.place: Place | None = None
+        try:
+            fields = json.loads(self._path.read_text(encoding="utf-8"))
+            place = Place(str(fields["channel"]), int(fields["block"]), str(fields["hash"]), int(fields["index"]))
+            if min(place.block, place.index) < 0:
+                raise ValueError("block and index must not be negative")
+        except FileNotFoundError:
+            return
+        except (KeyError, OSError, TypeError, ValueError) as error:
+            raise FileError(f"cursor {path}: {error!r}; to begin with the first transaction, delete it") from error
+        self.place = place
+
+    def save(self, transaction: Transaction) -> None:
+        """Marks this transaction as processed. Blocks until the file is synced to disk."""
+        if not isinstance(getattr(transaction, "place", None), Place):
+            raise TypeError(f"a cursor saves a Transaction from follow(), not {type(transaction).__name__}")
+        aside = self._path.with_name(self._path.name + ".new")
+        with aside.open("w", encoding="utf-8") as file:
+            json.dump(asdict(transaction.place), file)
+            file.flush()
+            os.fsync(file.fileno())
+        aside.replace(self._path)
+        # The rename is durable once the directory is synced.
+        folder = os.open(self._path.parent, os.O_RDONLY)
+        try:
+            os.fsync(folder)
+        finally:
+            os.close(folder)
+        self.place = transaction.place
