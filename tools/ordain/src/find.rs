@@ -8,7 +8,7 @@ use client::deliver::{DeliverError, DeliverService};
 use sdk::blocks::BlockSource;
 use serde::Serialize;
 use transaction_index::{
-    BlockSummary, FillError, IdPrefix, Location, Lookup, TransactionIndex, catch_up, open_for,
+    BlockSummary, FillError, IdPrefix, Location, Lookup, TransactionIndex, catch_up, first_served, open_for,
 };
 
 use super::connect::{ReadArgs, Wait, choose, lenient_client};
@@ -50,10 +50,7 @@ struct SearchHit {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (file, service) = self.read.resolve()?;
-        let source = BlockSource::new(&file.targets()?, file.signer()?, service);
-        choose(&source).await?;
-        let folder = self.cache.unwrap_or_else(transaction_index::default_folder);
-        let location = search(&source, &folder, &self.id).await?;
+        let location = locate(&file, service, self.cache, &self.id).await?;
         if service == DeliverService::Orderer {
             let confirmed = confirm(&file, location, &self.id);
             Wait::default()
@@ -69,6 +66,23 @@ impl Args {
             None => format!("block {block}"),
         })
     }
+}
+
+/// Returns the position that one node reports for `id`, without verifying it.
+pub(super) async fn locate(
+    file: &ConnectionFile,
+    service: DeliverService,
+    cache: Option<PathBuf>,
+    id: &IdPrefix,
+) -> Result<Location, Failure> {
+    let source = BlockSource::new(&file.targets()?, file.signer()?, service);
+    choose(&source).await?;
+    search(
+        &source,
+        &cache.unwrap_or_else(transaction_index::default_folder),
+        id,
+    )
+    .await
 }
 
 /// On a BFT channel, checks a search result against the verified block, because the index is built from the unverified
@@ -126,15 +140,48 @@ async fn update(source: &BlockSource, folder: &Path) -> Result<(Arc<TransactionI
 
 /// Updates the index first: the chain may have been replaced, and a new block may make a prefix ambiguous.
 async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Location, Failure> {
-    let (index, height) = update(source, folder).await?;
-    match index.find_prefix(id, height)? {
-        Lookup::Unique(location) => Ok(location),
-        Lookup::Ambiguous => {
-            Err(Failure::new(format!("several ids start with {id}")).hint("specify a longer prefix"))
+    let mut candidates = source.nodes_from(source.preferred());
+    loop {
+        let (index, height) = update(source, folder).await?;
+        match index.find_prefix(id, height)? {
+            Lookup::Unique(location) => return Ok(location),
+            Lookup::Ambiguous => {
+                return Err(
+                    Failure::new(format!("several ids start with {id}")).hint("specify a longer prefix")
+                );
+            }
+            Lookup::Missing => {}
         }
-        Lookup::Missing => Err(
-            Failure::new(format!("the id was not found in blocks up to {}", height - 1))
-                .hint("check the id and the channel; a pending transaction may still be committed"),
-        ),
+        let first = index.range()?.map_or(0, |(first, _)| first);
+        let node = node_with_blocks_before(first, source, &mut candidates).await;
+        source.prefer(node.ok_or_else(|| not_found(first, height - 1))?);
+        index.clear()?;
     }
+}
+
+async fn node_with_blocks_before(
+    first: u64,
+    source: &BlockSource,
+    nodes: &mut impl Iterator<Item = usize>,
+) -> Option<usize> {
+    for node in nodes {
+        if first > 0
+            && let Ok(reader) = source.reader(node).await
+            && first_served(&reader, 0).await.is_ok_and(|served| served < first)
+        {
+            return Some(node);
+        }
+    }
+    None
+}
+
+fn not_found(first: u64, last: u64) -> Failure {
+    if first == 0 {
+        return Failure::new(format!("the id was not found in blocks up to {last}"))
+            .hint("check the id and the channel; a pending transaction may still be committed");
+    }
+    Failure::new(format!(
+        "the id was not found in blocks {first} to {last}, and earlier blocks are pruned"
+    ))
+    .hint("check the id, or select a node that has the earlier blocks with --orderer")
 }

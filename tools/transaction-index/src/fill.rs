@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use protos::block::is_config_block;
 use protos::wire::common::Status;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 use tokio::task::spawn_blocking;
@@ -22,6 +23,8 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Timeout for one block.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(10);
+/// A node that serves this many consecutive blocks is assumed to serve all later ones.
+const PROBE_BLOCKS_MAX: usize = 64;
 const NOT_FOUND: i32 = Status::NotFound as i32;
 
 /// The reason why indexing stopped.
@@ -77,23 +80,35 @@ async fn one(reader: &BlockReader, position: Position) -> Result<SealedBlock, De
     reader.one(seek, BLOCK_TIMEOUT).await
 }
 
-/// Returns the first block that the node has.
-async fn first_block(reader: &BlockReader) -> Result<u64, DeliverError> {
-    let (mut missing_below, mut first) = (0, one(reader, Position::Newest).await?.number().0);
+/// Returns the first block, not below `from`, from which the node serves all blocks.
+pub async fn first_served(reader: &BlockReader, from: u64) -> Result<u64, DeliverError> {
+    let newest = one(reader, Position::Newest).await?.number().0;
+    // Try `from` first, since most nodes have all blocks.
+    let (mut missing_below, mut middle, mut first) = (from, from, newest);
     while missing_below < first {
-        // Try block 0 first, since most nodes have all blocks.
-        let middle = if missing_below == 0 {
-            0
-        } else {
-            missing_below + (first - missing_below) / 2
-        };
-        match one(reader, Position::Number(BlockNumber(middle))).await {
-            Ok(_) => first = middle,
+        match probe(reader, middle, newest).await {
+            Ok(()) => first = middle,
             Err(DeliverError::Refused { status: NOT_FOUND }) => missing_below = middle + 1,
             Err(error) => return Err(error),
         }
+        middle = missing_below.midpoint(first);
     }
     Ok(first)
+}
+
+/// Fetches consecutive headers until they show that `first` is not one of the isolated blocks that pruning keeps: blocks
+/// 0 and 1, and each config block with its predecessor.
+async fn probe(reader: &BlockReader, first: u64, newest: u64) -> Result<(), DeliverError> {
+    let mut data_blocks_in_a_row = 0;
+    for number in (first..=newest).take(PROBE_BLOCKS_MAX) {
+        let head = one(reader, Position::Number(BlockNumber(number))).await?;
+        let is_kept = number <= 1 || head.decode().is_ok_and(|block| is_config_block(&block));
+        data_blocks_in_a_row = if is_kept { 0 } else { data_blocks_in_a_row + 1 };
+        if data_blocks_in_a_row == 2 {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Synchronises the index with the node's chain up to the newest block, and returns the node's height. Calls `progress`
@@ -122,7 +137,7 @@ pub async fn catch_up(
 /// that both have.
 async fn resume_at(index: &Arc<TransactionIndex>, reader: &BlockReader) -> Result<u64, FillError> {
     let Some((_, next)) = range(index).await? else {
-        return Ok(first_block(reader).await?);
+        return Ok(first_served(reader, 0).await?);
     };
     let mut shared = one(reader, Position::Newest).await?;
     if shared.height().0 > next {
@@ -186,7 +201,7 @@ pub async fn fill(
             Ok(Ok(None)) => return Ok(()),
             Ok(Err(error)) => {
                 let is_missing = matches!(error, DeliverError::Refused { status: NOT_FOUND });
-                if !is_missing || first_block(reader).await? <= next {
+                if !is_missing || first_served(reader, 0).await? <= next {
                     return Err(error.into());
                 }
                 return Err(emptied(index).await);

@@ -31,7 +31,7 @@ use protos::TxId;
 use protos::block::Hash;
 use redb::{Builder, ConcurrencyMode, Database, ReadableDatabase as _, ReadableTable, TableDefinition};
 
-pub use fill::{FillError, catch_up, default_folder, fill, open_for};
+pub use fill::{FillError, catch_up, default_folder, fill, first_served, open_for};
 pub use prefix::{IdPrefix, IdPrefixError};
 pub use summary::{BlockSummary, EnvelopeHead};
 

@@ -1,6 +1,6 @@
 //! Copies from a node that has pruned the channel.
 
-use client::deliver::{Position, Resume, Seek};
+use client::deliver::Position;
 use client::verify::ChainVerifier;
 use protos::{BlockNumber, SealedBlock, block};
 use sdk::blocks::{ReadError, ReadErrors};
@@ -8,9 +8,6 @@ use sdk::blocks::{ReadError, ReadErrors};
 use super::{Nodes, check_genesis};
 use crate::Failure;
 use crate::connect::unreachable;
-
-/// A node that serves this many consecutive blocks serves all later ones too. Pruning keeps only isolated blocks.
-const ROW_BLOCKS: u64 = 64;
 
 impl Nodes {
     /// Returns all config blocks up to `newest`, each verified against its predecessor. Nodes never prune the blocks
@@ -60,30 +57,9 @@ impl Nodes {
     }
 
     /// Returns the first block after `missing` from which `node` serves all blocks.
-    async fn first_served(&self, node: usize, mut missing: u64) -> Result<u64, ReadError> {
-        let newest = self.source.tip(node).await?.height.saturating_sub(1);
-        let mut first = newest;
-        while missing + 1 < first {
-            let middle = missing + (first - missing) / 2;
-            match self.serves(node, middle, newest.min(middle + ROW_BLOCKS)).await {
-                Ok(()) => first = middle,
-                Err(error) if error.is_not_found() => missing = middle,
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(first)
-    }
-
-    async fn serves(&self, node: usize, first: u64, last: u64) -> Result<(), ReadError> {
-        let [first, last] = [first, last].map(|number| Position::Number(BlockNumber(number)));
-        let seek = Seek {
-            headers_only: true,
-            best_effort: true,
-            ..Seek::range(first, last)
-        };
-        let mut stream = self.source.reader(node).await?.stream(seek, Resume::default());
-        while stream.next().await?.is_some() {}
-        Ok(())
+    async fn first_served(&self, node: usize, missing: u64) -> Result<u64, ReadError> {
+        let reader = self.source.reader(node).await?;
+        Ok(transaction_index::first_served(&reader, missing.saturating_add(1)).await?)
     }
 }
 
