@@ -15,7 +15,7 @@ use tonic_health::server::{HealthReporter, HealthService};
 use tower::ServiceExt as _;
 
 use crate::api::broadcast::Broadcast;
-use crate::api::deliver::{Client, Deliver};
+use crate::api::deliver::{self, Client, Deliver};
 use crate::cluster::{NODE_STEP, STEP, Step};
 use crate::codec::{self, ReplyBody};
 use crate::metrics::Call;
@@ -80,6 +80,11 @@ impl Routes {
         let reply = match path {
             BROADCAST => self.broadcast.call(request, peer).await,
             DELIVER => call_deliver(&self.deliver, request, peer),
+            sdk::proof::statement::PATH => {
+                let client = Client::new(peer.remote_addr, peer.certificate());
+                self.deliver
+                    .call_method(deliver::Method::SignStatement, request, client)
+            }
             _ if path.starts_with(HEALTH) => return self.check_health(request).await,
             _ => call_cluster(self.step.as_ref(), request, peer),
         };

@@ -32,7 +32,7 @@ async fn start(fabric: &[usize]) -> Cluster {
     start_as(ClusterSpec::bft(ALL.len()), fabric).await
 }
 
-async fn start_as(spec: ClusterSpec, fabric: &[usize]) -> Cluster {
+pub(crate) async fn start_as(spec: ClusterSpec, fabric: &[usize]) -> Cluster {
     let program = Program::other().expect("ORDAIN_OTHER should be set to Fabric's orderer");
     let mut cluster = Cluster::new(&spec.for_fabric());
     for node in fabric {

@@ -17,6 +17,7 @@
 //! | `hung_disk` | disk syncs that do not return |
 //! | `signers` | signing identities that the channel refuses |
 //! | `options` | changed Raft options |
+//! | `proofs` | offline proofs across config changes, new keys, a migration and pruning |
 //! | `pruned` | pruning, with and without archives |
 //! | `corrupt_log` | corrupt Raft logs |
 //! | `random_damage` | random corruption of a member's files |
@@ -63,6 +64,7 @@ mod many;
 mod membership;
 mod migration;
 mod options;
+mod proofs;
 mod pruned;
 mod quorum;
 mod random_damage;
@@ -100,6 +102,7 @@ fn main() -> ExitCode {
         bft_fabric::mixed_cluster_rotates_leader_as_each_is_killed,
         bft_fabric::mixed_cluster_removes_and_readds_members_under_load,
         bft_fabric::mixed_cluster_migrates_from_raft_to_bft,
+        proofs::proofs_of_other_orderers_contain_the_whole_block,
         behind::snapshots_are_exchanged_with_fabric,
         pruned::fabrics_orderer_catches_up_past_pruned_members,
         bft_fabric::stopped_fabric_channel_resumes_on_ordain_nodes,
@@ -176,6 +179,9 @@ fn main() -> ExitCode {
         hung_disk::raft_leader_with_hung_log_hands_over,
         hung_disk::raft_leader_with_hung_ledger_hands_over,
         hung_disk::bft_leader_with_hung_log_is_not_ready,
+        proofs::proofs_survive_archiving_new_keys_and_migration,
+        proofs::proof_comes_from_the_member_that_has_not_pruned,
+        proofs::shared_transaction_id_proves_its_first_use,
         options::changed_raft_options_apply_without_a_restart,
         signers::refused_member_votes_but_writes_no_block,
         signers::one_accepted_identity_repairs_channel_that_refuses_all,

@@ -40,7 +40,7 @@ fn consenter(cluster: &Cluster, node: usize) -> (Address, PathBuf) {
 }
 
 /// Migrates the channel with the operator's command.
-fn migrate(cluster: &Cluster, through: usize) {
+pub(crate) fn migrate(cluster: &Cluster, through: usize) {
     let connection = cluster.connection_file(through).display().to_string();
     let admin = cluster.admin_msp().display().to_string();
     let identities = cluster.all().into_iter().map(|node| {

@@ -32,10 +32,12 @@ mod membership;
 mod network;
 mod node;
 mod nodes;
+mod proof;
 mod show;
 #[cfg(test)]
 mod signer;
 mod status;
+mod verify;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -83,6 +85,8 @@ enum Command {
     Doctor(doctor::Args),
     Console(console::Args),
     Find(find::Args),
+    Proof(proof::Args),
+    Verify(verify::Args),
     Node(node::Args),
     Backup(backup::Args),
     Bench(bench::Args),
@@ -145,6 +149,8 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Doctor(args) => runtime.block_on(args.run()),
         Command::Console(args) => args.run(),
         Command::Find(args) => runtime.block_on(args.run()),
+        Command::Proof(args) => runtime.block_on(args.run()),
+        Command::Verify(args) => args.run(),
         Command::Node(args) => runtime.block_on(args.run()),
         Command::Backup(args) => runtime.block_on(args.run()),
         Command::Bench(args) => finish(runtime, args.run()),

@@ -123,7 +123,7 @@ fn has_advice(command: &str, errors: &str) -> bool {
 const BLOCK: [u8; 4] = [0x0a, 0, 0x12, 0];
 
 /// Commands that contact a node, with all required arguments except the connection.
-const REMOTE: [&str; 25] = [
+const REMOTE: [&str; 26] = [
     "block 3",
     "channel create other",
     "channel info",
@@ -148,6 +148,7 @@ const REMOTE: [&str; 25] = [
     "config set-options election_tick=12 --yes",
     "config maintenance on --dry-run",
     "config rotate --dry-run",
+    "proof 0000",
     "find 0000000000000000000000000000000000000000000000000000000000000000",
 ];
 

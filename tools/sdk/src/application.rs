@@ -185,6 +185,14 @@ impl Client {
         Blocks::open(self.channel.clone(), first, self.stale_reads).await
     }
 
+    /// Fetches a proof of the transaction at a position, which anyone can [verify](crate::proof::verify) offline. Check
+    /// [`discloses_block`](crate::proof::Proven::discloses_block) before you share it.
+    ///
+    /// Tries each orderer once. On a BFT channel, more than f members must respond.
+    pub async fn proof(&self, block: u64, index: usize) -> Result<crate::proof::Proof, Error> {
+        Ok(Box::pin(self.channel.proof(block, index)).await?)
+    }
+
     /// Like [`blocks`](Self::blocks) on a BFT channel, where no single orderer can forge the result; returns `None` for
     /// other consensus types. Intended for programs that otherwise read from a single orderer, which cannot be trusted
     /// under BFT.

@@ -170,7 +170,7 @@ pub(crate) fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, ChainErro
     block::last_config(&sealed.decode()?).map_err(|source| ChainError::NoLastConfig { number, source })
 }
 
-fn whole(number: BlockNumber) -> Seek {
+pub(crate) fn whole(number: BlockNumber) -> Seek {
     Seek {
         best_effort: true,
         ..Seek::one(Position::Number(number))

@@ -30,6 +30,7 @@
 //! | [`blocks`] | fetching and following blocks from several nodes, with failover |
 //! | [`verify`] | a chain's links, data hashes and signatures, checked block by block |
 //! | [`history`] | verification of partial chains, and of blocks from before a migration to BFT |
+//! | [`proof`] | offline proofs of single transactions |
 //! | [`msp_folder`] | loading the identity in an MSP folder |
 //! | [`atomic_file`] | crash-safe replacement of a file |
 //! | [`backoff`] | delays between retries |
@@ -68,6 +69,7 @@ mod orderer;
 pub mod participation;
 #[cfg(feature = "pkcs11")]
 pub mod pkcs11;
+pub mod proof;
 mod submit;
 pub mod verify;
 #[cfg(feature = "admin")]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use configtx::identity::SigningIdentity;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ledger::ReadError;
@@ -39,6 +40,10 @@ impl Channels for Manager {
             view: Arc::clone(view),
             errored,
         }))
+    }
+
+    fn identity(&self) -> Option<Arc<SigningIdentity>> {
+        Some(Arc::clone(&self.node().identity))
     }
 }
 

@@ -33,6 +33,8 @@ const AHEAD_BYTES_MAX: usize = 4 << 20;
 const SHORT_BYTES: usize = 1 << 20;
 /// Maximum number of concurrent disk reads. Their bytes are not yet counted in the budget.
 pub(super) const READS_MAX: usize = 16;
+/// Maximum number of statements in preparation. Each holds one block, and competes with blocks for the signing key.
+const STATEMENTS_MAX: usize = 2;
 
 /// The memory budget for in-flight blocks. Clones share the same budget.
 #[derive(Clone, Debug)]
@@ -43,6 +45,7 @@ struct Shared {
     bytes_max: usize,
     held: Mutex<BytesInUse>,
     reads: Arc<Semaphore>,
+    statements: Arc<Semaphore>,
     gauge: Gauge,
 }
 
@@ -88,6 +91,7 @@ impl MemoryBudget {
             bytes_max,
             held: Mutex::default(),
             reads: Arc::new(Semaphore::new(READS_MAX)),
+            statements: Arc::new(Semaphore::new(STATEMENTS_MAX)),
             gauge,
         }))
     }
@@ -186,6 +190,11 @@ impl Reader {
     pub async fn read_permit(&self) -> Option<ReadPermit> {
         // The semaphore is never closed.
         Arc::clone(&self.budget.0.reads).acquire_owned().await.ok()
+    }
+
+    /// Waits for the turn to prepare a statement.
+    pub(super) async fn statement_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.budget.0.statements).acquire_owned().await.ok()
     }
 }
 

@@ -14,6 +14,7 @@
 //! | [`access`] | checks whether a client may read, and rechecks when the config changes; pure |
 //! | [`message`] | responses: stored blocks, header-only blocks and statuses |
 //! | `seek` | serves one seek request |
+//! | `statement` | signs statements for offline proofs, under the same access rules |
 //! | [`memory_budget`] | limits the memory for blocks that are sent to readers |
 //! | `chunk` | blocks that are sent, whole or in parts |
 //! | [`source`], `channel_source` | read access to channels for the streams |
@@ -28,6 +29,7 @@ pub mod message;
 pub mod request;
 mod seek;
 pub mod source;
+mod statement;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -90,6 +92,13 @@ pub struct Deliver {
     pub metrics: Arc<Metrics>,
 }
 
+/// The gRPC method of a stream.
+#[derive(Clone, Copy)]
+pub(crate) enum Method {
+    Deliver,
+    SignStatement,
+}
+
 /// The client of a stream.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -115,13 +124,27 @@ impl Deliver {
         B: Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: std::fmt::Display + Send,
     {
-        let method = &self.metrics.families().grpc.deliver;
-        let (sink, response) = codec::reply_channel(REPLIES_MAX, method.begin());
+        self.call_method(Method::Deliver, request, client)
+    }
+
+    /// Like [`call`](Self::call), for either method. Both count as Deliver in the metrics.
+    pub(crate) fn call_method<B>(
+        &self,
+        method: Method,
+        request: Request<B>,
+        client: Client,
+    ) -> Response<ReplyBody>
+    where
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: std::fmt::Display + Send,
+    {
+        let metrics = &self.metrics.families().grpc.deliver;
+        let (sink, response) = codec::reply_channel(REPLIES_MAX, metrics.begin());
         let bytes_max = self.recv_bytes_max.min(LARGE_BYTES_MIN);
         let messages = MessageStream::new(request.into_body(), bytes_max, self.budget.clone())
-            .counting(method.messages_received());
+            .counting(metrics.messages_received());
         let running = self.tasks.begin("deliver stream", "");
-        let serving = self.clone().run(messages, sink, client);
+        let serving = self.clone().run(method, messages, sink, client);
         tokio::spawn(async move {
             let _running = running;
             serving.await;
@@ -129,14 +152,14 @@ impl Deliver {
         response
     }
 
-    async fn run<B>(self, mut messages: MessageStream<B>, sink: ReplySink, client: Client)
+    async fn run<B>(self, method: Method, mut messages: MessageStream<B>, sink: ReplySink, client: Client)
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
     {
         let streams = &self.metrics.families().deliver;
         streams.streams_opened.inc();
-        let ended = self.serve(&mut messages, &sink, &client).await;
+        let ended = self.serve(method, &mut messages, &sink, &client).await;
         streams.streams_closed.inc();
         if let Ok(status) = ended {
             sink.end(status).await;
@@ -146,6 +169,7 @@ impl Deliver {
     /// Serves requests sequentially and returns the final gRPC status.
     async fn serve<B>(
         &self,
+        method: Method,
         messages: &mut MessageStream<B>,
         sink: &ReplySink,
         client: &Client,
@@ -166,7 +190,9 @@ impl Deliver {
             if let Some(trace) = &self.trace {
                 trace.record(&received);
             }
-            let status = self.serve_request(received, sink, &reader, client).await?;
+            let status = self
+                .serve_request(method, received, sink, &reader, client)
+                .await?;
             sink.send_messages(message::status(status), 1).await?;
             if status != WireStatus::Success {
                 return Ok(Status::ok(""));
@@ -191,26 +217,30 @@ impl Deliver {
     /// Serves one request and returns its final status.
     async fn serve_request(
         &self,
+        method: Method,
         received: Bytes,
         sink: &ReplySink,
         reader: &Reader,
         client: &Client,
     ) -> Result<WireStatus, ClientGone> {
-        match self.accept(received, client) {
+        match self.accept(method, received, client) {
             Ok(seek) => {
                 let _running = self.tasks.begin("deliver request", seek.channel());
                 let sink = BlockSink {
                     replies: sink,
                     reader,
                 };
-                seek.run(sink).await
+                match method {
+                    Method::Deliver => seek.run(sink).await,
+                    Method::SignStatement => seek.sign_statement(self.channels.identity(), sink).await,
+                }
             }
             Err(status) => Ok(status),
         }
     }
 
     /// Validates a request before the first block is sent, in the order of `docs/spec/behaviour.md` §2.2.
-    fn accept(&self, received: Bytes, client: &Client) -> Result<seek::Seek, WireStatus> {
+    fn accept(&self, method: Method, received: Bytes, client: &Client) -> Result<seek::Seek, WireStatus> {
         let now = SystemTime::now();
         let checked = SeekRequest::parse(received).and_then(|request| {
             request.check_time(now, self.time_window)?;
@@ -229,7 +259,7 @@ impl Deliver {
             .channels
             .find(request.channel())
             .inspect_err(|status| self.log_unserved(&request, client, *status))?;
-        seek::Seek::begin(request, source, client.address, self)
+        seek::Seek::begin(request, source, client.address, self, method)
     }
 
     fn log_unserved(&self, request: &SeekRequest, client: &Client, status: WireStatus) {

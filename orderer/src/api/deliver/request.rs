@@ -7,6 +7,7 @@ use prost::Message;
 use protos::envelope::{OpenError, Opened};
 use protos::wire::common::SignatureHeader;
 use protos::wire::orderer::SeekInfo;
+use sdk::proof::statement::StatementRequest;
 
 /// A parsed request and its signer.
 #[derive(Clone, Debug)]
@@ -113,6 +114,10 @@ impl SeekRequest {
 
     pub fn seek_info(&self) -> Result<SeekInfo, prost::DecodeError> {
         SeekInfo::decode(self.opened.data.clone())
+    }
+
+    pub(super) fn statement(&self) -> Result<StatementRequest, prost::DecodeError> {
+        StatementRequest::decode(self.opened.data.clone())
     }
 }
 

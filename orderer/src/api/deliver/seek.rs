@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use configtx::identity::SigningIdentity;
 use ledger::{Cursor, ReadError, SeekStatus, Step};
 use logging::limiter::ClientErrorLimiter;
 use protos::wire::common::Status as WireStatus;
@@ -18,7 +19,7 @@ use super::chunk::Chunk;
 use super::memory_budget::{ReadPermit, Reader};
 use super::request::SeekRequest;
 use super::source::Source;
-use super::{Deliver, LOGGER, RequestMetrics, message};
+use super::{Deliver, LOGGER, Method, RequestMetrics, message, statement};
 use crate::codec::{ClientGone, ReplySink};
 use crate::multichannel::error::RepairError;
 use crate::tasks;
@@ -42,7 +43,7 @@ pub(super) struct Seek {
 }
 
 /// Why there is no block to send.
-enum NoBlock {
+pub(super) enum NoBlock {
     Client(ClientGone),
     /// The final status of the request.
     Status(WireStatus),
@@ -51,6 +52,12 @@ enum NoBlock {
 impl From<ClientGone> for NoBlock {
     fn from(gone: ClientGone) -> Self {
         Self::Client(gone)
+    }
+}
+
+impl From<WireStatus> for NoBlock {
+    fn from(status: WireStatus) -> Self {
+        Self::Status(status)
     }
 }
 
@@ -71,9 +78,13 @@ impl Seek {
         source: Arc<dyn Source>,
         client: SocketAddr,
         service: &Deliver,
+        method: Method,
     ) -> Result<Self, WireStatus> {
         let metrics = RequestMetrics::begin(&service.metrics, request.channel());
-        let info = request.seek_info().map_err(|_| WireStatus::BadRequest)?;
+        let info = match method {
+            Method::Deliver => request.seek_info().map_err(|_| WireStatus::BadRequest)?,
+            Method::SignStatement => statement::seek_info(),
+        };
         let strict = info.error_response != SeekErrorResponse::BestEffort as i32;
         let errored = strict.then(|| source.errored());
         if errored.as_ref().is_some_and(|errored| *errored.borrow()) {
@@ -111,6 +122,48 @@ impl Seek {
         let ended = self.send_blocks(sink).await;
         self.metrics.is_success = ended == Ok(WireStatus::Success);
         ended
+    }
+
+    /// Sends the signature of the requested statement and returns the final status.
+    pub(super) async fn sign_statement(
+        mut self,
+        identity: Option<Arc<SigningIdentity>>,
+        sink: BlockSink<'_>,
+    ) -> Result<WireStatus, ClientGone> {
+        let (Ok(request), Some(identity)) = (self.request.statement(), identity) else {
+            return Ok(WireStatus::BadRequest);
+        };
+        let sent = statement::send(&mut self, request, identity, sink).await;
+        self.metrics.is_success = sent.is_ok();
+        match sent {
+            Ok(()) => Ok(WireStatus::Success),
+            Err(NoBlock::Status(status)) => Ok(status),
+            Err(NoBlock::Client(gone)) => Err(gone),
+        }
+    }
+
+    /// Waits until block `number` exists, and checks that the client may still read.
+    pub(super) async fn until_readable(
+        &mut self,
+        number: BlockNumber,
+        sink: BlockSink<'_>,
+    ) -> Result<(), NoBlock> {
+        while self.heights.borrow_and_update().next_number() <= number {
+            if let Some(status) = self.wait(sink.replies).await? {
+                return Err(status.into());
+            }
+        }
+        Ok(self.check_access()?)
+    }
+
+    /// Reads an existing block, which the memory budget does not count.
+    pub(super) async fn read_one(
+        &self,
+        number: BlockNumber,
+        sink: BlockSink<'_>,
+    ) -> Result<SealedBlock, NoBlock> {
+        let (blocks, _permit) = self.read(number, number.next(), sink).await?;
+        Ok(blocks.into_iter().next().ok_or(WireStatus::ServiceUnavailable)?)
     }
 
     async fn send_blocks(&mut self, sink: BlockSink<'_>) -> Result<WireStatus, ClientGone> {
@@ -292,7 +345,7 @@ impl Seek {
 
 impl BlockSink<'_> {
     /// Runs `work` unless the client disconnects first.
-    async fn unless_gone<T>(self, work: impl Future<Output = T>) -> Result<T, ClientGone> {
+    pub(super) async fn unless_gone<T>(self, work: impl Future<Output = T>) -> Result<T, ClientGone> {
         tokio::select! {
             biased;
             done = work => Ok(done),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use configtx::identity::SigningIdentity;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ledger::ReadError;
@@ -16,6 +17,11 @@ use crate::processor::Rules;
 pub trait Channels: Send + Sync {
     /// Finds a channel by name. The error is the final status of the request.
     fn find(&self, channel: &str) -> Result<Arc<dyn Source>, WireStatus>;
+
+    /// Returns the identity that signs statements about the channels' entries, if any.
+    fn identity(&self) -> Option<Arc<SigningIdentity>> {
+        None
+    }
 }
 
 /// One channel that can be read.

@@ -144,7 +144,7 @@ impl Channel {
     }
 
     /// Returns the genesis block from the connection file, or else the genesis block that the orderers agreed on.
-    fn known_genesis(&self) -> Option<&SealedBlock> {
+    pub(crate) fn known_genesis(&self) -> Option<&SealedBlock> {
         self.genesis.as_ref().or(self.learned.genesis.get())
     }
 

@@ -1,4 +1,5 @@
 mod memory;
+mod statement;
 
 use std::convert::Infallible;
 

@@ -1,0 +1,99 @@
+//! `ordain proof`
+
+use std::path::PathBuf;
+
+use client::ConnectionFile;
+use client::deliver::DeliverService;
+use serde_json::json;
+use transaction_index::IdPrefix;
+
+use super::connect::{ConnectionArgs, Wait, lenient_client};
+use super::files::Output;
+use super::{Failure, find, output};
+
+/// Write a proof that a transaction is in the channel, which anyone can verify offline.
+///
+/// The proof discloses the transaction and the channel's configs. If the orderers do not sign statements (Fabric, or
+/// Ordain 0.2.0), it also discloses the other transactions of the block, and the command warns.
+///
+/// The transaction is looked up as in `ordain find`. If its signer used the id several times, the first transaction is
+/// proven; select another one with --block and --index.
+#[derive(Debug, clap::Args)]
+// Other commands use -o for the orderer; here it is the output file.
+#[command(mut_arg("orderer", |orderer| orderer.short(None)))]
+#[command(after_long_help = "Examples:
+  ordain proof $TXID -c connection.json -o order.proof
+  ordain proof --block 12 --index 3 -c connection.json
+  ordain verify order.proof --genesis mychannel.block")]
+pub(super) struct Args {
+    /// Transaction id, or a unique prefix of at least 4 digits.
+    #[arg(value_name = "TXID", required_unless_present = "block")]
+    id: Option<IdPrefix>,
+    /// Number of the transaction's block, to skip the search.
+    #[arg(long, value_name = "NUMBER", requires = "index")]
+    block: Option<u64>,
+    /// Zero-based index of the transaction in that block.
+    #[arg(long, value_name = "NUMBER", requires = "block")]
+    index: Option<u32>,
+    /// Output file [default: CHANNEL-BLOCK-INDEX.proof].
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// Folder for the search index [default: ordain in the user's cache folder].
+    #[arg(long, value_name = "DIR")]
+    cache: Option<PathBuf>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl Args {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let file = self.connection.resolve()?;
+        let (block, index) = match (self.block.zip(self.index), &self.id) {
+            (Some(position), _) => position,
+            (None, Some(id)) => locate(&file, self.cache, id).await?,
+            (None, None) => return Err(Failure::usage("TXID is missing")),
+        };
+        let client = lenient_client(&file)?;
+        let proof = Wait::default()
+            .until("the proof", client.proof(block, index as usize))
+            .await??;
+        let (proven, position) = (&proof.proven, format!("block {block}, envelope {index}"));
+        if let Some(id) = self.id.filter(|id| !id.matches(proven.tx_id.as_bytes())) {
+            return Err(
+                Failure::new(format!("{position} is transaction {}, not {id}", proven.tx_id))
+                    .hint("check the position with `ordain find`"),
+            );
+        }
+        let default = || format!("{}-{block}-{index}.proof", proven.channel).into();
+        let path = self.output.unwrap_or_else(default);
+        Output::to(Some(path.clone())).write(&proof.bytes)?;
+        if proven.discloses_block {
+            output::warn(&[format!(
+                "the orderers do not sign statements, so the proof contains the whole block {block} and discloses its \
+                 other transactions"
+            )]);
+        }
+        let genesis = hex::encode(proven.genesis_hash);
+        output::result(
+            format!(
+                "wrote {}: {position} of the channel with the genesis hash {genesis}",
+                path.display()
+            ),
+            &json!({
+                "written": path.to_string_lossy(),
+                "block": block,
+                "index": index,
+                "genesis_hash": genesis,
+                "discloses_block": proven.discloses_block,
+            }),
+        )
+    }
+}
+
+async fn locate(file: &ConnectionFile, cache: Option<PathBuf>, id: &IdPrefix) -> Result<(u64, u32), Failure> {
+    let location = find::locate(file, DeliverService::Orderer, cache, id).await?;
+    let index = location.envelope.ok_or_else(|| {
+        Failure::new(format!("{id} is the hash of block {}", location.block)).hint("specify a transaction id")
+    })?;
+    Ok((location.block, index))
+}

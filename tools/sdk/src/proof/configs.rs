@@ -1,0 +1,231 @@
+//! The verified configs of a proof, and the orderers' signatures that each config accepts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use configtx::block_verify::verify_signatures;
+use configtx::identity::{Certificate, Identity};
+use configtx::keys::BLOCK_VALIDATION_PATH;
+use configtx::{Bundle, bft, validator};
+use prost::Message as _;
+use protos::BlockNumber;
+use protos::block::{self, Hash};
+use protos::wire::common::{Block, BlockHeader, IdentifierHeader, MetadataSignature, SignatureHeader};
+use protos::wire::msp::SerializedIdentity;
+
+use super::format::{ConfigRecord, Signature};
+use super::statement::Statement;
+use super::{ProofError, invalid};
+
+/// Distinct orderers whose signatures are sufficient under one config.
+#[derive(Clone, Default)]
+pub(super) struct Witnesses {
+    pub(super) orderers: Vec<Arc<Identity>>,
+    pub(super) is_bft: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct VerifiedConfig {
+    pub(super) number: u64,
+    pub(super) hash: Hash,
+    pub(super) bundle: Arc<Bundle>,
+    /// The orderers that signed the config block.
+    pub(super) witnesses: Witnesses,
+}
+
+impl VerifiedConfig {
+    pub(super) fn genesis(record: &ConfigRecord, hash: &Hash) -> Result<Self, ProofError> {
+        if record.number != 0 || !record.value.is_empty() || !record.signatures.is_empty() {
+            return Err(ProofError::Malformed);
+        }
+        if block::header_hash(&record.header()) != *hash {
+            return Err(ProofError::OtherGenesis);
+        }
+        Ok(Self {
+            number: 0,
+            hash: *hash,
+            bundle: Arc::new(Bundle::from_block(&record.block()).map_err(invalid)?),
+            witnesses: Witnesses::default(),
+        })
+    }
+
+    /// Verifies the config that follows this one.
+    pub(super) fn successor(&self, record: &ConfigRecord) -> Result<Self, ProofError> {
+        let (number, header) = (record.number, record.header());
+        if number <= self.number {
+            return Err(invalid(format!("config block {number} is out of order")));
+        }
+        let witnesses = self.block_witnesses(&header, number, &record.value, &record.signatures)?;
+        let bundle = validator::validate(&self.bundle, &record.block())
+            .map_err(|error| invalid(format!("config block {number}: {error}")))?;
+        Ok(Self {
+            number,
+            hash: block::header_hash(&header),
+            bundle: Arc::new(bundle),
+            witnesses,
+        })
+    }
+
+    pub(super) fn is_bft(&self) -> bool {
+        self.bundle.orderer().has_signature_quorum()
+    }
+
+    pub(super) fn statements_needed(&self) -> usize {
+        let consenters = self.bundle.orderer().consenters.len();
+        if self.is_bft() {
+            bft::faulty_max(consenters) + 1
+        } else {
+            1
+        }
+    }
+
+    pub(super) fn statement_witnesses(
+        &self,
+        statement: &Statement,
+        signatures: &[Signature],
+    ) -> Result<Witnesses, ProofError> {
+        let signers = signatures.iter().map(|one| self.statement_signer(statement, one));
+        let witnesses = self.witnesses(signers, "the statement")?;
+        let (found, needed) = (witnesses.orderers.len(), self.statements_needed());
+        if found < needed {
+            return Err(invalid(format!(
+                "the statement has {found} of the {needed} required signatures"
+            )));
+        }
+        Ok(witnesses)
+    }
+
+    /// Verifies the signatures of a block, whose signed `value` must name `last_config`.
+    pub(super) fn block_witnesses(
+        &self,
+        header: &BlockHeader,
+        last_config: u64,
+        value: &Bytes,
+        signatures: &[Signature],
+    ) -> Result<Witnesses, ProofError> {
+        let mut block = Block {
+            header: Some(header.clone()),
+            ..Block::default()
+        };
+        let slot = signatures.iter().map(|one| self.to_metadata(one)).collect();
+        block::set_signatures(&mut block, BlockNumber(last_config), value.clone(), slot);
+        verify_signatures(&block, &self.bundle).map_err(invalid)?;
+        let name = format!("block {}", header.number);
+        if block::last_config(&block) != Ok(BlockNumber(last_config)) {
+            return Err(invalid(format!(
+                "{name} does not name config block {last_config}"
+            )));
+        }
+        let signers = signatures.iter().map(|one| self.block_signer(header, value, one));
+        self.witnesses(signers, &name)
+    }
+
+    /// Under BFT, only signatures by consenter ID count, because the same keys may sign the blocks of a Raft channel.
+    fn to_metadata(&self, signature: &Signature) -> MetadataSignature {
+        let signer_if = |is_used| {
+            if is_used {
+                signature.signer.clone()
+            } else {
+                Bytes::new()
+            }
+        };
+        MetadataSignature {
+            signature_header: signer_if(!self.is_bft()),
+            identifier_header: signer_if(self.is_bft()),
+            signature: signature.value.clone(),
+        }
+    }
+
+    /// Requires that there are signatures, and that all are valid and made with different keys.
+    fn witnesses(
+        &self,
+        signers: impl Iterator<Item = Option<Arc<Identity>>>,
+        object: &str,
+    ) -> Result<Witnesses, ProofError> {
+        let mut keys = SeenKeys::default();
+        let orderers: Option<Vec<_>> = signers
+            .map(|signer| signer.filter(|signer| keys.insert(signer)))
+            .collect();
+        let orderers = orderers.filter(|orderers| !orderers.is_empty()).ok_or_else(|| {
+            invalid(format!(
+                "a signature of {object} is missing, repeated, wrong, or not from an orderer of config block {}",
+                self.number
+            ))
+        })?;
+        let is_bft = self.is_bft();
+        Ok(Witnesses { orderers, is_bft })
+    }
+
+    /// Returns the orderer that made a valid signature of the statement.
+    pub(super) fn statement_signer(
+        &self,
+        statement: &Statement,
+        signature: &Signature,
+    ) -> Option<Arc<Identity>> {
+        let orderer = if self.is_bft() {
+            self.consenter_with_key(&signature.signer)?
+        } else {
+            let orderer = self.orderer(&signature.signer)?;
+            let policy = self.bundle.policy(BLOCK_VALIDATION_PATH)?;
+            policy.evaluate_identities(std::slice::from_ref(&orderer)).ok()?;
+            orderer
+        };
+        let message = statement.signed_bytes(&signature.signer);
+        has_signed(&orderer, &message, signature).then_some(orderer)
+    }
+
+    /// Returns the orderer that made a valid signature of the block.
+    pub(super) fn block_signer(
+        &self,
+        header: &BlockHeader,
+        value: &[u8],
+        signature: &Signature,
+    ) -> Option<Arc<Identity>> {
+        let orderer = if self.is_bft() {
+            let id = IdentifierHeader::decode(signature.signer.clone())
+                .ok()?
+                .identifier;
+            self.orderer(&bft::serialized_identity(self.bundle.orderer().consenter(id)?))?
+        } else {
+            self.orderer(&SignatureHeader::decode(signature.signer.clone()).ok()?.creator)?
+        };
+        let message = block::signed_bytes(value, &signature.signer, header);
+        has_signed(&orderer, &message, signature).then_some(orderer)
+    }
+
+    /// Compares keys, because a node may have renewed the certificate that the config lists.
+    fn consenter_with_key(&self, serialized: &[u8]) -> Option<Arc<Identity>> {
+        let certificate =
+            Certificate::from_pem(&SerializedIdentity::decode(serialized).ok()?.id_bytes).ok()?;
+        let listed = self.bundle.orderer().consenters.iter();
+        listed
+            .filter_map(|consenter| self.orderer(&bft::serialized_identity(consenter)))
+            .find(|orderer| orderer.public_key().as_bytes() == certificate.public_key().as_bytes())
+    }
+
+    /// Returns a valid member of an orderer organisation.
+    fn orderer(&self, serialized: &[u8]) -> Option<Arc<Identity>> {
+        let identity = self.bundle.identify(serialized).ok()?;
+        let mut organizations = self.bundle.orderer().organizations.values();
+        let is_orderer = organizations.any(|organization| organization.msp_id == identity.msp_id());
+        (is_orderer && identity.validate().is_ok()).then_some(identity)
+    }
+}
+
+fn has_signed(orderer: &Identity, message: &[u8], signature: &Signature) -> bool {
+    let is_padded =
+        orderer.public_key().algorithm().is_ecdsa() && signature.unpadded().as_ref() != Some(signature);
+    !is_padded && orderer.verify(message, &signature.value)
+}
+
+/// Counts each key once, whichever certificate or address it comes with.
+#[derive(Default)]
+pub(super) struct SeenKeys(BTreeSet<Vec<u8>>);
+
+impl SeenKeys {
+    /// Returns whether the key is new.
+    pub(super) fn insert(&mut self, signer: &Identity) -> bool {
+        self.0.insert(signer.public_key().as_bytes().to_vec())
+    }
+}

@@ -1,0 +1,144 @@
+//! Fetches the parts of a proof that come from blocks.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use protos::block::{self, Hash, SLOT_SIGNATURES};
+use protos::{BlockNumber, SealedBlock};
+
+use super::check_size;
+use crate::channel::NodeError;
+use crate::deliver::{BlockReader, Position, Resume, Seek};
+use crate::history::{header, last_config, whole};
+use crate::proof::configs::{SeenKeys, VerifiedConfig};
+use crate::proof::format::{ConfigRecord, Signature, WholeBlock};
+use crate::proof::{ProofError, invalid};
+
+/// An orderer that delivers blocks. It is not trusted.
+pub(super) struct Source {
+    reader: BlockReader,
+    /// Timeout for each block.
+    timeout: Duration,
+}
+
+impl Source {
+    pub(super) fn new(reader: BlockReader, timeout: Duration) -> Self {
+        Self { reader, timeout }
+    }
+
+    pub(super) async fn block(&self, number: u64) -> Result<SealedBlock, NodeError> {
+        Ok(self.reader.one(whole(BlockNumber(number)), self.timeout).await?)
+    }
+
+    pub(super) async fn newest(&self) -> Result<SealedBlock, NodeError> {
+        let seek = Seek {
+            headers_only: true,
+            best_effort: true,
+            ..Seek::one(Position::Newest)
+        };
+        Ok(self.reader.one(seek, self.timeout).await?)
+    }
+
+    /// Returns all configs up to `newest`, and the last of them. Reads only blocks that are never pruned.
+    pub(super) async fn configs(
+        &self,
+        genesis: &SealedBlock,
+        newest: &SealedBlock,
+    ) -> Result<(Vec<ConfigRecord>, VerifiedConfig), NodeError> {
+        let (mut numbers, mut at) = (Vec::new(), last_config(newest)?);
+        while let Some(before) = at.0.checked_sub(1).map(BlockNumber) {
+            numbers.push(at.0);
+            at = last_config(&self.reader.one(header(before), self.timeout).await?)?.min(before);
+        }
+        let mut records = vec![config_record(genesis, None)?];
+        let mut last = VerifiedConfig::genesis(&records[0], genesis.hash())?;
+        let mut bytes = 0;
+        for number in numbers.into_iter().rev() {
+            let block = self.block(number).await?;
+            bytes += block.bytes().len() as u64;
+            check_size(bytes)?;
+            let record = config_record(&block, Some(&last))?;
+            last = last.successor(&record)?;
+            records.push(record);
+        }
+        Ok((records, last))
+    }
+
+    /// Fetches the headers of blocks 1 to `end`.
+    pub(super) async fn whole_block(
+        &self,
+        other_entries: Vec<Bytes>,
+        end: u64,
+        last: &VerifiedConfig,
+    ) -> Result<WholeBlock, NodeError> {
+        check_size(end.saturating_mul(size_of::<Hash>() as u64))?;
+        let seek = Seek {
+            stop: Some(Position::Number(BlockNumber(end))),
+            ..header(BlockNumber(1))
+        };
+        let mut headers = self.reader.stream(seek, Resume::NEVER);
+        let (mut data_hashes, mut signed) = (Vec::new(), Default::default());
+        for number in 1..=end {
+            let block = headers.next_within(self.timeout).await?;
+            data_hashes.extend(block.header().data_hash.iter().take(size_of::<Hash>()));
+            if number == end && number > last.number {
+                signed = valid_signatures(&block, last)?;
+            }
+        }
+        let (value, signatures) = signed;
+        Ok(WholeBlock {
+            value,
+            signatures,
+            data_hashes: data_hashes.into(),
+            other_entries,
+        })
+    }
+}
+
+pub(in crate::proof) fn entries(block: &SealedBlock) -> Result<Vec<Bytes>, ProofError> {
+    Ok(block.decode().map_err(invalid)?.data.unwrap_or_default().data)
+}
+
+/// `previous` is `None` for the genesis block.
+pub(in crate::proof) fn config_record(
+    block: &SealedBlock,
+    previous: Option<&VerifiedConfig>,
+) -> Result<ConfigRecord, ProofError> {
+    let signed = previous.map(|previous| valid_signatures(block, previous));
+    let (value, signatures) = signed.transpose()?.unwrap_or_default();
+    Ok(ConfigRecord {
+        value,
+        signatures,
+        number: block.number().0,
+        previous_hash: block.header().previous_hash.clone(),
+        entry: entries(block)?.pop().unwrap_or_default(),
+    })
+}
+
+/// Returns the value of metadata slot 0, and those of its signatures that a proof may contain.
+pub(in crate::proof) fn valid_signatures(
+    sealed: &SealedBlock,
+    config: &VerifiedConfig,
+) -> Result<(Bytes, Vec<Signature>), ProofError> {
+    let block = sealed.decode().map_err(invalid)?;
+    // This also limits the number of signatures.
+    configtx::block_verify::verify_signatures(&block, &config.bundle).map_err(invalid)?;
+    let slot = block::metadata(&block, SLOT_SIGNATURES).map_err(invalid)?;
+    let signatures = slot.signatures.into_iter().map(|one| Signature {
+        signer: if config.is_bft() {
+            one.identifier_header
+        } else {
+            one.signature_header
+        },
+        value: one.signature,
+    });
+    let mut keys = SeenKeys::default();
+    let is_valid = |one: &Signature| {
+        let signer = config.block_signer(sealed.header(), &slot.value, one);
+        signer.is_some_and(|signer| keys.insert(&signer))
+    };
+    // A faulty member may have padded a signature that the quorum needs.
+    let forms = signatures.flat_map(|one| [one.unpadded(), Some(one)]).flatten();
+    let signatures = forms.filter(is_valid).collect();
+    Ok((slot.value, signatures))
+}

@@ -1,0 +1,120 @@
+//! The proof file (`docs/spec/proofs.md` §2). It has no byte that verification ignores.
+
+use bytes::Bytes;
+use prost::Message;
+use protos::der;
+use protos::hash::Sha256;
+use protos::wire::common::{Block, BlockData, BlockHeader};
+
+use super::ProofError;
+
+pub(super) const MAGIC: &[u8] = b"ordain proof 1\n";
+/// Enough for thousands of configs, or for the headers of eight million blocks.
+pub(super) const PROOF_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ProofFile {
+    /// The genesis block and the following config blocks.
+    #[prost(message, repeated, tag = "1")]
+    pub(super) configs: Vec<ConfigRecord>,
+    #[prost(uint64, tag = "2")]
+    pub(super) block: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) index: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub(super) entry: Bytes,
+    #[prost(message, repeated, tag = "5")]
+    pub(super) statements: Vec<Signature>,
+    /// Present instead of the statements.
+    #[prost(message, optional, tag = "6")]
+    pub(super) whole_block: Option<WholeBlock>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ConfigRecord {
+    /// The value of metadata slot 0, which the signatures cover.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) value: Bytes,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) signatures: Vec<Signature>,
+    #[prost(uint64, tag = "3")]
+    pub(super) number: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub(super) previous_hash: Bytes,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub(super) entry: Bytes,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct WholeBlock {
+    /// Metadata slot 0 of the last header. Both fields are empty if that header belongs to the last config.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) value: Bytes,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) signatures: Vec<Signature>,
+    /// The concatenated data hashes of the blocks from 1 on, which determine their headers.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(super) data_hashes: Bytes,
+    /// The entries of the block, without the proven one.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub(super) other_entries: Vec<Bytes>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Signature {
+    /// For a statement, the serialized identity. For a block, the identifier header under BFT, and otherwise the
+    /// signature header.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) signer: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) value: Bytes,
+}
+
+impl ProofFile {
+    /// Accepts only the canonical encoding.
+    pub(super) fn read(bytes: &[u8]) -> Result<Self, ProofError> {
+        let body = bytes
+            .strip_prefix(MAGIC)
+            .filter(|_| bytes.len() <= PROOF_BYTES_MAX);
+        let body = body.ok_or(ProofError::Malformed)?;
+        let file = protos::limits::decode::<Self>(Bytes::copy_from_slice(body)).ok();
+        file.filter(|file| file.encode_to_vec() == body)
+            .ok_or(ProofError::Malformed)
+    }
+
+    pub(super) fn to_bytes(&self) -> Bytes {
+        [MAGIC, &self.encode_to_vec()].concat().into()
+    }
+}
+
+impl Signature {
+    /// Returns an ECDSA signature without the bytes after its two numbers, which Fabric's verification ignores.
+    pub(super) fn unpadded(&self) -> Option<Self> {
+        let mut numbers = der::Reader::new(&self.value).sequence()?;
+        let [r, s] = [numbers.magnitude()?, numbers.magnitude()?].map(der::encode_unsigned);
+        Some(Self {
+            signer: self.signer.clone(),
+            value: der::encode(der::SEQUENCE, &[&r, &s]).into(),
+        })
+    }
+}
+
+impl ConfigRecord {
+    pub(super) fn header(&self) -> BlockHeader {
+        BlockHeader {
+            number: self.number,
+            previous_hash: self.previous_hash.clone(),
+            data_hash: Bytes::copy_from_slice(&Sha256::digest(&self.entry)),
+        }
+    }
+
+    /// Returns the block without its metadata.
+    pub(super) fn block(&self) -> Block {
+        let data = vec![self.entry.clone()];
+        Block {
+            header: Some(self.header()),
+            data: Some(BlockData { data }),
+            metadata: None,
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! Builds valid proofs, and forgeries by parties that hold some of the keys.
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::Bytes;
+use configtx::identity::SigningIdentity;
+use fakeorderer::SignedChain;
+use prost::Message as _;
+use protos::block::{self, SLOT_SIGNATURES};
+use protos::wire::common::{ConfigEnvelope, Envelope, HeaderType, Payload};
+use protos::{ChannelId, SealedBlock};
+
+use super::vectors;
+use crate::envelope::EnvelopeSigner;
+use crate::proof::configs::VerifiedConfig;
+use crate::proof::fetch::blocks::{config_record, entries, valid_signatures};
+use crate::proof::format::{ProofFile, Signature, WholeBlock};
+use crate::proof::verification::statement;
+
+fn identity(msp_id: &str, folder: &str, certificate: &str, key: &str) -> SigningIdentity {
+    let read =
+        |file| std::fs::read_to_string(vectors().join("ecdsa/crypto").join(folder).join(file)).unwrap();
+    SigningIdentity::new(msp_id, &read(certificate), &read(key)).unwrap()
+}
+
+fn consenter(number: u32) -> SigningIdentity {
+    let name = format!("o{number}.ord.vec.test");
+    let folder = format!("ordererOrganizations/ord.vec.test/orderers/{name}/msp");
+    identity(
+        "OrdererMSP",
+        &folder,
+        &format!("signcerts/{name}-cert.pem"),
+        "keystore/priv_sk",
+    )
+}
+
+fn user(msp_id: &str, name: &str) -> SigningIdentity {
+    identity(msp_id, &format!("extra/{name}"), "cert.pem", "key.pem")
+}
+
+fn transaction(name: &str, channel: &str) -> Bytes {
+    let signer = EnvelopeSigner::new(
+        Arc::new(user("Org1MSP", name)),
+        ChannelId::parse(channel).unwrap(),
+    );
+    let time = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
+    signer
+        .sign(HeaderType::EndorserTransaction, "hello".into(), [7; 24], time)
+        .bytes
+}
+
+fn hello() -> Bytes {
+    transaction("admin-org1", SignedChain::CHANNEL)
+}
+
+/// Chains with different ports have the same name and keys, but different genesis blocks.
+fn raft(port: u16) -> SignedChain {
+    SignedChain::raft(&[([127, 0, 0, 1], port).into(); 4])
+}
+
+fn with(mut chain: SignedChain, entry: Bytes) -> SignedChain {
+    chain.append(entry);
+    chain
+}
+
+/// Loads a chain that Fabric wrote.
+fn recorded(folder: &str) -> Vec<SealedBlock> {
+    let read = |number: u32| std::fs::read(vectors().join(format!("{folder}/o1-{number:03}.block"))).ok();
+    (0..)
+        .map_while(read)
+        .map(|bytes| SealedBlock::from_bytes(bytes.into()).unwrap())
+        .collect()
+}
+
+/// Returns an unsigned proof of the first entry of block 1.
+fn unsigned(blocks: &[SealedBlock]) -> (ProofFile, VerifiedConfig) {
+    let mut configs = vec![config_record(&blocks[0], None).unwrap()];
+    let mut last = VerifiedConfig::genesis(&configs[0], blocks[0].hash()).unwrap();
+    for block in blocks[1..]
+        .iter()
+        .filter(|block| block::is_config_block(&block.decode().unwrap()))
+    {
+        configs.push(config_record(block, Some(&last)).unwrap());
+        last = last.successor(configs.last().unwrap()).unwrap();
+    }
+    let file = ProofFile {
+        configs,
+        block: 1,
+        entry: entries(&blocks[1]).unwrap().remove(0),
+        ..ProofFile::default()
+    };
+    (file, last)
+}
+
+fn stated(chain: &SignedChain, signers: &[SigningIdentity]) -> ProofFile {
+    let (mut file, last) = unsigned(&chain.blocks);
+    let statement = statement(&file, chain.blocks[0].hash(), &last);
+    file.statements.extend(signers.iter().map(|signer| Signature {
+        signer: signer.serialized().clone(),
+        value: signer.sign(&statement.signed_bytes(signer.serialized())).into(),
+    }));
+    file
+}
+
+fn whole(blocks: &[SealedBlock], index: usize) -> ProofFile {
+    let ((mut file, last), tip) = (unsigned(blocks), blocks.last().unwrap());
+    let mut whole = WholeBlock {
+        data_hashes: blocks[1..]
+            .iter()
+            .flat_map(|block| block.header().data_hash.clone())
+            .collect(),
+        other_entries: entries(&blocks[1]).unwrap(),
+        ..WholeBlock::default()
+    };
+    if tip.number().0 > last.number {
+        (whole.value, whole.signatures) = valid_signatures(tip, &last).unwrap();
+    }
+    (file.index, file.entry) = (index as u64, whole.other_entries.remove(index));
+    file.whole_block = Some(whole);
+    file
+}
+
+pub(super) fn valid() -> Vec<(&'static str, ProofFile)> {
+    let migrated = with(raft(1), hello()).migrated();
+    let expired = with(raft(1), transaction("expired", SignedChain::CHANNEL));
+    vec![
+        ("raft-expired-signer", stated(&expired, &[consenter(1)])),
+        ("padded-signatures", with_padded_signatures()),
+        ("migrated", stated(&migrated, &[consenter(1), consenter(2)])),
+        ("migrated-block", whole(&migrated.with_data(1, "later").blocks, 0)),
+        ("fabric-bft-block", whole(&recorded("ecdsa/chain/bft-four"), 0)),
+        (
+            "fabric-raft-block",
+            whole(&recorded("ed25519/chain/raft-three")[..4], 2),
+        ),
+    ]
+}
+
+/// Returns each forgery with a part of the expected error.
+pub(super) fn forged() -> Vec<(&'static str, ProofFile, &'static str)> {
+    let (plain, twin) = (with(raft(1), hello()), with(raft(2), hello()));
+    let bft = with(plain.bft_from_genesis(), hello());
+    let by_one = |entry| stated(&with(raft(1), entry), &[consenter(1)]);
+    let moved = |mut file: ProofFile| {
+        file.configs[0] = config_record(&plain.blocks[0], None).unwrap();
+        file
+    };
+    let mut altered = hello().to_vec();
+    *altered.last_mut().unwrap() ^= 1;
+    let (admin, client) = (user("OrdererMSP", "admin-ord"), user("Org1MSP", "admin-org1"));
+    let unaccepted = "a signature of the statement";
+    vec![
+        ("bft-one-member", stated(&bft, &[consenter(1)]), "1 of the 2"),
+        (
+            "bft-member-twice",
+            stated(&bft, &[consenter(1), consenter(1)]),
+            unaccepted,
+        ),
+        (
+            "bft-non-consenter",
+            stated(&bft, &[consenter(1), admin]),
+            unaccepted,
+        ),
+        ("bft-raft-signatures", with_raft_signatures(&bft), "block 1"),
+        ("raft-client", stated(&plain, &[client]), unaccepted),
+        (
+            "other-chain-statement",
+            moved(stated(&twin, &[consenter(1)])),
+            unaccepted,
+        ),
+        (
+            "other-chain-block",
+            moved(whole(&twin.blocks, 0)),
+            "signatures on block 1",
+        ),
+        (
+            "other-chain-config",
+            with_foreign_config(),
+            "block 2 does not link",
+        ),
+        (
+            "config-without-administrators",
+            with_invented_config(),
+            "does not match the result",
+        ),
+        ("merged-entries", with_merged_entries(), "an entry is malformed"),
+        (
+            "transaction-altered",
+            by_one(altered.into()),
+            "signature is wrong",
+        ),
+        (
+            "transaction-of-other-channel",
+            by_one(transaction("admin-org1", "other")),
+            "another channel",
+        ),
+        (
+            "transaction-of-impostor",
+            by_one(transaction("admin-org2", SignedChain::CHANNEL)),
+            "not a member",
+        ),
+    ]
+}
+
+/// Orderers accept bytes after an ECDSA signature, both in transactions and in blocks.
+fn with_padded_signatures() -> ProofFile {
+    let pad = |signature: &mut Bytes| *signature = [&signature[..], b"padding"].concat().into();
+    let mut envelope = Envelope::decode(hello()).unwrap();
+    pad(&mut envelope.signature);
+    let mut blocks = with(raft(1).bft_from_genesis(), envelope.encode_to_vec().into()).blocks;
+    let mut block = blocks[1].decode().unwrap();
+    let mut slot = block::metadata(&block, SLOT_SIGNATURES).unwrap();
+    pad(&mut slot.signatures[0].signature);
+    block::set_signatures(&mut block, blocks[0].number(), slot.value, slot.signatures);
+    blocks[1] = SealedBlock::seal(&block).unwrap();
+    whole(&blocks, 0)
+}
+
+/// A Raft orderer signs a config that differs from the one that the administrators authorised.
+fn with_invented_config() -> ProofFile {
+    let mut file = whole(&with(raft(1), hello()).migrated().blocks, 0);
+    let record = &mut file.configs[1];
+    let mut envelope = Envelope::decode(record.entry.clone()).unwrap();
+    let mut payload = Payload::decode(envelope.payload).unwrap();
+    let mut config = ConfigEnvelope::decode(payload.data).unwrap();
+    let root = config.config.as_mut().unwrap().channel_group.as_mut().unwrap();
+    root.groups.remove("Application");
+    payload.data = config.encode_to_vec().into();
+    envelope.payload = payload.encode_to_vec().into();
+    record.entry = envelope.encode_to_vec().into();
+    let message = block::signed_bytes(&record.value, &record.signatures[0].signer, &record.header());
+    record.signatures[0].value = consenter(4).sign(&message).into();
+    let hashes = &mut file.whole_block.as_mut().unwrap().data_hashes;
+    *hashes = [&hashes[..32], &record.header().data_hash].concat().into();
+    file
+}
+
+fn with_raft_signatures(bft: &SignedChain) -> ProofFile {
+    let mut file = whole(&bft.blocks, 0);
+    let block = bft.with_merged_raft_signatures()[1].decode().unwrap();
+    let signatures = block::metadata(&block, SLOT_SIGNATURES).unwrap().signatures;
+    let signatures = signatures.into_iter().map(|one| Signature {
+        signer: one.signature_header,
+        value: one.signature,
+    });
+    file.whole_block.as_mut().unwrap().signatures = signatures.collect();
+    file
+}
+
+/// The config block is validly signed, but follows another block 1.
+fn with_foreign_config() -> ProofFile {
+    let mut file = whole(&with(raft(1), hello()).migrated().blocks, 0);
+    file.configs = unsigned(&raft(1).with_data(1, "other").migrated().blocks)
+        .0
+        .configs;
+    file
+}
+
+/// Lowers the index without changing the data hash.
+fn with_merged_entries() -> ProofFile {
+    let mut file = whole(&recorded("ecdsa/chain/raft-three")[..2], 2);
+    let others = &mut file.whole_block.as_mut().unwrap().other_entries;
+    others[1] = others[..2].concat().into();
+    others.remove(0);
+    file.index = 1;
+    file
+}
