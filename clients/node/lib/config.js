@@ -148,4 +148,4 @@ function verifies(certificate, signed, signature) {
   }
 }
 
-module.exports = { ChannelConfig, faultyMax, verifies };
+module.exports = { ChannelConfig, faultyMax, isMember, verifies };

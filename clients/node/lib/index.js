@@ -12,9 +12,11 @@ const {
   UnknownOutcomeError,
   UntrustedError,
 } = require('./errors.js');
+const { InvalidProofError, verifyProof } = require('./proof.js');
 
 /** @typedef {import('./client.js').SignedTransaction} SignedTransaction */
 /** @typedef {import('./client.js').Transaction} Transaction */
+/** @typedef {import('./proof.js').Proven} Proven */
 
 module.exports = {
   Client,
@@ -22,8 +24,10 @@ module.exports = {
   ClosedError,
   Cursor,
   FileError,
+  InvalidProofError,
   RefusedError,
   UnavailableError,
   UnknownOutcomeError,
   UntrustedError,
+  verifyProof,
 };

@@ -1,12 +1,15 @@
 export type SignedTransaction = import("./client.js").SignedTransaction;
 export type Transaction = import("./client.js").Transaction;
+export type Proven = import("./proof.js").Proven;
 import { Client } from "./client.js";
 import { ClientError } from "./errors.js";
 import { ClosedError } from "./errors.js";
 import { Cursor } from "./cursor.js";
 import { FileError } from "./errors.js";
+import { InvalidProofError } from "./proof.js";
 import { RefusedError } from "./errors.js";
 import { UnavailableError } from "./errors.js";
 import { UnknownOutcomeError } from "./errors.js";
 import { UntrustedError } from "./errors.js";
-export { Client, ClientError, ClosedError, Cursor, FileError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError };
+import { verifyProof } from "./proof.js";
+export { Client, ClientError, ClosedError, Cursor, FileError, InvalidProofError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError, verifyProof };

@@ -16,6 +16,8 @@ export class Block {
     headerBytes(): Buffer<ArrayBuffer>;
     /** Whether the entries match the header's data hash. */
     hasItsData(): boolean;
+    /** The channel that the first envelope names. */
+    channel(): string;
     /** Whether its only entry is a config. */
     isConfig(): boolean;
     /** Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries. */
@@ -90,6 +92,11 @@ export function bftConsenters(configBlock: Block): Map<number, Buffer>;
  * @param {Record<number, number | string | Uint8Array>} fields
  */
 export function encode(fields: Record<number, number | string | Uint8Array>): Buffer<ArrayBuffer>;
+/**
+ * The `msp.FabricMSPConfig` of each orderer organisation.
+ * @param {Block} configBlock
+ */
+export function ordererMsps(configBlock: Block): Message[];
 /** @param {...Uint8Array} parts */
 export function sha256(...parts: Uint8Array[]): NonSharedBuffer;
 /**

@@ -22,6 +22,7 @@ from .errors import (
     UnknownOutcomeError,
     UntrustedError,
 )
+from .proof import InvalidProofError, ProofSigner, Proven, verify_proof
 
 __all__ = [
     "Client",
@@ -29,10 +30,14 @@ __all__ = [
     "ClosedError",
     "Cursor",
     "FileError",
+    "InvalidProofError",
+    "ProofSigner",
+    "Proven",
     "RefusedError",
     "SignedTransaction",
     "Transaction",
     "UnavailableError",
     "UnknownOutcomeError",
     "UntrustedError",
+    "verify_proof",
 ]

@@ -38,7 +38,7 @@ class ChannelConfig:
     def is_orderer(self, serialized_identity: bytes) -> bool:
         """Whether an orderer organisation has issued the identity, and has not revoked it."""
         identity = Message(serialized_identity)
-        return any(msp.bytes(1) == identity.bytes(1) and _is_member(identity.bytes(2), msp) for msp in self._msps)
+        return any(msp.bytes(1) == identity.bytes(1) and is_member(identity.bytes(2), msp) for msp in self._msps)
 
     def has_signed(self, block: Block) -> bool:
         """Whether the block has the signatures of a BFT quorum, or on other channels the signature of one orderer."""
@@ -69,7 +69,7 @@ class ChannelConfig:
 
 
 @lru_cache(maxsize=16)
-def _is_member(pem: bytes, msp: Message) -> bool:
+def is_member(pem: bytes, msp: Message) -> bool:
     """The orderers have validated the MSP's CAs. Expiry is ignored, because blocks outlive certificates."""
     for ca in [*msp.all(2), *msp.all(3)]:
         with suppress(*UNUSABLE):
