@@ -54,6 +54,7 @@ pub(crate) fn router(channels: Arc<Channels>, guard: Arc<Guard>) -> Router {
         .route("/blocks/{number}/envelopes/{index}", get(one_envelope))
         .route("/blocks/{number}/envelopes/{index}/bytes", get(envelope_bytes))
         .route("/blocks/{number}/envelopes/{index}/payload", get(payload_bytes))
+        .route("/blocks/{number}/envelopes/{index}/proof", get(proof))
         .route("/search", get(search_payloads))
         .route("/activity", get(activity))
         .route("/find", get(find))
@@ -275,6 +276,23 @@ async fn payload_bytes(Extension(app): Channel, path: Numbers<(u64, usize)>) -> 
         &name,
         Opened::open(entry.clone()).map_or(entry, |opened| opened.data),
     ))
+}
+
+async fn proof(Extension(app): Channel, path: Numbers<(u64, usize)>) -> Result<Response, Refusal> {
+    let (number, index) = numbers(path)?;
+    let (_, shown) = envelope::entry(&app, number, index).await?;
+    let proof = app.source.proof(number, index).await?;
+    if !Opened::open(shown).is_ok_and(|shown| shown.data == proof.proven.data) {
+        return Err(Refusal::unreadable(
+            "the orderers vouch for a different envelope at this position",
+        ));
+    }
+    let name = format!("{}-{number}-{index}.proof", app.source.channel());
+    let headers = [
+        ("ordain-genesis-hash", hex::encode(proof.proven.genesis_hash)),
+        ("ordain-discloses-block", proof.proven.discloses_block.to_string()),
+    ];
+    Ok((headers, download(&name, proof.bytes)).into_response())
 }
 
 async fn search_payloads(

@@ -13,6 +13,7 @@ use protos::{BlockNumber, ChannelId, SealedBlock};
 use sdk::blocks::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
 use sdk::connection::ConnectError;
 use sdk::deliver::{BlockReader, DeliverService, Position, Seek};
+use sdk::proof::Proof;
 use sdk::{Client, ConnectionFile, Options};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
@@ -154,6 +155,29 @@ impl Source {
         timeout(BLOCK_TIMEOUT, compare)
             .await
             .unwrap_or(Err(ConfirmError::Timeout))
+    }
+
+    pub(crate) async fn proof(&self, number: u64, index: usize) -> Result<Proof, Refusal> {
+        let client = self.client.lock().clone().ok_or_else(|| {
+            Refusal::invalid(
+                "peers do not provide proofs",
+                "start the console with the channel's orderers",
+            )
+        })?;
+        let _permit = self.fetches.acquire().await;
+        client.proof(number, index).await.map_err(|error| {
+            let message = format!("cannot create the proof: {error}");
+            match error {
+                sdk::Error::Refused { .. } => {
+                    Refusal::invalid(message, "check the position and the console's identity")
+                }
+                _ => Refusal::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    message,
+                    "check the orderers with `ordain doctor`",
+                ),
+            }
+        })
     }
 
     /// Returns the header and metadata of a block. The data is included only for config blocks.

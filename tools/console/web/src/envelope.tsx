@@ -2,6 +2,7 @@ import { type Envelope, type EnvelopeSummary, useResponse } from './api';
 import { commonName, count, size } from './format';
 import { Alert, Checked, Copied, Download, Escaped, Fact, Facts, Loading, Outcome, Time } from './parts';
 import { PayloadViews } from './payload';
+import { ProofDownload } from './proof';
 import { AgentTransaction, Transaction } from './transaction';
 import { apiUrl, viewUrl } from './urls';
 
@@ -86,6 +87,11 @@ const EnvelopeFacts = ({ envelope, path }: { envelope: Envelope; path: string })
     <Fact name="Size">
       {size(envelope.bytes)} <Download url={apiUrl(`${path}/bytes`)}>Download envelope</Download>
     </Fact>
+    {envelope.type !== 'config' && (
+      <Fact name="Offline proof">
+        <ProofDownload key={path} url={apiUrl(`${path}/proof`)} />
+      </Fact>
+    )}
   </Facts>
 );
 

@@ -72,6 +72,12 @@ test('the page shows the leader and every new block across a leader failure', as
     await page.getByRole('list', { name: 'Checks' }).getByRole('img', { name: 'passed' }).nth(2).waitFor();
     await page.getByRole('list', { name: 'Envelopes' }).getByRole('link').first().click();
     await page.getByText('"id": 9007199254740993').waitFor();
+    const download = page.waitForEvent('download');
+    await page.getByRole('button', { name: 'Download proof' }).click();
+    const proof = await download;
+    await proof.saveAs(join(folder, proof.suggestedFilename()));
+    const [, ...verify] = (await page.getByText(/^ordain verify/).innerText()).split(' ');
+    assert.match((await order(ORDAIN, verify, { cwd: folder })).stdout, /"crate":7731/);
     await picture('cluster-envelope');
     await page.getByRole('link', { name: 'Search' }).click();
     await page.getByLabel('Text').fill('"crate":7731');

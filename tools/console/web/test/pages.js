@@ -159,6 +159,27 @@ test('an envelope is reachable by keyboard alone', () =>
     assert.match((await download).url(), /\/api\/blocks\/4708\/envelopes\/0\/bytes$/);
   }));
 
+test('a proof reports its failure, and warns if it discloses the block', () =>
+  withPage({}, async ({ page, picture, assertAccessible }, mock) => {
+    await page.goto(`${mock.url}blocks/4710/envelopes/0`);
+    const button = page.getByRole('button', { name: 'Download proof' });
+    await page.route('**/proof', route => route.fulfill({ status: 503, json: { error: 'too few orderers' } }));
+    await button.click();
+    await page.getByRole('alert').getByText('too few orderers').waitFor();
+    const headers = {
+      'content-disposition': 'attachment; filename="coldchain-4710-0.proof"',
+      'ordain-genesis-hash': 'ab'.repeat(32),
+      'ordain-discloses-block': 'true',
+    };
+    await page.route('**/proof', route => route.fulfill({ headers, body: 'proof' }));
+    const download = page.waitForEvent('download');
+    await button.click();
+    assert.equal((await download).suggestedFilename(), 'coldchain-4710-0.proof');
+    await page.getByText('discloses all transactions of the block').waitFor();
+    await assertAccessible();
+    await picture('proof');
+  }));
+
 test('fast key presses and focus survive row loading', () =>
   withPage({}, async ({ page }) => {
     const answer = await hold(page, '**/api/blocks?*');
