@@ -12,10 +12,12 @@ const {
   UnknownOutcomeError,
   UntrustedError,
 } = require('./errors.js');
+const { InvalidProofError, verifyProof } = require('./proof.js');
 
 /** @typedef {import('./transaction.js').Receipt} Receipt */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
 /** @typedef {import('./transaction.js').Transaction} Transaction */
+/** @typedef {import('./proof.js').Proven} Proven */
 
 module.exports = {
   Client,
@@ -23,8 +25,10 @@ module.exports = {
   ClosedError,
   Cursor,
   FileError,
+  InvalidProofError,
   RefusedError,
   UnavailableError,
   UnknownOutcomeError,
   UntrustedError,
+  verifyProof,
 };

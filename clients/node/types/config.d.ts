@@ -24,9 +24,16 @@ export class ChannelConfig {
  */
 export function faultyMax(members: number): number;
 /**
+ * The orderers have validated the MSP's CAs. Expiry is ignored, because blocks outlive certificates.
+ * @param {Buffer} pem
+ * @param {Message} msp
+ */
+export function isMember(pem: Buffer, msp: Message): boolean;
+/**
  * Whether the key of a PEM certificate has made the signature.
  * @param {Buffer} certificate
  * @param {Buffer} signed
  * @param {Buffer} signature
  */
 export function verifies(certificate: Buffer, signed: Buffer, signature: Buffer): boolean;
+import { Message } from "./messages.js";

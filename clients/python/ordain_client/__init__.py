@@ -23,6 +23,7 @@ from .errors import (
     UnknownOutcomeError,
     UntrustedError,
 )
+from .proof import InvalidProofError, ProofSigner, Proven, verify_proof
 from .transaction import Receipt, SignedTransaction, Transaction
 
 __all__ = [
@@ -32,6 +33,9 @@ __all__ = [
     "ClosedError",
     "Cursor",
     "FileError",
+    "InvalidProofError",
+    "ProofSigner",
+    "Proven",
     "Receipt",
     "RefusedError",
     "SignedTransaction",
@@ -39,4 +43,5 @@ __all__ = [
     "UnavailableError",
     "UnknownOutcomeError",
     "UntrustedError",
+    "verify_proof",
 ]
