@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! close(), refusals ──> arbitrator ──> ordering channel ──events──> tasks of the payment channels
-//! finish() ──> a final state ─────────────^
+//! finish() ──> a final state ──^
 //! ```
 
 use std::sync::atomic::Ordering;
@@ -17,16 +17,11 @@ use tokio::time::sleep;
 use super::task::Command;
 use super::{ChannelHandle, PaymentError, Payments};
 use crate::arbitrator::{ArbError, ChainArbitrator, LogError};
-use crate::watch::channel::submission_key;
-use crate::wire::payments::Pair as Record;
-use state::fold::Code;
 use state::modules::settlement;
 use state::modules::settlement::states::Id;
 use state::store::StoreError;
 use state::wire::settlement::adjudicator_event::Kind;
-use state::wire::settlement::{
-    AdjudicatorEvent, PaymentChannel, Register, SettlementMessage, settlement_message,
-};
+use state::wire::settlement::{AdjudicatorEvent, PaymentChannel};
 
 /// Maximum number of events read per batch.
 const EVENTS_MAX: usize = 1000;
@@ -113,41 +108,6 @@ impl Payments {
                 tracing::warn!("cannot close payment channel {}: {error}", hex::encode(&id));
             }
         });
-    }
-
-    /// Submits the final state, which both members have signed.
-    pub(super) fn submit_final_state(&self, id: Id, record: Record) {
-        let payments = self.clone();
-        self.0.task_group.spawn(async move {
-            if let Err(error) = payments.register(&id, &record).await {
-                tracing::warn!(
-                    "cannot submit the final state of payment channel {}: {error}",
-                    hex::encode(&id)
-                );
-            }
-        });
-    }
-
-    async fn register(&self, id: &Id, record: &Record) -> Result<(), PaymentError> {
-        let register = Register {
-            id: id.clone(),
-            ledger: record.complete.clone(),
-            ..Register::default()
-        };
-        let message = SettlementMessage {
-            kind: Some(settlement_message::Kind::Register(register)),
-        };
-        // The arbitrator sends the same message under the same key.
-        let key = submission_key(&message);
-        let submitted = self
-            .0
-            .submitter
-            .submit_unrecorded(key.as_bytes(), settlement::NAME, &message);
-        match submitted.await? {
-            // The partner may have submitted the final state first.
-            Code::Ok | Code::Unknown | Code::Late => Ok(()),
-            code => Err(PaymentError::Refused(code)),
-        }
     }
 
     /// Waits until the ordering channel has paid everything out.

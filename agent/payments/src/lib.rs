@@ -10,7 +10,7 @@
 //! |---|---|
 //! | [`pair`] | how two members agree on states; no I/O |
 //! | [`link`], [`links`] | connections between agents |
-//! | `member_tls` | agent certificates and their issuers |
+//! | `member_tls` | TLS sessions, agent certificates and their issuers |
 //! | `instances` | detection of two agents that use the same account key |
 //! | `task`, `callers` | the task of one payment channel, and the callers that wait for it |
 //! | `received` | the numbered log of received payments |
@@ -30,6 +30,7 @@
 //! | [`watch`] | guards, which refute an outdated state with the latest one |
 //! | [`arbitrator`] | decides when to close a payment channel, and resolves its contracts |
 //! | [`preimages`] | preimages of hash locks |
+//! | `migration` | records and guards of earlier versions |
 //! | [`wire`] | messages between agents, and records |
 //! | `info`, `waiting`, `error` | status, reasons for delayed payments, and errors |
 
@@ -51,6 +52,7 @@ mod limits;
 pub mod link;
 pub mod links;
 mod member_tls;
+mod migration;
 mod opening;
 pub mod pair;
 pub mod preimages;
@@ -71,6 +73,7 @@ pub mod watch;
 pub mod wire;
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -184,6 +187,8 @@ struct Shared {
     guards: Guards,
     terms: Terms,
     unknown_channels: UnknownChannels,
+    /// The number of remote guards that must confirm each state.
+    confirmations: NonZeroUsize,
     /// Partner accounts, keyed by configured name. An account is known after the first connection.
     partners: BTreeMap<String, tokio::sync::watch::Receiver<Option<Account>>>,
     handles: Mutex<BTreeMap<Id, Arc<ChannelHandle>>>,
@@ -245,6 +250,15 @@ impl Payments {
 
     /// Like `start`, with a policy for payment channels that have no record.
     pub fn start_with(parts: Parts, unknown_channels: UnknownChannels) -> Result<Self, StoreError> {
+        Self::start_with_confirmations(parts, unknown_channels, NonZeroUsize::MIN)
+    }
+
+    /// Like `start_with`, with the number of remote guards that must confirm each state.
+    pub fn start_with_confirmations(
+        parts: Parts,
+        unknown_channels: UnknownChannels,
+        confirmations: NonZeroUsize,
+    ) -> Result<Self, StoreError> {
         let received_log = ReceivedLog::open(parts.store.clone())?;
         let payments = Self(Arc::new(Shared {
             preimages: Preimages::open(parts.store.clone())?,
@@ -258,6 +272,7 @@ impl Payments {
             guards: parts.guards,
             terms: parts.terms,
             unknown_channels,
+            confirmations,
             partners: parts.partners,
             handles: Mutex::default(),
             accepting: Mutex::default(),

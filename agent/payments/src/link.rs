@@ -1,6 +1,7 @@
 //! A connection between the agents of two members.
 //!
-//! TLS authenticates the organisations, and a signed handshake authenticates the accounts.
+//! TLS authenticates the organisations, and a signed handshake authenticates the accounts. Each side signs a
+//! challenge that is derived from its TLS session, so a handshake that is relayed between two sessions fails.
 
 use std::io;
 
@@ -19,10 +20,16 @@ const FRAME_BYTES_MAX: usize = 4 << 20;
 /// Maximum total size of the messages batched into one frame.
 const SHARED_BYTES_MAX: usize = 1 << 20;
 const CHALLENGE_BYTES: usize = 32;
+/// Prefix of a challenge that is derived from the session. Agents up to 0.2.0 send random bytes. The prefix is signed,
+/// so it cannot be removed in transit.
+const BOUND: &[u8] = b"tls-bind";
 const HELLO: Purpose = Purpose {
     module: "payments",
     kind: "hello",
 };
+
+/// Keying material that is unique to one TLS session, and equal at both of its ends.
+pub(crate) type Session = [u8; 32];
 
 type Framing<S> = Framed<S, LengthDelimitedCodec>;
 
@@ -33,6 +40,8 @@ pub struct PeerConnection<S> {
     pub asks_for_guard: bool,
     /// Identifies the peer's process. Empty for older versions.
     pub(crate) instance: Bytes,
+    /// The peer has signed this TLS session. Otherwise its handshake may have been relayed.
+    pub(crate) is_bound: bool,
     framing: Framing<S>,
 }
 
@@ -44,19 +53,41 @@ fn wrong(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.to_owned())
 }
 
-/// Authenticates both members to each other. Both sides call this.
+/// Authenticates both members to each other. Both sides call this. The handshake is not bound to a TLS session;
+/// [`Links`](crate::links::Links) makes connections that are.
 pub async fn meet<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     key: &AccountKey,
     channel: &ChannelTag,
     asks_for_guard: bool,
 ) -> io::Result<PeerConnection<S>> {
-    meet_as(&Bytes::new(), stream, key, channel, asks_for_guard).await
+    meet_as(&Bytes::new(), None, stream, key, channel, asks_for_guard).await
 }
 
-/// Like `meet`, but also sends an instance ID.
+/// Like `meet`, in a simulated TLS session.
+#[cfg(any(test, feature = "simulation"))]
+#[doc(hidden)]
+pub async fn meet_in_session<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+    key: &AccountKey,
+    channel: &ChannelTag,
+    asks_for_guard: bool,
+    session: Session,
+) -> io::Result<PeerConnection<S>> {
+    meet_as(&Bytes::new(), Some(session), stream, key, channel, asks_for_guard).await
+}
+
+fn challenge(session: Option<Session>) -> Bytes {
+    match session {
+        Some(session) => [BOUND, &session[BOUND.len()..]].concat().into(),
+        None => Bytes::copy_from_slice(&rand::random::<[u8; CHALLENGE_BYTES]>()),
+    }
+}
+
+/// Like `meet`, but also sends an instance ID and binds the handshake to the session.
 pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     instance: &Bytes,
+    session: Option<Session>,
     stream: S,
     key: &AccountKey,
     channel: &ChannelTag,
@@ -67,7 +98,7 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
         .new_framed(stream);
     let own = Hello {
         account: key.account().to_bytes(),
-        challenge: Bytes::copy_from_slice(&rand::random::<[u8; CHALLENGE_BYTES]>()),
+        challenge: challenge(session),
         asks_for_guard,
     };
     let hello = Frame {
@@ -82,6 +113,15 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
         Account::from_bytes(&theirs.account).map_err(|_| wrong("the Hello frame has no valid account"))?;
     if theirs.challenge.len() != CHALLENGE_BYTES {
         return Err(wrong("the Hello frame has no valid challenge"));
+    }
+    let is_bound = session.is_some() && theirs.challenge.starts_with(BOUND);
+    if is_bound && theirs.challenge != own.challenge {
+        return Err(wrong(
+            "the handshake belongs to another TLS session; remove any proxy that terminates TLS between the agents",
+        ));
+    }
+    if theirs == own {
+        return Err(wrong("the peer claims this agent's own account"));
     }
     // Each side signs both hello messages, with its own message first, so that a signature cannot be reflected.
     let both = |first: &Hello, second: &Hello| [first.encode_to_vec(), second.encode_to_vec()].concat();
@@ -108,6 +148,7 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
         account,
         asks_for_guard: theirs.asks_for_guard,
         instance: proof.instance,
+        is_bound,
         framing,
     })
 }
@@ -204,6 +245,59 @@ mod tests {
         // The total exceeds the frame size limit.
         let (sent, ()) = tokio::join!(outgoing.say(vec![large; 5]), reading);
         sent.unwrap();
+    }
+
+    /// Runs a handshake through a relay that edits each Hello. Returns whether each side sees a bound peer, or `None`
+    /// if it rejects the handshake.
+    async fn relayed(sessions: [Option<Session>; 2], edit: fn(&mut Hello)) -> [Option<bool>; 2] {
+        let [(alice, near), (bob, far)] = [(); 2].map(|()| tokio::io::duplex(1024));
+        let [(to_alice, from_alice), (to_bob, from_bob)] =
+            [near, far].map(|end| Framed::new(end, LengthDelimitedCodec::new()).split::<Bytes>());
+        for (from, to) in [(from_alice, to_bob), (from_bob, to_alice)] {
+            let edited = from.map(move |frame| {
+                let mut frame = read(Some(frame))?;
+                frame.hello.iter_mut().for_each(edit);
+                Ok(frame.encode_to_vec().into())
+            });
+            tokio::spawn(edited.forward(to));
+        }
+        let side = async |stream, number, session| {
+            let peer = meet_as(
+                &Bytes::new(),
+                session,
+                stream,
+                &key(number),
+                &ChannelTag([1; 32]),
+                false,
+            )
+            .await;
+            peer.ok().map(|peer| peer.is_bound)
+        };
+        tokio::join!(side(alice, 1, sessions[0]), side(bob, 2, sessions[1])).into()
+    }
+
+    #[tokio::test]
+    async fn handshake_cannot_be_relayed_or_downgraded() {
+        let (one, other) = (Some([1; 32]), Some([2; 32]));
+        assert_eq!(relayed([one, one], |_| ()).await, [Some(true); 2]);
+        assert_eq!(relayed([one, None], |_| ()).await, [Some(false); 2]);
+        let edits: [fn(&mut Hello); 3] = [
+            |_| (),
+            |hello| hello.challenge = challenge(None),
+            |hello| hello.challenge = challenge(Some([3 - hello.challenge[31]; 32])),
+        ];
+        for edit in edits {
+            assert_eq!(relayed([one, other], edit).await, [None; 2]);
+        }
+    }
+
+    #[tokio::test]
+    async fn echoed_handshake_is_rejected() {
+        let (here, there) = tokio::io::duplex(1024);
+        let (mut from, mut to) = tokio::io::split(there);
+        tokio::spawn(async move { tokio::io::copy(&mut from, &mut to).await });
+        let peer = meet_in_session(here, &key(1), &ChannelTag([1; 32]), false, [1; 32]).await;
+        assert!(peer.is_err());
     }
 
     /// The peer may send the first bytes of another protocol immediately after its proof.

@@ -8,20 +8,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use configtx::Bundle;
 use futures::future::BoxFuture;
-use http_server::tls::{Acceptor, Connection, Incoming};
+use http_server::tls::{Acceptor, Incoming};
 use parking_lot::Mutex;
 use sdk::Backoff;
 use sdk::backoff::with_jitter;
-use sdk::connection::Target;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use super::instances::{self, Instances};
 use super::link::{PeerConnection, meet_as};
-pub use super::member_tls::MemberTls;
-use super::member_tls::{organisation_of, roots};
+pub use super::member_tls::{MemberTls, Stream};
+use super::member_tls::{Transport, organisation_of, roots};
+use crate::migration::OldGuardLink;
 use crate::watch::remote;
 use crate::wire::payments::PairMessage;
 use state::account::{Account, AccountKey, ChannelTag};
@@ -70,9 +70,18 @@ pub type ServeGuardedAccount = Arc<dyn Fn(Guarded, String, Account) -> BoxFuture
 /// A connection to a guard, or from an agent that requests a guard.
 pub type Guarded = Box<dyn Stream>;
 
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+/// The task that has dialled a connection, and waits for it.
+pub(crate) enum Dialler<'a> {
+    Partner(&'a watch::Sender<Option<Account>>),
+    OldGuard(oneshot::Sender<OldGuardLink>),
+}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+/// The result of the last handshake with a guard.
+#[derive(Clone, Copy)]
+pub(crate) struct DialledGuard {
+    pub(crate) account: Account,
+    pub(crate) is_bound: bool,
+}
 
 /// The set of connections to other members. Cheap to clone.
 #[derive(Clone)]
@@ -88,8 +97,8 @@ struct Shared {
     /// The current channel config. Certificates issued by its organisations are accepted.
     config: watch::Receiver<Arc<Bundle>>,
     instances: Instances,
-    /// The authenticated account of each guard, by address.
-    guard_accounts: Mutex<BTreeMap<String, Account>>,
+    /// The guards that have been reached, by address.
+    guards: Mutex<BTreeMap<String, DialledGuard>>,
 }
 
 impl Links {
@@ -110,7 +119,7 @@ impl Links {
             event_sender,
             config,
             instances: Instances::default(),
-            guard_accounts: Mutex::default(),
+            guards: Mutex::default(),
         };
         (Self(Arc::new(shared)), inbox)
     }
@@ -208,7 +217,11 @@ impl Links {
                 let (links, guarded) = (links.clone(), Arc::clone(&guarded));
                 let task_group = links.0.task_group.clone();
                 task_group.spawn(async move {
-                    if let Err(error) = links.accept(connection, &guarded).await {
+                    let address = connection.peer().remote_addr.to_string();
+                    if let Err(error) = links
+                        .admit(Transport::accepted(connection), address, &guarded)
+                        .await
+                    {
                         tracing::debug!("connection from a member closed: {error}");
                     }
                 });
@@ -236,7 +249,7 @@ impl Links {
                     sleep(RECONNECT_DELAY).await;
                     continue;
                 }
-                let delay = match links.dial(&address, &known).await {
+                let delay = match links.dial(&address, Dialler::Partner(&known)).await {
                     Ok(()) => {
                         backoff.reset();
                         RECONNECT_DELAY
@@ -258,14 +271,6 @@ impl Links {
         Ok(account)
     }
 
-    async fn accept(&self, connection: Connection, guarded: &ServeGuardedAccount) -> io::Result<()> {
-        let config = Arc::clone(&self.0.config.borrow());
-        let certificate = connection.peer().certificate();
-        let organisation = certificate.and_then(|certificate| organisation_of(certificate, &config));
-        let address = connection.peer().remote_addr.to_string();
-        self.admit(connection, organisation, address, guarded).await
-    }
-
     /// Accepts connections on a simulated machine. Returns false on a real machine.
     #[cfg(feature = "simulation")]
     #[doc(hidden)]
@@ -276,14 +281,10 @@ impl Links {
         let (links, guarded, mut incoming) = (self.clone(), Arc::clone(guarded), host.listen());
         self.0.task_group.spawn(async move {
             while let Some(peer) = incoming.recv().await {
-                let organisation = organisation_of(&peer.certificate, &links.0.config.borrow());
                 let (accepting, guarded) = (links.clone(), Arc::clone(&guarded));
                 links.0.task_group.spawn(async move {
-                    drop(
-                        accepting
-                            .admit(peer.socket, organisation, String::new(), &guarded)
-                            .await,
-                    );
+                    let transport = Transport::simulated(peer).await;
+                    drop(accepting.admit(transport, String::new(), &guarded).await);
                 });
             }
         });
@@ -293,12 +294,11 @@ impl Links {
     /// Serves an accepted connection from a partner or from an agent that requests a guard.
     async fn admit(
         &self,
-        connection: impl Stream + 'static,
-        organisation: Option<String>,
+        transport: io::Result<Transport>,
         address: String,
         guarded: &ServeGuardedAccount,
     ) -> io::Result<()> {
-        let peer = self.meet(connection, false).await?;
+        let (peer, organisation) = self.meet(transport?, false).await?;
         if !peer.asks_for_guard {
             return self
                 .serve(peer, (organisation.unwrap_or_default(), address), None)
@@ -314,56 +314,59 @@ impl Links {
 
     /// Connects to a remote guard.
     pub async fn dial_guard(&self, address: &sdk::Address) -> io::Result<Guarded> {
-        let (_, stream) = self.open(address).await?;
-        let connection = self.meet(stream, true).await?;
-        let (address, account) = (address.to_string(), connection.account);
-        self.0.guard_accounts.lock().insert(address, account);
+        let (connection, _) = self.meet(self.open(address).await?, true).await?;
+        let guard = DialledGuard {
+            account: connection.account,
+            is_bound: connection.is_bound,
+        };
+        self.0.guards.lock().insert(address.to_string(), guard);
         Ok(Box::new(connection.into_stream()))
     }
 
-    /// Returns the account of the guard at `address`, or `None` if the guard has not been reached yet.
-    pub(crate) fn guard_account(&self, address: &str) -> Option<Account> {
+    /// Returns `None` if the guard at `address` has not been reached yet.
+    pub(crate) fn guard(&self, address: &str) -> Option<DialledGuard> {
         let address: sdk::Address = address.parse().ok()?;
-        self.0.guard_accounts.lock().get(&address.to_string()).copied()
+        self.0.guards.lock().get(&address.to_string()).copied()
     }
 
-    async fn meet<S: AsyncRead + AsyncWrite + Unpin>(
+    pub(crate) fn has_tls(&self) -> bool {
+        self.0.tls.is_some()
+    }
+
+    /// Authenticates the peer's account. Also returns the organisation that issued the peer's certificate.
+    async fn meet(
         &self,
-        stream: S,
+        transport: Transport,
         asks_for_guard: bool,
-    ) -> io::Result<PeerConnection<S>> {
-        let Shared {
-            key,
-            channel,
-            instances,
-            ..
-        } = &*self.0;
-        let meeting = meet_as(&instances.own, stream, key, channel, asks_for_guard);
-        timeout(HANDSHAKE_TIMEOUT, meeting)
-            .await
-            .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
+    ) -> io::Result<(PeerConnection<Guarded>, Option<String>)> {
+        let Transport {
+            stream,
+            certificate,
+            session,
+        } = transport;
+        let (instance, config) = (&self.0.instances.own, Arc::clone(&self.0.config.borrow()));
+        let organisation = certificate.and_then(|certificate| organisation_of(&certificate, &config));
+        let meeting = meet_as(
+            instance,
+            session,
+            stream,
+            &self.0.key,
+            &self.0.channel,
+            asks_for_guard,
+        );
+        Ok((timeout(HANDSHAKE_TIMEOUT, meeting).await??, organisation))
     }
 
-    async fn open(
-        &self,
-        address: &sdk::Address,
-    ) -> io::Result<(Option<Bytes>, impl AsyncRead + AsyncWrite + Send + Unpin + use<>)> {
-        let tls = self.0.tls.as_ref();
-        let target = Target {
-            address: address.clone(),
-            tls: tls.map(|tls| tls.client(&self.0.config.borrow())).transpose()?,
-        };
-        target.open_with_certificate().await.map_err(io::Error::other)
+    async fn open(&self, address: &sdk::Address) -> io::Result<Transport> {
+        let tls = self.0.tls.as_ref().map(|tls| tls.client(&self.0.config.borrow()));
+        timeout(HANDSHAKE_TIMEOUT, Transport::dial(address, tls.transpose()?)).await?
     }
 
     /// Returns when the connection has closed. Fails if it could not be established.
-    async fn dial(&self, address: &sdk::Address, known: &watch::Sender<Option<Account>>) -> io::Result<()> {
-        let (certificate, stream) = self.open(address).await?;
-        let peer = self.meet(stream, false).await?;
-        let config = Arc::clone(&self.0.config.borrow());
-        let organisation = certificate.and_then(|certificate| organisation_of(&certificate, &config));
+    pub(crate) async fn dial(&self, address: &sdk::Address, dialler: Dialler<'_>) -> io::Result<()> {
+        let (peer, organisation) = self.meet(self.open(address).await?, false).await?;
         let from = (organisation.unwrap_or_default(), address.to_string());
-        match self.serve(peer, from, Some(known)).await {
+        match self.serve(peer, from, Some(dialler)).await {
             // The partner keeps its connection to another instance.
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Err(error),
             Err(error) => tracing::debug!("connection to the agent at {address} closed: {error}"),
@@ -373,11 +376,11 @@ impl Links {
     }
 
     /// Transfers messages both ways until the connection breaks.
-    async fn serve<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+    async fn serve(
         &self,
-        peer: PeerConnection<S>,
+        peer: PeerConnection<Guarded>,
         (organisation, address): (String, String),
-        known: Option<&watch::Sender<Option<Account>>>,
+        dialler: Option<Dialler<'_>>,
     ) -> io::Result<()> {
         let (account, instance) = (peer.account, peer.instance.clone());
         if let Some(first) = self.other_instance(account, &instance, &address).await {
@@ -386,7 +389,7 @@ impl Links {
         let (mut outgoing, mut incoming) = peer.split();
         let (messages, mut waiting) = mpsc::channel(WAITING_MAX);
         let (is_alive, alive) = watch::channel(());
-        let number = rand::random();
+        let (number, requests) = (rand::random(), messages.downgrade());
         let outbox = Outbox {
             number,
             messages,
@@ -396,8 +399,11 @@ impl Links {
             alive,
         };
         self.connect(account, outbox)?;
-        if let Some(known) = known {
-            known.send_replace(Some(account));
+        let mut old_guard = None;
+        match dialler {
+            Some(Dialler::Partner(known)) => drop(known.send_replace(Some(account))),
+            Some(Dialler::OldGuard(dialler)) => old_guard = Some(OldGuardLink::attach(requests, dialler)),
+            None => {}
         }
         let gone = || io::Error::other("the agent is stopping");
         self.0
@@ -416,6 +422,9 @@ impl Links {
         let receiving = async {
             loop {
                 let mut messages = incoming.messages().await?;
+                if let Some(forward) = &old_guard {
+                    messages.iter().for_each(forward);
+                }
                 let response = self.0.instances.receive(account, &mut messages, &is_alive)?;
                 self.say(account, response);
                 self.0

@@ -1,15 +1,87 @@
-//! TLS certificates of agents, and the organisations that issue them.
+//! TLS between agents: certificates, the organisations that issue them, and sessions.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use configtx::Bundle;
 use configtx::identity::{Certificate, Msp, TlsAuthorities};
+use http_server::tls::Connection;
 use rustls::pki_types::CertificateDer;
-use sdk::tls::{ClientCertificate, ClientTls};
+use sdk::tls::{ClientCertificate, ClientTls, TlsConnection, TlsSession};
 use settings::listener::ServerTls;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+
+use crate::link::Session;
+
+/// The label under which both ends export keying material (RFC 5705).
+const EXPORTER_LABEL: &[u8] = b"EXPORTER-ordain-agent-handshake";
+
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// A connection before the account handshake. Without TLS, it has no certificate and no session.
+pub(super) struct Transport {
+    pub(super) stream: Box<dyn Stream>,
+    pub(super) certificate: Option<Bytes>,
+    pub(super) session: Option<Session>,
+}
+
+impl Transport {
+    pub(super) async fn dial(address: &sdk::Address, tls: Option<ClientTls>) -> io::Result<Self> {
+        #[cfg(feature = "simulation")]
+        if let Some(host) = sdk::connection::simulation::host() {
+            return Self::simulated(host.dial(address)?).await;
+        }
+        let tcp = TcpStream::connect((address.host(), address.port())).await?;
+        tcp.set_nodelay(true)?;
+        let Some(tls) = tls else {
+            return Ok(Self {
+                stream: Box::new(tcp),
+                certificate: None,
+                session: None,
+            });
+        };
+        let name = tls.name_for(address.host()).map_err(io::Error::other)?;
+        let stream = TlsConnection::open(Arc::new(tls.config_for("h2")), name, tcp).await?;
+        Ok(Self {
+            certificate: stream
+                .server_certificate()
+                .map(|leaf| Bytes::copy_from_slice(leaf)),
+            session: Some(export(&stream.session())?),
+            stream: Box::new(stream),
+        })
+    }
+
+    pub(super) fn accepted(connection: Connection) -> io::Result<Self> {
+        Ok(Self {
+            certificate: connection.peer().certificate().map(Bytes::copy_from_slice),
+            session: connection.peer().session.as_ref().map(export).transpose()?,
+            stream: Box::new(connection),
+        })
+    }
+
+    /// A simulated host sends the session to both ends before any data.
+    #[cfg(feature = "simulation")]
+    pub(super) async fn simulated(mut peer: sdk::connection::simulation::Peer) -> io::Result<Self> {
+        let mut session = Session::default();
+        tokio::io::AsyncReadExt::read_exact(&mut peer.socket, &mut session).await?;
+        Ok(Self {
+            stream: Box::new(peer.socket),
+            certificate: Some(peer.certificate),
+            session: Some(session),
+        })
+    }
+}
+
+fn export(session: &TlsSession) -> io::Result<Session> {
+    let exported = session.keying_material(EXPORTER_LABEL, &[]);
+    exported.ok_or_else(|| io::Error::other("the TLS session has ended"))
+}
 
 /// Certificates for connections between agents.
 #[derive(Clone, Debug)]

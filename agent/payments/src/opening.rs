@@ -15,7 +15,7 @@ use crate::wire::payments::{Accept, Decline, Offer, Pair as Record, PairMessage,
 use state::account::{Account, Claim};
 use state::fold::{Code, Writes, beats};
 use state::modules::settlement::states::{Id, OPEN, channel_id};
-use state::modules::settlement::{self, payment_channel};
+use state::modules::settlement::{self, is_closed, payment_channel};
 use state::modules::{asset, clock, setup};
 use state::replica::gate::Current;
 use state::store::StoreError;
@@ -29,6 +29,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_TIME: Duration = Duration::from_mins(10);
 /// The longest validity period accepted from other members, whose clocks and replicas may differ.
 const MAX_OPEN_PERIOD: Duration = Duration::from_mins(20);
+
+pub(crate) const ID_IN_USE: &str = "a channel with this ID is already in use; offer params with a new nonce";
 
 /// Terms of a new payment channel.
 #[derive(Clone, Debug)]
@@ -167,7 +169,7 @@ impl Payments {
     /// signatures, and could exceed the limits if the record were removed.
     pub(super) fn declined(&self, from: Account, id: &Id, reason: String) {
         if self.0.offers.lock().contains_key(id) {
-            return self.on_response(id, Err(reason));
+            return self.on_response(from, id, Err(reason));
         }
         if let Ok(handle) = self.handle(id)
             && handle.partner == from
@@ -244,6 +246,7 @@ impl Payments {
             return; // a response is already in flight
         }
         let body = Bytes::from(params.encode_to_vec());
+        let is_repeated = self.handle(&id).is_ok();
         let organisation = self.0.links.organisation(from);
         let current = self.gate().check();
         let current = current.map_err(|why| {
@@ -251,6 +254,9 @@ impl Payments {
         });
         let signed = current.and_then(|current| {
             self.validate_offer(from, &organisation, &params, &body, &offer.signature)?;
+            if !is_repeated {
+                self.claim_offered(&id)?;
+            }
             Ok(self.sign_open(&body, &current))
         });
         let follower = match signed {
@@ -259,7 +265,7 @@ impl Payments {
         };
         let accept = pair_message::Kind::Accept(Accept { signature: follower });
         // A repeated offer must not reset a payment channel that is in use.
-        if self.handle(&id).is_ok() {
+        if is_repeated {
             return self.send_to(from, &id, accept);
         }
         let record = Record {
@@ -275,6 +281,8 @@ impl Payments {
             let written = payments.write(&id, &record).await;
             if written.is_ok() {
                 payments.add(record);
+            } else {
+                payments.0.guards.own.set_reserved(&id, false);
             }
             payments.0.accepting.lock().remove(&id);
             match written {
@@ -282,6 +290,19 @@ impl Payments {
                 Err(error) => tracing::error!("{error}"),
             }
         });
+    }
+
+    /// Reserves an offered ID unless it is in use. All protocols sign the same bytes, so a new record at version 0
+    /// would let the partner replace the existing states with a final one.
+    fn claim_offered(&self, id: &Id) -> Result<(), String> {
+        let exists = self
+            .0
+            .replica
+            .read(|state| payment_channel(state, id).is_some() || is_closed(state, id));
+        if exists.map_err(|error| error.to_string())? || !self.reserve(id) {
+            return Err(ID_IN_USE.to_owned());
+        }
+        Ok(())
     }
 
     /// Checks an offer. The error is the reason to decline.
@@ -347,8 +368,10 @@ impl Payments {
         known.map_or_else(|| account.to_string(), |(name, _)| name.clone())
     }
 
-    pub(super) fn on_response(&self, id: &Id, response: Result<Bytes, String>) {
-        if let Some(offer) = self.0.offers.lock().remove(id) {
+    pub(super) fn on_response(&self, from: Account, id: &Id, response: Result<Bytes, String>) {
+        if self.handle(id).is_ok_and(|handle| handle.partner == from)
+            && let Some(offer) = self.0.offers.lock().remove(id)
+        {
             let _ = offer.send(response);
         }
     }

@@ -58,6 +58,7 @@ impl Payments {
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
         let params = record.params.as_ref()?;
         let (id, partner) = (channel_id(params), params.account(other(record.part()))?);
+        self.0.guards.own.set_reserved(&id, true);
         let window = params.window;
         let (commands, inbox) = mpsc::channel(COMMANDS_MAX);
         let closing = Ct::new();
@@ -91,6 +92,15 @@ impl Payments {
         Some(task::run(self.clone(), id, handle, pair, inbox))
     }
 
+    /// Reserves an ID that has no record yet. Returns false if it belongs to an application.
+    pub(super) fn reserve(&self, id: &Id) -> bool {
+        let watcher = &self.0.guards.own;
+        watcher.set_reserved(id, true);
+        let is_free = !watcher.is_for_application(id);
+        watcher.set_reserved(id, is_free);
+        is_free
+    }
+
     /// Registers a new payment channel and starts its task.
     pub(super) fn add(&self, record: Record) {
         if let Some(work) = self.add_channel(record, Vec::new()) {
@@ -100,6 +110,7 @@ impl Payments {
 
     /// Removes a payment channel that is closed and paid out.
     pub(super) fn forget(&self, id: &Id) {
+        self.0.guards.own.set_reserved(id, false);
         self.0.handles.lock().remove(id);
         self.0.locks.set(id, false, BTreeMap::new());
         self.0.opened.send_modify(|count| *count += 1);
@@ -146,7 +157,7 @@ impl Payments {
         };
         match kind {
             pair_message::Kind::Offer(offer) => self.offered(from, *offer),
-            pair_message::Kind::Accept(accept) => self.on_response(&id, Ok(accept.signature)),
+            pair_message::Kind::Accept(accept) => self.on_response(from, &id, Ok(accept.signature)),
             pair_message::Kind::Decline(decline) => self.declined(from, &id, decline.reason),
             kind => {
                 let handle = self.0.handles.lock().get(&id).cloned();

@@ -166,8 +166,12 @@ impl GuardedMember for Payments {
         *self.0.is_ready.borrow()
     }
 
+    fn required_confirmations(&self) -> usize {
+        self.0.confirmations.get()
+    }
+
     fn guard_account(&self, guard: &remote::Watcher) -> Option<Account> {
-        self.0.links.guard_account(guard.name())
+        Some(self.0.links.guard(guard.name())?.account)
     }
 
     fn found_unknown_state(&self, id: Id, kept: Watched) {

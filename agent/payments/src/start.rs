@@ -15,7 +15,8 @@ use state::modules::settlement::states::{channel_id, other};
 use state::store::StoreError;
 use state::wire::settlement::Params;
 
-/// The policy for open payment channels that belong to the member's account but have no local record.
+/// The policy for open payment channels that belong to the member's account but have no local record, and that
+/// no application watches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UnknownChannels {
@@ -29,6 +30,10 @@ pub enum UnknownChannels {
 impl Payments {
     /// Catches up with the ordering channel, then starts everything that depends on it.
     pub(super) async fn begin(self, peer_events: mpsc::Receiver<PeerEvent>) {
+        for guard in &self.0.guards.elsewhere {
+            let checking = self.clone().check_guard_version(guard.name().to_owned());
+            self.0.task_group.spawn(checking);
+        }
         self.gate().synced().await;
         // Later changes arrive as events.
         let next_event = self.0.replica.position().borrow().next_event;
@@ -92,7 +97,7 @@ impl Payments {
         if self.handle(&id).is_ok() {
             return Ok(());
         }
-        if self.0.unknown_channels == UnknownChannels::Leave {
+        if self.0.unknown_channels == UnknownChannels::Leave || !self.reserve(&id) {
             let id = hex::encode(&id);
             tracing::info!("ignoring payment channel {id}: the agent has no record of it");
             return Ok(());

@@ -10,6 +10,8 @@ use state::modules::settlement::states::Id;
 /// An upper bound on the usual time to produce a block.
 const BLOCK_TIME: Duration = Duration::from_secs(10);
 
+pub(crate) const APPLICATION_OWNS: &str = "an application watches this channel, so the agent signs nothing for it; call StopWatching, or open a new channel";
+
 /// A guard that is not accepting states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GuardTrouble {
@@ -17,7 +19,7 @@ pub struct GuardTrouble {
     pub guard: String,
     /// The guard's error message, or the reason why it is unreachable.
     pub reason: String,
-    /// Payments are blocked, because no other guard accepts their states.
+    /// Payments are blocked, because too few other guards accept their states.
     pub holds_up: bool,
 }
 
@@ -30,6 +32,9 @@ impl Payments {
             return Some(format!(
                 "{partner} is connected to another agent with this account, at {address}"
             ));
+        }
+        if self.0.guards.own.is_for_application(id) {
+            return Some(APPLICATION_OWNS.to_owned());
         }
         if let Some(reason) = handle.guarded.holds_up() {
             return Some(reason);
@@ -68,7 +73,8 @@ impl Payments {
             })
         });
         let mut problems: Vec<_> = problems.collect();
-        let holds_up = guards.without == WithoutGuard::Wait && problems.len() == guards.elsewhere.len();
+        let accepting = guards.elsewhere.len() - problems.len();
+        let holds_up = guards.without == WithoutGuard::Wait && accepting < self.0.confirmations.get();
         for problem in &mut problems {
             problem.holds_up = holds_up;
         }

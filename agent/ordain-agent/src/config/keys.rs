@@ -25,8 +25,10 @@ const KEYS: &[Key] = &[
     key("Channel.Forward", Kind::Texts, ""),
     key("Channel.HopDelta", Kind::Duration, "1h"),
     key("Channel.Guards", Kind::Texts, ""),
+    key("Channel.GuardConfirmations", Kind::Count, "1"),
     key("Channel.GuardFor", Kind::Texts, ""),
     key("Channel.WithoutGuard", Kind::Choice(&["wait", "go on"]), "wait"),
+    key("Channel.MaxOrdererSilence", Kind::Duration, "2m"),
     key(
         "Channel.UnknownPaymentChannels",
         Kind::Choice(&["close", "leave"]),

@@ -12,6 +12,7 @@ mod relay;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -84,6 +85,10 @@ pub(crate) struct ChannelConfig {
     pub(crate) hop_delta: Duration,
     /// Addresses of the guards (watchtowers) for this agent's payment channels.
     pub(crate) guards: Vec<String>,
+    /// The number of guards that must confirm each state.
+    pub(crate) guard_confirmations: NonZeroUsize,
+    /// How long payments continue while the orderers are silent.
+    pub(crate) silence_max: Duration,
     /// Organisations whose payment channels this agent guards.
     pub(crate) guard_for: Vec<String>,
     /// Whether payments continue when no guard responds.
@@ -207,6 +212,8 @@ fn channel(assembly: &mut Assembly<'_>) -> ChannelConfig {
         longest_window: assembly.values.duration("Channel.LongestWindow"),
         forward: amounts(assembly, "Channel.Forward", EXPECTED_ASSET_AMOUNT),
         hop_delta: assembly.values.duration("Channel.HopDelta"),
+        guard_confirmations: guard_confirmations(assembly, guards.len()),
+        silence_max: assembly.values.duration("Channel.MaxOrdererSilence"),
         guards,
         guard_for: assembly.values.list("Channel.GuardFor").to_vec(),
         continues_without_guard: assembly.values.text("Channel.WithoutGuard") == "go on",
@@ -221,6 +228,20 @@ fn channel(assembly: &mut Assembly<'_>) -> ChannelConfig {
         relay: relay::relay(assembly),
         listeners: listeners::listeners(assembly),
     }
+}
+
+fn guard_confirmations(assembly: &mut Assembly<'_>, guards: usize) -> NonZeroUsize {
+    let path = "Channel.GuardConfirmations";
+    let number = assembly.values.number(path);
+    let valid = usize::try_from(number)
+        .ok()
+        .filter(|number| *number <= guards.max(1));
+    valid.and_then(NonZeroUsize::new).unwrap_or_else(|| {
+        let what =
+            format!("{path} must be between 1 and the number of Channel.Guards ({guards}), got {number}");
+        assembly.problem(path, what);
+        NonZeroUsize::MIN
+    })
 }
 
 /// Reads the number of blocks to keep. Returns `None` if the setting is 0, which disables pruning.

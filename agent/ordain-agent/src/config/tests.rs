@@ -57,6 +57,20 @@ Channel:
 }
 
 #[test]
+fn more_confirmations_than_guards_are_rejected() {
+    let text = |number: u8| {
+        format!(
+            "Channel: {{Guards: ['a:1', 'b:1'], GuardConfirmations: {number}, \
+             TLS: {{Certificate: a.crt, PrivateKey: a.key, RootCAs: members.pem}}}}"
+        )
+    };
+    assert_eq!(parse(&text(2)).unwrap().channels[0].guard_confirmations.get(), 2);
+    for number in [0, 3] {
+        assert!(problems(&text(number)).contains("Channel.GuardConfirmations"));
+    }
+}
+
+#[test]
 fn amounts_of_assets_are_read() {
     let config = parse("Channel: {Accept: ['eur=5000'], Forward: ['eur=200', 'points = 10'], HopDelta: 30m}");
     let channel = &config.unwrap().channels[0];

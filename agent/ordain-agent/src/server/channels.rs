@@ -183,6 +183,8 @@ impl Channel {
         let options = MemberOptions::default()
             .with_unknown_channels(settings.unknown_channels)
             .with_retention(settings.retention)
+            .with_guard_confirmations(settings.guard_confirmations)
+            .with_silence_max(settings.silence_max)
             .with_arbitrator(program.arbitrator.clone());
         let settings = member_settings(settings, folder, key);
         let member = Member::start_with(settings, program.rules.clone(), options).await;

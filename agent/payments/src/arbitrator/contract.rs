@@ -1,10 +1,10 @@
 //! Chooses the next action for a contract in a closed payment channel, as a pure function of the ordering channel's
-//! state.
+//! state. [`duties`] decides when a message is due.
 //!
 //! | contract | action | resolved when |
 //! |---|---|---|
 //! | `CommitSweep` | submits Conclude after the window | the balances are paid |
-//! | `Breach` | registers the latest states unless the guard has | they are registered |
+//! | `Breach` | registers the latest states | they are registered |
 //! | `IncomingContest` | waits for the preimage | the preimage is known (becomes `IncomingSuccess`), or the lock expires |
 //! | `IncomingSuccess` | submits Reveal before the expiry, then Conclude | the lock is paid |
 //! | `OutgoingContest` | waits for preimage or expiry | the preimage is revealed and settled upstream, or the lock expires (becomes `OutgoingTimeout`) |
@@ -12,19 +12,15 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
-
 use super::times::Times;
 use crate::preimages::{Hash, Preimage};
-use crate::watch::duties::is_older;
+use crate::watch::duties::{self, Duty, is_in_time};
 use crate::wire::arbitrator::{Contract, ContractKind};
 use state::fold::StateTx;
-use state::modules::settlement::states::{Id, canonical};
-use state::modules::settlement::{is_forced, payment_channel};
+use state::modules::settlement::payment_channel;
+use state::modules::settlement::states::Id;
 use state::wire::settlement::settlement_message::Kind;
-use state::wire::settlement::{
-    Conclude, Dispute, LedgerState, Lock, Params, Part, PaymentChannel, Register, Reveal,
-};
+use state::wire::settlement::{Dispute, LedgerState, Lock, Params, Part, Register};
 
 const LATE_REVEAL: &str = "the preimage of a payment was not included in a block before the payment expired";
 const LATE_REGISTER: &str =
@@ -92,11 +88,13 @@ enum FundsStatus {
 impl View {
     pub(super) fn read(state: &StateTx<'_>, id: &[u8]) -> Self {
         let channel = payment_channel(state, id).unwrap_or_default();
-        let end = end(&channel);
         let params = channel.params.unwrap_or_default();
         Self {
             times: Times::read(state, params.window),
-            end,
+            end: channel
+                .dispute
+                .as_ref()
+                .map_or(0, |dispute| duties::last_beat(&params, dispute)),
             status: match channel.dispute {
                 _ if params.assets.is_empty() => ChannelStatus::Unopened,
                 None => ChannelStatus::Open,
@@ -107,22 +105,23 @@ impl View {
     }
 }
 
-/// Returns the last beat of the dispute, including the period for forced moves.
-fn end(channel: &PaymentChannel) -> u64 {
-    let dispute = channel.dispute.as_ref();
-    let newest = dispute.and_then(|dispute| dispute.ledger.as_ref());
-    let has_moves = channel
-        .params
-        .as_ref()
-        .zip(newest)
-        .is_some_and(|(params, newest)| is_forced(params, newest));
-    dispute.map_or(0, |dispute| {
-        if has_moves {
-            dispute.forced_end
-        } else {
-            dispute.end
+impl From<Duty> for Action {
+    fn from(duty: Duty) -> Self {
+        match duty {
+            Duty::Submit(message) => Self::Submit(message),
+            Duty::Wait(beat) => Self::Wait(Some(beat)),
+            Duty::Done => Self::Done,
+            Duty::Missed => Self::Lost(LATE_REGISTER),
         }
-    })
+    }
+}
+
+impl HashFacts {
+    /// Decides whether the member reveals the preimage of an incoming lock.
+    pub(super) fn reveal(&self, lock: &Lock, times: &Times, is_final: bool) -> Duty {
+        let preimage = self.preimage.as_ref().map(Preimage::as_slice);
+        duties::reveal(lock, preimage, self.revealed, times.now, times.claimant(is_final))
+    }
 }
 
 fn funds_status(dispute: Option<&Dispute>, lock: &Lock) -> FundsStatus {
@@ -155,8 +154,12 @@ impl Contract {
             ChannelStatus::Over => None,
         };
         match (self.kind(), &self.lock) {
-            (ContractKind::CommitSweep, _) => self.sweep(dispute, view),
-            (ContractKind::Breach, _) => self.refute(dispute, view),
+            (ContractKind::CommitSweep, _) => dispute.map_or(Action::Done, |dispute| {
+                duties::conclude(&self.id, &view.params, dispute, view.times.now).into()
+            }),
+            (ContractKind::Breach, _) => dispute.map_or(Action::Done, |dispute| {
+                duties::refute(dispute, self.newest.clone().unwrap_or_default(), view.times.now).into()
+            }),
             (_, None) => Action::Done,
             (ContractKind::IncomingContest, Some(lock)) => contest(dispute, lock, view, known),
             (ContractKind::IncomingSuccess, Some(lock)) => self.claim(dispute, lock, view, known),
@@ -165,66 +168,23 @@ impl Contract {
         }
     }
 
-    fn conclude(&self) -> Action {
-        let id = self.id.clone();
-        Action::Submit(Kind::Conclude(Conclude { id }))
-    }
-
-    fn sweep(&self, dispute: Option<&Dispute>, view: &View) -> Action {
-        match dispute.filter(|dispute| !dispute.paid) {
-            None => Action::Done,
-            Some(_) if view.times.now > view.end => self.conclude(),
-            Some(_) => Action::Wait(Some(view.end + 1)),
-        }
-    }
-
-    fn refute(&self, dispute: Option<&Dispute>, view: &View) -> Action {
-        let newest = self.newest.clone().unwrap_or_default();
-        let ledger: Option<LedgerState> = newest.ledger.as_ref().and_then(|signed| canonical(&signed.body));
-        let is_older = |dispute: &&Dispute| is_older(dispute, ledger.as_ref(), &newest.subs, &self.id);
-        let Some(dispute) = dispute.filter(is_older) else {
-            return Action::Done;
-        };
-        // Wait one beat before submitting, so that the guard can send the same message first.
-        let second = (dispute.end + 1).saturating_sub(view.params.window);
-        if dispute.paid || view.times.now > dispute.end {
-            Action::Lost(LATE_REGISTER)
-        } else if view.times.now >= second {
-            Action::Submit(Kind::Register(newest))
-        } else {
-            Action::Wait(Some(second))
-        }
-    }
-
     fn claim(&self, dispute: Option<&Dispute>, lock: &Lock, view: &View, known: &HashFacts) -> Action {
-        let funds_status = funds_status(dispute, lock);
-        let is_late = view.times.now >= lock.expiry && !is_in_time(lock, known.revealed);
-        match funds_status {
-            FundsStatus::Released => return Action::Wait(None),
-            _ if is_late => return Action::Lost(LATE_REVEAL),
-            FundsStatus::Paid => return Action::Done,
-            // `Conclude` pays out this lock together with the balances.
-            FundsStatus::Locked if is_in_time(lock, known.revealed) => return Action::Wait(None),
-            FundsStatus::Undecided if is_in_time(lock, known.revealed) => return self.conclude(),
-            FundsStatus::Locked | FundsStatus::Undecided => {}
-        }
-        // Wait until the state is final: revealing the preimage may cost more than this lock is worth.
-        let at = view.times.claim_at(lock.expiry);
-        match known.preimage {
-            Some(preimage) if matches!(funds_status, FundsStatus::Undecided) || view.times.now >= at => {
-                let preimage = Bytes::copy_from_slice(&preimage);
-                Action::Submit(Kind::Reveal(Reveal { preimage }))
-            }
-            Some(_) => Action::Wait(Some(at)),
-            None => Action::Wait(Some(lock.expiry)),
+        let funds = funds_status(dispute, lock);
+        let is_final = matches!(funds, FundsStatus::Undecided);
+        match (funds, known.reveal(lock, &view.times, is_final)) {
+            // `Conclude` pays out a revealed lock together with the balances.
+            (FundsStatus::Released, _) | (FundsStatus::Locked, Duty::Done) => Action::Wait(None),
+            (_, Duty::Missed) => Action::Lost(LATE_REVEAL),
+            (FundsStatus::Paid, _) => Action::Done,
+            (_, Duty::Done) => duties::conclude_lock(&self.id, lock, known.revealed, view.times.now).into(),
+            (_, duty) => duty.into(),
         }
     }
 
     fn take_back(&self, dispute: Option<&Dispute>, lock: &Lock, view: &View) -> Action {
         match funds_status(dispute, lock) {
             FundsStatus::Paid => Action::Credited,
-            FundsStatus::Undecided if view.times.now >= lock.expiry => self.conclude(),
-            FundsStatus::Undecided => Action::Wait(Some(lock.expiry)),
+            FundsStatus::Undecided => duties::conclude_lock(&self.id, lock, None, view.times.now).into(),
             FundsStatus::Locked | FundsStatus::Released => Action::Wait(None),
         }
     }
@@ -250,11 +210,6 @@ fn wait_for_claim(dispute: Option<&Dispute>, lock: &Lock, view: &View, known: &H
         _ if view.times.now >= lock.expiry => Action::Become(ContractKind::OutgoingTimeout),
         _ => Action::Wait(Some(lock.expiry)),
     }
-}
-
-/// Returns whether the preimage was revealed before the expiry, in which case the lock pays its recipient.
-pub(super) fn is_in_time(lock: &Lock, revealed: Option<u64>) -> bool {
-    revealed.is_some_and(|beat| beat < lock.expiry)
 }
 
 /// Returns the contracts for a payment channel whose registered state is `registered`.

@@ -13,13 +13,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::contract::{HashFacts, is_in_time};
+use super::contract::HashFacts;
 use super::times::Times;
 use crate::Family;
 use crate::preimages::Hash;
+use crate::watch::duties::{Duty, is_in_time};
 use state::modules::settlement::states::canonical;
 use state::wire::settlement::settlement_message::Kind;
-use state::wire::settlement::{LedgerState, Lock, Part, Register, Reveal};
+use state::wire::settlement::{LedgerState, Lock, Part, Register};
 
 /// The actions to take for an open payment channel.
 #[derive(Debug, Default, PartialEq)]
@@ -30,7 +31,7 @@ pub(super) struct Decisions {
     pub(super) owed: BTreeMap<Hash, Duration>,
     /// Unsettled incoming locks that expire soon and need a warning.
     pub(super) urgent: Vec<Hash>,
-    /// Locks whose preimages must be revealed as soon as they are known.
+    /// Locks that expire soon, and must be checked as soon as their preimages are known.
     pub(super) wanted: Vec<Hash>,
     /// The beat of the next check, unless an event triggers one earlier.
     pub(super) check_at: Option<u64>,
@@ -94,21 +95,19 @@ impl Decisions {
         if times.now >= lock.expiry {
             return; // the funds have reverted to the partner
         }
-        let (warn_at, claim_at) = (times.warn_at(lock.expiry), times.claim_at(lock.expiry));
-        let next = [warn_at, claim_at, lock.expiry].into_iter();
-        if let Some(next) = next.filter(|beat| *beat > times.now).min() {
-            self.recheck(next);
+        self.recheck(lock.expiry);
+        let warn_at = times.warn_at(lock.expiry);
+        if times.now < warn_at {
+            self.recheck(warn_at);
+        } else if known.preimage.is_some() {
+            self.urgent.push(hash);
+        } else {
+            self.wanted.push(hash);
         }
-        let is_close = times.now >= claim_at;
-        match known.preimage {
-            None if is_close => self.wanted.push(hash),
-            None => {}
-            Some(preimage) => {
-                self.urgent.extend((times.now >= warn_at).then_some(hash));
-                let preimage = Bytes::copy_from_slice(&preimage);
-                let reveal = Kind::Reveal(Reveal { preimage });
-                self.due.extend(is_close.then_some(reveal));
-            }
+        match known.reveal(lock, times, false) {
+            Duty::Submit(reveal) => self.due.push(reveal),
+            Duty::Wait(beat) => self.recheck(beat),
+            Duty::Done | Duty::Missed => {}
         }
     }
 

@@ -14,7 +14,6 @@
 //! | `watcher` | the status on the ordering channel |
 //! | `log` | durable state |
 //! | `contract_resolver`, `resolver`, `drive` | the resolver trait, its built-in implementation, and the loop that runs one |
-//! | `submissions` | pending messages |
 //! | `error` | errors of logs and resolvers |
 //! | `clock`, `times` | wake-ups and time limits |
 //! | `overview` | open contracts, for display |
@@ -38,7 +37,6 @@ mod log;
 mod machine;
 mod overview;
 mod resolver;
-mod submissions;
 pub(crate) mod swap;
 #[cfg(test)]
 mod tests;

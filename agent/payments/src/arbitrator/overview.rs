@@ -12,6 +12,7 @@ use super::extensions::{Extensions, custom_contract};
 use super::{ArbError, LogError, Parts};
 use crate::Family;
 use crate::preimages::Hash;
+use crate::watch::duties::Duty;
 use crate::wire::arbitrator::{Contract, ContractKind};
 use state::fold::StateTx;
 use state::modules::settlement::revealed_at;
@@ -169,10 +170,11 @@ impl<'a> ChannelInput<'a> {
                 (false, true) => "paid once the final recipient receives the payment, otherwise refunded",
                 (false, false) => "the partner claims the payment, or it is refunded",
             };
+            let reveal = self.known(&hash).reveal(lock, &self.view.times, false);
             let is_urgent = decisions.urgent.contains(&hash);
             OpenContract {
                 next,
-                is_due: is_urgent && self.view.times.now >= self.view.times.claim_at(lock.expiry),
+                is_due: is_urgent && matches!(reveal, Duty::Submit(_)),
                 is_urgent,
                 ..self.row(lock, is_incoming)
             }

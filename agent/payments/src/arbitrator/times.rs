@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use sdk::Backoff;
 
-use state::fold::{StateTx, beats};
+use crate::watch::duties::{Claimant, claim_lead};
+use state::fold::StateTx;
 use state::modules::{clock, setup};
 
-/// How long before its expiry an unsettled lock is claimed on the ordering channel. Also the partner's grace period to
-/// settle or cancel a lock after its expiry.
-const REVEAL_DELTA: Duration = Duration::from_mins(10);
 /// Minimum grace period for the partner after this agent was offline.
 const PARTNER_TIME: Duration = Duration::from_mins(1);
-/// Warnings start at this multiple of [`REVEAL_DELTA`] before the expiry.
+/// Warnings start at this multiple of [`claim_lead`] before the expiry.
 const WARNING: u64 = 6;
+/// Delay after a message was rejected or could not be stored.
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
 /// The ordering channel's current time and the time limits for one payment channel.
@@ -23,7 +23,7 @@ pub(super) struct Times {
     pub(super) now: u64,
     /// Length of a beat.
     interval: Duration,
-    /// [`REVEAL_DELTA`] in beats.
+    /// The [`claim_lead`]. Also the partner's grace period to settle or cancel a lock after its expiry.
     delta: u64,
 }
 
@@ -34,13 +34,13 @@ impl Times {
         Self {
             now: clock::beat(state),
             interval: Duration::from_millis(setup.interval_ms),
-            delta: beats(&setup, REVEAL_DELTA).min(window).max(1),
+            delta: claim_lead(state, window),
         }
     }
 
-    /// Returns the beat at which a lock with this expiry is claimed.
-    pub(super) fn claim_at(&self, expiry: u64) -> u64 {
-        expiry.saturating_sub(self.delta)
+    pub(super) fn claimant(&self, is_final: bool) -> Claimant {
+        let lead = self.delta;
+        Claimant::Member { lead, is_final }
     }
 
     /// Returns the first beat at which to warn about this expiry.
@@ -83,7 +83,6 @@ mod tests {
         assert_eq!(times(100).grace_period(100), Duration::from_mins(10));
         assert_eq!(times(159).grace_period(100), Duration::from_mins(10));
         assert_eq!(times(160).grace_period(100), Duration::from_mins(1));
-        assert_eq!(times(100).claim_at(200), 140);
         assert_eq!(times(100).warn_at(1000), 640, "an hour before");
         assert_eq!(times(100).until(106), Duration::from_mins(1));
         assert_eq!(times(100).until(99), Duration::ZERO);

@@ -72,6 +72,7 @@ impl<M: GuardedMember> Informer<M> {
         let account = self.member.guard_account(&self.guard);
         self.update(|status| {
             status.is_compared = true;
+            status.account = account;
             status.is_ahead = unknown.is_some();
             status.is_partner = account.is_some() && account == self.partner;
         });
@@ -135,7 +136,7 @@ impl<M: GuardedMember> Informer<M> {
                 subs.remove(&id);
                 let _ = guard.stop_watching(Ct::new(), id).await; // it may have been stopped before a reconnect
             }
-            self.update(|status| status.known = wanted.number);
+            self.update(|status| status.known = Some(wanted.number));
             sent = wanted;
             if self.wanted.changed().await.is_err() {
                 return Ok(());

@@ -7,6 +7,7 @@
 //! ```
 
 mod informer;
+mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,22 +26,19 @@ use state::life::TaskGroup;
 use state::modules::settlement::states::{Id, channel_id, other, sub_id};
 use state::replica::gate::Current;
 use state::wire::settlement::{LedgerState, Params, ShownSub, Signed, Sub};
+pub(crate) use status::GuardStatus;
 
 /// How long payments wait for a remote guard if they are allowed to proceed without one.
 const GUARD_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long signing waits for the record to be compared with all guards. After this timeout one guard is sufficient, or
-/// no guard if the settings allow that.
+/// How long signing waits for the record to be compared with all guards. After this timeout the required
+/// number of guards is sufficient, or no guard if the settings allow that.
 pub(crate) const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The organisation under which the watcher stores applications' records. It cannot collide, because MSP IDs are never
-/// empty.
-const APPLICATIONS: &str = "";
 
 impl crate::Payments {
     /// Returns this agent's watcher for payment channels of other protocols. Its clients cannot see or stop watching
     /// the member's own payment channels.
     pub fn watcher_for_applications(&self) -> local::Watcher {
-        let watcher = self.0.guards.own.of(APPLICATIONS);
+        let watcher = self.0.guards.own.of(local::APPLICATIONS);
         watcher.confirming(&self.0.replica, self.gate())
     }
 }
@@ -76,6 +74,8 @@ pub(super) struct GuardedChannel {
     comparison_deadline: Instant,
     /// Whether the record was created in this run, in which case it cannot be an outdated copy.
     is_new: bool,
+    /// The number of guards that must confirm each state.
+    required: usize,
     without: WithoutGuard,
     /// Cancelled when this agent closes the payment channel, after which it no longer waits for remote guards.
     closing: Ct,
@@ -86,39 +86,15 @@ pub(super) trait GuardedMember: Clone + Send + Sync + 'static {
     /// Returns whether the member has loaded its records and finished starting.
     fn has_started(&self) -> bool;
 
+    fn required_confirmations(&self) -> usize {
+        1
+    }
+
     /// Returns the account of a guard's agent, or `None` if the guard has not been reached yet.
     fn guard_account(&self, guard: &remote::Watcher) -> Option<Account>;
 
     /// Called when a guard's record proves that the member's record is an old copy.
     fn found_unknown_state(&self, id: Id, kept: Watched);
-}
-
-/// A remote guard's synchronization status for one payment channel.
-#[derive(Clone, Copy, Debug, Default)]
-struct GuardStatus {
-    /// The latest [`WantedStates::number`] that the guard has confirmed.
-    known: u64,
-    is_compared: bool,
-    /// The guard has a signed state that the member lacks.
-    is_ahead: bool,
-    is_partner: bool,
-}
-
-impl GuardStatus {
-    /// Returns whether this guard's confirmation counts. The partner would not defend the member against the partner's
-    /// own actions, so the partner's confirmation counts only if there is no other guard.
-    fn counts(&self, all: &[Self]) -> bool {
-        !self.is_partner || all.len() == 1
-    }
-
-    fn any_confirms(all: &[Self], number: u64) -> bool {
-        all.iter()
-            .any(|status| status.counts(all) && status.known >= number)
-    }
-
-    fn any_ahead(all: &[Self]) -> bool {
-        all.iter().any(|status| status.is_ahead)
-    }
 }
 
 /// The states and preimages that remote guards should have.
@@ -176,6 +152,7 @@ impl Guards {
             statuses,
             comparison_deadline: Instant::now() + COMPARISON_TIMEOUT,
             is_new: member.has_started(),
+            required: member.required_confirmations(),
             params,
             own: self.own.clone(),
             without: self.without,
@@ -212,7 +189,7 @@ impl GuardedChannel {
         self.publish_locally(ledger, subs).await
     }
 
-    /// Waits until a remote guard has these states, which must already be on disk. Messages that depend on them must
+    /// Waits until enough remote guards have these states, which must already be on disk. Messages that depend on them must
     /// not be sent earlier.
     pub(super) async fn publish_remotely(&self, ledger: Option<&Signed>, subs: &[ShownSub]) {
         if ledger.is_none() && subs.is_empty() {
@@ -271,10 +248,11 @@ impl GuardedChannel {
         !self.remote_guards.is_empty() && self.without == WithoutGuard::Wait
     }
 
-    /// Returns true if a remote guard has confirmed the newest states, or if no confirmation is required.
+    /// Returns true if enough remote guards have confirmed the newest states, or if no confirmation is required.
     pub(super) fn is_confirmed(&self) -> bool {
         let number = self.wanted.borrow().number;
-        !self.needs_confirmation() || GuardStatus::any_confirms(&self.statuses.borrow(), number)
+        !self.needs_confirmation()
+            || GuardStatus::confirmations(&self.statuses.borrow(), number) >= self.required
     }
 
     pub(super) async fn confirmed(&self) {
@@ -293,8 +271,9 @@ impl GuardedChannel {
     /// signed until then.
     pub(super) fn is_compared(&self) -> bool {
         let all = self.statuses.borrow();
-        let has_one = all.iter().any(|status| status.is_compared && status.counts(&all));
-        let is_enough = Instant::now() >= self.comparison_deadline && (has_one || !self.needs_confirmation());
+        let has_required = GuardStatus::count(&all, |status| status.is_compared) >= self.required;
+        let is_enough =
+            Instant::now() >= self.comparison_deadline && (has_required || !self.needs_confirmation());
         !GuardStatus::any_ahead(&all)
             && (self.is_new || is_enough || all.iter().all(|status| status.is_compared))
     }
@@ -329,20 +308,24 @@ impl GuardedChannel {
             return None;
         }
         let all = self.statuses.borrow();
-        let reasons = self.remote_guards.iter().zip(all.iter()).map(|(guard, status)| {
+        let guards = self.remote_guards.iter().zip(all.iter()).enumerate();
+        let reasons = guards.filter_map(|(index, (guard, status))| {
             let name = guard.name();
             if !status.counts(&all) {
                 return Some(format!(
                     "the guard {name} is also the partner in this payment channel, so it does not count as a guard"
                 ));
             }
+            if self.required > 1 && status.account.is_some() && all[..index].iter().any(|other| other.account == status.account) {
+                return Some(format!("the guard {name} has the account of another listed guard"));
+            }
             Some(format!(
                 "the guard {name} is rejecting the payment channel's states: {}",
                 guard.trouble()?
             ))
         });
-        let reasons: Option<Vec<_>> = reasons.collect(); // one accepting guard is enough
-        Some(reasons?.join("; "))
+        let reasons: Vec<_> = reasons.collect();
+        (all.len() - reasons.len() < self.required).then(|| reasons.join("; "))
     }
 
     fn state_of(&self, sub: Option<Sub>, state: Option<Signed>) -> SignedState {
@@ -357,15 +340,16 @@ impl GuardedChannel {
         self.state_of(shown.sub.clone(), None).id()
     }
 
-    /// Updates the states that remote guards should have, and waits until one guard has confirmed them.
+    /// Updates the states that remote guards should have, and waits until enough guards have confirmed them.
     async fn update_remote(&self, change: impl FnOnce(&mut WantedStates)) {
         if self.remote_guards.is_empty() {
             return;
         }
         let number = self.change_wanted(change);
         let mut statuses = self.statuses.subscribe();
-        let is_decided =
-            |all: &Vec<GuardStatus>| GuardStatus::any_confirms(all, number) || GuardStatus::any_ahead(all);
+        let is_decided = |all: &Vec<GuardStatus>| {
+            GuardStatus::confirmations(all, number) >= self.required || GuardStatus::any_ahead(all)
+        };
         let decided = async { statuses.wait_for(is_decided).await.is_ok() };
         match self.without {
             WithoutGuard::Wait => drop(self.closing.run_until_cancelled(decided).await),

@@ -8,7 +8,6 @@
 //! Until a lock expires, an old state containing it can be submitted, so the preimage can still claim funds. After the
 //! expiry, only an earlier reveal matters.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use prost::Message as _;
@@ -22,7 +21,7 @@ use state::modules::{clock, setup};
 use state::store::StoreError;
 
 /// Key prefix of the index `forget/{beat}{hash}`, where `beat` is the first beat at which no new lock can use the hash.
-const UNUSED: &[u8] = b"forget/";
+pub(crate) const UNUSED: &[u8] = b"forget/";
 /// Placeholder beat for index entries written while the replica's beat may have been stale, such as during a rebuild.
 /// The value of such an entry is the additional retention in seconds.
 const UNDATED: u64 = u64::MAX;
@@ -30,14 +29,12 @@ const UNDATED: u64 = u64::MAX;
 /// being written.
 const RETENTION: Duration = MAX_LOCK_LIFETIME.saturating_add(Duration::from_hours(24));
 /// Additional retention for receipts. A receipt prevents paying an invoice twice and serves as proof of payment.
-const RECEIPT_RETENTION: Duration = Duration::from_hours(2 * 366 * 24);
-/// Marker key, written once the receipts stored by earlier versions have been indexed.
-const RECEIPTS_INDEXED: &[u8] = b"receipts indexed";
+pub(crate) const RECEIPT_RETENTION: Duration = Duration::from_hours(2 * 366 * 24);
 /// Maximum number of hashes removed per write.
-const MAX_BATCH_SIZE: usize = 1000;
+pub(crate) const MAX_BATCH_SIZE: usize = 1000;
 
 /// Returns the index key for a hash that no new lock can use from `beat` onwards.
-pub(super) fn unused_key(beat: u64, hash: &[u8]) -> Vec<u8> {
+pub(crate) fn unused_key(beat: u64, hash: &[u8]) -> Vec<u8> {
     key(&[UNUSED, &beat.to_be_bytes(), hash])
 }
 
@@ -67,7 +64,7 @@ impl Payments {
         Writes::from([(unused_key(beat, hash), Some(value))])
     }
 
-    fn beat_after(&self, duration: Duration) -> Result<u64, StoreError> {
+    pub(crate) fn beat_after(&self, duration: Duration) -> Result<u64, StoreError> {
         let beat = |state: &StateTx<'_>| clock::beat(state) + beats(&setup::current(state), duration);
         self.0.replica.read(beat)
     }
@@ -87,38 +84,6 @@ impl Payments {
             writes.insert(entry, None);
         }
         store.write(writes).await
-    }
-
-    /// Earlier versions stored receipts among the other preimages, without an index entry. Their retention starts now.
-    pub(crate) async fn index_old_receipts(&self) -> Result<(), StoreError> {
-        let store = &self.0.store;
-        if store.get(RECEIPTS_INDEXED)?.is_some() || self.0.preimages.list(None, 1)?.is_empty() {
-            return Ok(());
-        }
-        self.gate().opened().await;
-        let indexed: BTreeSet<Hash> = store
-            .scan_prefix(UNUSED)?
-            .iter()
-            .filter_map(|(entry, _)| entry.last_chunk().copied())
-            .collect();
-        let (expiry, mut after) = (self.beat_after(RECEIPT_RETENTION)?, None);
-        loop {
-            let mut page = self.0.preimages.list(after, MAX_BATCH_SIZE)?;
-            let Some(last) = page.last() else {
-                return store
-                    .write(Writes::from([(RECEIPTS_INDEXED.to_vec(), Some(Vec::new()))]))
-                    .await;
-            };
-            after = Some(hash(last));
-            page.retain(|preimage| !indexed.contains(&hash(preimage)) && !self.has_incoming(&hash(preimage)));
-            let entries = page
-                .iter()
-                .map(|preimage| (unused_key(expiry, &hash(preimage)), Some(Vec::new())));
-            self.0
-                .preimages
-                .convert_to_receipts(&page, entries.collect())
-                .await?;
-        }
     }
 
     /// Removes old entries at each beat.

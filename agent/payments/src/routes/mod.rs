@@ -16,7 +16,7 @@
 //! The loop derives each action from the records and the state of the ordering channel, so it continues after a restart
 //! (`docs/spec/services.md` §2.6, §7.3).
 
-mod cleanup;
+pub(crate) mod cleanup;
 mod driver;
 mod invoice;
 pub mod next;

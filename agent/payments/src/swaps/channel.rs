@@ -66,6 +66,11 @@ impl Channel {
         params.filter(|params| !params.leader.is_empty() && !params.follower.is_empty())
     }
 
+    /// Whether the agent has only found the swap channel on a ledger, and so never signs a state of it.
+    pub(super) fn is_adopted(&self) -> bool {
+        self.record.is_restored && self.record.partner.is_empty()
+    }
+
     pub(super) fn has_stopped(&self) -> bool {
         self.record.is_closing || self.record.is_restored
     }

@@ -1,15 +1,26 @@
 //! Swap channels that this agent stores for other members and for applications, so that the watcher defends them.
 
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use prost::Message as _;
+use tokio::sync::mpsc;
+
 use super::confirm::Undefended;
+use super::peers::{MESSAGE_BYTES_MAX, encode};
 use super::view::View;
-use super::{GuardedId, SwapLedger, Swaps};
-use crate::wire::swaps::{Guarded, Stored, Watched};
+use super::{SwapLedger, Swaps};
+use crate::watch::local::GuardedId;
+use crate::wire::swaps::swap_message::Kind;
+use crate::wire::swaps::{Guarded, SwapMessage, Watched};
 use state::account::Account;
 use state::modules::swap_channel::{Agreement, STATE};
 use state::store::StoreError;
 use state::wire::settlement::Signed;
 
-/// Maximum number of swap channels per organisation, and for all applications together. Each costs two reads per block.
+/// Maximum number of swap channels on one ledger per organisation, and for all applications together.
+/// Each costs two reads per block.
 const GUARDED_MAX: usize = 1000;
 
 /// Why a state is not stored or not confirmed.
@@ -40,15 +51,51 @@ pub(super) fn is_complete(agreement: &Agreement, signed: &Signed) -> bool {
     agreement.read_state(signed).is_some() && agreement.is_complete(STATE, signed)
 }
 
+fn version(agreement: &Agreement, watched: &Watched) -> u64 {
+    agreement.state_or_first(watched.newest.as_ref()).version
+}
+
 impl Swaps {
-    /// Stores the newest state that `from` has sent over the connections of `ledger`. Returns the stored record.
-    pub(super) async fn guard(
+    /// Responds to requests on the guard connections of the ledger at `index`.
+    pub(super) async fn serve_guarded(self, index: usize) {
+        let (ledger, (sender, mut requests)) = (&self.0.ledgers[index], mpsc::channel(1));
+        ledger.guarded().requests.get_or_init(|| sender);
+        while let Some((organisation, from, message, respond)) = requests.recv().await {
+            // Decoding a slice copies the fields, so that the record does not keep the frame in memory.
+            if message.len() <= MESSAGE_BYTES_MAX
+                && let Ok(SwapMessage { id, kind }) = SwapMessage::decode(&message[..])
+                && let Some(Kind::Watch(watched)) = kind
+            {
+                let response = self.respond_as_guard(ledger, organisation, from, watched).await;
+                let _ = respond.send(encode(&id, response)); // the client may have disconnected
+            }
+        }
+    }
+
+    pub(super) async fn respond_as_guard(
         &self,
         ledger: &SwapLedger,
+        organisation: String,
+        from: Account,
+        watched: Watched,
+    ) -> Kind {
+        match self.guard(ledger, organisation, from, watched).await {
+            Ok(kept) => Kind::Watching(Watched {
+                permit: Bytes::new(),
+                ..kept
+            }),
+            Err(reason) => Kind::Refusal(reason.to_string()),
+        }
+    }
+
+    /// Stores the newest state that `from` has sent over the connections of `ledger`. Returns the stored record.
+    async fn guard(
+        &self,
+        ledger: &SwapLedger,
+        organisation: String,
         from: Account,
         watched: Watched,
     ) -> Result<Watched, Refusal> {
-        let organisation = ledger.payments.0.links.organisation(from);
         if !ledger.guard_for.contains(&organisation) {
             return Err(Refusal::Organisation(organisation));
         }
@@ -72,12 +119,29 @@ impl Swaps {
     /// Calls [`guard`](Self::guard) for a message received over the first ledger's connections.
     #[cfg(test)]
     pub(crate) async fn guard_over_first(&self, from: Account, watched: Watched) -> Result<Watched, Refusal> {
-        self.guard(&self.0.ledgers[0], from, watched).await
+        self.guard(&self.0.ledgers[0], String::new(), from, watched).await
     }
 
+    /// Returns the newest of the ledgers' records, which differ after a crash between the two writes.
     pub(super) fn watched(&self, id: &GuardedId) -> Option<(Agreement, Watched)> {
-        let (agreement, guarded) = self.0.guarded.lock().get(id)?.clone();
-        Some((agreement, guarded.watched?))
+        let records = self
+            .0
+            .ledgers
+            .iter()
+            .filter_map(|ledger| ledger.guarded().get(id));
+        records.max_by_key(|(agreement, watched)| version(agreement, watched))
+    }
+
+    pub(super) fn all_watched(&self) -> Vec<(GuardedId, (Agreement, Watched))> {
+        let ids: BTreeSet<_> = self
+            .0
+            .ledgers
+            .iter()
+            .flat_map(|ledger| ledger.guarded().ids())
+            .collect();
+        ids.iter()
+            .filter_map(|id| Some((id.clone(), self.watched(id)?)))
+            .collect()
     }
 
     /// Stores a record unless its state is outdated, and returns the stored record. The caller must hold the `turn`
@@ -89,11 +153,11 @@ impl Swaps {
         account: Option<Account>,
         watched: Watched,
     ) -> Result<Watched, Refusal> {
-        let version = |watched: &Watched| agreement.state_or_first(watched.newest.as_ref()).version;
+        let is_full = |ledger: &SwapLedger| ledger.guarded().count(&organisation) >= GUARDED_MAX;
         let id = (agreement.id().clone(), account);
         match self.watched(&id) {
-            Some((_, kept)) if version(&kept) >= version(&watched) => return Ok(kept),
-            None if self.count_of(&organisation) >= GUARDED_MAX => return Err(Refusal::Full),
+            Some((_, kept)) if version(agreement, &kept) >= version(agreement, &watched) => return Ok(kept),
+            None if self.0.ledgers.iter().any(is_full) => return Err(Refusal::Full),
             _ => {}
         }
         let guarded = Guarded {
@@ -101,24 +165,23 @@ impl Swaps {
             organisation,
             watched: Some(watched.clone()),
         };
-        let stored = Stored {
-            guarded: Some(guarded.clone()),
-            ..Stored::default()
-        };
-        self.write(agreement, account, Some(stored)).await?;
-        self.0.guarded.lock().insert(id, (agreement.clone(), guarded));
-        self.0.changed.send_replace(());
+        self.set_watched(agreement, account, Some(guarded)).await?;
         Ok(watched)
     }
 
-    /// Deletes a record. The caller must hold the `turn` lock.
-    pub(super) async fn delete_watched(
+    /// Writes or deletes a record in the watchers of both ledgers. The caller must hold the `turn` lock.
+    pub(super) async fn set_watched(
         &self,
         agreement: &Agreement,
         account: Option<Account>,
+        guarded: Option<Guarded>,
     ) -> Result<(), StoreError> {
-        self.write(agreement, account, None).await?;
-        self.0.guarded.lock().remove(&(agreement.id().clone(), account));
+        let (id, mut writing) = ((agreement.id().clone(), account), Vec::new());
+        let record = guarded.map(|guarded| (agreement.clone(), guarded));
+        for ledger in self.ledgers_of(agreement).into_iter().flatten() {
+            writing.push(ledger.guarded().set(&id, record.clone()));
+        }
+        try_join_all(writing).await?;
         self.0.changed.send_replace(());
         Ok(())
     }
@@ -138,24 +201,15 @@ impl Swaps {
         Ok(agreement)
     }
 
-    fn count_of(&self, organisation: &str) -> usize {
-        let guarded = self.0.guarded.lock();
-        guarded
-            .values()
-            .filter(|(_, kept)| kept.organisation == organisation)
-            .count()
-    }
-
     /// Deletes guarded swap channels that both ledgers have closed. Applications must stop watching explicitly.
     pub(super) async fn forget_closed(&self) {
-        let guarded = self.0.guarded.lock().clone();
-        for ((_, account), (agreement, _)) in guarded {
+        for ((_, account), (agreement, _)) in self.all_watched() {
             if account.is_some()
                 && View::are_closed(&self.views(&agreement))
                 && self.check_gates(&agreement).is_ok()
             {
                 let _turn = self.0.turn.lock().await;
-                if let Err(error) = self.delete_watched(&agreement, account).await {
+                if let Err(error) = self.set_watched(&agreement, account, None).await {
                     tracing::error!("{error}");
                 }
             }

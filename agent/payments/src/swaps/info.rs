@@ -257,10 +257,15 @@ impl Swaps {
         if gate_error.is_some() || channel.record.is_closing {
             return entry.failure.clone().or(gate_error);
         }
+        if self.watcher().is_watching(channel.agreement.id()) {
+            return Some(crate::waiting::APPLICATION_OWNS.to_owned());
+        }
         if !self.is_guarded(entry) {
             return Some(match &entry.guard_refusal {
                 Some(reason) => format!("a guard rejected the state: {reason}"),
-                None => "no guard other than the partner is connected and has the newest state".to_owned(),
+                None => {
+                    "too few guards other than the partner are connected and have the newest state".to_owned()
+                }
             });
         }
         if self.link_to(&channel.agreement, channel.partner()).is_none() {

@@ -12,7 +12,8 @@
 //! | `view` | the state of a swap channel on its ledgers |
 //! | `duties` | the messages that members and guards submit to the ledgers; no I/O |
 //! | `calls`, `opening`, `info`, `error` | user requests, status and errors |
-//! | `peers` | messages to and from partners and guards |
+//! | `peers` | messages to and from partners |
+//! | `informer` | sends states to remote guards |
 //! | `watcher` | the loop that refutes old states and keeps both ledgers in sync |
 //! | `ending` | swap channels for the [arbitrator](crate::arbitrator), which closes them and records how they ended |
 //! | `guard` | swap channels guarded for others |
@@ -31,6 +32,7 @@ mod ending;
 mod error;
 mod guard;
 mod info;
+mod informer;
 mod opening;
 mod peers;
 mod records;
@@ -40,8 +42,8 @@ mod view;
 mod watcher;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -51,16 +53,19 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Payments;
+use crate::guards::GuardStatus;
+use crate::migration::OldGuard;
 use crate::watch::Ct;
-use crate::wire::swaps::{Guarded, Update};
+use crate::watch::local::SwapStore;
+use crate::wire::swaps::Update;
 pub use applications::{MultiLedgerEvent, MultiLedgerWatcher};
 use channel::Channel;
 pub use error::SwapError;
 pub use info::{Amount, Exchange, Holding, Stage, SwapChannelInfo};
 pub use opening::SwapOpening;
-pub(crate) use peers::Hook;
+pub(crate) use peers::{Hook, unwrap_message, wrap_message};
 pub(crate) use records::{has_record, mark_restored};
-use state::account::{Account, AccountKey, ChannelTag};
+use state::account::{AccountKey, ChannelTag};
 use state::life::TaskGroup;
 use state::modules::clock;
 use state::modules::settlement::states::Id;
@@ -74,7 +79,7 @@ pub(crate) use {confirm::Undefended, guard::Refusal};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between checks, so that a burst of blocks triggers only a few checks.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
-/// Capacity of the queue of messages from partners and guards. Excess messages are dropped, because they will be
+/// Capacity of the queue of messages from partners. Excess messages are dropped, because they will be
 /// resent.
 const INBOX_MAX: usize = 4096;
 
@@ -83,8 +88,8 @@ pub struct SwapLedger {
     name: String,
     payments: Payments,
     guard_for: Vec<String>,
-    /// Accounts of the member's guards. Connections are established when the first swap channel needs them.
-    guards: OnceLock<Vec<watch::Receiver<Option<Account>>>>,
+    /// One for each of the member's remote guards.
+    old_guards: Vec<OldGuard>,
 }
 
 impl SwapLedger {
@@ -94,12 +99,22 @@ impl SwapLedger {
             name: name.to_owned(),
             payments: payments.clone(),
             guard_for: guard_for.to_vec(),
-            guards: OnceLock::new(),
+            old_guards: payments
+                .0
+                .guards
+                .elsewhere
+                .iter()
+                .map(|_| OldGuard::default())
+                .collect(),
         }
     }
 
     fn tag(&self) -> &ChannelTag {
         self.payments.0.replica.channel()
+    }
+
+    fn guarded(&self) -> &SwapStore {
+        self.payments.0.guards.own.swaps()
     }
 
     fn is_current(&self) -> bool {
@@ -119,15 +134,11 @@ impl SwapLedger {
 #[derive(Clone)]
 pub struct Swaps(Arc<Shared>);
 
-/// A swap channel ID and the account for which it is guarded, or `None` if it is watched for an application.
-type GuardedId = (Id, Option<Account>);
-
 struct Shared {
     task_group: TaskGroup,
     key: AccountKey,
     ledgers: Vec<SwapLedger>,
     own: Mutex<BTreeMap<Id, watch::Sender<Entry>>>,
-    guarded: Mutex<BTreeMap<GuardedId, (Agreement, Guarded)>>,
     /// Tokens that are cancelled to close an application's handles.
     handles: Mutex<BTreeMap<Id, Ct>>,
     /// Held while a record is changed and written. The watcher never takes this lock, so a full disk cannot delay
@@ -146,8 +157,8 @@ struct Entry {
     channel: Channel,
     /// The partner's last message.
     partner_update: Option<Update>,
-    /// The version that each guard has confirmed.
-    kept_by: BTreeMap<Account, u64>,
+    /// In the order of `Swaps::guards_of`. Guards confirm versions.
+    guards: Vec<GuardStatus>,
     guard_refusal: Option<String>,
     /// Both ledgers hold the deposits.
     is_funded: bool,
@@ -177,7 +188,6 @@ impl Swaps {
             key,
             ledgers,
             own: Mutex::default(),
-            guarded: Mutex::default(),
             handles: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
             signing: Mutex::default(),
@@ -186,6 +196,9 @@ impl Swaps {
             changed: watch::Sender::new(()),
         }));
         swaps.load()?;
+        for index in 0..swaps.0.ledgers.len() {
+            task_group.spawn(swaps.clone().serve_guarded(index));
+        }
         task_group.spawn(swaps.clone().watch());
         task_group.spawn(swaps.clone().receive(receiver));
         task_group.spawn(swaps.clone().negotiate());
@@ -228,11 +241,11 @@ impl Swaps {
 }
 
 impl Entry {
-    fn new(channel: Channel) -> Self {
+    fn new(channel: Channel, guards: usize) -> Self {
         Self {
             channel,
             partner_update: None,
-            kept_by: BTreeMap::new(),
+            guards: vec![GuardStatus::default(); guards],
             guard_refusal: None,
             is_funded: false,
             is_resolved: [false; 2],

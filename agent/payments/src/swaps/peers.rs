@@ -1,4 +1,4 @@
-//! Messages to and from partners and guards, over the connections of either ordering channel.
+//! Messages to and from partners, over the connections of either ordering channel.
 //!
 //! Each message carries the full current state, and is sent on every change and once per second. No acknowledgements
 //! are needed, and message loss, reconnects and restarts need no special handling.
@@ -15,12 +15,10 @@ use tokio::time::Instant;
 use super::calls::now_ms;
 use super::view::View;
 use super::{Entry, POLL_INTERVAL, SwapLedger, Swaps};
-use crate::WithoutGuard;
 use crate::arbitrator::WeakArbitrator;
-use crate::guards::COMPARISON_TIMEOUT;
 use crate::wire::payments::PairMessage;
+use crate::wire::swaps::SwapMessage;
 use crate::wire::swaps::swap_message::Kind;
-use crate::wire::swaps::{SwapMessage, Watched};
 use state::account::{Account, ChannelTag};
 use state::modules::settlement::states::Id;
 use state::modules::swap_channel::Agreement;
@@ -28,7 +26,7 @@ use state::modules::swap_channel::Agreement;
 /// The id of a [`PairMessage`] that carries a [`SwapMessage`].
 const CARRIER: &[u8] = b"swap";
 /// Maximum message size. The largest message holds the params and two states.
-const MESSAGE_BYTES_MAX: usize = 2048;
+pub(super) const MESSAGE_BYTES_MAX: usize = 2048;
 
 /// An encoded [`SwapMessage`], with the ordering channel and peer account that identify its connection.
 type RoutedMessage = (ChannelTag, Account, Bytes);
@@ -52,12 +50,10 @@ impl Hook {
     /// Forwards a message if it concerns swap channels.
     pub(crate) fn take(&self, ledger: &ChannelTag, from: Account, message: &PairMessage) {
         if let Some(inbox) = self.inbox.get()
-            && message.id == CARRIER
-            && message.sub.len() <= MESSAGE_BYTES_MAX
+            && let Some(message) = unwrap_message(message)
         {
-            // Copy the bytes so that the enclosing frame can be freed. If the queue is full, the message is handled
-            // when it is resent.
-            let _ = inbox.try_send((*ledger, from, Bytes::copy_from_slice(&message.sub)));
+            // If the queue is full, the message is handled when it is resent.
+            let _ = inbox.try_send((*ledger, from, message));
         }
     }
 
@@ -67,7 +63,7 @@ impl Hook {
     }
 }
 
-fn encode(id: &Id, kind: Kind) -> Bytes {
+pub(super) fn encode(id: &Id, kind: Kind) -> Bytes {
     let message = SwapMessage {
         id: id.clone(),
         kind: Some(kind),
@@ -75,36 +71,24 @@ fn encode(id: &Id, kind: Kind) -> Bytes {
     message.encode_to_vec().into()
 }
 
+pub(crate) fn wrap_message(sub: Bytes) -> PairMessage {
+    PairMessage {
+        id: Bytes::from_static(CARRIER),
+        sub,
+        kind: None,
+    }
+}
+
+/// Returns a copy of the encoded [`SwapMessage`], so that the enclosing frame can be freed.
+pub(crate) fn unwrap_message(message: &PairMessage) -> Option<Bytes> {
+    (message.id == CARRIER && message.sub.len() <= MESSAGE_BYTES_MAX)
+        .then(|| Bytes::copy_from_slice(&message.sub))
+}
+
 impl SwapLedger {
     fn send_to(&self, to: Account, messages: Vec<Bytes>) {
-        let wrap = |sub| PairMessage {
-            id: Bytes::from_static(CARRIER),
-            sub,
-            kind: None,
-        };
-        self.payments
-            .0
-            .links
-            .say(to, messages.into_iter().map(wrap).collect());
-    }
-
-    /// Returns the guards that have been reached. The partner is excluded, because it must not get the permit or
-    /// receive a state before the other guards.
-    fn guards_against(&self, partner: Account) -> Vec<Account> {
-        let member = &self.payments.0;
-        let guards = self.guards.get_or_init(|| {
-            let guards = member.guards.elsewhere.iter();
-            guards
-                .filter_map(|guard| member.links.keep(guard.name()).ok())
-                .collect()
-        });
-        let reached = guards.iter().filter_map(|account| *account.borrow());
-        reached.filter(|guard| *guard != partner).collect()
-    }
-
-    fn needs_guard(&self) -> bool {
-        let guards = &self.payments.0.guards;
-        !guards.elsewhere.is_empty() && guards.without == WithoutGuard::Wait
+        let messages = messages.into_iter().map(wrap_message).collect();
+        self.payments.0.links.say(to, messages);
     }
 }
 
@@ -123,26 +107,23 @@ impl Swaps {
     /// Handles a message and returns the response, if any.
     async fn take(&self, ledger: &SwapLedger, from: Account, id: &Id, kind: Kind) -> Option<Kind> {
         match kind {
-            Kind::Watch(watched) => Some(match self.guard(ledger, from, watched).await {
-                Ok(kept) => Kind::Watching(Watched {
-                    permit: Bytes::new(),
-                    ..kept
-                }),
-                Err(reason) => Kind::Refusal(reason.to_string()),
-            }),
+            // Only members of 0.2.0 send this over a partner connection.
+            Kind::Watch(watched) => {
+                let organisation = ledger.payments.0.links.organisation(from);
+                Some(self.respond_as_guard(ledger, organisation, from, watched).await)
+            }
             Kind::Update(update) if self.follow(id).is_err() => {
                 let declined = self.offered(ledger, from, update.params?).await.err();
                 declined.map(Kind::Decline)
             }
             kind => {
-                self.change_or_log(id, |entry| entry.take(ledger, from, kind))
-                    .await;
+                self.change_or_log(id, |entry| entry.take(from, kind)).await;
                 None
             }
         }
     }
 
-    /// Signs pending states in this member's swap channels and sends updates to partners and guards.
+    /// Signs pending states in this member's swap channels and sends updates to partners.
     pub(super) async fn negotiate(self) {
         let mut wakeups = self.wakeups();
         let mut sent = BTreeSet::new();
@@ -165,9 +146,11 @@ impl Swaps {
     }
 
     fn advance(&self, entry: &mut Entry) {
-        // A state signed while no guard is reachable could stay known only to this agent for a long time.
         let is_current = self.check_gates(&entry.channel.agreement).is_ok();
-        let can_sign = is_current && self.is_guarded(entry) && self.have_guards_reported(entry);
+        // In the records of 0.2.0, an ID may belong to both the agent and an application.
+        let is_own = !self.watcher().is_watching(entry.channel.agreement.id());
+        // A state signed while no guard is reachable could stay known only to this agent for a long time.
+        let can_sign = is_current && is_own && self.is_guarded(entry) && self.have_guards_reported(entry);
         let channel = &mut entry.channel;
         let views = self.views(&channel.agreement);
         if channel.record.pending.is_none() && now_ms() > channel.record.offer_until_ms {
@@ -194,24 +177,6 @@ impl Swaps {
         }
     }
 
-    /// Returns whether a connected guard has the latest state, or the settings require none.
-    pub(super) fn is_guarded(&self, entry: &Entry) -> bool {
-        let (agreement, version) = (&entry.channel.agreement, entry.channel.state().version);
-        let has_it =
-            |(guard, kept): (&Account, &u64)| *kept == version && self.link_to(agreement, *guard).is_some();
-        let mut ledgers = self.ledgers_of(agreement).into_iter().flatten();
-        !ledgers.any(SwapLedger::needs_guard) || entry.kept_by.iter().any(has_it)
-    }
-
-    /// Whether all guards have had the chance to show that the records are an old copy.
-    fn have_guards_reported(&self, entry: &Entry) -> bool {
-        let ledgers = self.ledgers_of(&entry.channel.agreement).into_iter().flatten();
-        let guards = ledgers
-            .map(|ledger| ledger.payments.0.guards.elsewhere.len())
-            .sum();
-        entry.kept_by.len() >= guards || self.0.started.elapsed() >= COMPARISON_TIMEOUT
-    }
-
     /// Returns a ledger over which `account` is connected.
     pub(super) fn link_to(&self, agreement: &Agreement, account: Account) -> Option<&SwapLedger> {
         let mut ledgers = self.ledgers_of(agreement).into_iter().flatten();
@@ -221,7 +186,7 @@ impl Swaps {
     /// Sends the messages that are not in `sent`, and returns all current messages.
     fn send_all(&self, sent: &BTreeSet<RoutedMessage>) -> BTreeSet<RoutedMessage> {
         let entries = self.entries();
-        let all: BTreeSet<_> = entries.iter().flat_map(|entry| self.messages(entry)).collect();
+        let all: BTreeSet<_> = entries.iter().filter_map(|entry| self.update(entry)).collect();
         let mut batches: BTreeMap<_, Vec<Bytes>> = BTreeMap::new();
         for (tag, to, message) in all.difference(sent) {
             batches.entry((tag, *to)).or_default().push(message.clone());
@@ -234,49 +199,27 @@ impl Swaps {
         all
     }
 
-    fn messages(&self, entry: &Entry) -> Vec<RoutedMessage> {
+    fn update(&self, entry: &Entry) -> Option<RoutedMessage> {
         let channel = &entry.channel;
-        let (id, version) = (channel.agreement.id(), channel.state().version);
-        let mut messages = Vec::new();
-        for ledger in self.ledgers_of(&channel.agreement).into_iter().flatten() {
-            for guard in ledger.guards_against(channel.partner()) {
-                if entry.kept_by.get(&guard) != Some(&version) {
-                    messages.push((*ledger.tag(), guard, encode(id, Kind::Watch(channel.watched()))));
-                }
-            }
-        }
+        let ledger = self.link_to(&channel.agreement, channel.partner())?;
+        let update = encode(channel.agreement.id(), Kind::Update(channel.update()));
         // If the partner received a signature before a guard had the state, the partner could register that state on
         // only one ledger.
-        if let Some(ledger) = self.link_to(&channel.agreement, channel.partner())
-            && self.is_guarded(entry)
-        {
-            let update = encode(id, Kind::Update(channel.update()));
-            messages.push((*ledger.tag(), channel.partner(), update));
-        }
-        messages
+        self.is_guarded(entry)
+            .then(|| (*ledger.tag(), channel.partner(), update))
     }
 }
 
 impl Entry {
     /// Records a message if its sender is authorized to send it.
-    fn take(&mut self, ledger: &SwapLedger, from: Account, kind: Kind) {
+    fn take(&mut self, from: Account, kind: Kind) {
         let is_partner = from == self.channel.partner();
-        let is_guard = ledger.guards_against(self.channel.partner()).contains(&from);
         match kind {
             Kind::Update(update) if is_partner => self.partner_update = Some(update),
             Kind::Decline(reason) if is_partner && self.channel.signed_params().is_none() => {
                 self.channel.record.is_closing = true;
                 self.failure = Some(format!("the partner declined: {reason}"));
             }
-            Kind::Watching(kept) if is_guard => {
-                self.channel.take_newest(kept.newest.as_ref(), false);
-                self.channel.note_conflict(kept.newest.as_ref());
-                if kept.newest == self.channel.record.newest {
-                    self.kept_by.insert(from, self.channel.state().version);
-                    self.guard_refusal = None;
-                }
-            }
-            Kind::Refusal(reason) if is_guard => self.guard_refusal = Some(reason),
             _ => {}
         }
     }

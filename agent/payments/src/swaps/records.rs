@@ -1,5 +1,5 @@
-//! Persists swap channels. Each is stored in the records of both its ordering channels, so an agent that temporarily
-//! follows only one of them can still defend that ledger.
+//! Persists the member's swap channels. Each is stored in the records of both its ordering channels, so an agent that
+//! temporarily follows only one of them can still defend that ledger.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -10,6 +10,8 @@ use tokio::sync::watch;
 
 use super::channel::Channel;
 use super::{Entry, SwapError, Swaps};
+use crate::opening::ID_IN_USE;
+use crate::watch::local::{read_swap_records, swap_key};
 use crate::wire::swaps::{Record, Stored};
 use state::account::Account;
 use state::fold::Writes;
@@ -17,29 +19,15 @@ use state::modules::settlement::states::Id;
 use state::modules::swap_channel::Agreement;
 use state::store::{Store, StoreError};
 
-/// Key prefix, followed by the ID and the account that the record belongs to.
-const PREFIX: &[u8] = b"swap/";
-
-/// Returns the record key for one party to a swap channel. Application records have no account.
-fn key(id: &Id, account: Option<Account>) -> Vec<u8> {
-    [PREFIX, id, &account.map(Account::to_bytes).unwrap_or_default()].concat()
-}
-
 /// Returns whether the member with this account has a record of the swap channel `id`.
 pub(crate) fn has_record(store: &Store, id: &Id, account: Account) -> Result<bool, StoreError> {
-    Ok(store.get(&key(id, Some(account)))?.is_some())
-}
-
-fn read_all(store: &Store) -> Result<Vec<(Vec<u8>, Stored)>, StoreError> {
-    let records = store.scan_prefix(PREFIX)?;
-    let decode = |(key, value): (Vec<u8>, Vec<u8>)| store.decode(&key, &value).map(|stored| (key, stored));
-    records.into_iter().map(decode).collect()
+    Ok(store.get(&swap_key(&(id.clone(), Some(account))))?.is_some())
 }
 
 /// Marks the member's own swap channels as restored from a backup.
 pub(crate) async fn mark_restored(store: &Store) -> Result<(), StoreError> {
     let mut writes = Writes::new();
-    for (key, mut stored) in read_all(store)? {
+    for (key, mut stored) in read_swap_records(store)? {
         if let Some(record) = &mut stored.own {
             record.is_restored = true;
             writes.insert(key, Some(stored.encode_to_vec()));
@@ -52,7 +40,7 @@ impl Swaps {
     pub(super) fn load(&self) -> Result<(), StoreError> {
         let mut newest: BTreeMap<Vec<u8>, (&Store, Stored)> = BTreeMap::new();
         for store in self.0.ledgers.iter().map(|ledger| &ledger.payments.0.store) {
-            for (key, stored) in read_all(store)? {
+            for (key, stored) in read_swap_records(store)? {
                 self.0.revision.fetch_max(stored.revision, Ordering::Relaxed);
                 if newest
                     .get(&key)
@@ -64,28 +52,21 @@ impl Swaps {
         }
         for (key, (store, stored)) in newest {
             let unreadable = || store.unreadable(&key, &"the swap channel does not belong to this account");
-            self.resume(stored).ok_or_else(unreadable)?;
+            if let Some(record) = stored.own {
+                self.remember(Channel::new(&self.0.key, record).ok_or_else(unreadable)?);
+            }
         }
         Ok(())
     }
 
-    fn resume(&self, stored: Stored) -> Option<()> {
-        if let Some(record) = stored.own {
-            self.remember(Channel::new(&self.0.key, record)?);
-            return Some(());
-        }
-        let guarded = stored.guarded?;
-        let agreement = Agreement::read(&guarded.watched.as_ref()?.params)?;
-        let account = (!guarded.account.is_empty()).then(|| Account::from_bytes(&guarded.account));
-        let key = (agreement.id().clone(), account.transpose().ok()?);
-        self.0.guarded.lock().insert(key, (agreement, guarded));
-        Some(())
-    }
-
     fn remember(&self, channel: Channel) {
         let id = channel.agreement.id().clone();
-        let (sender, entry) = watch::channel(Entry::new(channel));
+        let guards = self.guards_of(&channel.agreement).len();
+        let (sender, entry) = watch::channel(Entry::new(channel, guards));
         self.0.own.lock().insert(id, sender);
+        for index in 0..guards {
+            self.0.task_group.spawn(self.clone().inform(entry.clone(), index));
+        }
         for ledger_index in 0..2 {
             self.0
                 .task_group
@@ -94,16 +75,15 @@ impl Swaps {
         self.0.changed.send_replace(());
     }
 
-    /// Writes or deletes one party's record. The caller must hold the `turn` lock.
-    pub(super) async fn write(
-        &self,
-        agreement: &Agreement,
-        account: Option<Account>,
-        stored: Option<Stored>,
-    ) -> Result<(), StoreError> {
-        let revision = self.0.revision.fetch_add(1, Ordering::Relaxed) + 1;
-        let value = stored.map(|stored| Stored { revision, ..stored }.encode_to_vec());
-        let writes = Writes::from([(key(agreement.id(), account), value)]);
+    /// Writes or deletes a record. The caller must hold the `turn` lock.
+    async fn write_own(&self, agreement: &Agreement, record: Option<Record>) -> Result<(), StoreError> {
+        let stored = record.map(|record| Stored {
+            revision: self.0.revision.fetch_add(1, Ordering::Relaxed) + 1,
+            own: Some(record),
+            guarded: None,
+        });
+        let key = swap_key(&(agreement.id().clone(), Some(self.0.key.account())));
+        let writes = Writes::from([(key, stored.map(|stored| stored.encode_to_vec()))]);
         let mut writing = Vec::new();
         for ledger in self.ledgers_of(agreement).into_iter().flatten() {
             writing.push(ledger.payments.0.store.write(writes.clone()));
@@ -111,17 +91,12 @@ impl Swaps {
         try_join_all(writing).await.map(drop)
     }
 
-    async fn write_own(&self, agreement: &Agreement, record: Option<Record>) -> Result<(), StoreError> {
-        let stored = record.map(|record| Stored {
-            own: Some(record),
-            ..Stored::default()
-        });
-        self.write(agreement, Some(self.0.key.account()), stored).await
-    }
-
-    /// Adds one of this member's swap channels unless it already exists.
-    pub(super) async fn add(&self, channel: Channel) -> Result<(), StoreError> {
+    /// Adds one of this member's swap channels unless it already exists. Fails if an application has its ID.
+    pub(super) async fn add(&self, channel: Channel) -> Result<(), SwapError> {
         let _turn = self.0.turn.lock().await;
+        if self.watcher().is_watching(channel.agreement.id()) {
+            return Err(SwapError::NotOpened(ID_IN_USE.to_owned()));
+        }
         if self.follow(channel.agreement.id()).is_err() {
             self.write_own(&channel.agreement, Some(channel.record.clone()))
                 .await?;

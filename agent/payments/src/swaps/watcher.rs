@@ -60,9 +60,7 @@ impl Swaps {
             let duties = duties::for_member(&entry.channel, &views);
             (entry.channel.agreement, duties)
         });
-        let guarded: Vec<_> = self.0.guarded.lock().values().cloned().collect();
-        let guarded = guarded.into_iter().map(|(agreement, guarded)| {
-            let watched = guarded.watched.unwrap_or_default();
+        let guarded = self.all_watched().into_iter().map(|(_, (agreement, watched))| {
             let duties = duties::for_watcher(&agreement, &watched, &self.views(&agreement));
             (agreement, duties)
         });

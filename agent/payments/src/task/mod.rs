@@ -85,8 +85,6 @@ struct ChannelTask {
     pair: Box<Pair>,
     /// No proposals are made before this time, because an immediate retry after a refusal would be refused again.
     backoff_until: Option<Instant>,
-    /// The final state was submitted.
-    is_shown: bool,
     /// The arbitrator was asked to close the payment channel. It is asked only once, regardless of the number of
     /// refusals.
     is_closing: bool,
@@ -161,7 +159,6 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
     }
     let mut task = ChannelTask {
         backoff_until: None,
-        is_shown: false,
         is_closing: false,
         has_locks: !pair.locks().is_empty(),
         verification: if handle.guarded.is_verified() {
@@ -437,10 +434,6 @@ impl ChannelTask {
         }
         if self.pair.is_over() || effects.removal.is_some() {
             self.give_up();
-        }
-        if self.pair.complete().r#final && !std::mem::replace(&mut self.is_shown, true) {
-            self.payments
-                .submit_final_state(self.id.clone(), self.pair.record().clone());
         }
         if let Some(current) = effects.removal {
             let subs: Vec<_> = self.pair.subs().cloned().collect();

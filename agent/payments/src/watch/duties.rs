@@ -1,4 +1,5 @@
-//! Computes a guard's duties as a pure function of its stored states and the state of the ordering channel.
+//! Decides when to refute, reveal and conclude, as pure functions of the stored states and the state of the ordering
+//! channel. Watchers, the arbitrator and its resolvers submit only the messages that this module finds due.
 //!
 //! | when | duty |
 //! |---|---|
@@ -11,11 +12,12 @@
 //!
 //! Specified in `docs/spec/services.md` §2.7.
 
-use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
+use super::{AdjudicatorEvent, AdjudicatorEventKind};
 use crate::wire::guard::Watched;
 use state::fold::{StateTx, beats};
 use state::modules::settlement::states::{canonical, channel_id, sub_id};
@@ -24,8 +26,120 @@ use state::modules::{clock, setup};
 use state::replica::gate::{DELAY, DELAY_BEATS_MIN};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{
-    Conclude, Dispute, LedgerState, Lock, Params, Register, Reveal, ShownSub, SubState,
+    Conclude, Dispute, LedgerState, Lock, Params, Register, Reveal, ShownSub, Signed, SubState,
 };
+
+/// How long before its expiry a member claims an unsettled lock on the ordering channel.
+const CLAIM_LEAD: Duration = Duration::from_mins(10);
+
+/// The decision about one message.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Duty {
+    Submit(Kind),
+    /// Decide again at this beat, or after an event.
+    Wait(u64),
+    /// The message is not needed.
+    Done,
+    /// The message is needed, but would be too late.
+    Missed,
+}
+
+impl Duty {
+    fn from_beat(first: u64, now: u64, message: Kind) -> Self {
+        if now >= first {
+            Self::Submit(message)
+        } else {
+            Self::Wait(first)
+        }
+    }
+}
+
+/// The party that reveals a preimage.
+#[derive(Clone, Copy)]
+pub(crate) enum Claimant {
+    /// Reveals [`claim_lead`] beats before the expiry, or as soon as the state with the lock is final.
+    Member { lead: u64, is_final: bool },
+    /// Leaves the choice to its client until the last beat at which a message arrives in time.
+    Guard { delay: u64 },
+}
+
+/// Returns [`CLAIM_LEAD`] in beats, capped at the dispute window.
+pub(crate) fn claim_lead(state: &StateTx<'_>, window: u64) -> u64 {
+    beats(&setup::current(state), CLAIM_LEAD).min(window).max(1)
+}
+
+/// Decides whether to register the `newest` states.
+pub(crate) fn refute(dispute: &Dispute, newest: Register, now: u64) -> Duty {
+    if !is_older(
+        dispute,
+        ledger_of(newest.ledger.as_ref()).as_ref(),
+        &newest.subs,
+        &newest.id,
+    ) {
+        Duty::Done
+    } else if dispute.paid || now > dispute.end {
+        Duty::Missed
+    } else {
+        Duty::Submit(Kind::Register(newest))
+    }
+}
+
+/// Decides whether to reveal the preimage of an incoming lock. An early reveal may cost more than the lock is worth.
+pub(crate) fn reveal(
+    lock: &Lock,
+    preimage: Option<&[u8]>,
+    revealed: Option<u64>,
+    now: u64,
+    claimant: Claimant,
+) -> Duty {
+    let first = match claimant {
+        Claimant::Member { is_final: true, .. } => 0,
+        Claimant::Member { lead, .. } => lock.expiry.saturating_sub(lead),
+        Claimant::Guard { delay } => lock.expiry.saturating_sub(1 + delay),
+    };
+    match preimage.map(Bytes::copy_from_slice) {
+        _ if is_in_time(lock, revealed) => Duty::Done,
+        _ if now >= lock.expiry => Duty::Missed,
+        Some(preimage) => Duty::from_beat(first, now, Kind::Reveal(Reveal { preimage })),
+        None => Duty::Wait(lock.expiry),
+    }
+}
+
+/// Decides whether to pay out the balances.
+pub(crate) fn conclude(id: &Bytes, params: &Params, dispute: &Dispute, now: u64) -> Duty {
+    if dispute.paid {
+        return Duty::Done;
+    }
+    let first = last_beat(params, dispute).saturating_add(1);
+    Duty::from_beat(first, now, Kind::Conclude(Conclude { id: id.clone() }))
+}
+
+/// Decides whether to pay out a lock that was undecided when the balances were paid.
+pub(crate) fn conclude_lock(id: &Bytes, lock: &Lock, revealed: Option<u64>, now: u64) -> Duty {
+    let first = if is_in_time(lock, revealed) {
+        0
+    } else {
+        lock.expiry
+    };
+    Duty::from_beat(first, now, Kind::Conclude(Conclude { id: id.clone() }))
+}
+
+/// Returns the last beat of a dispute, including the period for forced moves.
+pub(crate) fn last_beat(params: &Params, dispute: &Dispute) -> u64 {
+    match &dispute.ledger {
+        Some(ledger) if is_forced(params, ledger) => dispute.forced_end,
+        _ => dispute.end,
+    }
+}
+
+/// Returns whether the preimage was revealed before the expiry, in which case the lock pays its recipient.
+pub(crate) fn is_in_time(lock: &Lock, revealed: Option<u64>) -> bool {
+    revealed.is_some_and(|beat| beat < lock.expiry)
+}
+
+fn ledger_of(signed: Option<&Signed>) -> Option<LedgerState> {
+    canonical(&signed?.body)
+}
 
 /// Returns the maximum delay between submitting a message and its inclusion in a block, in this channel's beats.
 pub fn delay(state: &StateTx<'_>) -> u64 {
@@ -43,6 +157,20 @@ pub struct Duties {
     pub clock_until: Option<u64>,
 }
 
+impl Duties {
+    fn add(&mut self, duty: Duty, now: u64) {
+        let next = match duty {
+            Duty::Submit(message) if !self.due.contains(&message) => {
+                self.due.push(message);
+                now + 1
+            }
+            Duty::Wait(beat) => beat,
+            _ => return,
+        };
+        self.look_at = Some(self.look_at.map_or(next, |other| other.min(next)));
+    }
+}
+
 /// Returns the duties for a payment channel at beat `now`. `delay` is the maximum number of beats between submitting a
 /// message and its inclusion in a block.
 pub fn duties(watched: &Watched, state: &StateTx<'_>, now: u64, delay: u64) -> Duties {
@@ -53,29 +181,37 @@ pub fn duties(watched: &Watched, state: &StateTx<'_>, now: u64, delay: u64) -> D
     let Some(channel) = payment_channel(state, &id) else {
         return not_open(params, state, now, &id);
     };
-    let own: Option<LedgerState> = watched.ledger.as_ref().and_then(|signed| canonical(&signed.body));
-    let shown = channel
-        .dispute
-        .as_ref()
-        .and_then(|dispute| dispute.ledger.as_ref());
+    let (own, dispute) = (ledger_of(watched.ledger.as_ref()), channel.dispute.as_ref());
     // Either the guard's state or the registered state may be enforced.
-    let locks = own.iter().chain(shown).flat_map(|ledger| &ledger.locks);
-    let open: Vec<_> = locks.filter(|lock| now < lock.expiry).collect();
-    let (mut due, reveal_at) = reveals(&open, &watched.preimages, state, now, delay);
-    let Some(dispute) = &channel.dispute else {
-        return Duties {
-            due,
-            look_at: reveal_at,
-            clock_until: open.iter().map(|lock| lock.expiry).max(),
-        };
-    };
-    due.extend(dispute_response(watched, own.as_ref(), dispute, state, now, &id));
-    Duties {
-        due,
-        look_at: Some(now + 1),
-        // During a dispute, the ordering channel keeps its clock running automatically.
-        clock_until: None,
+    let ledgers = own
+        .iter()
+        .chain(dispute.and_then(|dispute| dispute.ledger.as_ref()));
+    let open: Vec<_> = ledgers
+        .flat_map(|ledger| &ledger.locks)
+        .filter(|lock| now < lock.expiry)
+        .collect();
+    let mut duties = Duties::default();
+    for preimage in &watched.preimages {
+        let (hash, guard) = (Sha256::digest(preimage), Claimant::Guard { delay });
+        for lock in open.iter().filter(|lock| lock.hash == hash[..]) {
+            duties.add(
+                reveal(lock, Some(preimage), revealed_at(state, &hash), now, guard),
+                now,
+            );
+        }
     }
+    let Some(dispute) = dispute else {
+        // During a dispute, the ordering channel keeps its clock running automatically.
+        duties.clock_until = open.iter().map(|lock| lock.expiry).max();
+        return duties;
+    };
+    duties.look_at = Some(now + 1);
+    duties.add(refute(dispute, register(watched, id.clone()), now), now);
+    duties.add(conclude(&id, params, dispute, now), now);
+    for lock in dispute.undecided.iter().filter(|_| dispute.paid) {
+        duties.add(conclude_lock(&id, lock, revealed_at(state, &lock.hash), now), now);
+    }
+    duties
 }
 
 /// Returns the duties for a payment channel that is not open. The partner may submit a signed Open at any time before
@@ -90,40 +226,6 @@ fn not_open(params: &Params, state: &StateTx<'_>, now: u64, id: &[u8]) -> Duties
         look_at: Some(over),
         clock_until: Some(over),
     }
-}
-
-/// Returns the message to submit in a dispute, if any.
-fn dispute_response(
-    watched: &Watched,
-    own: Option<&LedgerState>,
-    dispute: &Dispute,
-    state: &StateTx<'_>,
-    now: u64,
-    id: &Bytes,
-) -> Option<Kind> {
-    let conclude = || Kind::Conclude(Conclude { id: id.clone() });
-    if dispute.paid {
-        let is_decided = |lock: &Lock| {
-            now >= lock.expiry || revealed_at(state, &lock.hash).is_some_and(|beat| beat < lock.expiry)
-        };
-        return dispute.undecided.iter().any(is_decided).then(conclude);
-    }
-    if now <= dispute.end {
-        let is_older = is_older(dispute, own, &watched.subs, id);
-        return is_older.then(|| Kind::Register(register(watched, id.clone())));
-    }
-    let newest = dispute.ledger.as_ref();
-    let has_moves = watched
-        .params
-        .as_ref()
-        .zip(newest)
-        .is_some_and(|(params, newest)| is_forced(params, newest));
-    let end = if has_moves {
-        dispute.forced_end
-    } else {
-        dispute.end
-    };
-    (now > end).then(conclude)
 }
 
 /// Builds a `Register` message containing all stored states.
@@ -143,13 +245,26 @@ pub fn answer_ahead(watched: &Watched, seen: &Register) -> Option<Register> {
     let subs = seen.subs.iter();
     let subs = subs.filter_map(|shown| canonical(&shown.state.as_ref()?.body));
     let dispute = Dispute {
-        ledger: seen.ledger.as_ref().and_then(|signed| canonical(&signed.body)),
+        ledger: ledger_of(seen.ledger.as_ref()),
         subs: subs.collect(),
         ..Dispute::default()
     };
-    let own: Option<LedgerState> = watched.ledger.as_ref().and_then(|signed| canonical(&signed.body));
-    let is_older = is_older(&dispute, own.as_ref(), &watched.subs, &seen.id);
-    is_older.then(|| register(watched, seen.id.clone()))
+    match refute(&dispute, register(watched, seen.id.clone()), dispute.end) {
+        Duty::Submit(Kind::Register(newest)) => Some(newest),
+        _ => None,
+    }
+}
+
+/// Returns whether an event needs a refutation, for watchers that have no replica.
+pub(super) fn is_outdated(watched: &Watched, event: &AdjudicatorEvent) -> bool {
+    let ledger = ledger_of(watched.ledger.as_ref()).map(|own| (own.id, own.version));
+    let subs = watched
+        .subs
+        .iter()
+        .filter_map(|shown| canonical(&shown.state.as_ref()?.body));
+    let mut own = subs.map(|own: SubState| (own.id, own.version)).chain(ledger);
+    matches!(event.kind, AdjudicatorEventKind::Registered { .. })
+        && own.any(|(id, version)| id == event.id && version > event.version)
 }
 
 /// Returns whether a payment channel is paid out or can no longer be opened. The condition never becomes false again,
@@ -178,32 +293,4 @@ pub(crate) fn is_older(
             locked.contains(&own.id) && theirs.is_none_or(|theirs| theirs.version < own.version)
         })
     })
-}
-
-/// Returns the preimages of locks that expire soon, and the beat of the next check.
-fn reveals(
-    open: &[&Lock],
-    preimages: &[Bytes],
-    state: &StateTx<'_>,
-    now: u64,
-    delay: u64,
-) -> (Vec<Kind>, Option<u64>) {
-    let (mut due, mut later) = (BTreeSet::new(), None);
-    for preimage in preimages {
-        let hash = Sha256::digest(preimage);
-        let locks = open.iter().filter(|lock| lock.hash == hash[..]);
-        let expiry = locks.map(|lock| lock.expiry).min();
-        let Some(expiry) = expiry.filter(|_| revealed_at(state, &hash).is_none()) else {
-            continue;
-        };
-        // The last beat at which the reveal can be submitted in time.
-        let last = expiry.saturating_sub(1 + delay);
-        if now >= last {
-            due.insert(preimage.clone());
-        }
-        let next = last.max(now + 1);
-        later = Some(later.map_or(next, |later: u64| later.min(next)));
-    }
-    let reveal = |preimage| Kind::Reveal(Reveal { preimage });
-    (due.into_iter().map(reveal).collect(), later)
 }

@@ -12,7 +12,8 @@
 //! | [`local`] | the watcher of this agent |
 //! | [`remote`] | the client and server for a watcher in another agent |
 //! | [`guard`] | the loop that compares the stored states with the channel's state |
-//! | [`duties`] | a pure function that computes the due messages for a payment channel |
+//! | [`duties`] | decides when to refute, reveal and conclude; no I/O |
+//! | `submissions` | the messages in flight |
 //! | [`channel`] | event subscription and registration on a real channel |
 //! | `late` | refutations that came too late |
 //! | `mocks` | mocks of the traits below; available to other crates with the `mocks` feature |
@@ -29,6 +30,7 @@ pub mod local;
 pub mod mocks;
 pub(crate) mod relay;
 pub mod remote;
+pub(crate) mod submissions;
 #[cfg(test)]
 mod testing;
 
@@ -298,6 +300,16 @@ pub enum SubmitError {
     /// Cancelled by the caller. The states may still be registered.
     #[error("the call was cancelled by the caller")]
     Cancelled,
+}
+
+impl WatchError {
+    pub(crate) fn owned_by_agent(id: &[u8]) -> Self {
+        Self::Failed(format!(
+            "cannot watch channel {}: the agent uses this ID in its own payment protocol; sign nothing for it, and \
+             choose params with a new nonce",
+            hex::encode(id)
+        ))
+    }
 }
 
 impl From<StoreError> for WatchError {

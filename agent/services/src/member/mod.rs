@@ -19,6 +19,7 @@ mod watching;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -198,6 +199,9 @@ impl Member {
         let replica = Replica::start(client.clone(), &genesis, rules.clone(), state.clone(), tasks)?;
         let store = open(&folder.join(OWN)).await?;
         let submitter = Submitter::start(client.clone(), replica.clone(), store.clone(), tasks.clone())?;
+        if let Some(silence_max) = options.silence_max {
+            submitter.gate().set_silence_max(silence_max);
+        }
         let organisation = file.identity.msp_id.clone();
         let parts = (&replica, &submitter, store.clone());
         let (payments, arbitrator) = start_payments(tasks, &settings, &organisation, parts, options).await?;
@@ -395,7 +399,8 @@ async fn start_payments(
         heard: peer_events,
         terms: settings.terms.clone(),
     };
-    let payments = Payments::start_with(parts, options.unknown_channels)?;
+    let confirmations = options.guard_confirmations.unwrap_or(NonZeroUsize::MIN);
+    let payments = Payments::start_with_confirmations(parts, options.unknown_channels, confirmations)?;
     let parts = arbitrator::Parts {
         life: tasks.clone(),
         key: settings.key.clone(),

@@ -1,6 +1,7 @@
 //! Challenges claims on behalf of other accounts, whose own agents may be down for the whole challenge window.
 //!
-//! A challenger does not know how many requests were signed, so it challenges every claim that is still unchallenged.
+//! A challenger does not know how many requests were signed, so it challenges every claim that the buyer has not
+//! challenged.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +34,7 @@ pub(super) async fn run(member: Member, applications: BTreeSet<Account>) {
     }
 }
 
-/// Builds random challenges for the unchallenged claims in the sessions of `applications`. Only sessions that list
+/// Builds the random challenges that are due in the sessions of `applications`. Only sessions that list
 /// `own` as a challenger are considered.
 fn due(state: &StateTx<'_>, own: Account, applications: &BTreeSet<Account>) -> Vec<SampledChallenge> {
     let (beat, mut due) = (clock::beat(state), Vec::new());
@@ -46,7 +47,7 @@ fn due(state: &StateTx<'_>, own: Account, applications: &BTreeSet<Account>) -> V
             }
             due.extend(session.suppliers.iter().filter_map(|supplier| {
                 let numbers =
-                    relay::random_challenge(state, &session.id, Account::from_bytes(supplier).ok()?)?;
+                    relay::random_challenge_by(state, &session, Account::from_bytes(supplier).ok()?, own)?;
                 Some(SampledChallenge {
                     path: relay::random_path(&relay::terms(state, &session.id)),
                     session: session.id.clone(),

@@ -20,14 +20,14 @@ use super::contract::HashFacts;
 use super::decisions::{Deadlines, Decisions, newest, register};
 use super::log::ArbitratorLog;
 use super::machine::{Facts, Stage, Step, step};
-use super::submissions::Submissions;
 use super::swap::SwapHalf;
-use super::times::{BACKOFF, Times};
+use super::times::{BACKOFF, RETRY_DELAY, Times};
 use super::watcher::{ChainWatcher, CloseEvent, Findings};
 use super::{ArbError, ArbitratorState, Shared, StateReader};
 use crate::Family;
 use crate::preimages::Hash;
 use crate::watch::Ct;
+use crate::watch::submissions::Submissions;
 use state::modules::settlement::revealed_at;
 use state::modules::settlement::states::Id;
 use state::wire::settlement::Lock;
@@ -120,7 +120,7 @@ impl ChannelArbitrator {
             watcher: ChainWatcher::new(id.clone(), state, parts.key.account()),
             log: shared.extensions.log(parts, &id),
             partner_name: parts.payments.partner_name(&id).unwrap_or_default(),
-            submissions: Submissions::new(parts.submitter.clone()),
+            submissions: Submissions::new(parts.submitter.clone(), RETRY_DELAY),
             id,
             shared,
             signals,
@@ -191,7 +191,7 @@ impl ChannelArbitrator {
             () = until(rest.until) => {}
             () = other_stakes(self.signals.as_mut(), &rest.stakes) => {}
             () = swap_changed(self.swap.as_mut()) => {}
-            () = self.submissions.done() => {}
+            _ = self.submissions.done() => {}
             Some(_) = self.resolvers.join_next() => {}
             Some(ordered) = self.orders.recv() => self.take(*ordered),
         }

@@ -4,11 +4,11 @@ use std::iter::zip;
 
 use super::ChannelArbitrator;
 use crate::arbitrator::ArbError;
-use crate::arbitrator::contract::is_in_time;
 use crate::arbitrator::history::progress;
 use crate::arbitrator::machine::Stage;
 use crate::arbitrator::overview::shares;
 use crate::arbitrator::watcher::{CloseEvent, Findings};
+use crate::watch::duties::is_in_time;
 use crate::wire::arbitrator::{CloseKind, ClosedChannel, ContractOutcome, ContractResult};
 use state::fold::StateTx;
 use state::modules::settlement::states::other;

@@ -49,16 +49,15 @@ impl MultiLedgerWatcher {
 
     /// Returns all watched multi-ledger channels with their newest states, ordered by ID.
     pub fn list(&self) -> Vec<(PaymentChannelId, MultiLedgerState)> {
-        let guarded = self.0.0.guarded.lock();
-        let of_applications = guarded.iter().filter(|((_, account), _)| account.is_none());
-        let states = of_applications.filter_map(|((id, _), (_, guarded))| {
-            let watched = guarded.watched.clone()?;
+        let all = self.0.all_watched().into_iter();
+        let of_applications = all.filter(|((_, account), _)| account.is_none());
+        let states = of_applications.filter_map(|((id, _), (_, watched))| {
             let state = MultiLedgerState {
                 params: canonical(&watched.params)?,
                 state: watched.newest,
                 permit: watched.permit,
             };
-            Some((id.clone(), state))
+            Some((id, state))
         });
         states.collect()
     }
@@ -154,6 +153,13 @@ impl MultiLedgerWatcher {
         if self.is_watching(agreement.id()) {
             return Err(WatchError::AlreadyWatching);
         }
+        if self
+            .0
+            .follow(agreement.id())
+            .is_ok_and(|own| !own.borrow().channel.is_adopted())
+        {
+            return Err(WatchError::owned_by_agent(agreement.id()));
+        }
         self.delete_cursor(agreement.id()).await?;
         let watched = Watched {
             params: agreement.body().clone(),
@@ -172,7 +178,7 @@ impl MultiLedgerWatcher {
         if let Some(handles) = self.0.0.handles.lock().remove(&id) {
             handles.cancel();
         }
-        self.0.delete_watched(&agreement, None).await?;
+        self.0.set_watched(&agreement, None, None).await?;
         self.delete_cursor(&id).await
     }
 

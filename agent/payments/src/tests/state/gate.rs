@@ -434,3 +434,42 @@ async fn partner_counts_only_as_the_sole_guard() {
     one.life.end().await;
     two.life.end().await;
 }
+
+/// A stub member that requires two confirmations, and reports this account for every guard.
+#[derive(Clone)]
+struct NeedsTwo(Option<Account>);
+
+impl GuardedMember for NeedsTwo {
+    fn has_started(&self) -> bool {
+        true
+    }
+
+    fn required_confirmations(&self) -> usize {
+        2
+    }
+
+    fn guard_account(&self, _guard: &remote::Watcher) -> Option<Account> {
+        self.0
+    }
+
+    fn found_unknown_state(&self, _id: Id, _kept: Watched) {}
+}
+
+#[tokio::test]
+async fn two_confirmations_need_two_different_guards() {
+    let (_, pair) = opened();
+    let (record, running) = (with_lock(&pair), || connect_to(new_guard(&pair)));
+    for (second, account, is_confirmed) in [
+        (running(), None, true),
+        (closing::away(), None, false),
+        (running(), Some(carol().account()), false),
+    ] {
+        let first = new_guard(&pair);
+        let guards = guards(&pair, vec![connect_to(first.clone()), second]);
+        let guarded = guards.for_channel(&record, Vec::new(), Ct::new(), &NeedsTwo(account));
+        until_kept(&first, &pair.id(), |kept| kept.ledger.is_some()).await;
+        until(|| guarded.is_confirmed() || guarded.holds_up().is_some()).await;
+        assert_eq!(guarded.is_confirmed(), is_confirmed);
+        guards.life.end().await;
+    }
+}

@@ -112,7 +112,8 @@ impl Bob {
         let (events, registerer) = (mocks::EventSubscriber::default(), mocks::Registerer::default());
         let guard = local::Watcher::open(own.clone(), tag, "bank", events, registerer).unwrap();
         let (_config, current_config) = watch::channel(Chain::bare(Rules::default()).config);
-        let (links, _) = Links::new(tasks.clone(), bob(), tag, None, current_config);
+        let (links, mut ignored) = Links::new(tasks.clone(), bob(), tag, None, current_config);
+        tasks.spawn(async move { while ignored.recv().await.is_some() {} });
         let (peer_events, inbox) = mpsc::channel(8);
         let payments = Payments::start(Parts {
             life: tasks.clone(),

@@ -1,6 +1,7 @@
 //! Tests the limits on what Bob accepts automatically: offers, deposits and incoming payments.
 
 use super::*;
+use crate::watch::{SignedState, WatchError, Watcher as _};
 use crate::wire::payments::Offer;
 use ::state::modules::settlement::states::OPEN;
 use ::state::testing::list;
@@ -149,5 +150,78 @@ async fn no_payment_is_received_while_replica_is_stuck() {
     assert!(member.is_running(&pair.id()).await);
     assert!(received.try_recv().is_err(), "the payment should not be reported");
     assert_eq!(member.payments.distrust(), Some(crate::ReplicaFault::Stuck));
+    member.tasks.end().await;
+}
+
+async fn watch_for_application(member: &Bob, pair: &Pair) -> Result<(), WatchError> {
+    let first = SignedState {
+        params: pair.params.clone(),
+        sub: None,
+        state: None,
+    };
+    let watcher = member.payments.watcher_for_applications();
+    watcher
+        .start_watching_ledger_channel(Ct::new(), first)
+        .await
+        .map(drop)
+}
+
+#[tokio::test]
+async fn id_belongs_to_the_protocol_that_comes_first() {
+    let (chain, _) = signed();
+    let (_orderer, address) = orderer(&chain).await;
+    let member = Bob::start(address, chain.sealed(), &[]).await;
+    let [watched, own] = [1, 2].map(|nonce| offered(&chain, alice(), 0, nonce));
+    watch_for_application(&member, &watched).await.unwrap();
+    for pair in [&watched, &own] {
+        offer(&member, pair).await;
+    }
+    validated(&member).await;
+    member
+        .payments
+        .adopt_opened(watched.params.clone())
+        .await
+        .unwrap();
+    assert_eq!(member.payments.ids(), [own.id()]);
+    let refused = watch_for_application(&member, &own).await;
+    assert_eq!(refused, Err(WatchError::owned_by_agent(&own.id())));
+    member.receive(&alice(), withdrawal(&own)).await;
+    until(|| member.payments.ids().is_empty()).await;
+    watch_for_application(&member, &own).await.unwrap();
+    member.tasks.end().await;
+}
+
+/// The application may have moved to another agent's watcher.
+#[tokio::test]
+async fn offer_of_an_open_channel_is_declined() {
+    let (chain, pair) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let member = Bob::start(address, chain.sealed(), &[]).await;
+    watch_for_application(&member, &pair).await.unwrap();
+    member.payments.ready().await;
+    let watcher = member.payments.watcher_for_applications();
+    watcher.stop_watching(Ct::new(), pair.id()).await.unwrap();
+    let mut sent = member.payments.0.links.stand_in(alice().account());
+    offer(&member, &pair).await;
+    let reason = crate::opening::ID_IN_USE.to_owned();
+    assert_eq!(
+        sent.recv().await.unwrap()[0].kind,
+        Some(pair_message::Kind::Decline(Decline { reason }))
+    );
+    member.tasks.end().await;
+}
+
+/// Version 0.2.0 could store both records.
+#[tokio::test]
+async fn channel_with_records_of_both_protocols_is_not_signed() {
+    let (chain, pair) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let member = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
+    member.guard.set_reserved(&pair.id(), false);
+    watch_for_application(&member, &pair).await.unwrap();
+    member.receive(&alice(), payment(&pair, 5)).await;
+    validated(&member).await;
+    assert!(member.is_running(&pair.id()).await);
+    assert_eq!(member.payments.newest(&pair.id()).unwrap(), None);
     member.tasks.end().await;
 }

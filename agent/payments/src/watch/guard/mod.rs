@@ -16,27 +16,24 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::task::{JoinError, JoinSet};
+use tokio::task::JoinSet;
 
-use super::channel::submission_key;
 pub use super::duties::delay;
 use super::duties::{Duties, duties};
 use super::event::read_new;
 use super::local::{FamilyId, Watcher};
+use super::submissions::Submissions;
 use crate::wire::guard::Watched;
 use schedule::CheckSchedule;
 use state::fold::{Code, StateTx, beats};
-use state::modules::{RulesVersion, clock, settlement, setup};
+use state::modules::{RulesVersion, clock, setup};
 use state::replica::Replica;
 use state::store::StoreError;
 use state::submit::Submitter;
 use state::wire::clock::{ClockMessage, Wake, clock_message};
-use state::wire::settlement::SettlementMessage;
-use state::wire::settlement::settlement_message::Kind;
 
 /// Submission key prefix for messages that keep the clock running.
 const WAKE: &str = "wake/";
@@ -47,20 +44,14 @@ const AHEAD_MAX: usize = 100;
 /// Delay before retrying the read-ahead after an error.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Key of a submitted message, and its result.
-type Submitted = (String, Result<Code, StoreError>);
-
 struct Guard {
     watcher: Watcher,
     replica: Replica,
-    submitter: Submitter,
     organisation: String,
     schedule: CheckSchedule,
     /// Number of the next event to read.
     next_event: u64,
-    submissions: JoinSet<Submitted>,
-    /// Keys of pending messages: at most a few for each payment channel.
-    in_flight: BTreeSet<String>,
+    submissions: Submissions,
     /// Key of the last rejected clock message, so that it is not resent at every block.
     refused_wake: Option<String>,
 }
@@ -72,18 +63,16 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
         next_event: position.borrow_and_update().next_event,
         watcher,
         replica,
-        submitter,
         organisation: organisation.to_owned(),
         schedule: CheckSchedule::default(),
-        submissions: JoinSet::new(),
-        in_flight: BTreeSet::new(),
+        submissions: Submissions::new(submitter.clone(), Duration::ZERO),
         refused_wake: None,
     };
     for family in guard.watcher.families() {
         guard.schedule.check_now(family);
     }
     let (responses, mut ahead) = mpsc::channel(AHEAD_MAX);
-    let client = guard.submitter.client().clone();
+    let client = submitter.client().clone();
     // Aborted when this function returns.
     let mut reading = JoinSet::new();
     let read_ahead = read_ahead::run(guard.watcher.clone(), guard.replica.clone(), client, responses);
@@ -99,8 +88,12 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
                 }
             }
             () = guard.watcher.changed() => {}
-            Some(response) = ahead.recv() => guard.settle(response),
-            Some(done) = guard.submissions.join_next() => guard.note(done),
+            Some(response) = ahead.recv() => drop(guard.submissions.send(response)),
+            done = guard.submissions.done() => {
+                if let Some((key, code)) = done && code != Code::Ok && key.starts_with(WAKE) {
+                    guard.refused_wake = Some(key);
+                }
+            }
         }
     }
 }
@@ -134,15 +127,11 @@ impl Guard {
         }
         for (family, duties) in self.replica.read(|state| compute_duties(kept, state))? {
             self.schedule.note(family, &duties);
-            duties.due.into_iter().for_each(|kind| self.settle(kind));
+            for message in duties.due {
+                self.submissions.send(message);
+            }
         }
         Ok(())
-    }
-
-    /// Submits a message about a payment channel, unless it is pending.
-    fn settle(&mut self, kind: Kind) {
-        let message = SettlementMessage { kind: Some(kind) };
-        self.submit(submission_key(&message), settlement::NAME, message);
     }
 
     /// Keeps the clock running for deadlines that the ordering channel does not know about.
@@ -159,42 +148,9 @@ impl Guard {
         let key = format!("{WAKE}{}", wake.until_beat);
         if self.refused_wake.as_ref() != Some(&key) {
             let kind = Some(clock_message::Kind::Wake(wake));
-            self.submit(key, clock::NAME, ClockMessage { kind });
+            self.submissions.submit(key, clock::NAME, ClockMessage { kind });
         }
         Ok(())
-    }
-
-    fn submit(&mut self, key: String, module: &'static str, message: impl prost::Message + 'static) {
-        if !self.in_flight.insert(key.clone()) {
-            return;
-        }
-        let submitter = self.submitter.clone();
-        self.submissions.spawn(async move {
-            let sending = submitter.submit_unrecorded(key.as_bytes(), module, &message);
-            let code = sending.await;
-            (key, code)
-        });
-    }
-
-    /// Removes a finished submission. The next check determines the remaining work.
-    fn note(&mut self, done: Result<Submitted, JoinError>) {
-        match done {
-            Ok((key, code)) => {
-                self.in_flight.remove(&key);
-                match code {
-                    Ok(code) => {
-                        tracing::info!("guard: {key} was included in a block: {code}");
-                        if code != Code::Ok && key.starts_with(WAKE) {
-                            self.refused_wake = Some(key);
-                        }
-                    }
-                    Err(error) => tracing::warn!("guard: cannot submit {key}: {error}"),
-                }
-            }
-            // The key of a task that panicked is unknown. Clearing all keys is safe, because a resubmission joins the
-            // pending submission.
-            Err(_) => self.in_flight.clear(),
-        }
     }
 }
 

@@ -10,14 +10,18 @@ use prost::Message as _;
 use redb::backends::InMemoryBackend;
 
 use super::*;
+use crate::watch::channel::submission_key;
 use crate::watch::{Ct, SignedState, Watcher as _, mocks};
 use state::account::ChannelTag;
 use state::fold::{Writes, record_key};
 use state::modules::Rules;
+use state::modules::settlement;
 use state::modules::settlement::states::{LEDGER_STATE, channel_id};
 use state::modules::settlement::testing::{Pair, W, alice, bob, each, lock, opened, say, signed};
 use state::store::Store;
 use state::testing::Chain;
+use state::wire::settlement::SettlementMessage;
+use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{LedgerState, Params, Part, PaymentChannel, ShownSub, Sub};
 
 /// The inclusion delay, in beats.

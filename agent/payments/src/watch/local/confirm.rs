@@ -17,9 +17,6 @@ use state::wire::settlement::Params;
 /// How long a confirmation waits for the gate, which needs one block to open after startup.
 const GATE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long to wait for the replica to reach a payout that a client has already seen.
-const END_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Why a state or preimage is not confirmed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Undefended {
@@ -54,16 +51,11 @@ impl Confirmer {
         Ok(())
     }
 
-    /// Whether the payment channel has ended. Waits briefly for further blocks if it has not.
-    pub(super) async fn sees_end(&self, params: &Params) -> bool {
-        let (id, mut position) = (channel_id(params), self.replica.position());
-        let ended = async {
-            while !self.replica.read(|state| has_ended(state, &id, params)).ok()? {
-                position.changed().await.ok()?;
-            }
-            Some(())
-        };
-        matches!(timeout(END_TIMEOUT, ended).await, Ok(Some(())))
+    pub(super) fn has_ended(&self, params: &Params) -> bool {
+        let ended = self
+            .replica
+            .read(|state| has_ended(state, &channel_id(params), params));
+        ended.unwrap_or(false)
     }
 
     /// Checks only the gate. This is sufficient for preimages, because they can still decide locks after the dispute

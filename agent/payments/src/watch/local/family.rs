@@ -12,9 +12,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use crate::watch::{
-    AdjudicatorEvent, AdjudicatorEventKind, PaymentChannelId, PublishError, SignedState, WatchError,
-};
+use crate::watch::duties::is_outdated;
+use crate::watch::{AdjudicatorEvent, PaymentChannelId, PublishError, SignedState, WatchError};
 use crate::wire::guard::Watched;
 use state::account::ChannelTag;
 use state::modules::settlement::states::{
@@ -225,10 +224,7 @@ impl Family {
     /// Returns all latest states if the event has an older state and they have not been submitted yet.
     pub(crate) fn refutation(&mut self, event: &AdjudicatorEvent) -> Option<Vec<SignedState>> {
         self.is_disputed = true;
-        let AdjudicatorEventKind::Registered { .. } = event.kind else {
-            return None;
-        };
-        let is_older = event.version < self.version(&event.id)?;
+        let is_older = is_outdated(&self.record, event);
         (is_older && self.last_submitted.as_ref() != Some(&self.states())).then(|| self.show())
     }
 
@@ -286,16 +282,6 @@ impl Family {
         let subs = self.record.subs.iter().cloned();
         let subs = subs.map(|shown| state(shown.sub, shown.state));
         std::iter::once(ledger).chain(subs).collect()
-    }
-
-    /// Returns the version of the newest state of `id`, or `None` if `id` is not part of this payment channel.
-    fn version(&self, id: &PaymentChannelId) -> Option<u64> {
-        if *id == self.id {
-            return Some(self.ledger.version);
-        }
-        let mut subs = self.record.subs.iter();
-        let shown = subs.find(|shown| self.id_of(shown) == *id)?;
-        Some(sub_version(shown.state.as_ref()))
     }
 
     fn id_of(&self, shown: &ShownSub) -> PaymentChannelId {

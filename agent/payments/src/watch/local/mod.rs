@@ -4,18 +4,19 @@
 //! |---|---|
 //! | `watch/{ordering channel}{payment channel}{owner}` | [`Watched`]: the newest states of a family |
 //! | `event/{ordering channel}{payment channel}{owner}` | [`Cursor`]: its client's read position |
+//! | `swap/{swap channel}{account}` | the newest state of a swap channel |
 //!
 //! Changes are durable when a call returns, and are applied in memory after the write. The exception is the local
 //! member's states, which that member stores itself. A cancelled call still completes its write. No lock is held during
 //! external calls, except for the first subscription.
 
-mod accounts;
 mod confirm;
 mod family;
 mod follow;
 mod publishing;
 mod shared;
 mod slots;
+mod swaps;
 #[cfg(test)]
 mod tests;
 
@@ -40,15 +41,19 @@ use confirm::Confirmer;
 use family::Family;
 use publishing::{PublishHandle, complete};
 use shared::Shared;
-use slots::{Entry, LockedEntry, Slots};
+use slots::{Entry, LockedEntry, SEPARATOR, Slots};
 use state::account::{Account, ChannelTag};
 use state::replica::Replica;
 use state::replica::gate::Gate;
 use state::store::{Store, StoreError};
+use state::wire::settlement::Params;
 
-pub(super) use accounts::AccountRecords;
 pub(crate) use confirm::{beats_left, pass_gate};
 pub(super) use slots::FamilyId;
+pub(crate) use swaps::{GuardedId, SwapStore, read_swap_records, swap_key};
+
+/// The owner of applications' records. It cannot collide with an organisation, because MSP IDs are never empty.
+pub(crate) const APPLICATIONS: &str = "";
 
 /// A client's publishing and subscription handles.
 type Handles = (StatesPub, AdjudicatorSub);
@@ -77,6 +82,7 @@ impl Watcher {
         let over = Ct::new();
         let watcher = Self {
             shared: Arc::new(Shared {
+                swaps: SwapStore::open(store.clone())?,
                 store,
                 channel,
                 events: Arc::new(events),
@@ -103,6 +109,53 @@ impl Watcher {
             owner: Arc::from(organisation),
             ..self.clone()
         }
+    }
+
+    /// Returns a handle for one account of this organisation. Both parties may belong to the organisation, and in a
+    /// shared record, one party's state would look to the other like proof of a rollback.
+    pub(crate) fn of_account(&self, account: Account) -> Self {
+        self.of(&format!("{}{SEPARATOR}{account}", self.owner))
+    }
+
+    /// Returns the local member's account if that member belongs to `organisation`.
+    pub(crate) fn account_in(&self, organisation: &str) -> Option<Account> {
+        self.account.filter(|_| *self.owner == *organisation)
+    }
+
+    pub(crate) fn swaps(&self) -> &SwapStore {
+        &self.shared.swaps
+    }
+
+    /// Reserves an ID for the agent's own protocol, or releases it. Applications cannot start watching a reserved ID.
+    pub(crate) fn set_reserved(&self, id: &PaymentChannelId, is_reserved: bool) {
+        self.shared.slots.set_reserved(id, is_reserved);
+    }
+
+    /// Whether an application watches this payment channel, or is starting to.
+    pub(crate) fn is_for_application(&self, id: &PaymentChannelId) -> bool {
+        self.families_of(id)
+            .iter()
+            .any(|family| *family.owner == *APPLICATIONS)
+    }
+
+    /// Starts watching a stored record, unless the payment channel is already watched.
+    pub(crate) async fn import(&self, id: &PaymentChannelId, record: Watched) -> Result<(), StoreError> {
+        let at = self.shared.slots.family_of(id, &self.owner);
+        let mut entry = self.shared.slots.enter(&at).await;
+        if entry.is_none() {
+            let family = Family::load(record);
+            self.shared.persist(&at, Some(&family), None).await?;
+            *entry = Some(self.shared.start_tasks(&at, family));
+            self.shared.slots.note_change(&at);
+        }
+        Ok(())
+    }
+
+    /// Whether the payment channel is known to have ended.
+    pub(crate) fn has_ended(&self, params: &Params) -> bool {
+        self.confirmer
+            .as_ref()
+            .is_some_and(|confirmer| confirmer.has_ended(params))
     }
 
     /// Sets the local member's account, so that guarded members of the same organisation cannot use the local member's
@@ -241,6 +294,10 @@ impl Watcher {
         let mut entered = self.shared.slots.enter(&at).await;
         if entered.is_some() {
             return Err(WatchError::AlreadyWatching);
+        }
+        // The agent reserves an ID before it looks for this slot, so at least one side notices the other.
+        if *self.owner == *APPLICATIONS && self.shared.slots.is_reserved(&id) {
+            return Err(WatchError::owned_by_agent(&id));
         }
         let family = Family::new(&self.shared.channel, first.clone())?;
         self.confirm_first(&first).await?;

@@ -10,6 +10,7 @@ use prost::Message as _;
 use super::family::Family;
 use super::follow::follow;
 use super::slots::{Entry, FamilyId, Slots, TaskTokens};
+use super::swaps::SwapStore;
 use crate::watch::{AdjudicatorEvent, Ct, EventSubscriber, PaymentChannelId, Registerer, WatchError};
 use crate::wire::guard::Watched;
 use state::account::ChannelTag;
@@ -27,6 +28,7 @@ pub(super) struct Shared {
     pub(super) events: Arc<dyn EventSubscriber>,
     pub(super) registerer: Arc<dyn Registerer>,
     pub(super) slots: Slots,
+    pub(super) swaps: SwapStore,
     /// Cancelled when the last handle is dropped.
     pub(super) over: Ct,
 }

@@ -67,6 +67,8 @@ struct SlotTable {
     parents: BTreeMap<FamilyId, PaymentChannelId>,
     /// Payment channels that have changed since the guard last checked.
     changed: BTreeSet<FamilyId>,
+    /// The IDs of the agent's own payment channels.
+    reserved: BTreeSet<PaymentChannelId>,
 }
 
 impl Slots {
@@ -83,6 +85,19 @@ impl Slots {
             },
             None => itself,
         }
+    }
+
+    pub(super) fn set_reserved(&self, id: &PaymentChannelId, is_reserved: bool) {
+        let reserved = &mut self.open.lock().reserved;
+        if is_reserved {
+            reserved.insert(id.clone());
+        } else {
+            reserved.remove(id);
+        }
+    }
+
+    pub(super) fn is_reserved(&self, id: &PaymentChannelId) -> bool {
+        self.open.lock().reserved.contains(id)
     }
 
     /// Updates the parents of watched sub-channels.

@@ -18,12 +18,13 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use sdk::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 use super::{FRAME_BYTES_MAX, framed};
 use crate::watch::Ct;
-use crate::wire::guard::{Answer, Problem, Refusal, Request};
+use crate::wire::guard::{Answer, Problem, Refusal};
+use crate::wire::swaps::GuardExtension;
 
 /// Maximum number of pending requests. Further callers wait.
 const OPEN_MAX: usize = 1024;
@@ -38,13 +39,19 @@ pub(super) struct GuardClient {
     calls: mpsc::Sender<Call>,
     capacity: Arc<Semaphore>,
     last_error: LastError,
+    pub(super) is_connected: watch::Receiver<bool>,
 }
 
 /// The reason why the guard is unreachable or refused the last request.
 type LastError = Arc<Mutex<Option<String>>>;
 
-/// A response, and whether its request was sent more than once.
-pub(super) type GuardReply = (Answer, bool);
+#[derive(Default)]
+pub(super) struct GuardReply {
+    pub(super) response: Answer,
+    pub(super) extension: GuardExtension,
+    /// The request was sent more than once.
+    pub(super) is_repeated: bool,
+}
 
 struct Call {
     request: Bytes,
@@ -73,14 +80,17 @@ impl GuardClient {
     {
         let (calls, queue) = mpsc::channel(OPEN_MAX);
         let last_error = LastError::default();
+        let (connected, is_connected) = watch::channel(false);
         supervisor::Task::scoped("guard connection").spawn(drive(
             name.to_owned(),
             connect,
             queue,
             Arc::clone(&last_error),
+            connected,
         ));
         Self {
             last_error,
+            is_connected,
             calls,
             capacity: Arc::new(Semaphore::new(OPEN_MAX)),
         }
@@ -91,20 +101,15 @@ impl GuardClient {
     }
 
     /// Sends a request and waits for the response. Returns `None` if the caller cancels.
-    pub(super) async fn request(&self, ct: &Ct, request: &Request) -> Option<GuardReply> {
-        let request = Bytes::from(request.encode_to_vec());
-        let responded = ct.run_until_cancelled(self.call(request)).await?;
-        let stopping = || (refused("the agent is stopping"), false);
-        Some(responded.unwrap_or_else(stopping))
+    pub(super) async fn request(&self, ct: &Ct, request: Vec<u8>) -> Option<GuardReply> {
+        let responded = ct.run_until_cancelled(self.call(request.into())).await?;
+        Some(responded.unwrap_or_else(|| refused("the agent is stopping")))
     }
 
     /// Returns `None` if the connection task has stopped.
     async fn call(&self, request: Bytes) -> Option<GuardReply> {
         if request.len() > FRAME_BYTES_MAX {
-            return Some((
-                refused("cannot send a state larger than 4 MiB to a remote guard"),
-                false,
-            ));
+            return Some(refused("cannot send a state larger than 4 MiB to a remote guard"));
         }
         let permit = Arc::clone(&self.capacity).acquire_owned().await.ok()?;
         let (reply, responded) = oneshot::channel();
@@ -120,16 +125,20 @@ impl GuardClient {
     }
 }
 
-fn refused(text: &str) -> Answer {
-    Answer {
-        refusal: Some(Refusal::failed(text)),
-        watched: None,
-    }
+fn refused(text: &str) -> GuardReply {
+    let mut reply = GuardReply::default();
+    reply.response.refusal = Some(Refusal::failed(text));
+    reply
 }
 
 /// Maintains a connection while there are requests.
-async fn drive<C, F, S>(name: String, connect: C, mut calls: mpsc::Receiver<Call>, last_error: LastError)
-where
+async fn drive<C, F, S>(
+    name: String,
+    connect: C,
+    mut calls: mpsc::Receiver<Call>,
+    last_error: LastError,
+    is_connected: watch::Sender<bool>,
+) where
     C: Fn() -> F,
     F: Future<Output = io::Result<S>>,
     S: AsyncRead + AsyncWrite,
@@ -145,11 +154,13 @@ where
         }
         let ended = match timeout(CONNECT_TIMEOUT, connect()).await {
             Ok(Ok(stream)) => {
+                is_connected.send_replace(true);
                 run_connection(stream, &mut calls, &mut open, (&mut backoff, &last_error)).await
             }
             Ok(Err(error)) => Err(error),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         };
+        is_connected.send_replace(false);
         let Err(error) = ended else {
             return;
         };
@@ -206,11 +217,11 @@ async fn listen(
 ) -> io::Result<()> {
     loop {
         let frame = match timeout(RESPONSE_TIMEOUT, from.next()).await {
-            Ok(frame) => frame.ok_or(io::ErrorKind::UnexpectedEof)??,
+            Ok(frame) => frame.ok_or(io::ErrorKind::UnexpectedEof)??.freeze(),
             Err(_) if is_overdue(waiting) => return Err(io::ErrorKind::TimedOut.into()),
             Err(_) => continue,
         };
-        let response = Answer::decode(frame).map_err(io::Error::other)?;
+        let response = Answer::decode(frame.clone()).map_err(io::Error::other)?;
         let call = waiting.lock().pop_front();
         let call = call.ok_or_else(|| io::Error::other("received a response without a pending request"))?;
         let has_reconnected = backoff.failures() > 0;
@@ -221,10 +232,15 @@ async fn listen(
             .filter(|refusal| refusal.problem() == Problem::Failed);
         // A guard that refuses to confirm states still responds to reads, so a successful read must not clear the
         // refusal error.
-        if refusal.is_some() || has_reconnected || response == Answer::default() {
+        if refusal.is_some() || has_reconnected || frame.is_empty() {
             *last_error.lock() = refusal.map(|refusal| refusal.text.clone());
         }
-        let _ = call.reply.send((response, call.tries > 1)); // the caller may have cancelled
+        let reply = GuardReply {
+            response,
+            extension: GuardExtension::decode(frame).unwrap_or_default(),
+            is_repeated: call.tries > 1,
+        };
+        let _ = call.reply.send(reply); // the caller may have cancelled
     }
 }
 

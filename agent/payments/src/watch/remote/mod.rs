@@ -22,6 +22,7 @@ use async_trait::async_trait;
 use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
+use prost::Message as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
@@ -34,6 +35,7 @@ use super::{
 };
 use crate::wire::guard::request::Kind;
 use crate::wire::guard::{Cursor, Request, Watched};
+use crate::wire::swaps::{GuardExtension, SwapMessage};
 use client::{GuardClient, GuardReply};
 use state::fold::{Writes, key};
 use state::modules::settlement::states::{channel_id, sub_id};
@@ -103,15 +105,34 @@ impl Watcher {
 
     /// Returns the guard's record of the payment channel `id`, or the parent's record if `id` is a sub-channel.
     pub(crate) async fn kept(&self, ct: Ct, id: PaymentChannelId) -> Result<Option<Watched>, WatchError> {
-        let (response, _) = self.request(&ct, Kind::Read(id), None).await?;
-        refusal::watched(response)
+        refusal::watched(self.request(&ct, Kind::Read(id), None).await?.response)
     }
 
     /// Returns the guard's record of the next payment channel after `id`. To list all records, start with an empty ID.
     /// A member that has lost its own records can recover its latest states this way.
     pub async fn kept_after(&self, ct: Ct, id: PaymentChannelId) -> Result<Option<Watched>, WatchError> {
         let responded = self.request(&ct, Kind::ReadAfter(id), None).await?;
-        refusal::watched(responded.0)
+        refusal::watched(responded.response)
+    }
+
+    /// Sends a swap channel's state. The response has no kind if the guard does not support the request.
+    pub(crate) async fn watch_swap(&self, message: &SwapMessage) -> Result<SwapMessage, WatchError> {
+        // A guard of 0.2.0 sees only this read, which finds nothing.
+        let read = Request {
+            kind: Some(Kind::Read(message.id.clone())),
+            ..Request::default()
+        };
+        let swap = message.encode_to_vec().into();
+        let request = [read.encode_to_vec(), GuardExtension { swap }.encode_to_vec()].concat();
+        let reply = self.0.line.request(&Ct::new(), request).await.unwrap_or_default();
+        refusal::watched(reply.response)?;
+        Ok(SwapMessage::decode(reply.extension.swap).unwrap_or_default())
+    }
+
+    /// Waits until there is no connection to the guard.
+    pub(crate) async fn disconnected(&self) {
+        let mut is_connected = self.0.line.is_connected.clone();
+        drop(is_connected.wait_for(|is_connected| !is_connected).await);
     }
 
     async fn request(
@@ -124,7 +145,7 @@ impl Watcher {
             kind: Some(kind),
             parent: parent.unwrap_or_default(),
         };
-        let responded = self.0.line.request(ct, &request).await;
+        let responded = self.0.line.request(ct, request.encode_to_vec()).await;
         responded.ok_or(WatchError::Cancelled)
     }
 
@@ -137,10 +158,10 @@ impl Watcher {
         let id = first.id();
         let events = self.0.events.subscribe(ct.clone(), id.clone()).await?;
         let start = Kind::Start(to_watched(&first, first.state.clone()));
-        let (response, is_repeated) = self.request(&ct, start, parent).await?;
-        match refusal::watched(response) {
+        let reply = self.request(&ct, start, parent).await?;
+        match refusal::watched(reply.response) {
             Ok(_) => {}
-            Err(WatchError::AlreadyWatching) if is_repeated => {} // an earlier attempt of this request succeeded
+            Err(WatchError::AlreadyWatching) if reply.is_repeated => {} // an earlier attempt of this request succeeded
             Err(error) => return Err(error),
         }
         let forget = Writes::from([(self.record(&id), None)]);
@@ -216,10 +237,10 @@ impl super::Watcher for Watcher {
     }
 
     async fn stop_watching(&self, ct: Ct, id: PaymentChannelId) -> Result<(), WatchError> {
-        let (response, is_repeated) = self.request(&ct, Kind::Stop(id.clone()), None).await?;
-        match refusal::watched(response) {
+        let reply = self.request(&ct, Kind::Stop(id.clone()), None).await?;
+        match refusal::watched(reply.response) {
             Ok(_) => {}
-            Err(WatchError::Unknown) if is_repeated => {} // an earlier attempt of this request succeeded
+            Err(WatchError::Unknown) if reply.is_repeated => {} // an earlier attempt of this request succeeded
             Err(error) => return Err(error),
         }
         let over = self.0.open.lock().remove(&id);
@@ -286,8 +307,7 @@ impl PublishHandle {
             return Err(PublishError::Closed);
         }
         let asked = self.watcher.request(&ct, Kind::Add(watched), None).await;
-        let (response, _) = asked.map_err(|_| PublishError::Cancelled)?;
-        refusal::published(response)
+        refusal::published(asked.map_err(|_| PublishError::Cancelled)?.response)
     }
 }
 

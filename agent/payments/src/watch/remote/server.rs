@@ -7,13 +7,16 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use prost::Message as _;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::{FRAME_BYTES_MAX, framed};
-use crate::watch::local::{AccountRecords, Watcher};
+use crate::migration::SharedRecords;
+use crate::watch::local::Watcher;
 use crate::watch::{Ct, PaymentChannelId, PublishError, SignedState, WatchError, Watcher as _};
 use crate::wire::guard::request::Kind;
 use crate::wire::guard::{Answer, Refusal, Request, Watched};
+use crate::wire::swaps::GuardExtension;
 use state::account::Account;
 use state::modules::settlement::states::{channel_id, sub_id};
 
@@ -29,45 +32,37 @@ const REFUSAL_TIME: Duration = Duration::from_mins(1);
 struct Client {
     guard: Watcher,
     /// `None` if the client acts for its whole organisation.
-    account: Option<AccountRecords>,
+    account: Option<ClientAccount>,
     guarded_max: usize,
+}
+
+#[derive(Clone)]
+struct ClientAccount {
+    organisation: String,
+    account: Account,
+    shared: SharedRecords,
 }
 
 impl Client {
     fn is_party_to(&self, watched: &Watched) -> bool {
-        self.account
-            .as_ref()
-            .is_none_or(|account| account.is_party_to(watched))
-    }
-
-    /// Adopts the legacy record, if any, of the payment channel that a request refers to.
-    async fn adopt(&self, kind: &Kind) -> Result<(), WatchError> {
-        let Some(account) = &self.account else {
-            return Ok(());
-        };
-        let id = match kind {
-            Kind::Start(watched) | Kind::Add(watched) => watched.params.as_ref().map(channel_id),
-            Kind::Stop(id) | Kind::Read(id) => Some(id.clone()),
-            Kind::ReadAfter(_) => None,
-        };
-        if let Some(id) = id {
-            account.adopt(&id).await?;
-        }
-        Ok(())
+        let part = |client: &ClientAccount| watched.params.as_ref()?.part_of(client.account);
+        self.account.as_ref().is_none_or(|client| part(client).is_some())
     }
 
     async fn stop(&self, id: PaymentChannelId) -> Result<(), WatchError> {
-        if let Some(account) = &self.account {
-            account.delete_legacy(&id).await?;
+        if let Some(client) = &self.account {
+            client.shared.convert(&id).await?;
         }
         self.guard.stop_watching(Ct::new(), id).await
     }
 
-    async fn kept_after(&self, last: &PaymentChannelId) -> Option<Watched> {
-        match &self.account {
-            Some(account) => account.kept_after(last).await,
-            None => self.guard.kept_after(last).await,
-        }
+    /// Returns `None` unless this agent watches swap channels.
+    async fn watch_swap(&self, message: Bytes) -> Option<Bytes> {
+        let (client, (respond, response)) = (self.account.as_ref()?, oneshot::channel());
+        let request = (client.organisation.clone(), client.account, message, respond);
+        self.guard.swaps().requests.get()?.send(request).await.ok()?;
+        let swap = response.await.ok()?;
+        Some(GuardExtension { swap }.encode_to_vec().into())
     }
 }
 
@@ -101,10 +96,15 @@ pub async fn serve_account<S>(stream: S, owner: &str, account: Account, guard: &
 where
     S: AsyncRead + AsyncWrite,
 {
-    let records = AccountRecords::new(guard, owner, account);
+    let shared = SharedRecords::new(guard, owner, account);
+    shared.convert_all().await.map_err(io::Error::other)?;
     let client = Client {
-        guard: records.watcher.clone(),
-        account: Some(records),
+        guard: guard.of(owner).of_account(account),
+        account: Some(ClientAccount {
+            organisation: owner.to_owned(),
+            account,
+            shared,
+        }),
         guarded_max: GUARDED_MAX,
     };
     serve_client(stream, client).await
@@ -137,6 +137,10 @@ where
 }
 
 async fn respond(client: &Client, request: Bytes) -> Bytes {
+    let GuardExtension { swap } = GuardExtension::decode(request.clone()).unwrap_or_default();
+    if !swap.is_empty() {
+        return client.watch_swap(swap).await.unwrap_or_default();
+    }
     let done = match Request::decode(request) {
         Ok(Request {
             kind: Some(kind),
@@ -170,7 +174,6 @@ fn refused(refusal: Refusal) -> Answer {
 
 async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watched>, Refusal> {
     let guard = &client.guard;
-    client.adopt(&kind).await?;
     match kind {
         Kind::Start(watched) | Kind::Add(watched) if !client.is_party_to(&watched) => {
             let text =
@@ -181,7 +184,7 @@ async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watch
         Kind::Add(watched) => add(guard, watched).await?,
         Kind::Stop(id) => client.stop(id).await?,
         Kind::Read(id) => return Ok(guard.kept(&id).await),
-        Kind::ReadAfter(id) => return Ok(client.kept_after(&id).await),
+        Kind::ReadAfter(id) => return Ok(guard.kept_after(&id).await),
     }
     Ok(None)
 }

@@ -58,7 +58,25 @@ pub fn claimed(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option
 /// Returns random leaf numbers for a challenge, or `None` if there is no claim or it is already challenged. For agents
 /// only: the fold must not call this.
 pub fn random_challenge(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option<Vec<u64>> {
-    let claimed = claimed(state, session, supplier).filter(|claimed| claimed.challenges.is_empty())?;
+    random_numbers(&claimed(state, session, supplier).filter(|claimed| claimed.challenges.is_empty())?)
+}
+
+/// Like [`random_challenge`], but ignores other challengers, which may have asked for leaves that the supplier chose.
+/// Only a challenge by `challenger` or by the session's application makes another one unnecessary.
+pub fn random_challenge_by(
+    state: &StateTx<'_>,
+    header: &SessionHeader,
+    supplier: Account,
+    challenger: Account,
+) -> Option<Vec<u64>> {
+    let claimed = claimed(state, &header.id, supplier)?;
+    let is_trusted =
+        |other: &Challenged| other.challenger == challenger.0[..] || other.challenger == header.application;
+    let is_due = claimed.challenges.len() < CHALLENGES_MAX && !claimed.challenges.iter().any(is_trusted);
+    random_numbers(&claimed).filter(|_| is_due)
+}
+
+fn random_numbers(claimed: &Claimed) -> Option<Vec<u64>> {
     let count = Root::from_bytes(&claimed.root)?.count();
     (count > 0).then(|| (0..NUMBERS).map(|_| rand::random_range(0..count)).collect())
 }

@@ -31,7 +31,7 @@ const WINDOW_TTL: Duration = Duration::from_mins(1);
 pub(super) struct ReplicaView {
     pub(super) height: u64,
     pub(super) beat: u64,
-    /// Maximum number of Byzantine consenters. `None` unless the channel uses BFT.
+    /// Maximum number of Byzantine consenters. `None` unless a quorum signs blocks.
     pub(super) byzantine_max: Option<usize>,
     /// Whether the fold is working through a backlog.
     pub(super) is_busy: bool,
@@ -62,6 +62,8 @@ pub(super) struct Freshness {
     refusal: Option<String>,
     /// The shortest window that was checked recently, and the time of that check.
     window: Option<(u64, Duration)>,
+    /// The operator's limit on the orderers' silence.
+    silence_max: Duration,
 }
 
 fn age(time: Option<Duration>, now: Duration) -> Duration {
@@ -83,6 +85,7 @@ impl Freshness {
             is_clock_fast: false,
             refusal: None,
             window: None,
+            silence_max: Duration::MAX,
         }
     }
 
@@ -110,6 +113,10 @@ impl Freshness {
 
     pub(super) fn set_interval(&mut self, interval: Duration) {
         self.interval = interval;
+    }
+
+    pub(super) fn set_silence_max(&mut self, silence_max: Duration) {
+        self.silence_max = silence_max;
     }
 
     pub(super) fn set_refusal(&mut self, refusal: Option<String>) {
@@ -146,7 +153,8 @@ impl Freshness {
             self.window = Some((window, now));
         }
         self.check_faults()?;
-        let is_tolerable = !self.heights.are_ahead() && age(self.current_at, now) <= self.silence_max(window);
+        let silence_max = self.silence_max.min(self.safe_silence(window));
+        let is_tolerable = !self.heights.are_ahead() && age(self.current_at, now) <= silence_max;
         if !self.is_confirmed() && !is_tolerable {
             return Err(self.outage());
         }
@@ -248,7 +256,7 @@ impl Freshness {
 
     /// Returns how long the orderers may be silent. A guard can still respond if four message delays remain in the
     /// window. If the window is too short for that margin, the limit is half the window, capped at one delay.
-    fn silence_max(&self, window: u64) -> Duration {
+    fn safe_silence(&self, window: u64) -> Duration {
         let beats = u32::try_from(window).unwrap_or(u32::MAX);
         let (window, delay) = (self.interval.saturating_mul(beats), delay(self.interval));
         let at_least = (window / 2).min(delay);
@@ -257,6 +265,6 @@ impl Freshness {
 
     /// Returns the maximum probe age. It is at least one message delay, because a probe may take that long to return.
     fn probe_age_max(&self, window: u64) -> Duration {
-        self.silence_max(window).max(delay(self.interval))
+        self.safe_silence(window).max(delay(self.interval))
     }
 }

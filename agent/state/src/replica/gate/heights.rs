@@ -52,9 +52,13 @@ impl Heights {
         }
     }
 
-    /// Returns the quorum size: a majority of the listed orderers, or two thirds on a BFT channel.
-    pub(super) fn quorum(&self, is_bft: bool) -> usize {
-        let two_thirds = if is_bft { (2 * self.len()).div_ceil(3) } else { 0 };
+    /// Returns the quorum size: a majority of the listed orderers, or two thirds if a quorum signs blocks.
+    pub(super) fn quorum(&self, has_signature_quorum: bool) -> usize {
+        let two_thirds = if has_signature_quorum {
+            (2 * self.len()).div_ceil(3)
+        } else {
+            0
+        };
         two_thirds.max(self.len() / 2 + 1)
     }
 

@@ -42,6 +42,8 @@ pub const DELAY: Duration = Duration::from_mins(1);
 /// Lower bound on [`DELAY`], in beats.
 pub const DELAY_BEATS_MIN: u32 = 2;
 
+/// Default for [`Gate::set_silence_max`]: long enough for an orderer to restart.
+const SILENCE_MAX: Duration = Duration::from_mins(2);
 /// Interval between two height requests to one orderer.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval at which time-dependent verdicts are re-evaluated.
@@ -150,9 +152,11 @@ fn delay(interval: Duration) -> Duration {
 impl Gate {
     pub(super) fn new(client: Client, store: Store, position: watch::Receiver<Position>) -> Self {
         let orderers = client.orderers();
+        let mut core = Freshness::new(orderers.len());
+        core.set_silence_max(SILENCE_MAX);
         let state = State {
             clock: Uptime::new(),
-            core: Freshness::new(orderers.len()),
+            core,
             errors: vec![None; orderers.len()],
         };
         Self(Arc::new(Shared {
@@ -179,10 +183,15 @@ impl Gate {
     }
 
     /// Like [`check`](Self::check), for an action that stays safe if the agent responds within `window` beats, such as
-    /// a payment in a channel with this dispute window. Tolerates silent orderers for most of the window, but not a
-    /// known backlog.
+    /// a payment in a channel with this dispute window. Tolerates silent orderers for a [limited time](Self::set_silence_max),
+    /// but not a known backlog.
     pub fn check_within(&self, window: u64) -> Result<Current, Closed> {
         self.verdict(|core, now| core.check_within(window, now))
+    }
+
+    /// Sets how long [`check_within`](Self::check_within) tolerates silent orderers, unless the window allows less.
+    pub fn set_silence_max(&self, silence_max: Duration) {
+        self.0.state.lock().core.set_silence_max(silence_max);
     }
 
     /// Like [`check`](Self::check), but waits if the gate has only just closed, for example after a start.
@@ -368,7 +377,7 @@ fn view(position: &Position) -> ReplicaView {
         height: position.height,
         beat: position.beat,
         byzantine_max: orderer
-            .is_bft()
+            .has_signature_quorum()
             .then(|| bft::faulty_max(orderer.consenters.len())),
         is_busy: position.is_behind,
         is_stuck: position.is_stuck,

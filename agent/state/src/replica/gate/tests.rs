@@ -214,6 +214,16 @@ fn silent_orderers_are_tolerated_until_four_delays_are_left() {
 }
 
 #[test]
+fn silence_limit_closes_the_gate_despite_a_long_window() {
+    let mut agent = Agent::current(3, None);
+    agent.core.set_silence_max(SILENCE_MAX);
+    agent.wait(120);
+    assert_eq!(agent.within(DAY), Ok(()));
+    agent.wait(1);
+    assert_eq!(agent.within(DAY), Err(Closed::Outdated));
+}
+
+#[test]
 fn single_orderer_is_believed_only_while_probes_return() {
     let mut agent = Agent::current(1, None);
     agent.poll_for(30 * 60, &[10]);

@@ -3,10 +3,12 @@
 use futures::StreamExt as _;
 
 use super::*;
+use crate::swaps::{unwrap_message, wrap_message};
 use crate::watch::{
     AdjudicatorEventKind, AdjudicatorSub, LateRefutation, MultiLedgerState, PublishError, StatesPub,
     WatchError, Watcher as _,
 };
+use crate::wire::swaps::{SwapMessage, Update, swap_message};
 use ::state::modules::swap_channel::PERMIT;
 
 fn first(market: &Market) -> MultiLedgerState {
@@ -170,4 +172,49 @@ async fn closing_a_half_opened_channel_returns_the_deposits() {
     let (_, paid) = payout(&mut events).await;
     assert_eq!([paid.leader, paid.follower], [[DEPOSIT, 0]; 2]);
     agent.stop().await;
+}
+
+#[tokio::test]
+async fn swap_id_belongs_to_the_protocol_that_comes_first() {
+    for is_watched_first in [true, false] {
+        let mut market = Market::signed(bob());
+        market.params.first.as_mut().unwrap().follower = vec![0, 0];
+        market
+            .params
+            .ledgers
+            .iter_mut()
+            .for_each(|ledger| ledger.window = W);
+        market.agreement = Agreement::read(&market.params.encode_to_vec().into()).unwrap();
+        let agent = market.start().await;
+        let (market, member) = (&agent.market, &agent.members[0]);
+        if is_watched_first {
+            watch(&agent).await;
+        }
+        let update = Update {
+            params: Some(market.signed_params()),
+            ..Update::default()
+        };
+        let offer = SwapMessage {
+            id: market.id(),
+            kind: Some(swap_message::Kind::Update(update)),
+        };
+        let mut sent = member.payments.0.links.stand_in(alice().account());
+        member
+            .receive(&alice(), wrap_message(offer.encode_to_vec().into()))
+            .await;
+        let sent = timeout(TIMEOUT, sent.recv()).await.unwrap().unwrap();
+        let response = SwapMessage::decode(unwrap_message(&sent[0]).unwrap())
+            .unwrap()
+            .kind;
+        let is_declined = matches!(response, Some(swap_message::Kind::Decline(_)));
+        assert_eq!(is_declined, is_watched_first, "{response:?}");
+        if !is_watched_first {
+            let watcher = agent.swaps.watcher();
+            let refused = watcher
+                .start_watching_multi_ledger_channel(Ct::new(), first(market))
+                .await;
+            assert_eq!(refused.err(), Some(WatchError::owned_by_agent(&market.id())));
+        }
+        agent.stop().await;
+    }
 }

@@ -4,6 +4,7 @@
 mod applications;
 mod ending;
 mod guard;
+mod old_guard;
 
 use protos::BlockNumber;
 

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::{FIRST, Market, application, other, supplier};
 use crate::account::{Account, AccountKey, Claim};
 use crate::fold::{Code, Message, Module as _};
+use crate::modules::relay::random_challenge_by;
 use crate::modules::relay::testing::{
     BOND, PRICE, SERVICE, STAKED, SUPPLIERS, Tree, challenge, claim, friend, market, offer, open_session,
     owner, proof, say, send, set_service, short_windows, stake, unstake,
@@ -172,6 +173,25 @@ fn each_authorised_challenger_can_challenge_once() {
         .map(|asked| asked.numbers)
         .collect();
     assert_eq!(numbers, [[4; NUMBERS], FIRST]);
+}
+
+#[test]
+fn challenge_by_another_challenger_leaves_ours_due() {
+    let mut market = Market::open();
+    let tree = Tree::of(&market.served(5));
+    market.chain.wait_until(8);
+    assert_eq!(market.claim(&tree), Code::Ok);
+    market.chain.wait_until(14);
+    for (challenger, expected) in [(friend(), [false, true]), (application(), [false, false])] {
+        assert_eq!(market.challenge(&challenger, &FIRST), Code::Ok);
+        let due = [friend(), key(8)].map(|own| {
+            let (header, supplier) = (&market.header, supplier().account());
+            market
+                .chain
+                .read(|state| random_challenge_by(state, header, supplier, own.account()).is_some())
+        });
+        assert_eq!(due, expected);
+    }
 }
 
 #[test]

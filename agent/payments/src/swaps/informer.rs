@@ -1,0 +1,124 @@
+//! Keeps the member's remote guards up to date, over the same connections as for payment channels.
+
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::channel::Channel;
+use super::{Entry, POLL_INTERVAL, SwapLedger, Swaps};
+use crate::WithoutGuard;
+use crate::guards::{COMPARISON_TIMEOUT, GuardStatus, GuardedMember as _};
+use crate::migration::OldGuard;
+use crate::watch::{Ct, remote};
+use crate::wire::swaps::swap_message::Kind;
+use crate::wire::swaps::{SwapMessage, Watched};
+use state::modules::swap_channel::Agreement;
+
+/// A remote guard in the settings of one ledger.
+pub(super) struct RemoteGuard<'a> {
+    ledger: &'a SwapLedger,
+    watcher: &'a remote::Watcher,
+    old: &'a OldGuard,
+}
+
+impl RemoteGuard<'_> {
+    /// Sends the newest state. Returns the guard's record, or the reason why the guard does not confirm the state.
+    async fn publish(&self, channel: &Channel) -> Result<Watched, String> {
+        let (member, name, id) = (&self.ledger.payments, self.watcher.name(), channel.agreement.id());
+        if member.guard_account(self.watcher).is_none() {
+            drop(self.watcher.kept(Ct::new(), id.clone()).await); // connects, which reveals the account
+        }
+        // The partner must not get the permit, or receive a state before the other guards.
+        if member.guard_account(self.watcher) == Some(channel.partner()) {
+            return Err(format!("{name} is the partner, so it does not count as a guard"));
+        }
+        let request = SwapMessage {
+            id: id.clone(),
+            kind: Some(Kind::Watch(channel.watched())),
+        };
+        let response = self.watcher.watch_swap(&request).await;
+        let mut response = response.map_err(|error| error.to_string())?.kind;
+        if response.is_none() && member.0.links.guard(name).is_some_and(|guard| !guard.is_bound) {
+            response = self.old.request(member, name, &request).await;
+        }
+        match response {
+            Some(Kind::Watching(kept)) => Ok(kept),
+            Some(Kind::Refusal(reason)) => Err(reason),
+            _ => Err(format!("{name} does not respond to swap channels; check its log")),
+        }
+    }
+}
+
+impl Swaps {
+    pub(super) fn guards_of(&self, agreement: &Agreement) -> Vec<RemoteGuard<'_>> {
+        let ledgers = self.ledgers_of(agreement).into_iter().flatten();
+        let guards = ledgers.flat_map(|ledger| {
+            let guards = ledger.payments.0.guards.elsewhere.iter().zip(&ledger.old_guards);
+            guards.map(move |(watcher, old)| RemoteGuard { ledger, watcher, old })
+        });
+        guards.collect()
+    }
+
+    /// Informs the guard at `index` until the swap channel is closed.
+    pub(super) async fn inform(self, mut entry: watch::Receiver<Entry>, index: usize) {
+        let mut closed = entry.clone();
+        let informing = async {
+            while entry.has_changed().is_ok() {
+                self.inform_once(&mut entry, index).await;
+            }
+        };
+        tokio::select! {
+            () = informing => {}
+            _ = closed.wait_for(|entry| entry.is_closed) => {}
+        }
+    }
+
+    /// Publishes the newest state, and returns when it must be published again.
+    async fn inform_once(&self, entry: &mut watch::Receiver<Entry>, index: usize) {
+        let channel = entry.borrow().channel.clone();
+        let (id, guard) = (channel.agreement.id(), &self.guards_of(&channel.agreement)[index]);
+        let response = guard.publish(&channel).await;
+        self.change_or_log(id, |entry| {
+            entry.guards[index].account = guard.ledger.payments.guard_account(guard.watcher);
+            entry.note_guard(index, response);
+        })
+        .await;
+        let is_confirmed = entry.borrow().guards[index].known == Some(channel.state().version);
+        let is_newer = |entry: &Entry| entry.channel.record.newest != channel.record.newest;
+        tokio::select! {
+            _ = async { entry.wait_for(is_newer).await.is_ok() } => {}
+            () = sleep(POLL_INTERVAL), if !is_confirmed => {}
+            () = guard.watcher.disconnected(), if is_confirmed => {
+                self.change_or_log(id, |entry| entry.guards[index].known = None).await;
+            }
+        }
+    }
+
+    /// Returns whether enough connected guards have the latest state for the settings of both ledgers.
+    pub(super) fn is_guarded(&self, entry: &Entry) -> bool {
+        let confirmations = GuardStatus::confirmations(&entry.guards, entry.channel.state().version);
+        self.guards_of(&entry.channel.agreement).iter().all(|guard| {
+            let member = &guard.ledger.payments;
+            member.0.guards.without == WithoutGuard::GoOn || confirmations >= member.required_confirmations()
+        })
+    }
+
+    /// Whether all guards have had the chance to show that the records are an old copy.
+    pub(super) fn have_guards_reported(&self, entry: &Entry) -> bool {
+        entry.guards.iter().all(|guard| guard.is_compared) || self.0.started.elapsed() >= COMPARISON_TIMEOUT
+    }
+}
+
+impl Entry {
+    fn note_guard(&mut self, index: usize, response: Result<Watched, String>) {
+        self.guard_refusal = response.as_ref().err().cloned();
+        let Ok(kept) = response else {
+            return;
+        };
+        self.channel.take_newest(kept.newest.as_ref(), false);
+        self.channel.note_conflict(kept.newest.as_ref());
+        self.guards[index].is_compared = true;
+        if kept.newest == self.channel.record.newest {
+            self.guards[index].known = Some(self.channel.state().version);
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The swap channels that a watcher stores for guarded accounts and for applications. The watchers of both ledgers
+//! store each record, so an agent that follows only one ledger still defends that one.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message as _;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::wire::swaps::{Guarded, Stored, Watched};
+use state::account::Account;
+use state::fold::Writes;
+use state::modules::settlement::states::Id;
+use state::modules::swap_channel::Agreement;
+use state::store::{Store, StoreError};
+
+const PREFIX: &[u8] = b"swap/";
+
+/// A swap channel ID and the account that the record belongs to, or `None` for an application.
+pub(crate) type GuardedId = (Id, Option<Account>);
+
+/// A client's organisation and account, its encoded `SwapMessage`, and the sender for the response.
+pub(crate) type SwapRequest = (String, Account, Bytes, oneshot::Sender<Bytes>);
+
+pub(crate) struct SwapStore {
+    store: Store,
+    records: Mutex<BTreeMap<GuardedId, (Agreement, Guarded)>>,
+    /// The task that validates requests against both ledgers, once all ledgers have started.
+    pub(crate) requests: OnceLock<mpsc::Sender<SwapRequest>>,
+}
+
+pub(crate) fn swap_key((id, account): &GuardedId) -> Vec<u8> {
+    [PREFIX, id, &account.map(Account::to_bytes).unwrap_or_default()].concat()
+}
+
+/// Reads all records of swap channels, including the member's own.
+pub(crate) fn read_swap_records(store: &Store) -> Result<Vec<(Vec<u8>, Stored)>, StoreError> {
+    let decode = |(key, value): (Vec<u8>, Vec<u8>)| store.decode(&key, &value).map(|stored| (key, stored));
+    store.scan_prefix(PREFIX)?.into_iter().map(decode).collect()
+}
+
+impl SwapStore {
+    pub(super) fn open(store: Store) -> Result<Self, StoreError> {
+        let mut records = BTreeMap::new();
+        for (key, stored) in read_swap_records(&store)? {
+            let Some(guarded) = stored.guarded else {
+                continue;
+            };
+            let agreement = guarded
+                .watched
+                .as_ref()
+                .and_then(|kept| Agreement::read(&kept.params));
+            let agreement = agreement.ok_or_else(|| store.unreadable(&key, &"invalid params"))?;
+            let id = (agreement.id().clone(), Account::from_bytes(&guarded.account).ok());
+            records.insert(id, (agreement, guarded));
+        }
+        Ok(Self {
+            store,
+            records: Mutex::new(records),
+            requests: OnceLock::new(),
+        })
+    }
+
+    pub(crate) fn ids(&self) -> Vec<GuardedId> {
+        self.records.lock().keys().cloned().collect()
+    }
+
+    pub(crate) fn get(&self, id: &GuardedId) -> Option<(Agreement, Watched)> {
+        let (agreement, guarded) = self.records.lock().get(id)?.clone();
+        Some((agreement, guarded.watched?))
+    }
+
+    pub(crate) fn count(&self, organisation: &str) -> usize {
+        let records = self.records.lock();
+        records
+            .values()
+            .filter(|(_, kept)| kept.organisation == organisation)
+            .count()
+    }
+
+    /// Writes or deletes a record. The change becomes visible once it is durable.
+    pub(crate) async fn set(
+        &self,
+        id: &GuardedId,
+        record: Option<(Agreement, Guarded)>,
+    ) -> Result<(), StoreError> {
+        let stored = record.as_ref().map(|(_, guarded)| Stored {
+            guarded: Some(guarded.clone()),
+            ..Stored::default()
+        });
+        let value = stored.map(|stored| stored.encode_to_vec());
+        self.store.write(Writes::from([(swap_key(id), value)])).await?;
+        match record {
+            Some(record) => self.records.lock().insert(id.clone(), record),
+            None => self.records.lock().remove(id),
+        };
+        Ok(())
+    }
+}
