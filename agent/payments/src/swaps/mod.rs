@@ -182,6 +182,7 @@ impl Swaps {
             if member.key.account() != key.account() || !member.swaps.connect(inbox.clone()) {
                 return Err(SwapError::Members);
             }
+            ledger.guarded().load()?;
         }
         let swaps = Self(Arc::new(Shared {
             task_group: task_group.clone(),

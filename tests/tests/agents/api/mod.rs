@@ -10,6 +10,7 @@
 //! | `waiting` | the partner is offline or hangs |
 //! | `swaps` | funds are swapped between two channels while a partner cheats, is killed or is restored |
 //! | `stored` | the node and the agents resume from data stored by the first release |
+//! | `upgrade` | agents of the last release and of this build pay and guard each other |
 //! | `setup` | a new setup would make some funds inaccessible |
 //! | `watcher` | a partner that uses another protocol cheats; payment channels are closed |
 //! | `multi_ledger` | an application's channel is watched on two ledgers |
@@ -27,6 +28,7 @@ mod pruned;
 mod setup;
 mod stored;
 mod swaps;
+mod upgrade;
 mod waiting;
 mod watcher;
 

@@ -10,9 +10,9 @@ use tokio::runtime::Runtime;
 
 use super::*;
 
-const CHANNELS: [&str; 2] = ["paris", "rome"];
+pub(super) const CHANNELS: [&str; 2] = ["paris", "rome"];
 const OPEN: &str = "open south --own paris/eur=1000 --theirs rome/eur=2000 --window 3s --timeout 60s";
-const OFFER: &str = "offer south --give paris/eur=100 --get rome/eur=300";
+pub(super) const OFFER: &str = "offer south --give paris/eur=100 --get rome/eur=300";
 
 #[test]
 fn swap_demo_survives_cheating_and_offline_partners() {
@@ -33,29 +33,33 @@ fn swap_demo_survives_cheating_and_offline_partners() {
     }
 }
 
-fn words(command: &str) -> Vec<&str> {
+pub(super) fn words(command: &str) -> Vec<&str> {
     ["swap"].into_iter().chain(command.split(' ')).collect()
 }
 
-fn listed(agent: &Agent) -> Vec<Value> {
+pub(super) fn listed(agent: &Agent) -> Vec<Value> {
     let list: Value = serde_json::from_slice(&agent.run(&words("list --json")).stdout).expect("JSON");
     list["swap_channels"].as_array().expect("a list").clone()
 }
 
-fn restart(agent: &mut Agent) {
+pub(super) fn restart(agent: &mut Agent) {
     agent.kill();
     agent.launch();
     agent.wait_until_ready();
 }
 
 /// The bank sends ticks on both channels and acts as the guard for the other two members.
-struct Market {
-    agents: [Agent; 3],
-    channels: [Members; 2],
+pub(super) struct Market {
+    pub(super) agents: [Agent; 3],
+    pub(super) channels: [Members; 2],
 }
 
 impl Market {
     async fn start() -> Self {
+        Self::start_with(Agent::launch).await
+    }
+
+    pub(super) async fn start_with(launch: impl Fn(&mut Agent)) -> Self {
         let mut channels = CHANNELS.map(|name| Members::with_channel(name, 1));
         for members in &mut channels {
             members.start().await;
@@ -73,7 +77,7 @@ impl Market {
             agent.follow_too(&channels[1].settings(name));
             agent
         });
-        agents.iter_mut().for_each(Agent::launch);
+        agents.iter_mut().for_each(launch);
         agents.iter().for_each(Agent::wait_until_ready);
         let mut bank = api(&agents[0]).await;
         for ((members, channel), owner) in channels.iter().zip(CHANNELS).zip(["north", "south"]) {
@@ -101,7 +105,7 @@ impl Market {
     }
 
     /// Waits until both members' balances reflect north's payment on `paris` and south's payment on `rome`.
-    async fn wait_for_balances(&self, [north, south]: [u64; 2]) {
+    pub(super) async fn wait_for_balances(&self, [north, south]: [u64; 2]) {
         let expected = [
             ("north", [MONEY - north, south]),
             ("south", [north, MONEY - south]),
@@ -125,7 +129,7 @@ impl Market {
         }
     }
 
-    async fn open(&self) {
+    pub(super) async fn open(&self) {
         let [_, north, south] = &self.agents;
         until("it opens", async || {
             let output = north.run(&words(OPEN));
@@ -141,7 +145,7 @@ impl Market {
     }
 
     /// South's settings do not define a partner name for north.
-    async fn accept(&self) {
+    pub(super) async fn accept(&self) {
         let south = &self.agents[2];
         until("the offer comes", async || {
             !listed(south)[0]["partners_offer"].is_null()

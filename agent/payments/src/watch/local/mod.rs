@@ -82,7 +82,7 @@ impl Watcher {
         let over = Ct::new();
         let watcher = Self {
             shared: Arc::new(Shared {
-                swaps: SwapStore::open(store.clone())?,
+                swaps: SwapStore::new(store.clone()),
                 store,
                 channel,
                 events: Arc::new(events),

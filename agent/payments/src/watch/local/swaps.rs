@@ -42,9 +42,17 @@ pub(crate) fn read_swap_records(store: &Store) -> Result<Vec<(Vec<u8>, Stored)>,
 }
 
 impl SwapStore {
-    pub(super) fn open(store: Store) -> Result<Self, StoreError> {
-        let mut records = BTreeMap::new();
-        for (key, stored) in read_swap_records(&store)? {
+    pub(super) fn new(store: Store) -> Self {
+        Self {
+            store,
+            records: Mutex::default(),
+            requests: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn load(&self) -> Result<(), StoreError> {
+        let (store, mut records) = (&self.store, self.records.lock());
+        for (key, stored) in read_swap_records(store)? {
             let Some(guarded) = stored.guarded else {
                 continue;
             };
@@ -56,11 +64,7 @@ impl SwapStore {
             let id = (agreement.id().clone(), Account::from_bytes(&guarded.account).ok());
             records.insert(id, (agreement, guarded));
         }
-        Ok(Self {
-            store,
-            records: Mutex::new(records),
-            requests: OnceLock::new(),
-        })
+        Ok(())
     }
 
     pub(crate) fn ids(&self) -> Vec<GuardedId> {

@@ -1,0 +1,106 @@
+//! Agents of 0.2.0 (`ORDAIN_OLD_AGENT`) and of this build pay and guard each other during a rolling upgrade.
+
+use std::fs;
+
+use serde_json::Value;
+use tests::fixture::variables;
+
+use super::copies::copy;
+use super::swaps::{CHANNELS, Market, OFFER, listed, restart, words};
+use super::*;
+
+const GUARD: usize = 0;
+const NORTH: usize = 1;
+const SOUTH: usize = 2;
+
+fn payment(command: &str) -> Vec<&str> {
+    ["--channel", CHANNELS[0], "payment"]
+        .into_iter()
+        .chain(command.split(' '))
+        .collect()
+}
+
+/// Returns the registered version of each of the agent's closed channels.
+fn registered(agent: &Agent) -> Vec<u64> {
+    let outputs = CHANNELS.map(|channel| {
+        agent
+            .run(&["--channel", channel, "payment", "closed", "--json"])
+            .stdout
+    });
+    let text = String::from_utf8(outputs.concat()).expect("text");
+    let rows = text
+        .lines()
+        .map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    rows.map(|row| row["version"].as_u64().expect("a version"))
+        .collect()
+}
+
+/// Upgrades these agents one at a time, with a payment and an exchange after each. South then closes both channels with
+/// version 0 while north is offline.
+async fn upgrade_and_cheat(upgraded: &[usize]) {
+    let old =
+        variables::path("ORDAIN_OLD_AGENT").expect("ORDAIN_OLD_AGENT should be the ordain-agent of 0.2.0");
+    let mut market = Market::start_with(|agent| agent.launch_binary(&old)).await;
+    market.open().await;
+    market.agents[NORTH].succeed(&payment("open south eur --own 50 --window 10s --timeout 60s"));
+    let south = &mut market.agents[SOUTH];
+    let (records, first) = (south.records(), south.records().with_file_name("first"));
+    south.kill();
+    copy(&records, &first);
+    south.launch_binary(&old);
+    south.wait_until_ready();
+
+    for (version, index) in (1..).zip(upgraded) {
+        restart(&mut market.agents[*index]);
+        let north = &market.agents[NORTH];
+        north.succeed(&payment("send south 5 --timeout 60s"));
+        until("north makes an offer", async || {
+            north.run(&words(OFFER)).status.success()
+        })
+        .await;
+        market.accept().await;
+        until("north's guard has the exchange", async || {
+            let swap = &listed(north)[0];
+            swap["version"] == version && swap["trouble"].as_str().is_none_or(str::is_empty)
+        })
+        .await;
+    }
+
+    let north = account(&market.channels[0], "north");
+    market.agents[NORTH..].iter_mut().for_each(Agent::kill);
+    fs::remove_dir_all(&records).expect("removed");
+    copy(&first, &records);
+    let settings = records.with_file_name("agent.yaml");
+    let unguarded = fs::read_to_string(&settings)
+        .expect("settings")
+        .replace("Guards:", "#");
+    fs::write(settings, unguarded).expect("settings");
+    let south = &mut market.agents[SOUTH];
+    south.launch();
+    south.wait_until_ready();
+    south.succeed(&payment(&format!("close {north}")));
+    south.succeed(&words(&format!("close {north}")));
+    let rounds = upgraded.len() as u64;
+    until("the guard refutes", async || registered(south) == [rounds; 3]).await;
+    market.agents[NORTH].launch();
+    market.agents[NORTH].wait_until_ready();
+    market.wait_for_balances([105 * rounds, 300 * rounds]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ORDAIN_OLD_AGENT"]
+async fn old_guard_defends_upgraded_members() {
+    upgrade_and_cheat(&[NORTH, SOUTH]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ORDAIN_OLD_AGENT"]
+async fn upgraded_guard_defends_old_members() {
+    upgrade_and_cheat(&[GUARD]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ORDAIN_OLD_AGENT"]
+async fn guard_is_upgraded_between_its_members() {
+    upgrade_and_cheat(&[SOUTH, GUARD, NORTH]).await;
+}
