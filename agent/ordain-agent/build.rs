@@ -28,7 +28,8 @@ const API: [&str; 9] = [
     "agent/watcher.proto",
 ];
 /// Calls that were added to a released service. Their server methods get a default, so that existing implementations still compile.
-const ADDED_CALLS: [&str; 3] = [
+const ADDED_CALLS: [&str; 4] = [
+    "list_findings",
     "move_watched",
     "start_watching_multi_ledger",
     "list_watched_multi_ledger",

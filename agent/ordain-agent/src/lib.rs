@@ -31,6 +31,7 @@ mod commands;
 mod config;
 mod demo;
 mod failure;
+mod finding;
 mod format;
 mod key_file;
 mod messages;

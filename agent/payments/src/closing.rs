@@ -235,7 +235,7 @@ impl Payments {
                 self.send_command(&id, Command::Opened).await;
             }
             Some(Kind::Registered(_) | Kind::Progressed(_)) => self.stop(&id).await,
-            Some(Kind::Concluded(_) | Kind::LockDecided(_)) if self.in_state(&id)?.is_none() => {
+            Some(Kind::Concluded(_) | Kind::LockDecided(_)) => {
                 self.send_command(&id, Command::Gone).await;
             }
             _ => {}

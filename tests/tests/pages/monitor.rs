@@ -161,6 +161,29 @@ fn every_alert_links_to_its_troubleshooting_entry() {
 }
 
 #[test]
+fn every_agent_alert_has_a_runbook_entry_and_a_test() {
+    let (rules, page) = (
+        read("docs/operating/alerts-agent.yaml"),
+        read("docs/services/operations.md"),
+    );
+    let tests = read("packaging/alerts-agent.test.yaml");
+    let alerts: Vec<_> = rules
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("- alert: "))
+        .collect();
+    assert!(alerts.len() > 3, "{alerts:?}");
+    for name in alerts {
+        let anchor = name.to_lowercase();
+        assert!(
+            page.contains(&format!("<a id=\"{anchor}\"></a>{name} |")),
+            "{name}"
+        );
+        let link = format!("runbook: ../services/operations.md#{anchor}\n");
+        assert!(rules.contains(&link) && tests.contains(&link), "{name}");
+    }
+}
+
+#[test]
 fn every_readyz_problem_has_an_alert() {
     let page = read(OPERATIONS);
     let table = page.split("| Code | Scope | Meaning | Blocking |").nth(1);

@@ -13,7 +13,7 @@ use services::listeners::Settings;
 use super::{AgentArgs, chain, escrow, freshness};
 use crate::api::{AgentClient, v1};
 use crate::config::{ChannelConfig, Config};
-use crate::{key_file, orderers, owner};
+use crate::{finding, key_file, orderers, owner};
 
 /// Diagnose the agent and suggest fixes.
 ///
@@ -43,7 +43,13 @@ impl Args {
         for channel in &config.channels {
             findings.extend(check_channel(channel).await);
         }
-        findings.extend(check_agent(agent).await);
+        findings.extend(check_agent(agent).await.unwrap_or_else(|failure| {
+            vec![Finding::problem(
+                Code::AgentUnreachable,
+                "agent",
+                failure.to_string(),
+            )]
+        }));
         findings.extend(chain::findings(agent, &config).await);
         if !self.leaving.is_empty() {
             let request = v1::ChannelRequest {
@@ -123,9 +129,22 @@ async fn check_channel(channel: &ChannelConfig) -> Vec<Finding> {
         Ok(responses) => findings.extend(responses.into_iter().map(orderer_finding)),
     }
     findings.extend(check_other_agents(channel).await);
+    findings.extend(check_challengers(channel.relay.challengers.len()));
     let listeners = channel.listeners.iter();
     findings.extend(listeners.filter_map(|(name, settings)| check_listener(name, settings)));
     findings
+}
+
+fn check_challengers(count: usize) -> Option<Finding> {
+    let what = "a claim takes at most 4 challenges, so 4 dishonest challengers can exclude this agent";
+    (count > 3).then(|| {
+        finding::warning(
+            "too_many_challengers",
+            "Relay.Gateway.Challengers",
+            what,
+            "list at most 3 challengers",
+        )
+    })
 }
 
 fn check_single_orderer(location: &str, file: &ConnectionFile) -> Option<Finding> {
@@ -198,31 +217,27 @@ async fn check_other_agents(channel: &ChannelConfig) -> Vec<Finding> {
     findings
 }
 
-async fn check_agent(agent: &AgentArgs) -> Vec<Finding> {
-    let response = async {
-        let transport = agent.open(Duration::ZERO).await?;
-        freshness::wait_for_confirmation(&transport, freshness::CONFIRMATION_TIMEOUT).await;
-        let mut api = AgentClient::new(transport);
-        let response = api.get_status(v1::GetStatusRequest {}).await?;
-        Ok::<_, Failure>(response.into_inner())
-    };
-    let status = match response.await {
-        Ok(status) => status,
-        Err(failure) => {
-            return vec![Finding::problem(
-                Code::AgentUnreachable,
-                "agent",
-                failure.to_string(),
-            )];
-        }
-    };
+async fn check_agent(agent: &AgentArgs) -> Result<Vec<Finding>, Failure> {
+    let transport = agent.open(Duration::ZERO).await?;
+    freshness::wait_for_confirmation(&transport, freshness::CONFIRMATION_TIMEOUT).await;
+    let mut api = AgentClient::new(transport);
+    if let Ok(listed) = api.list_findings(v1::GetStatusRequest {}).await {
+        let findings = listed.into_inner().findings.into_iter().map(|coded| {
+            let mut finding = convert_finding(&coded.place, coded.finding.unwrap_or_default());
+            finding.code = Code::Reported(coded.code);
+            finding
+        });
+        return Ok(findings.collect());
+    }
+    // Agents up to version 0.2.0 report no codes.
+    let status = api.get_status(v1::GetStatusRequest {}).await?.into_inner();
     let channels = status.channels.into_iter();
     let findings = channels.flat_map(|channel| {
         let location = format!("channel {}", channel.channel);
         let findings = channel.findings.into_iter();
         findings.map(move |finding| convert_finding(&location, finding))
     });
-    findings.collect()
+    Ok(findings.collect())
 }
 
 /// Checks that the remaining voters hold the two thirds of the voting power that contracts on other chains require for

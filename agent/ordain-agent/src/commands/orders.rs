@@ -155,7 +155,7 @@ async fn cancel(api: &mut Agent, channel: &str, own: Option<OpenOrder>) -> Resul
     } else {
         format!(
             "the {kind} of {amount} {asset} will still be executed if it is included in a block; do not \
-             repeat it while ordain-agent statement lists it as open"
+             repeat it if ordain-agent statement lists it, either as open or as booked"
         )
     })
 }

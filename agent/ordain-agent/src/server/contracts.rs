@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::doctor::Finding;
+use client::diagnostics::Finding;
 use services::arbitrator::OpenContract;
 use services::member::Member;
 use tonic::Status;
 
 use crate::api::v1::{Contract, ListContractsResponse};
+use crate::finding;
 use crate::format::duration;
 use crate::refusal::failed;
 
@@ -62,14 +63,14 @@ pub(super) fn warnings(location: &str, contracts: &[OpenContract]) -> Vec<Findin
         let what = format!("{amount} {asset} must be claimed{until}: {}", contract.next);
         let next = "keep the agent running; it claims the funds automatically. Run ordain-agent payment contracts to \
              see the progress";
-        Finding::warning(location, what, next)
+        finding::warning("contract_urgent", location, what, next)
     });
     warnings.collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use client::doctor::Severity;
+    use client::diagnostics::Severity;
 
     use super::*;
 

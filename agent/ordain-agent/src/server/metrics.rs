@@ -1,6 +1,7 @@
 //! The agent's metrics. Gauges are sampled on each scrape.
 
 use bytes::Bytes;
+use client::diagnostics::Severity;
 use metrics::family::Family;
 use metrics::process::Process;
 use metrics::registry::Registry;
@@ -32,6 +33,7 @@ pub(crate) struct Metrics {
     urgent: Family<Gauge>,
     balance: Family<Gauge>,
     differs: Family<Gauge>,
+    ready: Family<Gauge>,
     /// Metered services.
     relay: relay::Families,
     /// Votes and listeners.
@@ -111,6 +113,11 @@ impl Metrics {
                 "ordain.agent.state_differs",
                 "1 if this agent's state for a module differs from that of the majority of other agents.",
             ),
+            ready: gauges(
+                registry,
+                "ordain.agent.ready",
+                "0 if /readyz reports a problem for the channel.",
+            ),
             relay: relay::Families::new(registry),
             voting: Gauges::new(registry),
             closed: closed::Gauges::new(registry),
@@ -131,6 +138,9 @@ impl Metrics {
         for (name, channel) in channels.running() {
             self.sample(name, channel);
         }
+        for (name, _) in channels.broken() {
+            self.ready.with(&[name]).set_flag(false);
+        }
         self.process.sample();
         (
             text::CONTENT_TYPE,
@@ -147,7 +157,17 @@ impl Metrics {
         self.height.with(&[name]).set_count(position.height);
         self.beat.with(&[name]).set_count(position.beat);
         self.differs.with(&[name]).set_flag(position.difference.is_some());
-        if let Ok(snapshot) = Snapshot::from_channel(channel) {
+        let snapshot = Snapshot::from_channel(channel);
+        let is_ready = |snapshot: &Snapshot| {
+            snapshot
+                .findings(name)
+                .iter()
+                .all(|found| found.severity < Severity::Problem)
+        };
+        self.ready
+            .with(&[name])
+            .set_flag(snapshot.as_ref().is_ok_and(is_ready));
+        if let Ok(snapshot) = snapshot {
             self.behind.with(&[name]).set_count(snapshot.behind());
             let urgent = snapshot.contracts.iter().filter(|contract| contract.is_urgent);
             self.urgent.with(&[name]).set_count(urgent.count());

@@ -4,14 +4,14 @@ use std::sync::{Arc, OnceLock};
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use client::doctor::{Finding, Severity};
+use client::diagnostics::Severity;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_server::operations::{Program, Version, reply};
 use serde_json::json;
 
 use super::channels::Channels;
-use super::findings::{Snapshot, did_not_start};
+use super::status;
 
 #[derive(Default)]
 pub(super) struct AgentProbe {
@@ -32,7 +32,7 @@ impl AgentProbe {
             let body = json!({"status": "starting"});
             return reply::json(StatusCode::SERVICE_UNAVAILABLE, &body, "\n");
         };
-        let findings = findings(channels);
+        let findings = status::findings(channels);
         let problems = findings
             .iter()
             .filter(|finding| finding.severity == Severity::Problem);
@@ -47,23 +47,6 @@ impl AgentProbe {
         };
         reply::json(status, &body, "\n")
     }
-}
-
-fn findings(channels: &Channels) -> Vec<Finding> {
-    let running = channels
-        .running()
-        .flat_map(|(name, channel)| match Snapshot::from_channel(channel) {
-            Ok(snapshot) => snapshot.findings(name),
-            Err(error) => vec![Finding::problem(
-                format!("channel {name}"),
-                error.to_string(),
-                "check the disk and the agent's data folder",
-            )],
-        });
-    let broken = channels
-        .broken()
-        .map(|(name, reason)| did_not_start(name, reason));
-    running.chain(broken).collect()
 }
 
 impl Program for AgentProbe {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::doctor::Finding;
+use client::diagnostics::Finding;
 use services::member::Payments;
 use services::payments::{GuardTrouble, OtherAgent};
 
@@ -41,13 +41,13 @@ impl PartnersStatus {
                 "run ordain-agent payment open {partner} ASSET --own AMOUNT to open a new payment channel \
                  now; the old one will be paid out when its dispute window ends"
             );
-            Finding::warning(location, what, next)
+            finding::warning("records_outdated", location, what, next)
         });
         let unguarded = self.only_guards.iter().map(|partner| {
             let what = format!(
                 "the only guard is {partner} itself, so payment channels with {partner} are unguarded while this agent is offline"
             );
-            Finding::warning(location, what, "add an agent of another organisation to Channel.Guards")
+            finding::warning("partner_is_only_guard", location, what, "add an agent of another organisation to Channel.Guards")
         });
         others.chain(guards).chain(copies).chain(unguarded).collect()
     }
@@ -61,12 +61,12 @@ fn other_agent_finding(location: &str, other: &OtherAgent) -> Finding {
             "another agent with this account's key is connected to {partner} from {address}; this agent will \
              not make payments or close channels with that partner"
         );
-        return Finding::problem(location, what, next);
+        return finding::problem("other_agent_connected", location, what, next);
     }
     let what = format!(
         "another agent with this account's key tried to connect to {partner} from {address}, and was refused"
     );
-    Finding::warning(location, what, next)
+    finding::warning("other_agent_refused", location, what, next)
 }
 
 fn guard_finding(location: &str, problem: &GuardTrouble) -> Finding {
@@ -74,14 +74,19 @@ fn guard_finding(location: &str, problem: &GuardTrouble) -> Finding {
     let what = format!("the guard {guard} is rejecting this agent's states: {reason}");
     let next = "fix the reported cause; see docs/services/settings.md for how to configure guards";
     if problem.holds_up {
-        return Finding::problem(location, format!("payments are blocked because {what}"), next);
+        return finding::problem(
+            "guard_blocks_payments",
+            location,
+            format!("payments are blocked because {what}"),
+            next,
+        );
     }
-    Finding::warning(location, what, next)
+    finding::warning("guard_rejects_states", location, what, next)
 }
 
 #[cfg(test)]
 mod tests {
-    use client::doctor::Severity;
+    use client::diagnostics::Severity;
 
     use super::*;
 

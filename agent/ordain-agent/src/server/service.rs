@@ -23,7 +23,7 @@ use crate::api::v1::agent_server::Agent;
 use crate::api::v1::{
     Asset, Balance, ChannelRequest, Done, GetSetupResponse, GetStatusRequest, GetStatusResponse,
     IssueRequest, ListAssetsResponse, ListBalancesRequest, ListBalancesResponse, ListContractsResponse,
-    ListOpenOrdersResponse, ListPaymentChannelsResponse, OpenPaymentChannelRequest,
+    ListFindingsResponse, ListOpenOrdersResponse, ListPaymentChannelsResponse, OpenPaymentChannelRequest,
     OpenPaymentChannelResponse, OpenSubChannelRequest, OpenSubChannelResponse, PayInvoiceRequest,
     PayInvoiceResponse, PayRequest, PayResponse, PaymentChannelRequest, ReadEventsRequest,
     ReadEventsResponse, ReadPaymentsRequest, ReadPaymentsResponse, ReadRecordsResponse, ReadStatementRequest,
@@ -69,6 +69,10 @@ impl Agent for Service {
 
     async fn get_status(&self, _request: Request<GetStatusRequest>) -> RpcResult<GetStatusResponse> {
         status::collect(&self.channels).map(Response::new)
+    }
+
+    async fn list_findings(&self, _request: Request<GetStatusRequest>) -> RpcResult<ListFindingsResponse> {
+        Ok(Response::new(status::list_findings(&self.channels)))
     }
 
     async fn get_setup(&self, request: Request<ChannelRequest>) -> RpcResult<GetSetupResponse> {

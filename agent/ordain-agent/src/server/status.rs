@@ -1,25 +1,66 @@
-//! Implements the `GetStatus` call.
+//! Implements the `GetStatus` and `ListFindings` calls.
 
-use client::doctor::{Finding, Severity};
+use client::diagnostics::{Code, Finding, Severity};
+use services::store::StoreError;
 use tonic::Status;
 
 use super::channels::{Channel, Channels};
 use super::findings::{Snapshot, did_not_start};
 use super::{rules, swaps};
 use crate::api::v1;
+use crate::finding;
 use crate::refusal::failed;
+
+/// Returns the findings of all channels.
+pub(super) fn findings(channels: &Channels) -> Vec<Finding> {
+    let running = channels.running().flat_map(|(name, channel)| {
+        let found =
+            Snapshot::from_channel(channel).and_then(|snapshot| evaluate(channels, name, channel, &snapshot));
+        found.unwrap_or_else(|error| {
+            let next = "check the disk and the agent's data folder";
+            vec![finding::problem(
+                "state_unreadable",
+                format!("channel {name}"),
+                error.to_string(),
+                next,
+            )]
+        })
+    });
+    let broken = channels
+        .broken()
+        .map(|(name, reason)| did_not_start(name, reason));
+    running.chain(broken).collect()
+}
+
+fn evaluate(
+    channels: &Channels,
+    name: &str,
+    channel: &Channel,
+    snapshot: &Snapshot,
+) -> Result<Vec<Finding>, StoreError> {
+    let of_rules = rules::findings(&channel.member, name)?;
+    Ok([snapshot.findings(name), swaps::warnings(channels, name), of_rules].concat())
+}
+
+pub(super) fn list_findings(channels: &Channels) -> v1::ListFindingsResponse {
+    let findings = findings(channels).into_iter().map(|found| v1::CodedFinding {
+        code: match &found.code {
+            Code::Reported(code) => code.clone(),
+            _ => "ok".to_owned(),
+        },
+        place: found.place.clone(),
+        finding: Some(finding(found)),
+    });
+    v1::ListFindingsResponse {
+        findings: findings.collect(),
+    }
+}
 
 /// Collects the status of all channels.
 pub(super) fn collect(channels: &Channels) -> Result<v1::GetStatusResponse, Status> {
-    let running = channels.running().map(|(name, channel)| {
-        let mut status = running(name, channel)?;
-        status
-            .findings
-            .extend(swaps::warnings(channels, name).into_iter().map(finding));
-        let of_rules = rules::findings(&channel.member, name).map_err(failed)?;
-        status.findings.extend(of_rules.into_iter().map(finding));
-        Ok(status)
-    });
+    let running = channels
+        .running()
+        .map(|(name, channel)| running(channels, name, channel));
     let broken = channels.broken().map(|(name, reason)| {
         Ok(v1::ChannelStatus {
             channel: name.clone(),
@@ -33,8 +74,9 @@ pub(super) fn collect(channels: &Channels) -> Result<v1::GetStatusResponse, Stat
     })
 }
 
-fn running(name: &str, channel: &Channel) -> Result<v1::ChannelStatus, Status> {
+fn running(channels: &Channels, name: &str, channel: &Channel) -> Result<v1::ChannelStatus, Status> {
     let snapshot = Snapshot::from_channel(channel).map_err(failed)?;
+    let findings = evaluate(channels, name, channel, &snapshot).map_err(failed)?;
     let member = &channel.member;
     let position = member.replica().position().borrow().clone();
     let digests = member.replica().beat_digests().into_iter();
@@ -52,7 +94,7 @@ fn running(name: &str, channel: &Channel) -> Result<v1::ChannelStatus, Status> {
         next_event: position.next_event,
         open_submissions: u32::try_from(member.submitter().open().len()).unwrap_or(u32::MAX),
         digests: digests.collect(),
-        findings: snapshot.findings(name).into_iter().map(finding).collect(),
+        findings: findings.into_iter().map(finding).collect(),
     })
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::doctor::Finding;
+use client::diagnostics::Finding;
 use services::swaps::{Amount, Exchange, Holding, SwapChannelInfo, SwapError, SwapOpening, Swaps};
 use tonic::{Request, Response, Status};
 
@@ -12,6 +12,7 @@ use super::contracts::millis;
 use super::parse::id;
 use super::receipts;
 use crate::api::v1::{self, Done, swaps_server};
+use crate::finding;
 use crate::format::short;
 use crate::refusal::failed;
 
@@ -122,7 +123,7 @@ pub(super) fn warnings(channels: &Channels, name: &str) -> Vec<Finding> {
         let next =
             "the swap channel resumes automatically once the cause is fixed; to close it unilaterally, run \
              ordain-agent swap close";
-        Some(Finding::warning(format!("channel {name}"), what, next))
+        Some(finding::warning("swap_channel_blocked", format!("channel {name}"), what, next))
     });
     warnings.collect()
 }

@@ -8,6 +8,7 @@
 //! ```
 
 mod admission;
+mod collected;
 mod locks;
 mod received;
 
@@ -60,7 +61,7 @@ pub(super) enum Command {
     Opened,
     /// A dispute has started or is about to start.
     Stop(oneshot::Sender<()>),
-    /// The payment channel is paid out or was never opened. The task verifies this before it deletes the record.
+    /// The payment channel may be paid out, or was never opened. The task verifies this before it deletes the record.
     Gone,
 }
 
@@ -348,8 +349,14 @@ impl ChannelTask {
             }
         }
         self.verify_locks();
-        self.report_early(effects).await?;
+        // Removal is decided first, so that the reports cover the whole payout.
         effects.removal = self.admit_removal();
+        self.report_early(effects).await?;
+        if let Err(error) = self.report_collected(effects).await {
+            tracing::warn!("cannot report the payments of a payout (retrying): {error}");
+            self.is_removal_requested |= effects.removal.take().is_some();
+            self.backoff_until = Some(Instant::now() + RETRY_DELAY);
+        }
         if let Some(current) = &effects.removal {
             self.payments.0.store.write(self.deletions(current)).await?;
         }
@@ -391,7 +398,11 @@ impl ChannelTask {
 
     fn deletions(&self, _current: &Current) -> Writes {
         let subs = self.pair.subs().map(|sub| sub_key(&self.id, sub));
-        let all = subs.chain([record_key(&self.id), early_key(&self.id)]);
+        let all = subs.chain([
+            record_key(&self.id),
+            early_key(&self.id),
+            collected::cursor_key(&self.id),
+        ]);
         all.map(|key| (key, None)).collect()
     }
 

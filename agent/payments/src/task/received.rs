@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use prost::Message as _;
-
 use super::admission::Blocked;
 use super::{ChannelTask, EARLY_MAX, Effects};
 use crate::ReceivedPayment;
@@ -19,11 +17,6 @@ use crate::wire::payments::request::Change;
 use state::fold::Writes;
 use state::modules::settlement::payment_channel;
 use state::store::StoreError;
-use state::wire::settlement::AdjudicatorEvent;
-use state::wire::settlement::adjudicator_event::Kind;
-
-/// Maximum number of a payment channel's events to search for its payout.
-const EVENTS_MAX: usize = 1000;
 
 impl ChannelTask {
     /// Adds the new payments to `writes`. The payments take effect with that write, unless they must wait for the
@@ -75,7 +68,17 @@ impl ChannelTask {
             return Ok(());
         }
         let payments = std::mem::take(&mut self.early);
-        let mut writes = Writes::from([(early_key(&self.id), None)]);
+        self.report(payments, Writes::from([(early_key(&self.id), None)]), effects)
+            .await
+    }
+
+    /// Appends payments to the log, atomically with the `writes` that prevent a second report.
+    pub(super) async fn report(
+        &self,
+        payments: Vec<ReceivedPayment>,
+        mut writes: Writes,
+        effects: &mut Effects,
+    ) -> Result<(), StoreError> {
         let _receiving = self
             .payments
             .0
@@ -109,23 +112,15 @@ impl ChannelTask {
                 .dispute
                 .is_some_and(|dispute| !is_older(&dispute, Some(ledger), &subs, &self.id));
         }
-        let events = self
-            .payments
-            .0
-            .replica
-            .events_about(&self.id, 0, EVENTS_MAX)
-            .unwrap_or_default();
-        let mut events = events
-            .into_iter()
-            .filter_map(|(_, event)| AdjudicatorEvent::decode(event.data).ok());
-        subs.is_empty()
-            && events.any(|event| {
-                matches!(event.kind, Some(Kind::Concluded(_))) && event.version >= ledger.version
-            })
+        self.is_paid_out()
     }
 
     /// Returns the payment, if any, that a decided request makes to this member.
-    fn received(&self, request: &Request, locks: &BTreeMap<Hash, LockStatus>) -> Option<ReceivedPayment> {
+    pub(super) fn received(
+        &self,
+        request: &Request,
+        locks: &BTreeMap<Hash, LockStatus>,
+    ) -> Option<ReceivedPayment> {
         if request.is_refused() {
             return None;
         }
@@ -141,18 +136,26 @@ impl ChannelTask {
                 })
             }
             change @ Change::SettleLock(_) if request.part == record.part => {
-                let hash = hash_of(change)?;
-                let lock = locks.get(&hash)?;
-                // A forwarded payment has no invoice.
-                self.payments.receivable(&hash).ok()??;
-                Some(ReceivedPayment {
-                    id: self.id.clone(),
-                    asset: lock.asset.clone(),
-                    amount: lock.amount,
-                    reference: hex::encode(hash).into(),
-                })
+                self.paid_invoice(&hash_of(change)?, locks)
             }
             _ => None,
         }
+    }
+
+    /// Returns the payment that collecting a lock makes to this member.
+    pub(super) fn paid_invoice(
+        &self,
+        hash: &Hash,
+        locks: &BTreeMap<Hash, LockStatus>,
+    ) -> Option<ReceivedPayment> {
+        let lock = locks.get(hash).filter(|lock| lock.is_incoming)?;
+        // A forwarded payment has no invoice.
+        self.payments.receivable(hash).ok()??;
+        Some(ReceivedPayment {
+            id: self.id.clone(),
+            asset: lock.asset.clone(),
+            amount: lock.amount,
+            reference: hex::encode(hash).into(),
+        })
     }
 }

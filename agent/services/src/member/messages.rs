@@ -50,8 +50,8 @@ pub enum MessageError {
     #[error("no orderer accepted the message, so the agent cancelled it; try again later")]
     TakenBack,
     #[error(
-        "the message is not in a block yet, and the agent is still retrying; send the same message again to \
-         wait for its result"
+        "the message is not in a block yet, and the agent is still retrying; it may still take effect, so check \
+         the module's records before you repeat it"
     )]
     Open,
     #[error("the payment channel is not being watched; start watching it first")]

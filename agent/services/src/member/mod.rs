@@ -118,9 +118,9 @@ pub enum MemberError {
     /// The order timed out before reaching an orderer, and was cancelled.
     #[error("the order timed out, so the agent cancelled it: {0}; try again later")]
     TakenBack(String),
-    /// The order was not included in a block before the timeout, but may still be executed.
+    /// The order's result is unknown, usually because the order was not in a block before the timeout.
     #[error(
-        "the order is not in a block yet and may still be executed: {0}; do not repeat it until `statement` \
+        "the order may have been executed or may still be executed: {0}; do not repeat it until `statement` \
          shows its outcome"
     )]
     Open(String),
@@ -195,7 +195,15 @@ impl Member {
         let state = open(&folder.join(STATE)).await?;
         let (types, retention) = (rules.types().clone(), options.retention);
         let fold = Fold::new(ChannelTag(*genesis.hash()), rules.clone());
-        let replica = Replica::start(client.clone(), &genesis, rules.clone(), state.clone(), tasks)?;
+        let account = Some(settings.key.account());
+        let replica = Replica::start_for(
+            account,
+            client.clone(),
+            &genesis,
+            rules.clone(),
+            state.clone(),
+            tasks,
+        )?;
         let store = open(&folder.join(OWN)).await?;
         let submitter = Submitter::start(client.clone(), replica.clone(), store.clone(), tasks.clone())?;
         let organisation = file.identity.msp_id.clone();

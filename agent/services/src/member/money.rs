@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 
-use super::orders::{ISSUE, ORDER};
+use super::orders::ISSUE;
 use super::rejections::replayable;
 use super::{Member, MemberError};
 use state::account::{Account, Purpose};
@@ -10,6 +10,7 @@ use state::fold::Code;
 use state::modules::asset::{self, REDEEM, TRANSFER};
 use state::modules::setup;
 use state::store::StoreError;
+use state::submit::ORDER;
 use state::wire::asset::asset_message::Kind;
 use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
@@ -34,8 +35,7 @@ impl Member {
         {
             return Ok(code);
         }
-        let submitted = self.0.submitter.submit(key.as_bytes(), asset::NAME, &message);
-        match self.wait_for_result(&key, submitted).await? {
+        match self.submit_order(&key, asset::NAME, &message).await? {
             code @ (Code::Ok | Code::OldNumber) => Ok(code),
             code if self.rejections_are_final(asset::NAME) => Ok(code),
             // Only a successful issuance consumes a number.
@@ -98,8 +98,7 @@ impl Member {
             self.set_exposed(Some(number)).await?;
         }
         let key = format!("{ORDER}{number}");
-        let submitted = self.0.submitter.submit(key.as_bytes(), module, &message);
-        match self.wait_for_result(&key, submitted).await? {
+        match self.submit_order(&key, module, &message).await? {
             code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
             code => Ok(code),
         }

@@ -11,15 +11,13 @@ use super::{Member, MemberError};
 use state::account::Account;
 use state::fold::Code;
 use state::modules::asset;
-use state::store::StoreError;
-use state::submit::OpenMessage;
+use state::submit::{ORDER, OpenMessage};
 use state::wire::asset::asset_message::Kind;
 use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
 /// How long a caller waits for the block. Longer than orderers usually need to elect a leader or restart.
 pub(super) const RESULT_TIMEOUT: Duration = Duration::from_mins(3);
-/// Key prefixes for orders and issuances.
-pub(super) const ORDER: &str = "order/";
+/// Key prefix for issuances.
 pub(super) const ISSUE: &str = "issue/";
 
 /// An order that is not in a block yet.
@@ -166,14 +164,17 @@ impl Member {
         })
     }
 
-    /// Waits for an order's result code. On timeout, cancels the order if no orderer has received it.
-    pub(super) async fn wait_for_result(
+    /// Submits an order and waits for its result code. On timeout, cancels the order if no orderer has received it.
+    pub(super) async fn submit_order(
         &self,
         key: &str,
-        submitted: impl Future<Output = Result<Code, StoreError>>,
+        module: &str,
+        message: &impl prost::Message,
     ) -> Result<Code, MemberError> {
+        let submitted = self.0.submitter.submit_order(key, module, message);
         if let Ok(code) = timeout(RESULT_TIMEOUT, submitted).await {
-            return Ok(code?);
+            let unknown = "its number is consumed, and the agent cannot determine by which order";
+            return code?.ok_or_else(|| MemberError::Open(unknown.to_owned()));
         }
         let open = self.open_orders().into_iter().find(|open| open.id == key);
         let why = open.map_or_else(String::new, |open| open.waits_for);

@@ -12,11 +12,11 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::timeout;
 
-use super::orders::ORDER;
 use super::{Member, MemberError};
 use state::fold::{Code, Writes};
 use state::modules::{RulesVersion, asset, relay, setup};
 use state::store::StoreError;
+use state::submit::ORDER;
 use state::wire::asset::{AssetMessage, Transfer, asset_message};
 use state::wire::relay::{Offer, RelayMessage, relay_message};
 
@@ -101,16 +101,9 @@ impl Member {
     /// Consumes `number`. Returns false if another order has used it, or the account has no harmless order to send.
     async fn void(&self, number: u64) -> Result<bool, MemberError> {
         let key = format!("{ORDER}{number}{VOID}");
-        let submitter = &self.0.submitter;
         let code = match self.void_order(number)? {
-            Some(Void::Transfer(message)) => {
-                self.wait_for_result(&key, submitter.submit(key.as_bytes(), asset::NAME, &message))
-                    .await?
-            }
-            Some(Void::Offer(message)) => {
-                self.wait_for_result(&key, submitter.submit(key.as_bytes(), relay::NAME, &message))
-                    .await?
-            }
+            Some(Void::Transfer(message)) => self.submit_order(&key, asset::NAME, &message).await?,
+            Some(Void::Offer(message)) => self.submit_order(&key, relay::NAME, &message).await?,
             None => return Ok(false),
         };
         Ok(code != Code::OldNumber && self.next_order()? > number)

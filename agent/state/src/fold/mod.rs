@@ -154,6 +154,17 @@ impl Fold {
 
     /// Applies the next block, using the config that was active before it.
     pub fn fold(&self, source: &dyn Source, block: &BlockIn, config: &Bundle) -> Result<Folded, FoldError> {
+        self.fold_observed(source, block, config, &mut |_, _, _| {})
+    }
+
+    /// Like [`fold`](Self::fold). Calls `observe` after each message, with its result and the block's writes so far.
+    pub(crate) fn fold_observed(
+        &self,
+        source: &dyn Source,
+        block: &BlockIn,
+        config: &Bundle,
+        observe: &mut dyn FnMut(&Message, Code, &Writes),
+    ) -> Result<Folded, FoldError> {
         let mut run = Run {
             source,
             fault: RefCell::default(),
@@ -189,6 +200,7 @@ impl Fold {
             if code != Code::Ok && ctx.rules >= RulesVersion::V3 {
                 run.guarded(asset::NAME, |state| rejections::make_final(state, message, &ctx))?;
             }
+            observe(message, code, &run.folded.writes);
         }
         for module in modules.values() {
             run.guarded(module.name(), |state| module.end_of_block(state, &ctx))?;

@@ -22,7 +22,7 @@ use super::quota::Quota;
 use super::sums::{each_record, last_part};
 use super::{OrgPrincipal, RulesVersion, custody, rejections, resolution, setup};
 use crate::account::{Account, ChannelTag, Claim, Purpose};
-use crate::fold::{BlockCtx, Code, Message, Module, Source, SourceError, StateTx, key};
+use crate::fold::{BlockCtx, Code, Message, Module, Source, SourceError, StateTx, key, record_key};
 use crate::wire::asset::asset_message::Kind;
 use crate::wire::asset::{AssetMessage, Booked, Issue, Order, Redeemed, Redemption, Total, Transfer};
 use crate::wire::setup::asset::Source as Backing;
@@ -249,14 +249,20 @@ pub fn count_order(state: &mut StateTx<'_>, account: Account, number: u64) -> Re
 }
 
 pub(super) fn set_next_order(state: &mut StateTx<'_>, account: Account, next: u64) {
-    let key = key(&[b"acct/", &account.0, b"/", NEXT.as_bytes()]);
+    let key = balance_key(account, NEXT);
     state.within(NAME, |state| state.write(&key, &next));
 }
 
 /// Returns an account's next order number.
 pub fn next_order(state: &StateTx<'_>, account: Account) -> u64 {
-    let key = key(&[b"acct/", &account.0, b"/", NEXT.as_bytes()]);
-    state.read_of(NAME, &key).unwrap_or_default()
+    state
+        .read_of(NAME, &balance_key(account, NEXT))
+        .unwrap_or_default()
+}
+
+/// Returns the key under which a block's writes hold an account's next order number.
+pub(crate) fn next_order_record(account: Account) -> Vec<u8> {
+    record_key(NAME, &balance_key(account, NEXT))
 }
 
 /// Whether an account has a balance or has signed an order.

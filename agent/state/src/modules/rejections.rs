@@ -6,7 +6,9 @@
 //!
 //! Source: `docs/spec/services.md` §1.1.
 
-use super::{asset, relay};
+use bytes::Bytes;
+
+use super::{RulesVersion, asset, relay};
 use crate::account::{Account, Purpose};
 use crate::fold::{BlockCtx, Message, StateTx};
 use crate::wire::asset::asset_message::Kind;
@@ -25,22 +27,27 @@ struct Numbered {
 
 /// Ensures that a rejected message is never executed later. `state` belongs to the `asset` module.
 pub(crate) fn make_final(state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) {
-    let order = match message.module.as_str() {
-        asset::NAME => match block
-            .rules
-            .read::<AssetMessage>(&message.data)
-            .and_then(|read| read.kind)
-        {
-            Some(Kind::Issue(issue)) => return asset::void_issue(state, &issue, message, block),
-            Some(Kind::Transfer(order)) => Some((asset::TRANSFER, order)),
-            Some(Kind::Redeem(order)) => Some((asset::REDEEM, order)),
-            None => None,
-        },
-        relay::NAME => relay::order(message, block.rules),
-        _ => None,
-    };
-    if let Some((purpose, order)) = order {
+    if let Some((purpose, order)) = order_in(&message.module, &message.data, block.rules) {
         void_order(state, purpose, &order, block);
+    } else if message.module == asset::NAME
+        && let Some(AssetMessage {
+            kind: Some(Kind::Issue(issue)),
+        }) = block.rules.read(&message.data)
+    {
+        asset::void_issue(state, &issue, message, block);
+    }
+}
+
+/// Returns the order in a message for a built-in module, with its signature purpose.
+pub(crate) fn order_in(module: &str, data: &Bytes, rules: RulesVersion) -> Option<(Purpose, Order)> {
+    match module {
+        asset::NAME => match rules.read::<AssetMessage>(data)?.kind? {
+            Kind::Issue(_) => None,
+            Kind::Transfer(order) => Some((asset::TRANSFER, order)),
+            Kind::Redeem(order) => Some((asset::REDEEM, order)),
+        },
+        relay::NAME => relay::order(data, rules),
+        _ => None,
     }
 }
 

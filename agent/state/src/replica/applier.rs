@@ -14,6 +14,7 @@
 //! | `h` | the sum from which the [state hash](super::hash) is derived |
 //! | `p{sequence}` | a setup with its administrators' signatures, used to verify snapshots |
 //! | `o{tx id}` | [`Outcome`] of a message sent by this agent |
+//! | `o{account}{number}` | the message that consumed an [order number](super::orders) of this agent's account |
 //! | `s...`, `d...` | the state (`fold::state`) |
 //! | `w{id}` | the [`Event`] that started a swap channel's dispute; not part of the state |
 //! | `z{number}` | [`Event`]; sorts last, since appending at the end fills the file's pages completely |
@@ -28,8 +29,8 @@ use protos::{SealedBlock, TxId, block};
 use sha2::{Digest as _, Sha256};
 
 use super::hash::{SUM, StateSum};
-use super::{Position, ReplicaError, compare, read_tip};
-use crate::account::ChannelTag;
+use super::{Position, ReplicaError, compare, orders, read_tip};
+use crate::account::{Account, ChannelTag};
 use crate::fold::state::{Record, scan};
 use crate::fold::{
     BlockIn, Code, Fold, FoldError, Folded, Message, Source, SourceError, StateTx, Writes, digests,
@@ -106,6 +107,8 @@ pub struct BlockApplier {
     at: FoldPosition,
     /// This agent's identity. The outcomes of its own messages are stored.
     own: Bytes,
+    /// The account whose order numbers are recorded.
+    pub(super) account: Option<Account>,
     pub(super) changes: RecentChanges,
     /// Size limit of a part, which is a group of blocks that are applied and written together. The block that reaches
     /// the limit ends the part.
@@ -234,6 +237,7 @@ impl BlockApplier {
             rules,
             at,
             own,
+            account: None,
             changes: RecentChanges::default(),
             part_bytes: PART_BYTES,
         })
@@ -357,7 +361,14 @@ impl BlockApplier {
             return Err(ReplicaError::OtherChain { number });
         }
         if number > 0 {
-            let folded = self.rules.fold(batch, &content, &at.config)?;
+            let mut consumed = Writes::new();
+            let folded = self.rules.fold_observed(
+                batch,
+                &content,
+                &at.config,
+                &mut orders::recorder(self.account, number, &mut consumed),
+            )?;
+            batch.writes.extend(consumed);
             let kept = self.store_block(&content, folded, batch, at);
             kept.map_err(|error| self.store.error(error.to_string()))?;
         }

@@ -12,6 +12,7 @@ mod dry_run;
 pub mod gate;
 mod hash;
 pub mod history;
+mod orders;
 pub mod snapshot;
 mod source;
 #[cfg(test)]
@@ -29,7 +30,7 @@ use sdk::{Blocks, Client, SignError};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::account::ChannelTag;
+use crate::account::{Account, ChannelTag};
 use crate::fold::{FoldError, Source as _, StateTx, Writes, try_sign};
 use crate::life::TaskGroup;
 use crate::modules::sums::{self, WrongSum};
@@ -126,6 +127,7 @@ fn read_state<T>(store: &Store, read: impl FnOnce(&StateTx<'_>) -> T) -> Result<
 pub struct Replica {
     store: Store,
     channel: ChannelTag,
+    account: Option<Account>,
     position: watch::Receiver<Position>,
     gate: Gate,
     changes: RecentChanges,
@@ -140,8 +142,22 @@ impl Replica {
         store: Store,
         task_group: &TaskGroup,
     ) -> Result<Self, ReplicaError> {
+        Self::start_for(None, client, genesis, rules, store, task_group)
+    }
+
+    /// Like [`start`](Self::start). Also records the results of the orders of `account`.
+    #[doc(hidden)]
+    pub fn start_for(
+        account: Option<Account>,
+        client: Client,
+        genesis: &SealedBlock,
+        rules: Rules,
+        store: Store,
+        task_group: &TaskGroup,
+    ) -> Result<Self, ReplicaError> {
         let own = client.signer().creator().clone();
-        let applier = BlockApplier::open(store.clone(), genesis, rules, own)?;
+        let mut applier = BlockApplier::open(store.clone(), genesis, rules, own)?;
+        applier.account = account;
         let begin = applier.position();
         if let Some(missing) = &begin.lacks {
             warn(&client, missing);
@@ -162,6 +178,7 @@ impl Replica {
         Ok(Self {
             store,
             channel: ChannelTag(*genesis.hash()),
+            account,
             position: seen,
             gate,
             changes,

@@ -25,7 +25,7 @@ pub(super) fn open_again(path: &Path) -> Result<Database, DatabaseError> {
 }
 
 fn create(path: &Path) -> Result<Database, DatabaseError> {
-    Builder::new().set_cache_size(CACHE_BYTES).create(path)
+    super::contain(|| Builder::new().set_cache_size(CACHE_BYTES).create(path))
 }
 
 /// A new file is renamed into place once it is complete, since a partially created file can never be opened.

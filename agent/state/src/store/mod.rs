@@ -8,12 +8,14 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `corruption` | errors for corrupt pages |
 //! | `file` | opening the file, initially and after an error |
 //! | `format` | the format version, which determines the programs that can read a file |
 //! | `writer` | the writer thread |
 //!
 //! See `docs/adr/025-agents-keep-their-state-in-redb.md` for why this uses redb rather than sled.
 
+pub(crate) mod corruption;
 mod file;
 pub mod format;
 mod writer;
@@ -32,6 +34,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::fold::state::Record;
 use crate::fold::{Source, SourceError, Writes};
+use corruption::{contain, explain};
 use writer::{Job, Writer};
 
 const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
@@ -103,7 +106,7 @@ impl Store {
     /// Opens a store on a custom backend, such as one that loses unsynced data. It accepts no more writes after its
     /// first error.
     pub fn on(disk: impl StorageBackend, name: &Path) -> Result<Self, StoreError> {
-        Self::new(Builder::new().create_with_backend(disk), None, name)
+        Self::new(contain(|| Builder::new().create_with_backend(disk)), None, name)
     }
 
     /// Opens a store on a test disk that fails temporarily. `open` reopens it.
@@ -124,13 +127,7 @@ impl Store {
             path: path.to_owned(),
             reason,
         };
-        let database = database.map_err(|error| {
-            failed(match error {
-                DatabaseError::DatabaseAlreadyOpen => IN_USE.to_owned(),
-                error if is_corruption(&error) => format!("{error}; the file is corrupt: {REPAIR}"),
-                error => error.to_string(),
-            })
-        })?;
+        let database = database.map_err(|error| failed(explain(&error.into())))?;
         let shared = Arc::new(Shared {
             path: path.to_owned(),
             database: RwLock::new(Some(database)),
@@ -167,19 +164,16 @@ impl Store {
 
     /// Returns a snapshot of the current records.
     pub fn view(&self) -> Result<View, StoreError> {
-        let error = |error: &dyn std::fmt::Display| self.error(error.to_string());
         let database = self.shared.database.read();
         let database = database
             .as_ref()
-            .ok_or_else(|| error(&self.trouble().unwrap_or_default()))?;
-        let reading = database.begin_read().map_err(|source| error(&source))?;
-        match reading.open_table(RECORDS) {
-            Ok(records) => Ok(View {
-                records: Some(records),
-            }),
-            Err(TableError::TableDoesNotExist(_)) => Ok(View { records: None }),
-            Err(source) => Err(error(&source)),
-        }
+            .ok_or_else(|| self.error(self.trouble().unwrap_or_default()))?;
+        let records = contain(|| match database.begin_read()?.open_table(RECORDS) {
+            Err(TableError::TableDoesNotExist(_)) => Ok(None),
+            opened => Ok::<_, redb::Error>(Some(opened?)),
+        });
+        let records = records.map_err(|error| self.error(explain(&error)))?;
+        Ok(View { records })
     }
 
     /// Returns the current value of a record. Use one [`view`](Self::view) for reads that must be consistent with each
@@ -243,31 +237,31 @@ impl Source for View {
         let Some(records) = &self.records else {
             return Ok(None);
         };
-        let found = records.get(key).map_err(|error| SourceError(error.to_string()))?;
-        Ok(found.map(|value| value.value().to_vec()))
+        read(|| Ok(records.get(key)?.map(|value| value.value().to_vec())))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], max: usize) -> Result<Vec<Record>, SourceError> {
         let Some(records) = self.records.as_ref().filter(|_| from < to) else {
             return Ok(Vec::new());
         };
-        let error = |error: redb::StorageError| SourceError(error.to_string());
-        let range = records.range(from..to).map_err(error)?;
-        range
-            .take(max)
-            .map(|entry| entry.map(owned).map_err(error))
-            .collect()
+        read(|| {
+            records
+                .range(from..to)?
+                .take(max)
+                .map(|entry| entry.map(owned))
+                .collect()
+        })
     }
 }
 
-fn is_corruption(error: &DatabaseError) -> bool {
-    use std::io::ErrorKind::{InvalidData, UnexpectedEof};
-    match error {
-        DatabaseError::Storage(StorageError::Corrupted(_)) => true,
-        DatabaseError::Storage(StorageError::Io(error)) => {
-            matches!(error.kind(), InvalidData | UnexpectedEof)
-        }
-        _ => false,
+fn read<T>(operation: impl FnOnce() -> Result<T, StorageError>) -> Result<T, SourceError> {
+    contain(operation).map_err(|error| SourceError(explain(&error.into())))
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        // Closing the database reads and writes pages too. The next start reports any corruption.
+        let _ = contain(|| Ok::<_, StorageError>(self.database.get_mut().take().map(drop)));
     }
 }
 
@@ -277,6 +271,43 @@ mod tests {
 
     fn set(key: &str, value: &str) -> Writes {
         Writes::from([(key.as_bytes().to_vec(), Some(value.as_bytes().to_vec()))])
+    }
+
+    #[tokio::test]
+    async fn any_zeroed_page_gives_advice_or_has_no_effect() {
+        const PAGE: usize = 4096;
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("intact");
+        let database = Database::create(&path).unwrap();
+        let writing = database.begin_write().unwrap();
+        for key in 0..20 {
+            writing
+                .open_table(RECORDS)
+                .unwrap()
+                .insert(&[key][..], &[1; 500][..])
+                .unwrap();
+        }
+        writing.commit().unwrap();
+        drop(database);
+        let (intact, mut errors) = (std::fs::read(path).unwrap(), 0);
+        for (index, _) in intact.chunks(PAGE).enumerate().filter(|(_, page)| page[0] != 0) {
+            let (mut bytes, path) = (intact.clone(), folder.path().join(index.to_string()));
+            bytes[index * PAGE..][..PAGE].fill(0);
+            std::fs::write(&path, bytes).unwrap();
+            let using = async {
+                let store = Store::create(&path)?;
+                store.write(set("a", "1")).await?;
+                store.scan(b"", b"z", 99)
+            };
+            match using.await {
+                Ok(records) => assert_eq!(records.len(), 21),
+                Err(error) => {
+                    assert!(error.reason.ends_with(REPAIR), "page {index}: {error}");
+                    errors += 1;
+                }
+            }
+        }
+        assert!(errors > 3);
     }
 
     #[tokio::test]

@@ -10,7 +10,7 @@ use sdk::Backoff;
 use supervisor::Task;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Open, RECORDS, Shared};
+use super::{Open, RECORDS, Shared, contain, explain};
 use crate::fold::Writes;
 
 /// Maximum size of the writes that share a sync, in bytes.
@@ -76,7 +76,7 @@ impl Writer {
     fn write(&self, jobs: &[Job]) -> Result<(), String> {
         let mut backoff = BACKOFF;
         while let Err(error) = self.try_to_write(jobs) {
-            let reason = error.to_string();
+            let reason = explain(&error);
             let open = self.open.as_deref().filter(|_| is_disk_error(&error));
             let Some(open) = open.filter(|_| !self.queue.is_closed()) else {
                 return Err(reason);
@@ -93,7 +93,7 @@ impl Writer {
         let database = self.shared.database.read();
         // `None` if the last attempt to reopen the file failed.
         let database = database.as_ref().ok_or(Error::PreviousIo)?;
-        write(database, jobs)
+        contain(|| write(database, jobs))
     }
 
     /// Reopens the file, which redb requires after an error, and then sleeps. Readers can use the file in the meantime

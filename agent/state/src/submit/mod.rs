@@ -8,13 +8,14 @@
 //!
 //! An orderer's SUCCESS does not guarantee inclusion. All messages are idempotent, so they can be resent freely.
 
+mod orders;
 mod sending;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +33,9 @@ use crate::replica::gate::Gate;
 use crate::store::{Store, StoreError};
 use crate::wire::replica::Submission;
 
+/// Key prefix for the orders of the agent's account. The order number follows it.
+#[doc(hidden)]
+pub const ORDER: &str = "order/";
 const KEY_PREFIX: &[u8] = b"out/";
 /// Timeout for deleting a withdrawn message from disk.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
@@ -50,6 +54,8 @@ struct Shared {
     orderer_changed_at: Mutex<Instant>,
     /// Starts the gate's probes.
     probes: Once,
+    /// The height at which the replica first caught up.
+    start_height: OnceLock<u64>,
 }
 
 /// A pending message.
@@ -65,6 +71,8 @@ struct PendingMessage {
 #[derive(Clone, Debug)]
 enum End {
     InBlock((Code, Receipt)),
+    /// The order's number is consumed, possibly by this order.
+    Undetermined,
     TakenBack,
     NotWritten(StoreError),
 }
@@ -120,7 +128,12 @@ impl Submitter {
             open: Mutex::default(),
             orderer_changed_at: Mutex::new(Instant::now()),
             probes: Once::new(),
+            start_height: OnceLock::new(),
         }));
+        submitter
+            .0
+            .task_group
+            .spawn(submitter.clone().note_start_height());
         let prefix = submitter.record(b"");
         for (key, value) in submitter.0.store.scan_prefix(&prefix)? {
             let submission = submitter.0.store.decode(&key, &value)?;
@@ -138,6 +151,18 @@ impl Submitter {
         message: &impl prost::Message,
     ) -> Result<Code, StoreError> {
         self.wait(self.join_or_start(key, module, message, true)).await
+    }
+
+    /// Like [`submit`](Self::submit). Returns `None` if an order has ended with an unknown result.
+    #[doc(hidden)]
+    pub async fn submit_order(
+        &self,
+        key: &str,
+        module: &str,
+        message: &impl prost::Message,
+    ) -> Result<Option<Code>, StoreError> {
+        self.wait_for_end(self.join_or_start(key.as_bytes(), module, message, true))
+            .await
     }
 
     /// Like [`submit`](Self::submit), for a message that the sender derives from other records and the state, and can
@@ -236,7 +261,12 @@ impl Submitter {
         })
     }
 
-    async fn wait(&self, mut end: watch::Receiver<Option<End>>) -> Result<Code, StoreError> {
+    async fn wait(&self, end: watch::Receiver<Option<End>>) -> Result<Code, StoreError> {
+        let code = self.wait_for_end(end).await?;
+        code.ok_or_else(|| self.0.store.error("the order's result is unknown".to_owned()))
+    }
+
+    async fn wait_for_end(&self, mut end: watch::Receiver<Option<End>>) -> Result<Option<Code>, StoreError> {
         let end = end
             .wait_for(Option::is_some)
             .await
@@ -245,8 +275,9 @@ impl Submitter {
         match end {
             Some(End::InBlock((code, receipt))) => {
                 receipt::note_submission(receipt);
-                Ok(code)
+                Ok(Some(code))
             }
+            Some(End::Undetermined) => Ok(None),
             Some(End::TakenBack) => Err(self.0.store.error("the message was withdrawn".to_owned())),
             Some(End::NotWritten(error)) => Err(error),
             None => Err(self.0.store.error("the agent is stopping".to_owned())),
@@ -316,7 +347,7 @@ impl Submitter {
                 if is_recorded && !was_sent {
                     submitter.write(&key, &submission).await?;
                 }
-                Ok(submitter.send_until_seen(&key, submission, &progress).await)
+                Ok(submitter.send(&key, submission, &progress).await)
             };
             let (ended, confirm) = or_take_back(sending, &progress, &mut wanted_back).await;
             if is_recorded {
@@ -340,14 +371,14 @@ impl Submitter {
 /// Returns the submission's result. If the message was withdrawn before any orderer could have received it, also
 /// returns the channel on which to respond to the withdrawal request.
 async fn or_take_back(
-    sending: impl Future<Output = Result<(Code, Receipt), StoreError>>,
+    sending: impl Future<Output = Result<End, StoreError>>,
     progress: &Progress,
     wanted_back: &mut mpsc::Receiver<oneshot::Sender<bool>>,
 ) -> (End, Option<oneshot::Sender<bool>>) {
     tokio::pin!(sending);
     loop {
         tokio::select! {
-            code = &mut sending => return (code.map_or_else(End::NotWritten, End::InBlock), None),
+            end = &mut sending => return (end.unwrap_or_else(End::NotWritten), None),
             Some(response) = wanted_back.recv() => {
                 if !progress.may_be_ordered() {
                     return (End::TakenBack, Some(response));

@@ -29,11 +29,12 @@ impl Submitter {
     pub(super) async fn send_until_seen(
         &self,
         key: &[u8],
-        mut submission: Submission,
+        submission: &mut Submission,
         progress: &Progress,
     ) -> (Code, Receipt) {
+        let mut is_resumed = progress.may_be_ordered();
         loop {
-            let outcome = self.outcome(&submission);
+            let outcome = self.outcome(submission);
             let is_outdated =
                 matches!(outcome, Some((Code::BadSignature, _))) && self.is_outdated(&submission.envelope);
             if let Some(outcome) = outcome.filter(|_| !is_outdated) {
@@ -47,7 +48,7 @@ impl Submitter {
                 if self.signing_fault().is_some() {
                     sleep(HSM_POLL_INTERVAL).await;
                 } else {
-                    submission = self.sign_again(key, submission, progress).await;
+                    *submission = self.sign_again(key, submission.clone(), progress).await;
                 }
                 continue;
             };
@@ -76,13 +77,18 @@ impl Submitter {
                     *progress.refusal.lock() = Some(error.to_string());
                     self.change_orderer(sent_at);
                     sleep(RETRY_DELAY).await;
-                    submission = self.sign_again(key, submission, progress).await;
+                    *submission = self.sign_again(key, submission.clone(), progress).await;
                     continue;
                 }
             }
-            self.wait_for_block_with(&submission, until).await;
-            if self.outcome(&submission).is_none() {
+            self.wait_for_block_with(submission, until).await;
+            if self.outcome(submission).is_none() {
                 self.change_orderer(sent_at);
+                // The envelope may be in a block that an import has skipped, and BFT orders no envelope twice.
+                if std::mem::take(&mut is_resumed) {
+                    submission.earlier_tx_ids.truncate(EARLIER_MAX - 1);
+                    *submission = self.sign_again(key, submission.clone(), progress).await;
+                }
             }
         }
     }
@@ -162,7 +168,7 @@ impl Submitter {
     }
 
     /// Returns the outcome of the first copy that took effect, or else of the first copy in a block.
-    fn outcome(&self, submission: &Submission) -> Option<(Code, Receipt)> {
+    pub(super) fn outcome(&self, submission: &Submission) -> Option<(Code, Receipt)> {
         let outcome = |tx_id: &Bytes| {
             let tx_id = TxId::from_bytes(tx_id.as_ref().try_into().ok()?);
             let outcome = self.0.replica.outcome(&tx_id).ok()??;

@@ -89,7 +89,12 @@ fn check_names(scrapes: &[Scrape]) {
     let explained: BTreeSet<String> = PAGES.iter().flat_map(|page| names_in(&docs(page))).collect();
     let asked = dashboard();
     assert!(asked.len() > 10, "{asked:?}");
-    for (source, names) in [("the pages", &explained), (DASHBOARD, &asked)] {
+    let alerts = names_in(&docs("operating/alerts-agent.yaml"));
+    for (source, names) in [
+        ("the alerts", &alerts),
+        ("the pages", &explained),
+        (DASHBOARD, &asked),
+    ] {
         let missing: Vec<_> = names.difference(&shown).collect();
         assert!(
             missing.is_empty(),

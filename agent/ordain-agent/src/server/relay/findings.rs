@@ -1,12 +1,13 @@
 //! The state of metered services, and a pure function that evaluates it.
 
-use client::doctor::Finding;
+use client::diagnostics::Finding;
 use relayer::channel::ChannelError;
 use services::modules::relay;
 use services::wire::relay::{Service, Staked};
 
 use super::Relay;
 use super::session::Session;
+use crate::finding;
 use crate::format::{duration, short};
 
 /// A snapshot of a channel's metered services.
@@ -83,8 +84,14 @@ impl Snapshot {
 
     pub(crate) fn findings(&self, location: &str) -> Vec<Finding> {
         let errors = self.errors.iter();
-        let errors =
-            errors.map(|error| Finding::problem(location, error, "fix the cause, then restart the agent"));
+        let errors = errors.map(|error| {
+            finding::problem(
+                "relay_not_started",
+                location,
+                error,
+                "fix the cause, then restart the agent",
+            )
+        });
         let late = self.sessions.iter().filter(|session| session.is_late);
         let late = late.map(|session| late_step(location, session));
         let served = self.served.iter().filter_map(|served| served.findings(location));
@@ -102,7 +109,7 @@ impl RefusedService {
         );
         let next =
             format!("to pay in {asset}, specify the gateway's stake and maximum price as {asset}=AMOUNT");
-        Finding::warning(location, what, next)
+        finding::warning("gateway_asset_differs", location, what, next)
     }
 }
 
@@ -120,7 +127,7 @@ fn late_step(location: &str, session: &Session) -> Finding {
     );
     let next = "keep the agent running, and check that the orderers are responding and the stake is sufficient; the \
          agent retries automatically";
-    Finding::warning(location, what, next)
+    finding::warning("session_step_late", location, what, next)
 }
 
 impl ServiceStatus {
@@ -131,14 +138,15 @@ impl ServiceStatus {
             let what = format!("Relay.Services lists {name}, but the channel has no such service");
             let next = "define the service with ordain-agent relay service set, or run ordain-agent relay service list \
                  to see the existing services";
-            return Some(Finding::warning(location, what, next));
+            return Some(finding::warning("service_unknown", location, what, next));
         };
         let Service {
             asset, price, bond, ..
         } = service;
         let free = self.staked.free();
-        let (what, next) = if !self.is_offered {
+        let (code, what, next) = if !self.is_offered {
             (
+                "service_not_offered",
                 format!(
                     "Relay.Services lists {name}, but this member does not offer it on the channel, so it \
                      receives no requests"
@@ -147,6 +155,7 @@ impl ServiceStatus {
             )
         } else if let Some(chosen) = self.price_asset.as_ref().filter(|chosen| *chosen != asset) {
             (
+                "service_asset_differs",
                 format!(
                     "the service {name} is priced in {asset}, but its minimum price is set in {chosen}, so \
                      requests in new sessions are refused"
@@ -155,6 +164,7 @@ impl ServiceStatus {
             )
         } else if self.price_min > *price {
             (
+                "service_price_low",
                 format!(
                     "a request to {name} costs {price} {asset}, less than the minimum in Relay.LowestPrices, \
                      so all requests are refused"
@@ -163,6 +173,7 @@ impl ServiceStatus {
             )
         } else if free < *bond {
             (
+                "stake_low",
                 format!(
                     "the free stake is {free} {asset}, less than the {bond} required for another session of {name}"
                 ),
@@ -171,7 +182,7 @@ impl ServiceStatus {
         } else {
             return None;
         };
-        Some(Finding::warning(location, what, next))
+        Some(finding::warning(code, location, what, next))
     }
 }
 
@@ -179,7 +190,7 @@ impl ServiceStatus {
 mod tests {
     use std::time::Duration;
 
-    use client::doctor::Severity;
+    use client::diagnostics::Severity;
 
     use super::super::session::tests::header;
     use super::*;

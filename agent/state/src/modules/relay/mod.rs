@@ -172,8 +172,8 @@ fn read_commit(message: &Message, rules: RulesVersion) -> Result<Signed, Code> {
 }
 
 /// Returns the order in a message, with its signature purpose.
-pub(super) fn order(message: &Message, rules: RulesVersion) -> Option<(Purpose, Order)> {
-    match read(message, rules)? {
+pub(super) fn order(data: &Bytes, rules: RulesVersion) -> Option<(Purpose, Order)> {
+    match rules.read::<RelayMessage>(data)?.kind? {
         Kind::SetService(order) => Some((SET_SERVICE, order)),
         Kind::Offer(order) => Some((OFFER, order)),
         Kind::Stake(order) => Some((STAKE, order)),

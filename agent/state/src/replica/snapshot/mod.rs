@@ -28,7 +28,7 @@ use super::{ReplicaError, read_tip};
 use crate::account::{Account, ChannelTag};
 use crate::fold::state::is_state;
 use crate::fold::{SourceError, Writes};
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, corruption};
 use crate::wire::replica::Event;
 use file::Reader;
 
@@ -222,7 +222,7 @@ impl Drop for Import {
 
 /// Fails if a running program has the store open. Other errors are ignored, since a corrupt file can be replaced.
 fn refuse_in_use(path: &Path) -> Result<(), SnapshotError> {
-    match redb::Database::open(path) {
+    match corruption::contain(|| redb::Database::open(path).map(drop)) {
         Err(redb::DatabaseError::DatabaseAlreadyOpen) => Err(SnapshotError::InUse(path.to_owned())),
         _ => Ok(()),
     }

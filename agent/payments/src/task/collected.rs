@@ -1,0 +1,140 @@
+//! Reports the payments that only a payout completes: invoices whose locks the ordering channel decides, and payments
+//! in a proposed state that the partner registered without returning its signature.
+
+use prost::Message as _;
+
+use super::{ChannelTask, Effects};
+use crate::ReceivedPayment;
+use crate::preimages::Hash;
+use crate::wire::payments::{Half, Pair as Record};
+use state::fold::{Writes, key};
+use state::modules::settlement::states::{Id, sub_id};
+use state::store::StoreError;
+use state::wire::settlement::adjudicator_event::Kind;
+use state::wire::settlement::{AdjudicatorEvent, Concluded, ShownSub, Signed, SubState};
+
+/// Number of events read at a time.
+const PAGE: usize = 256;
+
+/// Returns the key of the number of the first event whose payments have not been reported.
+pub(super) fn cursor_key(id: &Id) -> Vec<u8> {
+    key(&[b"collected/", id])
+}
+
+/// The result of closing a payment channel or sub-channel.
+#[derive(Default)]
+struct Payout {
+    /// The latest version on the ordering channel.
+    version: u64,
+    /// The latest registered state. A final state has no such event.
+    state: Option<Signed>,
+    /// The payments of balances and locks, by event number.
+    events: Vec<(u64, Kind)>,
+}
+
+impl Payout {
+    /// Returns the half-signed state of a record, if that state was paid out.
+    fn paid_half<'a>(&self, record: &'a Record) -> Option<&'a Half> {
+        let half = record.half.as_ref()?;
+        (half.state.as_ref()?.body == self.state.as_ref()?.body).then_some(half)
+    }
+}
+
+impl ChannelTask {
+    pub(super) async fn report_collected(&self, effects: &mut Effects) -> Result<(), StoreError> {
+        if !self.pair.is_over() && effects.removal.is_none() {
+            return Ok(());
+        }
+        let (payout, cursor) = (self.payout(&self.id)?, cursor_key(&self.id));
+        let mut next: u64 = self.payments.0.store.read(&cursor)?.unwrap_or(0);
+        let (locks, mut payments) = (self.pair.locks(), Vec::new());
+        for (number, kind) in &payout.events {
+            match kind {
+                _ if *number < next => continue,
+                Kind::Concluded(concluded) => payments.extend(self.unacknowledged(&payout, concluded)?),
+                Kind::LockDecided(lock) if lock.to == self.pair.record().part => {
+                    let hash = Hash::try_from(&lock.hash[..]).ok();
+                    payments.extend(hash.and_then(|hash| self.paid_invoice(&hash, &locks)));
+                }
+                _ => {}
+            }
+            next = number + 1;
+        }
+        if payments.is_empty() {
+            return Ok(());
+        }
+        self.report(
+            payments,
+            Writes::from([(cursor, Some(next.encode_to_vec()))]),
+            effects,
+        )
+        .await
+    }
+
+    /// Returns the payments in half-signed states that were paid out.
+    fn unacknowledged(
+        &self,
+        payout: &Payout,
+        concluded: &Concluded,
+    ) -> Result<Vec<ReceivedPayment>, StoreError> {
+        let record = self.pair.record();
+        let mut halves = Vec::new();
+        match self.pair.half().filter(|half| half.version == payout.version) {
+            Some(half) if half.ends() && half.balances == concluded.paid => {
+                halves.extend(record.half.as_ref())
+            }
+            Some(_) => halves.extend(payout.paid_half(record)),
+            None => {}
+        }
+        for sub in self.pair.subs() {
+            let payout = self.payout(sub)?;
+            halves.extend(
+                self.pair
+                    .sub_record(sub)
+                    .and_then(|record| payout.paid_half(record)),
+            );
+        }
+        let (locks, changes) = (
+            self.pair.locks(),
+            halves.into_iter().flat_map(|half| &half.changes),
+        );
+        Ok(changes
+            .filter_map(|request| self.received(request, &locks))
+            .collect())
+    }
+
+    /// Whether the ordering channel has paid out the newest complete states, or later ones.
+    pub(super) fn is_paid_out(&self) -> bool {
+        let has_version = |id: &Id, version| self.payout(id).is_ok_and(|payout| payout.version >= version);
+        let has_sub = |shown: ShownSub| {
+            let state = SubState::decode(shown.state.unwrap_or_default().body).unwrap_or_default();
+            has_version(&sub_id(&self.id, &shown.sub.unwrap_or_default()), state.version)
+        };
+        has_version(&self.id, self.pair.complete().version) && self.pair.shown_subs().into_iter().all(has_sub)
+    }
+
+    fn payout(&self, id: &Id) -> Result<Payout, StoreError> {
+        let (mut payout, mut next) = (Payout::default(), 0);
+        loop {
+            let page = self.payments.0.replica.events_about(id, next, PAGE)?;
+            let Some((last, _)) = page.last() else {
+                return Ok(payout);
+            };
+            next = last + 1;
+            for (number, event) in page
+                .into_iter()
+                .filter(|(_, event)| event.kind == "AdjudicatorEvent")
+            {
+                let event = AdjudicatorEvent::decode(event.data).unwrap_or_default();
+                payout.version = payout.version.max(event.version);
+                match event.kind {
+                    Some(Kind::Registered(registered)) => payout.state = registered.state,
+                    Some(kind @ (Kind::Concluded(_) | Kind::LockDecided(_))) => {
+                        payout.events.push((number, kind))
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+}

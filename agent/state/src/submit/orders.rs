@@ -1,0 +1,91 @@
+//! Orders, whose result comes from the state: an order ends when its number is consumed, in whichever envelope.
+
+use protos::TxId;
+
+use super::{End, ORDER, Progress, Submitter};
+use crate::fold::Code;
+use crate::modules::RulesVersion;
+use crate::modules::rejections::order_in;
+use crate::receipt::Receipt;
+use crate::wire::replica::Submission;
+
+/// Returns the order number in a submission key.
+fn order_number(key: &[u8]) -> Option<u64> {
+    let suffix = str::from_utf8(key).ok()?.strip_prefix(ORDER)?;
+    suffix.split('/').next()?.parse().ok()
+}
+
+impl Submitter {
+    /// Sends a message until it has a result.
+    pub(super) async fn send(&self, key: &[u8], mut submission: Submission, progress: &Progress) -> End {
+        let sending = self.send_until_seen(key, &mut submission, progress);
+        let Some(number) = order_number(key) else {
+            return End::InBlock(sending.await);
+        };
+        tokio::select! {
+            biased;
+            () = self.until_consumed(number) => {}
+            // A rejection that is not final leaves the number unused.
+            own = sending => if own.0 != Code::OldNumber && !self.0.replica.is_consumed(number) {
+                return End::InBlock(own);
+            }
+        }
+        let own = self.outcome(&submission);
+        let executed = own.filter(|(code, _)| *code == Code::Ok);
+        let result =
+            executed.or_else(|| self.order_result(number, &submission, own.map(|(_, receipt)| receipt)));
+        if result.is_none() {
+            tracing::warn!(
+                "order {number} has ended with an unknown result; check the balance before repeating it"
+            );
+        }
+        result.map_or(End::Undetermined, End::InBlock)
+    }
+
+    async fn until_consumed(&self, number: u64) {
+        let mut position = self.0.replica.position();
+        while !self.0.replica.is_consumed(number) {
+            if position.changed().await.is_err() {
+                return std::future::pending().await; // the agent is stopping
+            }
+        }
+    }
+
+    /// Compares an order with the message that consumed its number. `own` is the receipt of the agent's envelope.
+    fn order_result(
+        &self,
+        number: u64,
+        submission: &Submission,
+        own: Option<Receipt>,
+    ) -> Option<(Code, Receipt)> {
+        let consumed = self.0.replica.consumed_by(number)?;
+        let receipt = Receipt {
+            tx_id: TxId::from_bytes(consumed.tx_id.as_ref().try_into().ok()?),
+            block: consumed.block,
+        };
+        if (&consumed.module, &consumed.data) != (&submission.module, &submission.data) {
+            // Version 1 and custom modules may accept another encoding of the same order.
+            let order = |module, data| Some(order_in(module, data, RulesVersion::V1)?.1);
+            let sent = order(&submission.module, &submission.data)?;
+            if Some(sent) != order(&consumed.module, &consumed.data) {
+                return Some((Code::OldNumber, receipt));
+            }
+        }
+        // A replica that is still catching up supplies an old number, which an identical earlier order may have had.
+        let is_recent = self
+            .0
+            .start_height
+            .get()
+            .is_some_and(|height| consumed.block >= *height);
+        let code = Code::from_number(consumed.code.try_into().ok()?)?;
+        (is_recent || own == Some(receipt)).then_some((code, receipt))
+    }
+
+    /// Records the height at which the replica has all blocks from before this start.
+    pub(super) async fn note_start_height(self) {
+        self.0.replica.catch_up(&self.0.client).await;
+        self.0
+            .start_height
+            .get_or_init(|| self.0.replica.position().borrow().height);
+    }
+}
