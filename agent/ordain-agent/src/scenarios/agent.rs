@@ -2,24 +2,33 @@
 //! and dropping the runtime simulates a crash.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures::FutureExt as _;
 use parking_lot::Mutex;
+use relayer::Relays;
 use sdk::connection::simulation;
-use services::member::{Member, MemberSettings, OWN, mark_restored};
-use services::modules::Rules;
+use services::member::{Member, OWN, mark_restored};
+use services::replica::BlockApplier;
+use services::replica::snapshot::{Import, Scope, Writer};
 use services::store::Store;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::time::{Instant, advance, sleep};
 
+use super::api::Api;
+use super::books::Books;
+use super::chain::rules;
+use super::coverage::Coverage;
 use super::host::{Host, Switch};
-use super::network::temporary_folder;
+use super::member::{self, Done, User};
+use super::network::{CHANNELS, PARTNER, key, temporary_folder};
 use super::orderers::Orderers;
+use crate::config::Config;
+use crate::server::{self, channels::Channels};
 
 const STATE: &str = "state.redb";
 
@@ -36,17 +45,30 @@ pub(super) enum Outage {
     Crash,
     /// A crash followed by `state rebuild`.
     Rebuild,
+    /// A crash followed by `state import` of another member's snapshot.
+    Import,
     /// A crash, after which the folder is replaced by its last copy.
     Rollback,
     /// A crash followed by `restore` from the last copy.
     Restore,
 }
 
+/// The parts of a scenario that all agents share.
+#[derive(Clone)]
+pub(super) struct Surroundings {
+    pub(super) switch: Arc<Switch>,
+    /// The orderers of each ordering channel.
+    pub(super) ledgers: Vec<Arc<Orderers>>,
+    pub(super) books: Arc<Mutex<Books>>,
+    pub(super) coverage: Coverage,
+}
+
 pub(super) struct Agent {
     org: &'static str,
-    settings: MemberSettings,
-    switch: Arc<Switch>,
-    orderers: Arc<Orderers>,
+    config: Config,
+    around: Surroundings,
+    /// When the current outage ends.
+    pub(super) returns_at: Duration,
     is_isolated: watch::Sender<bool>,
     process: Option<Process>,
     /// The current outage, and when it began.
@@ -56,33 +78,30 @@ pub(super) struct Agent {
 }
 
 struct Process {
-    member: Member,
+    user: User,
+    channels: Arc<Channels>,
+    gateway: Option<Relays>,
     host: Arc<Host>,
     runtime: Runtime,
 }
 
 impl Agent {
     /// Starts an agent on an empty folder.
-    pub(super) fn start(
-        org: &'static str,
-        mut settings: MemberSettings,
-        switch: &Arc<Switch>,
-        orderers: &Arc<Orderers>,
-    ) -> Self {
+    pub(super) fn start(org: &'static str, mut config: Config, around: &Surroundings) -> Self {
         let folder = temporary_folder();
-        folder.path().clone_into(&mut settings.folder);
+        folder.path().clone_into(&mut config.folder);
         let mut agent = Self {
             org,
-            settings,
-            switch: Arc::clone(switch),
-            orderers: Arc::clone(orderers),
+            config,
+            around: around.clone(),
+            returns_at: Duration::ZERO,
             is_isolated: watch::Sender::new(false),
             process: None,
             outage: None,
             folder,
             copy: None,
         };
-        agent.launch(Duration::ZERO, false);
+        agent.launch(Duration::ZERO);
         agent
     }
 
@@ -96,19 +115,38 @@ impl Agent {
 
     /// Whether a task has panicked.
     pub(super) fn has_failed(&self) -> bool {
-        let ended = |process: &Process| process.member.ended().now_or_never().is_some();
+        let ended = |process: &Process| {
+            process
+                .channels
+                .running()
+                .any(|(_, channel)| channel.member.ended().now_or_never().is_some())
+        };
         self.process.as_ref().is_some_and(ended)
     }
 
-    /// Calls `work` on the agent's runtime, if the agent is running.
-    pub(super) fn request(&self, work: impl FnOnce(&Member)) {
+    /// Returns the member of the first ordering channel. The agent must not have crashed.
+    pub(super) fn member(&self) -> &Member {
+        &self.process.as_ref().unwrap().user.member
+    }
+
+    /// Starts a user's task on the agent's runtime, if the agent is running.
+    pub(super) fn spawn<F: Future<Output = Done> + Send + 'static>(&self, task: impl FnOnce(User) -> F) {
+        if let Some(Process { user, runtime, .. }) = self.running() {
+            runtime.spawn(task(user.clone()).boxed());
+        }
+    }
+
+    pub(super) fn request_session(&self) {
         if let Some(Process {
-            member,
+            gateway: Some(gateway),
             host,
             runtime,
+            ..
         }) = self.running()
         {
-            run(runtime, host, async { work(member) });
+            run(runtime, host, async {
+                member::request_session(self.member(), gateway)
+            });
         }
     }
 
@@ -131,12 +169,13 @@ impl Agent {
         self.copy = Some(copy);
     }
 
-    pub(super) fn begin_outage(&mut self, outage: Outage, now: Duration) {
+    pub(super) fn begin_outage(&mut self, outage: Outage, now: Duration, end: Duration) {
+        self.returns_at = end;
         self.outage = Some((outage, now));
         match outage {
             Outage::Pause | Outage::Suspend => {}
             Outage::Isolate => drop(self.is_isolated.send_replace(true)),
-            Outage::Crash | Outage::Rebuild | Outage::Rollback | Outage::Restore => self.process = None,
+            _ => self.process = None,
         }
     }
 
@@ -157,38 +196,82 @@ impl Agent {
         if matches!(outage, Outage::Rollback | Outage::Restore) {
             copy_files(self.copy.as_ref().expect("the folder was copied").path(), folder);
         }
-        if matches!(outage, Outage::Rebuild | Outage::Restore) {
-            fs::remove_file(folder.join(STATE)).unwrap();
+        for (ledger, name) in self.around.ledgers.iter().zip(CHANNELS) {
+            let host = self.host();
+            run(&runtime(&host), &host, repair(outage, folder.join(name), ledger));
         }
-        self.launch(now, outage == Outage::Restore);
+        self.launch(now);
         true
     }
 
-    fn launch(&mut self, now: Duration, is_restored: bool) {
-        let host = Arc::new(Host {
+    fn host(&self) -> Arc<Host> {
+        Arc::new(Host {
             org: self.org,
-            switch: Arc::clone(&self.switch),
-            orderers: Arc::clone(&self.orderers),
+            switch: Arc::clone(&self.around.switch),
+            ledgers: self.around.ledgers.clone(),
             is_isolated: self.is_isolated.subscribe(),
             clock: Mutex::new((Instant::now(), SystemTime::now())),
-        });
-        if is_restored {
-            let own = self.folder.path().join(OWN);
-            let marking = async { mark_restored(&Store::create(&own).unwrap()).await };
-            run(&runtime(&host), &host, marking).unwrap();
+        })
+    }
+
+    fn launch(&mut self, now: Duration) {
+        let (host, mut config) = (self.host(), self.config.clone());
+        // A simulated machine has no socket for the gateway's listener.
+        for channel in &mut config.channels {
+            channel.relay.gateway = None;
         }
         let runtime = runtime(&host);
-        let member = run(&runtime, &host, async {
+        let (channels, routes) = run(&runtime, &host, async {
             *host.clock.lock() = (Instant::now(), SystemTime::UNIX_EPOCH + now);
-            Member::start(self.settings.clone(), Rules::default()).await
+            server::start_without_listeners(&config, &key(self.org), &rules()).await
         });
-        let member = member.unwrap();
+        let user = User {
+            api: Api {
+                routes,
+                coverage: self.around.coverage.clone(),
+            },
+            member: channels.get(CHANNELS[0]).unwrap().member.clone(),
+            books: Arc::clone(&self.around.books),
+            network: Arc::clone(&self.around.ledgers[0].chain().network),
+        };
+        let gateway = run(&runtime, &host, async {
+            member::start_gateway(&user.member, &self.config.channels[0].relay)
+        });
         self.process = Some(Process {
-            member,
+            user,
+            channels,
+            gateway,
             host,
             runtime,
         });
     }
+}
+
+/// Does the work of the operator's command on the folder of one ordering channel.
+async fn repair(outage: Outage, folder: PathBuf, ledger: &Orderers) {
+    match outage {
+        Outage::Rebuild | Outage::Restore => fs::remove_file(folder.join(STATE)).unwrap(),
+        Outage::Import => import(&folder.join(STATE), ledger).await,
+        _ => {}
+    }
+    if outage == Outage::Restore {
+        mark_restored(&Store::create(&folder.join(OWN)).unwrap())
+            .await
+            .unwrap();
+    }
+}
+
+async fn import(target: &Path, ledger: &Orderers) {
+    let (folder, blocks) = (temporary_folder(), ledger.chain().blocks.clone());
+    let (snapshot, tag) = (folder.path().join("snapshot"), ledger.chain().network.tag());
+    let exporter = Store::create(&folder.path().join(STATE)).unwrap();
+    let mut applier = BlockApplier::open(exporter.clone(), &blocks[0], rules(), bytes::Bytes::new()).unwrap();
+    applier.take(blocks).await.unwrap();
+    let mut writer = Writer::create(&snapshot, tag, Scope::State).unwrap();
+    writer.push_all(&exporter.view().unwrap()).unwrap();
+    writer.finish(&key(PARTNER)).unwrap();
+    let import = Import::stage(&snapshot, tag, Scope::State, target).await.unwrap();
+    fs::remove_file(import.install().unwrap().unwrap()).unwrap();
 }
 
 /// Builds a runtime without an I/O driver, so that no task can use a real socket.
@@ -212,6 +295,12 @@ fn run<T>(runtime: &Runtime, host: &Arc<Host>, work: impl Future<Output = T>) ->
 fn copy_files(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
-        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+        let (source, target) = (entry.path(), to.join(entry.file_name()));
+        if source.is_dir() {
+            fs::create_dir_all(&target).unwrap();
+            copy_files(&source, &target);
+        } else {
+            fs::copy(source, target).unwrap();
+        }
     }
 }

@@ -15,41 +15,64 @@ use services::modules::{Rules, RulesVersion, asset, clock, setup};
 use services::wire::asset::{AssetMessage, Issue, Total, asset_message};
 use services::wire::clock::{ClockMessage, Tick, clock_message};
 use services::wire::setup::asset::Source;
-use services::wire::setup::{Asset, Issuer, Setup, SetupMessage, SignedSetup, Windows, setup_message};
-use services::{Account, Code, StateTx};
+use services::wire::setup::{
+    Asset, Issuer, Module as ModuleEntry, Setup, SetupMessage, SignedSetup, Voter, Windows, setup_message,
+};
+use services::{Account, BlockCtx, Code, Message, Module, StateTx};
 
-use super::network::{CLIENTS, Network, ORDERERS, PARTNER};
+use super::network::{CLIENTS, MEMBER, Network, ORDERERS, PARTNER};
 
 /// Beat interval. Longer beats would increase the shortest safe window, and shorter ones need more blocks.
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
-/// The asset that the member uses.
+/// The shortest window that the agent accepts by default.
+pub(super) const WINDOW_BEATS: u64 = 8;
+pub(super) const WINDOW_MS: u64 = WINDOW_BEATS * INTERVAL.as_secs() * 1000;
+/// The member's hop delta. Its consecutive outages are shorter.
+pub(super) const HOP_BEATS: u64 = 30;
+/// The name of a custom module.
+pub(super) const NOTES: &str = "notes";
+
+// Features have their own assets, so that uncertain results of one feature do not hide a loss in another.
+/// For transfers and redemptions.
+pub(super) const DOLLAR: &str = "usd";
+/// For metered services.
+pub(super) const POUND: &str = "gbp";
+/// For swap channels, on the first and on the second ordering channel.
+pub(super) const YEN: &str = "jpy";
+pub(super) const FRANC: &str = "chf";
+/// The asset that the member issues.
+pub(super) const POINTS: &str = "points";
+/// For payment channels.
 pub(super) const EURO: &str = "eur";
 /// An asset that the member holds and never chooses to spend.
 pub(super) const GOLD: &str = "gold";
 
 pub(super) struct Chain {
-    network: Arc<Network>,
+    pub(super) network: Arc<Network>,
     pub(super) blocks: Vec<SealedBlock>,
     /// All ordered envelopes, with their result.
     pub(super) envelopes: Vec<(Bytes, Option<Code>)>,
+    /// Envelopes that a faulty node has received without ordering them.
+    pub(super) withheld: Vec<Bytes>,
     fold: Fold,
     state: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl Chain {
-    /// Creates a chain whose setup makes the partner the issuer of both assets.
-    pub(super) fn new(network: &Arc<Network>) -> Self {
+    /// Creates a chain whose setup makes the partner the issuer of `assets`.
+    pub(super) fn new(network: &Arc<Network>, assets: &[&str]) -> Self {
         let mut chain = Self {
             network: Arc::clone(network),
             blocks: vec![network.genesis.clone()],
             envelopes: Vec::new(),
-            fold: Fold::new(network.tag(), Rules::default()),
+            withheld: Vec::new(),
+            fold: Fold::new(network.tag(), rules()),
             state: BTreeMap::new(),
         };
-        let body = Bytes::from(first_setup().encode_to_vec());
-        let sign = |org| setup::sign(&network.admins[org], &network.tag(), &body);
-        let signatures = CLIENTS.map(sign).into();
-        let kind = Some(setup_message::Kind::Setup(SignedSetup { body, signatures }));
+        let kind = Some(setup_message::Kind::Setup(sign_setup(
+            network,
+            &first_setup(assets),
+        )));
         assert_eq!(
             chain.send(PARTNER, setup::NAME, &SetupMessage { kind }),
             Some(Code::Ok)
@@ -140,6 +163,12 @@ impl Chain {
         self.order(fold::sign(&signer, &self.network.tag(), rules, module, data).bytes)
     }
 
+    /// Orders the message of an envelope in an envelope of the partner.
+    pub(super) fn rewrap(&mut self, envelope: Bytes) -> Option<Code> {
+        let message = Message::read(envelope)?;
+        self.send_bytes(PARTNER, &message.module, message.data)
+    }
+
     /// Starts the next beat, unless the clock is idle.
     pub(super) fn tick(&mut self) {
         if !self.read(clock::is_needed) {
@@ -173,12 +202,50 @@ impl Chain {
     }
 }
 
-fn first_setup() -> Setup {
-    let asset = |name: &str| Asset {
+/// Stores each message as a key.
+struct Notes;
+
+impl Module for Notes {
+    fn name(&self) -> &'static str {
+        NOTES
+    }
+
+    fn apply(&self, state: &mut StateTx<'_>, message: &Message, _: &BlockCtx<'_>) -> Code {
+        state.write(&message.data, &());
+        Code::Ok
+    }
+}
+
+pub(super) fn rules() -> Rules {
+    Rules::default().with(Notes)
+}
+
+pub(super) fn sign_setup(network: &Network, next: &Setup) -> SignedSetup {
+    let body = Bytes::from(next.encode_to_vec());
+    let signatures = CLIENTS
+        .map(|org| setup::sign(&network.admins[org], &network.tag(), &body))
+        .into();
+    SignedSetup { body, signatures }
+}
+
+fn first_setup(assets: &[&str]) -> Setup {
+    let mut modules = setup::defaults().modules;
+    modules.extend(
+        [NOTES, "swap_channel", "settlement/example-nim"].map(|name| ModuleEntry {
+            name: name.to_owned(),
+            version: 1,
+        }),
+    );
+    let voter = |name: &str| Voter {
+        organisation: name.to_owned(),
+        power: 1,
+        release_key: Bytes::new(),
+    };
+    let asset = |name: &str, issuer: &str| Asset {
         name: name.to_owned(),
         unit: "1".to_owned(),
         source: Some(Source::Issuer(Issuer {
-            organisation: PARTNER.to_owned(),
+            organisation: issuer.to_owned(),
             limit: u64::MAX,
         })),
     };
@@ -188,9 +255,19 @@ fn first_setup() -> Setup {
             payment_min_ms: 60_000,
             payment_max_ms: 3_600_000,
             relay_session_ms: 60_000,
+            relay_grace_ms: 60_000,
+            relay_claim_ms: 60_000,
+            relay_challenge_ms: WINDOW_MS,
+            relay_proof_ms: WINDOW_MS,
             ..Windows::default()
         }),
-        assets: [EURO, GOLD].map(asset).into(),
+        assets: assets
+            .iter()
+            .map(|name| asset(name, PARTNER))
+            .chain([asset(POINTS, MEMBER)])
+            .collect(),
+        voters: [MEMBER, PARTNER].map(voter).into(),
+        modules,
         ..setup::defaults()
     }
 }

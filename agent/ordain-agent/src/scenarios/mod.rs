@@ -2,18 +2,25 @@
 //! machines.
 //!
 //! ```text
-//! seed ──> Plan ──> World ──┬──> member's agent, guard's agent: suspended, restarted, rolled back, restored, rebuilt, isolated
+//! seed ──> Plan ──> World ──┬──> the agents of the member and its guards: suspended, restarted, restored, imported, isolated
 //!                           ├──> orderers: down, slow, lagging, pruned, Byzantine
-//!                           └──> partner: closes with any state, forks payment channels, replays blocks, changes its service
+//!                           └──> partner: closes with any state, forks, stalls, relays, replays and rewraps messages
 //! ```
 //!
-//! The invariant: the member ends with at least the balance that its agent reported. It holds under these assumptions
-//! from `docs/services/trust.md`, which the scenarios respect:
+//! The invariants:
+//!
+//! - The member ends with at least the balance that its agent reported, and no exchange is executed by half.
+//! - Nothing is paid twice, although the member retries whenever its agent advises that. Reported results are true.
+//! - Every collected payment is reported once, unless the agent's records are replaced by an old copy.
+//! - Every account can still transfer at the end, every channel can be closed, and no message stays pending.
+//! - No agent accepts a relayed connection.
+//!
+//! They hold under these assumptions from `docs/services/trust.md`, which the scenarios respect:
 //!
 //! - The channel uses the newest rules, and its clock runs at the configured rate.
-//! - At most one orderer is faulty at a time, and it is Byzantine only on a BFT channel. Two orderers have all blocks.
-//! - While an old state is registered, an agent that has the latest state is running during the last two minutes of the
-//!   dispute window.
+//! - At most one orderer is faulty at a time, and it forges or censors only on a BFT channel. Two orderers have all blocks.
+//! - In the last two minutes of a dispute window, the member's agent runs, or all but k - 1 of its guards do, where k
+//!   is the number of required confirmations. Claims and the channels of applications need the member's agent.
 //! - Records are rolled back or restored only if the member has a guard, and the guard keeps its own records.
 //!
 //! A seed determines the plan. Nonces, jitter and the order of ready tasks stay random, so reproducing a failure may
@@ -22,16 +29,21 @@
 //! | module | contents |
 //! |---|---|
 //! | `plan` | the events generated from a seed |
-//! | `world` | the event loop, the assumptions and the invariant |
+//! | `world` | the event loop, the assumptions and the final checks |
 //! | `agent`, `host` | an agent, and its simulated machine |
-//! | `member` | the requests of the honest member, and the agent's reports |
+//! | `member`, `api` | the honest member's calls to its agent |
+//! | `books` | the agent's reports, and the invariants on funds |
+//! | `coverage` | the calls and message types that were exercised |
 //! | `partner` | the dishonest partner |
 //! | `orderers`, `chain` | Broadcast and Deliver with their faults; the blocks and their state |
 //! | `network` | identities and genesis blocks |
 //! | `trace` | events and log lines for failure reports |
 
 mod agent;
+mod api;
+mod books;
 mod chain;
+mod coverage;
 mod host;
 mod member;
 mod network;
@@ -43,13 +55,25 @@ mod world;
 
 use std::ops::Range;
 
+use coverage::Coverage;
 use network::Networks;
 use plan::Plan;
 use trace::Trace;
 use world::World;
 
 /// Seeds for a regular test run.
-const SHARE: Range<u64> = 0..60;
+const SHARE: Range<u64> = 0..40;
+/// A regular run continues up to this seed until everything is exercised.
+const COVERAGE_END: u64 = 400;
+/// Calls and messages that a simulated machine cannot exercise, in alphabetical order. The suite `agents` covers them.
+const NOT_SIMULATED: &[&str] = &[
+    // Binds a socket.
+    "Relay/RunGateway",
+    // These need an Ethereum contract.
+    "Votes/BringSignature",
+    "resolution.ResolutionMessage/sign_release",
+    "resolution.ResolutionMessage/sign_voters",
+];
 /// Seeds for the long run.
 const ALL: Range<u64> = 0..5000;
 /// Number of runs when a single seed is selected.
@@ -57,24 +81,41 @@ const REPETITIONS: usize = 20;
 const LONG_RUN: &str = "cargo test -p ordain-agent --lib scenarios::many_seeds -- --ignored";
 
 /// Returns the number of payments that the member has received, or a description of the failure.
-fn run(networks: &Networks, seed: u64) -> Result<usize, String> {
+fn run(networks: &Networks, coverage: &Coverage, seed: u64) -> Result<usize, String> {
     let (plan, trace) = (Plan::generate(seed), Trace::default());
-    let outcome = trace.capture(|| World::new(networks, &plan, trace.clone()).run(&plan));
+    let outcome = trace.capture(|| World::new(networks, &plan.setting, trace.clone(), coverage).run(&plan));
     outcome.map_err(|failure| {
         let setting = &plan.setting;
         format!("{setting:?}\n{trace}\nseed {seed}: {failure}\nrepeat it with: ORDAIN_SEED={seed} {LONG_RUN}")
     })
 }
 
-fn run_all(seeds: impl Iterator<Item = u64>) -> usize {
-    let networks = Networks::create();
-    let received = seeds.map(|seed| run(&networks, seed).unwrap_or_else(|failure| panic!("{failure}")));
-    received.sum()
+/// Stops at the first failure only if `ORDAIN_FAIL_FAST` is set.
+fn run_all(seeds: impl Iterator<Item = u64>, coverage: &Coverage) -> usize {
+    let (networks, mut received, mut failed) = (Networks::create(), 0, Vec::new());
+    for seed in seeds {
+        match run(&networks, coverage, seed) {
+            Ok(payments) => received += payments,
+            Err(failure) => {
+                println!("{failure}");
+                assert!(
+                    std::env::var_os("ORDAIN_FAIL_FAST").is_none(),
+                    "seed {seed} failed"
+                );
+                failed.push(seed);
+            }
+        }
+    }
+    assert!(failed.is_empty(), "the seeds {failed:?} failed");
+    received
 }
 
 #[test]
-fn member_never_loses_reported_funds() {
-    let received = run_all(SHARE);
+fn invariants_hold_and_every_call_and_message_is_exercised() {
+    let coverage = Coverage::default();
+    let more = (SHARE.end..COVERAGE_END).take_while(|_| coverage.missing().len() > NOT_SIMULATED.len());
+    let received = run_all(SHARE.chain(more), &coverage);
+    assert_eq!(Vec::from_iter(coverage.missing()), NOT_SIMULATED);
     // An agent that accepts no payments would satisfy the invariant trivially.
     assert!(
         received >= SHARE.count(),
@@ -87,12 +128,16 @@ fn member_never_loses_reported_funds() {
 #[ignore = "takes many minutes"]
 fn many_seeds() {
     let number = |text: &str| text.parse::<u64>().expect("ORDAIN_SEED is a number or a range");
-    let Ok(chosen) = std::env::var("ORDAIN_SEED") else {
-        run_all(ALL);
-        return;
+    let (chosen, coverage) = (
+        std::env::var("ORDAIN_SEED").unwrap_or_else(|_| format!("{ALL:?}")),
+        Coverage::default(),
+    );
+    let received = match chosen.split_once("..") {
+        Some((first, end)) => run_all(number(first)..number(end), &coverage),
+        None => run_all(std::iter::repeat_n(number(&chosen), REPETITIONS), &coverage),
     };
-    match chosen.split_once("..") {
-        Some((first, end)) => run_all(number(first)..number(end)),
-        None => run_all(std::iter::repeat_n(number(&chosen), REPETITIONS)),
-    };
+    println!(
+        "{received} payments received; not exercised: {:?}",
+        coverage.missing()
+    );
 }

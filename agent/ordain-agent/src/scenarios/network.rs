@@ -18,22 +18,26 @@ use sdk::envelope::EnvelopeSigner;
 use services::{AccountKey, ChannelTag};
 use tempfile::TempDir;
 
-/// Organisations. The last three are also the host names of their agents.
+/// Organisations. The clients' names are also the host names of their agents.
 pub(super) const ORDERERS: &str = "orderers";
 pub(super) const MEMBER: &str = "member";
-pub(super) const GUARD: &str = "guard";
+pub(super) const GUARDS: [&str; 2] = ["guard", "guard2"];
 pub(super) const PARTNER: &str = "partner";
-pub(super) const CLIENTS: [&str; 3] = [MEMBER, GUARD, PARTNER];
+pub(super) const CLIENTS: [&str; 4] = [MEMBER, GUARDS[0], GUARDS[1], PARTNER];
+/// The ordering channels. Only swap channels use the second one.
+pub(super) const CHANNELS: [&str; 2] = ["first", "second"];
 /// Port of the first orderer. The other orderers use consecutive ports.
 pub(super) const FIRST_PORT: u16 = 7050;
 
 pub(super) struct Networks {
     pub(super) raft: Arc<Network>,
     pub(super) bft: Arc<Network>,
+    pub(super) second: Arc<Network>,
 }
 
 pub(super) struct Network {
     folder: TempDir,
+    channel: ChannelId,
     pub(super) genesis: SealedBlock,
     pub(super) config: Bundle,
     pub(super) nodes: Vec<SigningIdentity>,
@@ -45,15 +49,26 @@ pub(super) struct Network {
 impl Networks {
     pub(super) fn create() -> Self {
         Self {
-            raft: Arc::new(Network::create(ConsensusKind::Etcdraft, 3, KeyType::Ed25519)),
-            bft: Arc::new(Network::create(ConsensusKind::Bft, 4, KeyType::P256)),
+            raft: Arc::new(Network::create(
+                CHANNELS[0],
+                ConsensusKind::Etcdraft,
+                3,
+                KeyType::Ed25519,
+            )),
+            bft: Arc::new(Network::create(CHANNELS[0], ConsensusKind::Bft, 4, KeyType::P256)),
+            second: Arc::new(Network::create(
+                CHANNELS[1],
+                ConsensusKind::Etcdraft,
+                1,
+                KeyType::Ed25519,
+            )),
         }
     }
 }
 
 impl Network {
-    fn create(consensus: ConsensusKind, nodes: u16, node_keys: KeyType) -> Self {
-        let (folder, spec) = (temporary_folder(), spec(consensus, nodes, node_keys));
+    fn create(channel: &str, consensus: ConsensusKind, nodes: u16, node_keys: KeyType) -> Self {
+        let (folder, spec) = (temporary_folder(), spec(channel, consensus, nodes, node_keys));
         let root = folder.path();
         network::make(root, &spec, SystemTime::now()).unwrap();
         for org in CLIENTS {
@@ -84,6 +99,7 @@ impl Network {
             admins: CLIENTS.into_iter().chain([ORDERERS]).map(admin).collect(),
             certificates: CLIENTS.map(certificate).into(),
             folder,
+            channel: spec.channel.clone(),
         }
     }
 
@@ -92,7 +108,7 @@ impl Network {
     }
 
     pub(super) fn signer(&self, org: &str) -> EnvelopeSigner {
-        EnvelopeSigner::new(Arc::clone(&self.admins[org]), channel())
+        EnvelopeSigner::new(Arc::clone(&self.admins[org]), self.channel.clone())
     }
 
     pub(super) fn connection_file(&self, org: &str) -> PathBuf {
@@ -113,11 +129,7 @@ pub(super) fn temporary_folder() -> TempDir {
     in_memory.or_else(|_| tempfile::tempdir()).unwrap()
 }
 
-fn channel() -> ChannelId {
-    ChannelId::parse("scenario").unwrap()
-}
-
-fn spec(consensus: ConsensusKind, nodes: u16, node_keys: KeyType) -> NetworkSpec {
+fn spec(channel: &str, consensus: ConsensusKind, nodes: u16, node_keys: KeyType) -> NetworkSpec {
     let organisation = |org: &str, keys| Organisation {
         msp_id: org.to_owned(),
         identities: OrgSpec::new(kind(org), &format!("{org}.example"), keys).with_users(1),
@@ -125,14 +137,14 @@ fn spec(consensus: ConsensusKind, nodes: u16, node_keys: KeyType) -> NetworkSpec
     let node = |index: u16| NodeSpec {
         name: format!("o{index}"),
         folder: format!("o{index}").into(),
-        address: format!("o{index}.example:{}", FIRST_PORT + index)
+        address: format!("o{index}.{channel}:{}", FIRST_PORT + index)
             .parse()
             .unwrap(),
         admin_port: 8050 + index,
         operations_port: 9050 + index,
     };
     NetworkSpec {
-        channel: channel(),
+        channel: ChannelId::parse(channel).unwrap(),
         orderers: organisation(ORDERERS, node_keys),
         clients: CLIENTS.map(|org| organisation(org, KeyType::Ed25519)).into(),
         nodes: (0..nodes).map(node).collect(),

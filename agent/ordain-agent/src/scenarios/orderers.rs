@@ -43,6 +43,10 @@ pub(super) enum Fault {
     Censoring(u64),
     /// Byzantine: serves blocks that no quorum has signed, and claims a very large height.
     Forging,
+    /// Orders each message in an envelope of the partner first.
+    Rewrapping,
+    /// Rejects envelopes, and passes them to the partner.
+    Refusing,
 }
 
 pub(super) struct Orderers {
@@ -75,7 +79,8 @@ struct Delivery {
 }
 
 impl Orderers {
-    pub(super) fn new(chain: Chain, nodes: usize, block_time: Duration) -> Arc<Self> {
+    pub(super) fn new(chain: Chain, block_time: Duration) -> Arc<Self> {
+        let nodes = chain.network.nodes.len();
         Arc::new(Self {
             chain: Mutex::new(chain),
             fault: watch::Sender::new(None),
@@ -87,6 +92,10 @@ impl Orderers {
 
     pub(super) fn chain(&self) -> MutexGuard<'_, Chain> {
         self.chain.lock()
+    }
+
+    pub(super) fn beat(&self) -> u64 {
+        self.chain().read(services::modules::clock::beat)
     }
 
     /// Wakes the streams after blocks were appended.
@@ -153,16 +162,28 @@ impl Route {
         let envelope = Opened::open(envelope).unwrap().envelope.into_entry();
         sleep(COMMIT_TIME).await;
         self.reach().await?;
-        if !matches!(self.fault(), Some(Fault::Censoring(_) | Fault::Forging)) {
-            let mut chain = self.orderers.chain();
-            // Clients of a BFT channel send each envelope to all nodes.
-            if !chain.envelopes.iter().any(|(ordered, _)| *ordered == envelope) {
-                chain.order(envelope);
-                self.orderers.announce();
+        let (mut chain, fault) = (self.orderers.chain(), self.fault());
+        if matches!(
+            fault,
+            Some(Fault::Censoring(_) | Fault::Forging | Fault::Refusing)
+        ) {
+            chain.withheld.push(envelope);
+        } else if !chain.network.config.orderer().is_bft()
+            || chain.envelopes.iter().all(|(ordered, _)| *ordered != envelope)
+        {
+            if fault == Some(Fault::Rewrapping) {
+                chain.rewrap(envelope.clone());
             }
+            chain.order(envelope);
+            self.orderers.announce();
         }
+        let status = if fault == Some(Fault::Refusing) {
+            Answer::Forbidden
+        } else {
+            Answer::Success
+        };
         let response = BroadcastResponse {
-            status: Answer::Success.into(),
+            status: status.into(),
             info: String::new(),
         };
         Ok(response.encode_to_vec().into())

@@ -1,7 +1,7 @@
 //! Generates the setting and the events of a scenario from its seed.
 //!
-//! Each seed enables only a few kinds of events, and draws all of its events from them. With every kind in every scenario, a given
-//! combination would rarely occur before some other event ends it.
+//! Each seed enables a random subset of the features, and draws all of its events from them. With every feature in every
+//! scenario, a given combination would rarely occur before some other event ends it.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::agent::Outage;
-use super::chain::{EURO, GOLD};
+use super::member::Action;
 use super::orderers::Fault;
+use super::partner::Move;
+use Event::{GuardOutage, Member, MemberOutage, Partner};
 
-const ROUNDS: usize = 3;
-/// The shortest window that the agent accepts by default, in beats.
-pub(super) const WINDOW_BEATS: u32 = 8;
+const ROUNDS: usize = 2;
 
 pub(super) struct Plan {
     pub(super) setting: Setting,
@@ -25,188 +25,338 @@ pub(super) struct Plan {
     pub(super) rounds: Vec<Vec<(Duration, Event)>>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Setting {
     pub(super) seed: u64,
     pub(super) is_bft: bool,
-    pub(super) has_guard: bool,
-    pub(super) has_gateway: bool,
+    pub(super) guards: usize,
+    pub(super) confirmations: usize,
+    pub(super) features: Vec<Feature>,
     pub(super) partner_answers_recall: bool,
     /// The time that a healthy orderer takes to deliver a block.
     pub(super) block_time: Duration,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Feature {
+    Payments,
+    Orders,
+    Invoices,
+    Forwarding,
+    SubChannels,
+    Swaps,
+    CustomProtocol,
+    CustomSwaps,
+    Sessions,
+    Administration,
+    Stalls,
+    Replays,
+    Rewrapping,
+    Interception,
+    Interruptions,
+    Restarts,
+    Imports,
+    GuardOutages,
+    LostRecords,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
-    /// The member opens a payment channel. Like `PartnerOpens`, this event has no effect while a payment channel is
-    /// open and not in dispute.
-    MemberOpens,
-    MemberPays(u64),
-    MemberTransfers(u64),
+    Member(Action),
+    Partner(Move),
+    Application(Custom),
+    MemberEarns,
     MemberBuys,
-    MemberEarns(u64),
-    MemberOutage(Outage, Duration),
-    GuardOutage(Outage, Duration),
+    MemberPaysInvoice,
+    MemberForwards,
+    /// Each of these begins one of the listed outages.
+    MemberOutage(&'static [Outage]),
+    GuardOutage(&'static [Outage]),
     CopyFolder,
     /// Makes a node faulty until the next fault or recovery event. A height in the fault is a percentage of the chain's
     /// height.
     OrdererFault(usize, Fault),
     OrderersRecover,
-    Prune(usize),
-    PartnerOpens,
-    PartnerPays(u64),
-    /// Orders `flood` other blocks first.
-    PartnerCloses {
-        is_newest: bool,
-        flood: u64,
-    },
-    PartnerReplays,
-    PartnerSellsFor(&'static str),
-    PartnerHangsUp,
-    PartnerClaimsOtherInstance,
+    Prune,
 }
 
-type Generator = fn(&mut StdRng) -> Event;
+/// A step in the protocol between the partner and the member's application.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Custom {
+    Agree,
+    Open,
+    Pay,
+    Play,
+    OpenSwap,
+    Exchange,
+}
 
-/// A seed enables at most one of these faults.
-const CRASH_FAULTS: [Generator; 5] = [
-    |random| orderer_fault(random, Fault::Down),
-    |random| slow_orderer(random, Fault::Slow),
-    |random| slow_orderer(random, Fault::Throttled),
-    |random| stale_orderer(random, Fault::Lagging),
-    |random| orderer_fault(random, Fault::Lagging(0)),
-];
+const INTERRUPTIONS: &[Outage] = &[Outage::Pause, Outage::Suspend, Outage::Isolate];
+const RESTARTS: &[Outage] = &[Outage::Crash, Outage::Rebuild];
+const IMPORTS: &[Outage] = &[Outage::Import];
+const LOSSES: &[Outage] = &[Outage::Rollback, Outage::Rollback, Outage::Restore];
+const OPENINGS: &[Event] = &[Member(Action::Open), Partner(Move::Open)];
 
-/// Additional faults on a BFT channel.
-const BYZANTINE_FAULTS: [Generator; 2] = [
-    |random| stale_orderer(random, Fault::Censoring),
-    |random| orderer_fault(random, Fault::Forging),
-];
-
-/// Groups of event kinds, each with the probability that a seed enables the group.
-const KINDS: [(f64, &[Generator]); 8] = [
-    (1.0, &[payment]),
-    (0.3, &[|random| Event::MemberPays(random.random_range(1..10))]),
+/// Each feature, with the probability that a seed enables it, and its events.
+const FEATURES: [(Feature, f64, &[Event]); 19] = [
     (
-        0.25,
+        Feature::Payments,
+        1.0,
         &[
-            |random| Event::MemberTransfers(random.random_range(1..3000)),
-            |random| Event::MemberEarns(random.random_range(1..3000)),
-            |_| Event::PartnerReplays,
+            Partner(Move::Pay),
+            Partner(Move::Pay),
+            Partner(Move::Pay),
+            Member(Action::Pay),
+            Member(Action::Pay),
+            Member(Action::Finish),
+            Partner(Move::Finish),
         ],
     ),
-    (0.2, &[|_| Event::PartnerReplays, closing]),
     (
+        Feature::Orders,
+        0.35,
+        &[
+            Member(Action::Transfer),
+            Member(Action::Transfer),
+            Member(Action::Transfer),
+            Member(Action::Issue),
+            Member(Action::Redeem),
+            Member(Action::CancelOrder),
+            Event::MemberEarns,
+            Partner(Move::ReplayEnvelope),
+        ],
+    ),
+    (
+        Feature::Invoices,
+        0.25,
+        &[
+            Member(Action::RequestPayment),
+            Member(Action::RequestPayment),
+            Event::MemberPaysInvoice,
+            Partner(Move::Lock),
+        ],
+    ),
+    (Feature::Forwarding, 0.12, &[Event::MemberForwards]),
+    (
+        Feature::SubChannels,
+        0.2,
+        &[
+            Member(Action::OpenSub),
+            Member(Action::SettleSub),
+            Member(Action::Pay),
+            Partner(Move::Pay),
+            Partner(Move::Pay),
+        ],
+    ),
+    (
+        Feature::Swaps,
+        0.2,
+        &[
+            Member(Action::Exchange),
+            Member(Action::Exchange),
+            Member(Action::WithdrawOffer),
+            Member(Action::FinishSwap),
+            Partner(Move::OfferExchange),
+            Partner(Move::FinishSwap),
+            Partner(Move::CloseSwap),
+        ],
+    ),
+    (
+        Feature::CustomProtocol,
+        0.2,
+        &[
+            Event::Application(Custom::Pay),
+            Event::Application(Custom::Play),
+            Partner(Move::Reoffer),
+            Partner(Move::Finish),
+        ],
+    ),
+    (
+        Feature::CustomSwaps,
+        0.3,
+        &[
+            Event::Application(Custom::Exchange),
+            Partner(Move::FinishSwap),
+            Partner(Move::CloseSwap),
+        ],
+    ),
+    (
+        Feature::Sessions,
+        0.12,
+        &[
+            Event::MemberBuys,
+            Event::MemberBuys,
+            Member(Action::Sell),
+            Partner(Move::ChangePrice),
+        ],
+    ),
+    (
+        Feature::Administration,
         0.15,
-        &[|_| Event::PartnerHangsUp, |_| Event::PartnerClaimsOtherInstance],
-    ),
-    (
-        0.4,
-        &[|random| outage(random, Event::MemberOutage, &INTERRUPTIONS)],
-    ),
-    (0.5, &[|random| outage(random, Event::MemberOutage, &RESTARTS)]),
-    (0.15, &[|_| Event::OrderersRecover, |_| Event::Prune(0)]),
-];
-
-/// Additional groups for a member with a guard.
-const GUARD_KINDS: [(f64, &[Generator]); 3] = [
-    (
-        0.25,
-        &[|random| outage(random, Event::GuardOutage, &INTERRUPTIONS)],
-    ),
-    (0.25, &[|random| outage(random, Event::GuardOutage, &RESTARTS)]),
-    (
-        0.6,
         &[
-            |_| Event::CopyFolder,
-            |random| outage(random, Event::MemberOutage, &LOSSES),
+            Member(Action::Vote),
+            Member(Action::ChangeSetup),
+            Member(Action::UseModule),
+            Member(Action::Read),
+            Event::Prune,
         ],
     ),
+    (
+        Feature::Stalls,
+        0.3,
+        &[Partner(Move::Stall), Partner(Move::Stall), Partner(Move::Resume)],
+    ),
+    (
+        Feature::Replays,
+        0.25,
+        &[
+            Partner(Move::ReplayEnvelope),
+            Partner(Move::ReplayMessage),
+            Partner(Move::Reoffer),
+            Partner(Move::HangUp),
+            Partner(Move::ClaimOtherInstance),
+        ],
+    ),
+    (
+        Feature::Rewrapping,
+        0.2,
+        &[
+            Event::OrdererFault(0, Fault::Rewrapping),
+            Event::OrdererFault(0, Fault::Refusing),
+            Partner(Move::ReplayEnvelope),
+        ],
+    ),
+    (Feature::Interception, 0.3, &[Partner(Move::Intercept)]),
+    (Feature::Interruptions, 0.3, &[MemberOutage(INTERRUPTIONS)]),
+    (Feature::Restarts, 0.35, &[MemberOutage(RESTARTS)]),
+    (Feature::Imports, 0.25, &[MemberOutage(IMPORTS)]),
+    (
+        Feature::GuardOutages,
+        0.5,
+        &[
+            GuardOutage(INTERRUPTIONS),
+            GuardOutage(RESTARTS),
+            GuardOutage(IMPORTS),
+        ],
+    ),
+    (
+        Feature::LostRecords,
+        0.6,
+        &[Event::CopyFolder, MemberOutage(LOSSES), MemberOutage(LOSSES)],
+    ),
 ];
 
-/// Additional event kinds for a member with a gateway.
-const GATEWAY_KINDS: [Generator; 2] = [
-    |_| Event::MemberBuys,
-    |random| Event::PartnerSellsFor([EURO, GOLD].choose(random).unwrap()),
-];
+impl Feature {
+    /// Returns the steps that make the feature's events useful. A round draws one event from each step.
+    fn preparation(self) -> &'static [&'static [Event]] {
+        match self {
+            Self::Payments => &[
+                OPENINGS,
+                &[Event::CopyFolder, Partner(Move::Pay)],
+                &[Partner(Move::Pay)],
+            ],
+            Self::Forwarding => &[OPENINGS],
+            Self::SubChannels => &[&[Member(Action::OpenSub)]],
+            Self::Swaps => &[
+                &[Member(Action::OpenSwap), Partner(Move::OpenSwap)],
+                &[Member(Action::Exchange)],
+            ],
+            Self::CustomProtocol => &[
+                &[Event::Application(Custom::Agree)],
+                &[Partner(Move::Reoffer), Member(Action::Pay), Member(Action::Pay)],
+                &[Event::Application(Custom::Open)],
+                &[Event::Application(Custom::Pay)],
+            ],
+            Self::CustomSwaps => &[
+                &[Event::Application(Custom::OpenSwap)],
+                &[Event::Application(Custom::Exchange)],
+            ],
+            _ => &[],
+        }
+    }
+}
 
-const INTERRUPTIONS: [Outage; 3] = [Outage::Pause, Outage::Suspend, Outage::Isolate];
-const RESTARTS: [Outage; 2] = [Outage::Crash, Outage::Rebuild];
-const LOSSES: [Outage; 3] = [Outage::Rollback, Outage::Rollback, Outage::Restore];
+impl Setting {
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    pub(super) fn has_application(&self) -> bool {
+        self.has(Feature::CustomProtocol) || self.has(Feature::CustomSwaps)
+    }
+
+    fn allows(&self, feature: Feature) -> bool {
+        match feature {
+            Feature::CustomSwaps => self.has(Feature::Swaps),
+            Feature::Interception | Feature::GuardOutages => self.guards > 0,
+            // Guards keep no copy of an application's states.
+            Feature::LostRecords => self.guards > 0 && !self.has_application(),
+            _ => true,
+        }
+    }
+}
 
 impl Plan {
     pub(super) fn generate(seed: u64) -> Self {
         let random = &mut StdRng::seed_from_u64(seed);
-        let setting = Setting {
+        let guards = *[0, 0, 0, 0, 0, 1, 1, 2].choose(random).unwrap();
+        let mut setting = Setting {
             seed,
-            is_bft: random.random_bool(0.4),
-            has_guard: random.random_bool(0.35),
-            has_gateway: random.random_bool(0.1),
+            is_bft: random.random_bool(0.35),
+            guards,
+            confirmations: random.random_range(1..=guards.max(1)),
+            features: Vec::new(),
             partner_answers_recall: random.random_bool(0.3),
             block_time: Duration::from_millis(*[1, 30, 150].choose(random).unwrap()),
         };
-        let kinds = enabled_kinds(random, &setting);
-        // The probability that the partner reacts to a fault.
-        let opportunism = *[0.0, 0.2, 0.6].choose(random).unwrap();
-        let rounds = (0..ROUNDS).map(|_| round(random, &kinds, opportunism)).collect();
+        let fault = orderer_fault(random, setting.is_bft);
+        let faults = [fault, fault, fault, Event::OrderersRecover];
+        let mut groups = Vec::from_iter(random.random_bool(0.7).then_some(&faults[..]));
+        for (feature, probability, events) in FEATURES {
+            if random.random_bool(probability) && setting.allows(feature) {
+                setting.features.push(feature);
+                groups.push(events);
+            }
+        }
+        let rounds = (0..ROUNDS).map(|_| round(random, &setting, &groups)).collect();
         Self { setting, rounds }
     }
 }
 
-/// Generates a round: regular activity, then events of the enabled kinds, and sometimes a close.
-fn round(random: &mut StdRng, kinds: &[Generator], opportunism: f64) -> Vec<(Duration, Event)> {
-    let opening = *[Event::MemberOpens, Event::PartnerOpens].choose(random).unwrap();
-    let pause = if random.random_bool(0.2) {
-        30_000..90_000
+/// Generates a round: regular activity, then events of the enabled features, and sometimes a close.
+fn round(random: &mut StdRng, setting: &Setting, groups: &[&[Event]]) -> Vec<(Duration, Event)> {
+    let pause = if random.random_bool(0.1) {
+        30_000..60_000
     } else {
-        2000..12_000
+        1000..5000
     };
-    let mut events = vec![(millis(random, pause), opening)];
-    if random.random() {
-        events.push((short_delay(random), Event::CopyFolder));
+    let mut events = vec![(millis(random, pause), Partner(Move::Resume))];
+    for step in setting.features.iter().flat_map(|feature| feature.preparation()) {
+        events.push((millis(random, 200..1500), *step.choose(random).unwrap()));
     }
-    for _ in 0..random.random_range(0..=3) {
-        events.push((short_delay(random), payment(random)));
-    }
-    for _ in 0..random.random_range(2..=6) {
-        let event = kinds.choose(random).unwrap()(random);
+    // The probability that the partner reacts to a fault.
+    let opportunism = *[0.0, 0.2, 0.6].choose(random).unwrap();
+    for _ in 0..random.random_range(groups.len()..=3 * groups.len()) {
+        let event = *groups.choose(random).unwrap().choose(random).unwrap();
         events.push((short_delay(random), event));
-        if event.is_fault() && random.random_bool(opportunism) {
-            events.push((short_delay(random), closing(random)));
+        if matches!(event, MemberOutage(_) | GuardOutage(_) | Event::OrdererFault(..))
+            && random.random_bool(opportunism)
+        {
+            events.push((short_delay(random), closing(random, setting)));
         }
     }
     if random.random_bool(0.3) {
-        events.push((short_delay(random), closing(random)));
+        events.push((short_delay(random), closing(random, setting)));
     }
     events
 }
 
-fn payment(random: &mut StdRng) -> Event {
-    Event::PartnerPays(random.random_range(200..1000))
-}
-
-impl Event {
-    fn is_fault(self) -> bool {
-        matches!(
-            self,
-            Self::MemberOutage(..) | Self::GuardOutage(..) | Self::OrdererFault(..)
-        )
-    }
-}
-
-fn enabled_kinds(random: &mut StdRng, setting: &Setting) -> Vec<Generator> {
-    let groups = KINDS
-        .iter()
-        .chain(GUARD_KINDS.iter().filter(|_| setting.has_guard));
-    let enabled = groups.filter(|(probability, _)| random.random_bool(*probability));
-    let mut kinds: Vec<Generator> = enabled.flat_map(|(_, group)| group.iter().copied()).collect();
-    kinds.extend(GATEWAY_KINDS.iter().filter(|_| setting.has_gateway));
-    let mut faults = CRASH_FAULTS.to_vec();
-    faults.extend(BYZANTINE_FAULTS.iter().filter(|_| setting.is_bft));
-    if random.random_bool(0.8) {
-        kinds.extend(faults.choose(random));
-    }
-    kinds
+fn closing(random: &mut StdRng, setting: &Setting) -> Event {
+    Partner(if setting.has(Feature::Swaps) && random.random() {
+        Move::CloseSwap
+    } else {
+        Move::Close
+    })
 }
 
 fn millis(random: &mut StdRng, range: Range<u64>) -> Duration {
@@ -218,36 +368,29 @@ fn short_delay(random: &mut StdRng) -> Duration {
     Duration::from_millis(1 << random.random_range(2..13))
 }
 
-fn closing(random: &mut StdRng) -> Event {
-    Event::PartnerCloses {
-        is_newest: random.random_bool(0.3),
-        flood: if random.random() {
-            random.random_range(20..70)
-        } else {
-            0
-        },
-    }
-}
-
-/// Generates an outage that is either much shorter or longer than a window.
-fn outage(random: &mut StdRng, event: fn(Outage, Duration) -> Event, outages: &[Outage]) -> Event {
-    let times = [0..2000, 0..2000, 0..30_000, 250_000..350_000];
+/// Returns a duration that is either much shorter or longer than a window.
+pub(super) fn outage_time(random: &mut StdRng) -> Duration {
+    let times = [0..200, 0..2000, 0..2000, 0..30_000, 250_000..300_000];
     let time = times.choose(random).unwrap().clone();
-    event(*outages.choose(random).unwrap(), millis(random, time))
-}
-
-/// Keeps the delay below the timeout after which a client considers an orderer dead.
-fn slow_orderer(random: &mut StdRng, fault: fn(Duration) -> Fault) -> Event {
-    let delay = millis(random, 5000..9900);
-    orderer_fault(random, fault(delay))
-}
-
-fn stale_orderer(random: &mut StdRng, fault: fn(u64) -> Fault) -> Event {
-    let percent = random.random_range(0..=100);
-    orderer_fault(random, fault(percent))
+    millis(random, time)
 }
 
 /// Generates an orderer fault, usually on the first node because clients prefer that node.
-fn orderer_fault(random: &mut StdRng, fault: Fault) -> Event {
-    Event::OrdererFault(*[0, 0, 0, 0, 0, 0, 1, 2].choose(random).unwrap(), fault)
+fn orderer_fault(random: &mut StdRng, is_bft: bool) -> Event {
+    // The delay stays below the timeout after which a client considers an orderer dead.
+    let (delay, percent) = (millis(random, 5000..9900), random.random_range(0..=100));
+    let mut faults = vec![
+        Fault::Down,
+        Fault::Slow(delay),
+        Fault::Throttled(delay),
+        Fault::Lagging(percent),
+        Fault::Lagging(0),
+    ];
+    if is_bft {
+        faults.extend([Fault::Censoring(percent), Fault::Forging]);
+    }
+    Event::OrdererFault(
+        *[0, 0, 0, 0, 0, 0, 1, 2].choose(random).unwrap(),
+        *faults.choose(random).unwrap(),
+    )
 }

@@ -157,8 +157,7 @@ pub(super) async fn start(
 }
 
 /// Builds the routes. Reflection is also served under its previous service name, for older clients.
-fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
-    let failed = |error| Failure::new(format!("cannot load the API descriptors: {error}"));
+pub(super) fn api_routes(service: Service) -> Routes {
     let relay = relay::Service {
         channels: Arc::clone(&service.channels),
         stop: service.stop.clone(),
@@ -181,8 +180,7 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
         channels: Arc::clone(&service.channels),
     };
     let watcher = watcher::Service::new(Arc::clone(&service.channels), service.stop.clone());
-    let describe = || Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
-    Ok(Routes::new(AgentServer::new(service))
+    Routes::new(AgentServer::new(service))
         .add_service(RelayServer::new(relay))
         .add_service(SwapsServer::new(swaps))
         .add_service(VotesServer::new(votes))
@@ -191,6 +189,12 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
         .add_service(SnapshotsServer::new(snapshots))
         .add_service(WatcherServer::new(watcher))
         .add_service(FreshnessServer::new(freshness))
+}
+
+fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
+    let failed = |error| Failure::new(format!("cannot load the API descriptors: {error}"));
+    let describe = || Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
+    Ok(api_routes(service)
         .add_service(HealthServer::new(HealthService::from_health_reporter(health)))
         .add_service(describe().build_v1().map_err(failed)?)
         .add_service(describe().build_v1alpha().map_err(failed)?))

@@ -207,6 +207,25 @@ fn tls_files(config: &Config) -> Vec<PathBuf> {
     files.collect()
 }
 
+/// Starts the channels and builds the API for a simulated machine.
+#[cfg(test)]
+pub(crate) async fn start_without_listeners(
+    config: &Config,
+    key: &services::AccountKey,
+    rules: &services::modules::Rules,
+) -> (Arc<Channels>, tonic::service::Routes) {
+    let (metrics, arbitrator) = (Metrics::new(), &services::arbitrator::Extensions::default());
+    let channels = Channels::start(config, key, Program { rules, arbitrator }, |name| {
+        metrics.counters(name)
+    });
+    let channels = Arc::new(channels.await.unwrap());
+    let service = Service {
+        channels: Arc::clone(&channels),
+        stop: CancellationToken::new(),
+    };
+    (channels, listener::api_routes(service))
+}
+
 #[cfg(test)]
 mod tests {
     use prost_reflect::DescriptorPool;

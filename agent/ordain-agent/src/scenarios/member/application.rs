@@ -1,0 +1,164 @@
+//! An application that signs with the member's key in its own protocol, and has the agent watch its channels.
+
+use bytes::Bytes;
+use prost::Message as _;
+use services::ChannelTag;
+use services::account::Purpose;
+use services::modules::settlement::states::{self, Id, channel_id};
+use services::modules::settlement::{nim, payment_channel};
+use services::modules::swap_channel::{self, Agreement};
+use services::wire::settlement::{Close, Closer, Params, Part, Signed};
+
+use super::{Done, User, channel};
+use crate::api::v1;
+use crate::scenarios::network::{MEMBER, PARTNER, key};
+
+/// Signs for the partner as the leader, and for the application as the follower.
+pub(in crate::scenarios) fn sign(tag: &ChannelTag, purpose: Purpose, body: impl Into<Bytes>) -> Signed {
+    let body = body.into();
+    let [leader, follower] = [PARTNER, MEMBER].map(|org| key(org).sign(purpose, tag, &body));
+    Signed {
+        body,
+        leader,
+        follower,
+    }
+}
+
+impl User {
+    pub(in crate::scenarios) async fn watch(self, params: Params) -> Done {
+        let (id, signed) = (
+            channel_id(&params),
+            sign(&self.network.tag(), states::OPEN, params.encode_to_vec()),
+        );
+        let start = v1::StartWatchingRequest {
+            channel: channel(),
+            params: Some(params),
+            ..Default::default()
+        };
+        self.api.run("Watcher/StartWatching", &start).await?;
+        self.open_watched(&id, signed).await?;
+        let request = v1::PublishPreimageRequest {
+            channel: channel(),
+            id: hex::encode(&id),
+            preimage: id,
+        };
+        self.api.run("Watcher/PublishPreimage", &request).await
+    }
+
+    pub(in crate::scenarios) async fn watch_swap(self, agreement: Agreement) -> Done {
+        let params = Some(prost::Message::decode(agreement.body().clone()).unwrap());
+        let start = v1::StartWatchingMultiLedgerRequest {
+            params,
+            ..Default::default()
+        };
+        self.api.run("Watcher/StartWatchingMultiLedger", &start).await?;
+        let signed = sign(&self.network.tag(), swap_channel::OPEN, agreement.body().clone());
+        self.open_watched(agreement.id(), signed).await
+    }
+
+    async fn open_watched(&self, id: &Id, Signed { leader, follower, .. }: Signed) -> Done {
+        self.books.lock().watched.insert(id.clone());
+        self.api
+            .run(
+                "Watcher/OpenWatched",
+                &v1::OpenWatchedRequest {
+                    channel: channel(),
+                    id: hex::encode(id),
+                    leader,
+                    follower,
+                },
+            )
+            .await
+    }
+
+    /// Books the income of a state once the agent has confirmed that state.
+    pub(in crate::scenarios) async fn publish(
+        self,
+        (id, state): (Id, Signed),
+        asset: &'static str,
+        income: u64,
+    ) -> Done {
+        let request = v1::PublishStateRequest {
+            channel: channel(),
+            id: hex::encode(id),
+            state: Some(state),
+        };
+        self.api.run("Watcher/PublishState", &request).await?;
+        let mut books = self.books.lock();
+        books.asset(asset).uncertain -= income;
+        books.asset(asset).income += income;
+        Ok(())
+    }
+
+    /// Takes the next step towards the payout of a watched channel.
+    pub(in crate::scenarios) async fn close_watched(self, id: Id) -> Done {
+        let found = self
+            .member
+            .replica()
+            .read(|state| (payment_channel(state, &id), swap_channel::find(state, &id)));
+        let (tag, name) = (self.network.tag(), hex::encode(&id));
+        let signed = match found.unwrap() {
+            (Some(open), _) if open.dispute.is_none() => {
+                sign(&tag, states::CLOSE, Close { id }.encode_to_vec())
+            }
+            (Some(open), _) => return self.win(&open.params.unwrap()).await,
+            (None, None) if self.member.watcher().kept(&id).await.is_some() => {
+                return self.stop_watching(&id).await;
+            }
+            (None, _) => sign(&tag, swap_channel::CLOSE, id),
+        };
+        let closer = Some(Closer {
+            part: Part::Follower.into(),
+            signature: signed.follower,
+        });
+        self.api
+            .run(
+                "Watcher/CloseWatched",
+                &v1::CloseWatchedRequest {
+                    channel: channel(),
+                    id: name,
+                    closer,
+                },
+            )
+            .await
+    }
+
+    /// Takes the last stone, if the payment channel is a game.
+    async fn win(&self, params: &Params) -> Done {
+        let Some(next) = nim::take(&params.first_state(), 1) else {
+            return Ok(());
+        };
+        let signed = sign(&self.network.tag(), states::MOVE, next.encode_to_vec());
+        let request = v1::MoveWatchedRequest {
+            channel: channel(),
+            id: hex::encode(next.id),
+            part: Part::Follower.into(),
+            state: signed.body,
+            signature: signed.follower,
+        };
+        self.api.run("Watcher/MoveWatched", &request).await
+    }
+
+    /// Stops watching a payment channel that has been open.
+    async fn stop_watching(&self, id: &Id) -> Done {
+        let events = v1::ReadWatchedEventsRequest {
+            channel: channel(),
+            id: hex::encode(id),
+            ..Default::default()
+        };
+        let first: v1::WatchedEvent = self.api.call("Watcher/ReadWatchedEvents", &events).await?;
+        if first.event.is_some() {
+            self.api
+                .run(
+                    "Watcher/StopWatching",
+                    &v1::WatchedRequest {
+                        channel: channel(),
+                        id: events.id,
+                    },
+                )
+                .await?;
+            self.books.lock().watched.remove(id);
+        }
+        Ok(())
+    }
+}

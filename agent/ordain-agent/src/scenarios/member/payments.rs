@@ -1,0 +1,145 @@
+//! Payment channels, sub-channels and invoices.
+
+use futures::future::join_all;
+use tonic::Status;
+
+use super::{DEPOSIT, Done, User, channel, in_channel};
+use crate::api::v1;
+use crate::scenarios::chain::{EURO, WINDOW_MS};
+use crate::scenarios::network::{PARTNER, key};
+use crate::scenarios::partner::PARTNER_DEPOSIT;
+
+impl User {
+    /// Reads the agent's log of received payments, as `payment received` does.
+    pub(in crate::scenarios) async fn follow(self) -> Done {
+        let payments = self.member.payments();
+        let mut until = payments.received_until();
+        loop {
+            let next = self.books.lock().next_payment;
+            for (number, payment) in payments.received_from(next, usize::MAX).unwrap() {
+                self.books.lock().receive(number, payment);
+            }
+            until.changed().await.unwrap();
+        }
+    }
+
+    pub(super) async fn open(self) -> Done {
+        let request = v1::OpenPaymentChannelRequest {
+            channel: channel(),
+            partner: key(PARTNER).account().to_string(),
+            asset: EURO.to_owned(),
+            own: DEPOSIT,
+            theirs: PARTNER_DEPOSIT,
+            window_ms: WINDOW_MS,
+        };
+        self.api.run("Agent/OpenPaymentChannel", &request).await
+    }
+
+    /// Pays in a sub-channel if there is one and the amount is even.
+    pub(super) async fn pay(self, amount: u64) -> Done {
+        let mut open = self.open_channel().await?;
+        self.books.lock().asset(EURO).expenses += amount;
+        let sub = open
+            .sub_channels
+            .pop()
+            .filter(|_| amount.is_multiple_of(2))
+            .unwrap_or_default()
+            .id;
+        let payments = vec![v1::Payment {
+            amount,
+            ..Default::default()
+        }];
+        self.api
+            .run(
+                "Agent/Pay",
+                &v1::PayRequest {
+                    channel: channel(),
+                    id: open.id,
+                    payments,
+                    sub,
+                },
+            )
+            .await
+    }
+
+    pub(super) async fn finish(self) -> Done {
+        let request = v1::PaymentChannelRequest {
+            channel: channel(),
+            id: self.open_channel().await?.id,
+            from_backup: false,
+        };
+        self.api.run("Agent/FinishPaymentChannel", &request).await
+    }
+
+    pub(super) async fn request_payment(self, amount: u64) -> Done {
+        let request = v1::RequestPaymentRequest {
+            channel: channel(),
+            asset: EURO.to_owned(),
+            amount,
+        };
+        let invoice: v1::RequestPaymentResponse = self.api.call("Agent/RequestPayment", &request).await?;
+        let hash = hex::decode(invoice.hash).unwrap().try_into().unwrap();
+        self.books.lock().invoices.push((hash, amount));
+        Ok(())
+    }
+
+    /// Repeats the call, which the command advises in order to learn the outcome.
+    pub(in crate::scenarios) async fn pay_invoice(self, invoice: String) -> Done {
+        self.books.lock().asset(EURO).expenses +=
+            self.member.payments().read_invoice(&invoice).unwrap().amount;
+        let request = v1::PayInvoiceRequest {
+            channel: channel(),
+            invoice,
+            via: Vec::new(),
+        };
+        let pay = || self.api.run("Agent/PayInvoice", &request);
+        join_all([pay(), pay()]).await;
+        pay().await
+    }
+
+    pub(super) async fn open_sub(self) -> Done {
+        let request = v1::OpenSubChannelRequest {
+            channel: channel(),
+            id: self.open_channel().await?.id,
+            asset: EURO.to_owned(),
+            own: DEPOSIT / 5,
+            theirs: PARTNER_DEPOSIT / 10,
+        };
+        self.api.run("Agent/OpenSubChannel", &request).await
+    }
+
+    pub(super) async fn settle_sub(self) -> Done {
+        let mut open = self.open_channel().await?;
+        let request = v1::SubChannelRequest {
+            channel: channel(),
+            id: open.id,
+            sub: open.sub_channels.pop().unwrap_or_default().id,
+        };
+        self.api.run("Agent/SettleSubChannel", &request).await
+    }
+
+    /// If `from_backup` is set, this includes payment channels whose latest state the agent could not recover.
+    pub(in crate::scenarios) async fn close_all(self, from_backup: bool) -> Done {
+        let close = async |id| {
+            let request = v1::PaymentChannelRequest {
+                channel: channel(),
+                id,
+                from_backup,
+            };
+            self.api.run("Agent/ClosePaymentChannel", &request).await
+        };
+        let ids: Vec<_> = self.member.payments().ids().iter().map(hex::encode).collect();
+        join_all(ids.into_iter().map(close)).await;
+        Ok(())
+    }
+
+    async fn open_channel(&self) -> Result<v1::PaymentChannel, Status> {
+        let listed: v1::ListPaymentChannelsResponse =
+            self.api.call("Agent/ListPaymentChannels", &in_channel()).await?;
+        let best = listed
+            .payment_channels
+            .into_iter()
+            .max_by_key(|found| found.stage == "open");
+        best.ok_or_else(|| Status::not_found("no payment channel"))
+    }
+}
