@@ -30,7 +30,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 const BACKLOG: usize = 16;
 
 /// Both ends of a connection first read the same random bytes, which stand for the TLS exporter value.
-pub(super) const SESSION_BYTES: usize = 0;
+pub(super) const SESSION_BYTES: usize = 32;
 
 /// The bytes that one end of a connection has written.
 type Transcript = Arc<Mutex<Vec<u8>>>;

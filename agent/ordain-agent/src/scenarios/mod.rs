@@ -50,6 +50,7 @@ mod network;
 mod orderers;
 mod partner;
 mod plan;
+mod regressions;
 mod trace;
 mod world;
 
@@ -65,10 +66,12 @@ use world::World;
 const SHARE: Range<u64> = 0..40;
 /// A regular run continues up to this seed until everything is exercised.
 const COVERAGE_END: u64 = 400;
-/// Calls and messages that a simulated machine cannot exercise, in alphabetical order. The suite `agents` covers them.
+/// Calls and messages that a simulated machine cannot exercise.
 const NOT_SIMULATED: &[&str] = &[
     // Binds a socket.
     "Relay/RunGateway",
+    // Only library users send this.
+    "guard.Request/read_after",
     // These need an Ethereum contract.
     "Votes/BringSignature",
     "resolution.ResolutionMessage/sign_release",
@@ -81,12 +84,12 @@ const REPETITIONS: usize = 20;
 const LONG_RUN: &str = "cargo test -p ordain-agent --lib scenarios::many_seeds -- --ignored";
 
 /// Returns the number of payments that the member has received, or a description of the failure.
-fn run(networks: &Networks, coverage: &Coverage, seed: u64) -> Result<usize, String> {
-    let (plan, trace) = (Plan::generate(seed), Trace::default());
-    let outcome = trace.capture(|| World::new(networks, &plan.setting, trace.clone(), coverage).run(&plan));
+fn run(networks: &Networks, coverage: &Coverage, plan: &Plan) -> Result<usize, String> {
+    let (seed, trace) = (plan.setting.seed, Trace::default());
+    let outcome = trace.capture(|| World::new(networks, &plan.setting, trace.clone(), coverage).run(plan));
     outcome.map_err(|failure| {
         let setting = &plan.setting;
-        format!("{setting:?}\n{trace}\nseed {seed}: {failure}\nrepeat it with: ORDAIN_SEED={seed} {LONG_RUN}")
+        format!("{setting:?}\n{trace}\nseed {seed}: {failure}")
     })
 }
 
@@ -94,10 +97,10 @@ fn run(networks: &Networks, coverage: &Coverage, seed: u64) -> Result<usize, Str
 fn run_all(seeds: impl Iterator<Item = u64>, coverage: &Coverage) -> usize {
     let (networks, mut received, mut failed) = (Networks::create(), 0, Vec::new());
     for seed in seeds {
-        match run(&networks, coverage, seed) {
+        match run(&networks, coverage, &Plan::generate(seed)) {
             Ok(payments) => received += payments,
             Err(failure) => {
-                println!("{failure}");
+                println!("{failure}\nrepeat it with: ORDAIN_SEED={seed} {LONG_RUN}");
                 assert!(
                     std::env::var_os("ORDAIN_FAIL_FAST").is_none(),
                     "seed {seed} failed"
@@ -115,7 +118,10 @@ fn invariants_hold_and_every_call_and_message_is_exercised() {
     let coverage = Coverage::default();
     let more = (SHARE.end..COVERAGE_END).take_while(|_| coverage.missing().len() > NOT_SIMULATED.len());
     let received = run_all(SHARE.chain(more), &coverage);
-    assert_eq!(Vec::from_iter(coverage.missing()), NOT_SIMULATED);
+    assert_eq!(
+        coverage.missing(),
+        NOT_SIMULATED.iter().map(ToString::to_string).collect()
+    );
     // An agent that accepts no payments would satisfy the invariant trivially.
     assert!(
         received >= SHARE.count(),

@@ -6,6 +6,8 @@ use client::diagnostics::Finding;
 use services::member::Payments;
 use services::payments::{GuardTrouble, OtherAgent};
 
+use crate::finding;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PartnersStatus {
     /// Partners of payment channels that are being closed because the agent's records were outdated.
@@ -14,6 +16,7 @@ pub(crate) struct PartnersStatus {
     guards: Vec<GuardTrouble>,
     /// Partners that are also this agent's only guard.
     only_guards: BTreeSet<String>,
+    unbound_guards: Vec<String>,
 }
 
 impl PartnersStatus {
@@ -23,6 +26,7 @@ impl PartnersStatus {
             other_agents: payments.other_agents(),
             guards: payments.guard_troubles(),
             only_guards: payments.partners_as_only_guard(),
+            unbound_guards: payments.unbound_guards(),
         }
     }
 
@@ -49,7 +53,16 @@ impl PartnersStatus {
             );
             finding::warning("partner_is_only_guard", location, what, "add an agent of another organisation to Channel.Guards")
         });
-        others.chain(guards).chain(copies).chain(unguarded).collect()
+        let unbound = self
+            .unbound_guards
+            .iter()
+            .map(|guard| unbound_guard(location, guard));
+        others
+            .chain(guards)
+            .chain(unbound)
+            .chain(copies)
+            .chain(unguarded)
+            .collect()
     }
 }
 
@@ -67,6 +80,14 @@ fn other_agent_finding(location: &str, other: &OtherAgent) -> Finding {
         "another agent with this account's key tried to connect to {partner} from {address}, and was refused"
     );
     finding::warning("other_agent_refused", location, what, next)
+}
+
+fn unbound_guard(location: &str, guard: &str) -> Finding {
+    let what = format!(
+        "the guard {guard} runs an older version that cannot bind its account to the TLS session, so its \
+         confirmations count only on connections that this agent has dialled"
+    );
+    finding::warning("guard_unbound", location, what, "upgrade the guard's agent")
 }
 
 fn guard_finding(location: &str, problem: &GuardTrouble) -> Finding {
@@ -105,6 +126,7 @@ mod tests {
         for (is_stopped, severity) in [(true, Severity::Problem), (false, Severity::Warning)] {
             let status = PartnersStatus {
                 copies: BTreeSet::new(),
+                unbound_guards: Vec::new(),
                 only_guards: BTreeSet::new(),
                 other_agents: vec![other(is_stopped)],
                 guards: vec![guard(is_stopped)],

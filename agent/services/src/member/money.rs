@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 
-use super::orders::ISSUE;
+use super::orders::{ISSUE, submitted_after_all};
 use super::rejections::replayable;
 use super::{Member, MemberError};
 use state::account::{Account, Purpose};
@@ -88,17 +88,20 @@ impl Member {
         let (number, module) = (self.next_order()?, purpose.module);
         let message = message(self.sign_order(purpose, &body(number)));
         let is_exposed = !self.rejections_are_final(module);
-        if is_exposed {
-            if let Some(code) = self
+        if is_exposed
+            && let Some(code) = self
                 .foresee_rejection(module, message.encode_to_vec().into())
                 .await?
-            {
-                return Ok(code);
-            }
+        {
+            return Ok(code);
+        }
+        let has_rival = self.check_cancelled(number).await?;
+        if is_exposed {
             self.set_exposed(Some(number)).await?;
         }
         let key = format!("{ORDER}{number}");
         match self.submit_order(&key, module, &message).await? {
+            Code::OldNumber if has_rival => Err(submitted_after_all()),
             code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
             code => Ok(code),
         }

@@ -32,7 +32,7 @@ pub(super) fn config(org: &str, setting: &Setting, ledgers: &[Arc<Orderers>]) ->
             .iter()
             .map(|guard| format!("{guard}:9052"))
             .collect();
-        //CONF
+        first.guard_confirmations = setting.confirmations.try_into().unwrap();
     }
     config
 }

@@ -1,0 +1,84 @@
+//! Fixed plans for known faults, which the seeds of a regular run may miss.
+
+use std::time::Duration;
+
+use super::agent::Outage;
+use super::member::Action;
+use super::orderers::Fault;
+use super::partner::Move;
+use super::plan::Event::{self, Member, MemberOutage, OrdererFault, Partner};
+use super::plan::{Feature, Plan, Setting};
+use super::{Coverage, Networks};
+
+/// Runs events, each after a delay in milliseconds, with several seeds for the partner's choices.
+fn run(is_bft: bool, events: &[(u64, Event)]) {
+    let networks = Networks::create();
+    for seed in 0..4 {
+        let setting = Setting {
+            seed,
+            is_bft,
+            guards: 0,
+            confirmations: 1,
+            features: vec![Feature::Payments, Feature::Orders],
+            partner_answers_recall: false,
+            block_time: Duration::from_millis(150),
+        };
+        let round = events
+            .iter()
+            .map(|(delay, event)| (Duration::from_millis(*delay), *event));
+        let plan = Plan {
+            setting,
+            rounds: vec![round.collect()],
+        };
+        super::run(&networks, &Coverage::default(), &plan).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+#[test]
+fn transfer_in_another_envelope_is_paid_once() {
+    run(
+        false,
+        &[
+            (0, Event::MemberEarns),
+            (0, OrdererFault(0, Fault::Rewrapping)),
+            (500, Member(Action::Transfer)),
+        ],
+    );
+}
+
+#[test]
+fn import_with_pending_messages_blocks_nothing() {
+    for order in [Action::Transfer, Action::Issue] {
+        run(
+            true,
+            &[
+                (0, Member(order)),
+                (0, Member(Action::UseModule)),
+                (100, MemberOutage(&[Outage::Import])),
+            ],
+        );
+    }
+}
+
+#[test]
+fn cancelled_order_that_an_orderer_submits_is_paid_once() {
+    run(
+        false,
+        &[
+            (0, Event::MemberEarns),
+            (0, OrdererFault(0, Fault::Refusing)),
+            (500, Member(Action::Transfer)),
+            (500, Member(Action::CancelOrder)),
+            (500, Partner(Move::ReplayEnvelope)),
+        ],
+    );
+}
+
+#[test]
+fn payments_of_a_stalling_partner_are_reported_after_the_payout() {
+    for opening in [Partner(Move::Open), Member(Action::Open)] {
+        for payment in [Member(Action::RequestPayment), Partner(Move::Pay)] {
+            run(false, &[(0, opening), (5000, Partner(Move::Stall)), (0, payment)]);
+        }
+    }
+}
