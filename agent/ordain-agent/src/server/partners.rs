@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use client::doctor::Finding;
+use client::diagnostics::Finding;
 use services::member::Payments;
 use services::payments::{GuardTrouble, OtherAgent};
+
+use crate::finding;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PartnersStatus {
@@ -14,6 +16,7 @@ pub(crate) struct PartnersStatus {
     guards: Vec<GuardTrouble>,
     /// Partners that are also this agent's only guard.
     only_guards: BTreeSet<String>,
+    unbound_guards: Vec<String>,
 }
 
 impl PartnersStatus {
@@ -23,6 +26,7 @@ impl PartnersStatus {
             other_agents: payments.other_agents(),
             guards: payments.guard_troubles(),
             only_guards: payments.partners_as_only_guard(),
+            unbound_guards: payments.unbound_guards(),
         }
     }
 
@@ -41,15 +45,24 @@ impl PartnersStatus {
                 "run ordain-agent payment open {partner} ASSET --own AMOUNT to open a new payment channel \
                  now; the old one will be paid out when its dispute window ends"
             );
-            Finding::warning(location, what, next)
+            finding::warning("records_outdated", location, what, next)
         });
         let unguarded = self.only_guards.iter().map(|partner| {
             let what = format!(
                 "the only guard is {partner} itself, so payment channels with {partner} are unguarded while this agent is offline"
             );
-            Finding::warning(location, what, "add an agent of another organisation to Channel.Guards")
+            finding::warning("partner_is_only_guard", location, what, "add an agent of another organisation to Channel.Guards")
         });
-        others.chain(guards).chain(copies).chain(unguarded).collect()
+        let unbound = self
+            .unbound_guards
+            .iter()
+            .map(|guard| unbound_guard(location, guard));
+        others
+            .chain(guards)
+            .chain(unbound)
+            .chain(copies)
+            .chain(unguarded)
+            .collect()
     }
 }
 
@@ -61,12 +74,20 @@ fn other_agent_finding(location: &str, other: &OtherAgent) -> Finding {
             "another agent with this account's key is connected to {partner} from {address}; this agent will \
              not make payments or close channels with that partner"
         );
-        return Finding::problem(location, what, next);
+        return finding::problem("other_agent_connected", location, what, next);
     }
     let what = format!(
         "another agent with this account's key tried to connect to {partner} from {address}, and was refused"
     );
-    Finding::warning(location, what, next)
+    finding::warning("other_agent_refused", location, what, next)
+}
+
+fn unbound_guard(location: &str, guard: &str) -> Finding {
+    let what = format!(
+        "the guard {guard} runs an older version that cannot bind its account to the TLS session, so its \
+         confirmations count only on connections that this agent has dialled"
+    );
+    finding::warning("guard_unbound", location, what, "upgrade the guard's agent")
 }
 
 fn guard_finding(location: &str, problem: &GuardTrouble) -> Finding {
@@ -74,14 +95,19 @@ fn guard_finding(location: &str, problem: &GuardTrouble) -> Finding {
     let what = format!("the guard {guard} is rejecting this agent's states: {reason}");
     let next = "fix the reported cause; see docs/services/settings.md for how to configure guards";
     if problem.holds_up {
-        return Finding::problem(location, format!("payments are blocked because {what}"), next);
+        return finding::problem(
+            "guard_blocks_payments",
+            location,
+            format!("payments are blocked because {what}"),
+            next,
+        );
     }
-    Finding::warning(location, what, next)
+    finding::warning("guard_rejects_states", location, what, next)
 }
 
 #[cfg(test)]
 mod tests {
-    use client::doctor::Severity;
+    use client::diagnostics::Severity;
 
     use super::*;
 
@@ -100,6 +126,7 @@ mod tests {
         for (is_stopped, severity) in [(true, Severity::Problem), (false, Severity::Warning)] {
             let status = PartnersStatus {
                 copies: BTreeSet::new(),
+                unbound_guards: Vec::new(),
                 only_guards: BTreeSet::new(),
                 other_agents: vec![other(is_stopped)],
                 guards: vec![guard(is_stopped)],
