@@ -145,12 +145,14 @@ General:
     # Validates the certificates of other orderers with the clock shifted back by this duration.
     TLSHandshakeTimeShift: 0s
 
-  # Channels are joined through the admin listener, so only "none" is supported.
-  BootstrapMethod: none
-  # The next three keys have no effect.
+  # "none": channels are joined through the admin listener. "file": a new node starts a system channel from BootstrapFile.
+  BootstrapMethod:
+  # The genesis block or the newest config block of the system channel.
   BootstrapFile:
+  # Applies if BootstrapMethod is empty. If both are empty, the method is "none".
   GenesisMethod:
-  GenesisFile:
+  # Applies if BootstrapFile is empty.
+  GenesisFile: genesisblock
 
   # The node's MSP directory, with its certificate in signcerts and its key in keystore.
   LocalMSPDir: msp

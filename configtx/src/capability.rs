@@ -120,6 +120,16 @@ impl OrdererCapabilities {
         self.level >= OrdererLevel::V1_1
     }
 
+    /// Returns true if a new channel's template has version 0 throughout.
+    pub(crate) fn predictable_template(&self) -> bool {
+        self.level >= OrdererLevel::V1_1
+    }
+
+    /// Returns true if a new channel's template may name the creation policy `Admins`.
+    pub(crate) fn creation_policy_as_admins(&self) -> bool {
+        self.level >= OrdererLevel::V2_0
+    }
+
     /// Returns true if maintenance mode, and therefore consensus type migration, is available.
     pub fn maintenance_mode(&self) -> bool {
         self.level >= OrdererLevel::V1_4_2

@@ -14,7 +14,7 @@ pub struct ChannelConfig {
     pub hashing_algorithm: String,
     /// The channel-wide `host:port` addresses of the orderers. Empty on current channels.
     pub orderer_addresses: Vec<String>,
-    /// A leftover from system channels. Empty if absent.
+    /// The consortium that created the channel. Empty if absent.
     pub consortium: String,
     pub capabilities: ChannelCapabilities,
 }

@@ -53,7 +53,16 @@ pub enum InvalidJoinBlock {
 
 /// Validates a join block and returns its parsed config.
 pub fn check_join_block(block: &Block) -> Result<Bundle, JoinError> {
-    let bundle = open_join_block(block)?;
+    check_usable(block, open_join_block(block)?)
+}
+
+/// Like [`check_join_block`], but also accepts the block of a system channel.
+pub fn check_bootstrap_block(block: &Block) -> Result<Bundle, JoinError> {
+    let bundle = Bundle::from_config_block(read_config(block)?).map_err(InvalidJoinBlock::from)?;
+    check_usable(block, bundle)
+}
+
+fn check_usable(block: &Block, bundle: Bundle) -> Result<Bundle, JoinError> {
     bundle.check_supported()?;
     if bundle.policy(BLOCK_VALIDATION_PATH).is_none() {
         return Err(JoinError::NoBlockValidation);
@@ -67,7 +76,7 @@ pub fn check_join_block(block: &Block) -> Result<Bundle, JoinError> {
     Ok(bundle)
 }
 
-fn open_join_block(block: &Block) -> Result<Bundle, InvalidJoinBlock> {
+fn read_config(block: &Block) -> Result<ConfigBlock, InvalidJoinBlock> {
     if !block::is_config_block(block) {
         return Err(InvalidJoinBlock::NotConfig);
     }
@@ -80,7 +89,11 @@ fn open_join_block(block: &Block) -> Result<Bundle, InvalidJoinBlock> {
     if named != actual.as_ref().map(<[u8; 32]>::as_slice) {
         return Err(InvalidJoinBlock::DataHash);
     }
-    let read = ConfigBlock::read(block).map_err(BundleError::from)?;
+    Ok(ConfigBlock::read(block).map_err(BundleError::from)?)
+}
+
+fn open_join_block(block: &Block) -> Result<Bundle, InvalidJoinBlock> {
+    let read = read_config(block)?;
     let other_kind = read.config.channel_group.as_ref().and_then(find_other_kind);
     match (Bundle::from_config_block(read), other_kind) {
         // Tools expect the error about the channel type even if the orderer group is also missing.

@@ -15,7 +15,7 @@ pub const HASHING_ALGORITHM: &str = "HashingAlgorithm";
 pub const BLOCK_DATA_HASHING_STRUCTURE: &str = "BlockDataHashingStructure";
 /// Channel value: channel-wide addresses.
 pub const ORDERER_ADDRESSES: &str = "OrdererAddresses";
-/// Channel value: a legacy name used with system channels.
+/// Channel value: the consortium that created the channel.
 pub const CONSORTIUM: &str = "Consortium";
 /// Orderer value: BFT consenters. Also accepted, and unused, as a channel value.
 pub const ORDERERS: &str = "Orderers";
@@ -25,7 +25,7 @@ pub const CONSENSUS_TYPE: &str = "ConsensusType";
 pub const BATCH_SIZE: &str = "BatchSize";
 /// Orderer value: how long a block may stay open.
 pub const BATCH_TIMEOUT: &str = "BatchTimeout";
-/// Orderer value: a limit that is not enforced.
+/// Orderer value: the number of channels that a system channel may create.
 pub const CHANNEL_RESTRICTIONS: &str = "ChannelRestrictions";
 /// Orderer value: a legacy value that is decoded and ignored.
 pub const KAFKA_BROKERS: &str = "KafkaBrokers";

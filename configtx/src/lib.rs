@@ -20,6 +20,7 @@
 //! | [`bft`] | quorum, block policy and options of a BFT channel |
 //! | [`block_verify`] | verifies a block against its predecessor and the current config |
 //! | [`chain_verify`] | verifies a chain of blocks in order |
+//! | [`system`] | channel creation through a system channel |
 //! | [`join`] | validates join blocks |
 //! | [`compute_update`] | computes the update between two configs |
 //! | [`genesis`] | profile -> genesis block |
@@ -64,6 +65,7 @@ pub mod policy;
 pub mod policy_rule;
 pub mod severity;
 mod structure;
+pub mod system;
 #[cfg(test)]
 mod testing;
 pub mod transition;

@@ -135,6 +135,13 @@ pub fn check(old: &Bundle, new: &Bundle, update: &Update) -> Result<(), Maintena
     if before.kind == after.kind {
         return Ok(());
     }
+    if new.has_consortiums() && !crate::system::supports_consensus(new) {
+        return Err(MaintenanceError::NotOrdered {
+            new: after.kind.clone(),
+            reason: "a system channel must use solo or etcdraft; migrate only the application channels"
+                .to_owned(),
+        });
+    }
     check_type_change(old.orderer(), new.orderer())
 }
 

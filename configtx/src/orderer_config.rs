@@ -24,7 +24,7 @@ pub struct OrdererConfig {
     pub batch_size: BatchSize,
     /// How long a block stays open after its first message. Always positive.
     pub batch_timeout: Duration,
-    /// A limit on the number of channels. Not enforced.
+    /// The number of channels that a system channel may create; 0 means no limit.
     pub channels_max: u64,
     pub capabilities: OrdererCapabilities,
     /// The consenters in the `Orderers` value, in configured order. Empty for solo and Raft channels.

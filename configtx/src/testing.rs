@@ -118,7 +118,7 @@ pub(crate) fn signed_bytes(update: &[u8], signers: &[&SigningIdentity]) -> Bytes
 }
 
 /// Returns an unsigned envelope of type `kind` for the channel.
-fn envelope(channel: &str, kind: HeaderType, data: Bytes) -> Envelope {
+pub(crate) fn envelope(channel: &str, kind: HeaderType, data: Bytes) -> Envelope {
     let header = ChannelHeader {
         r#type: kind as i32,
         channel_id: channel.to_owned(),

@@ -137,7 +137,7 @@ impl Submission {
     /// Wraps an envelope that another orderer has validated. The header type determines the submission kind.
     pub(crate) fn forwarded(envelope: Envelope, config_seq: ConfigSeq) -> Self {
         let is_config = header_type(envelope.entry()) == Some(HeaderType::Config as i32);
-        let kind = if is_config {
+        let kind = if is_config || is_wrapper(envelope.entry()) {
             SubmissionKind::Config
         } else {
             SubmissionKind::Normal
@@ -150,12 +150,18 @@ impl Submission {
     }
 }
 
+/// Whether `entry` needs a block of its own although it does not change the channel's config.
+pub(crate) fn is_wrapper(entry: &bytes::Bytes) -> bool {
+    header_type(entry) == Some(HeaderType::OrdererTransaction as i32)
+}
+
 /// How a submission is ordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubmissionKind {
     /// Ordered in a batch with other envelopes.
     Normal,
-    /// A CONFIG envelope created from a config update. Ordered in a block of its own.
+    /// A CONFIG envelope created from a config update. Ordered in a block of its own. On a solo or Raft system
+    /// channel, the envelope may be wrapped in an `ORDERER_TRANSACTION`, whose block is not a config block.
     Config,
 }
 

@@ -153,7 +153,7 @@ impl Bundle {
         self.policies.get(path)
     }
 
-    /// Returns true if this is the config of a system channel. System channels are no longer supported.
+    /// Returns true if this is the config of a system channel.
     pub fn has_consortiums(&self) -> bool {
         self.has_consortiums
     }
@@ -229,7 +229,7 @@ impl Groups {
     }
 }
 
-/// Validates the consortiums group of a system channel, and discards its content.
+/// Validates the consortiums group of a system channel.
 fn check_consortiums(group: &GroupAt<'_>, msps: &mut Msps) -> Result<(), StructureError> {
     group.check_values(&[])?;
     for consortium in group.children() {

@@ -226,7 +226,8 @@ fn check_fields(host: &str, port: u32, fields: &[(&'static str, bool)]) -> Resul
     }
 }
 
-fn application_group(application: &ApplicationProfile) -> Result<ConfigGroup, GenesisError> {
+/// Builds the `Application` group.
+pub fn application_group(application: &ApplicationProfile) -> Result<ConfigGroup, GenesisError> {
     let mut group = new_group("/Channel/Application", &application.policies, &REQUIRED_POLICIES)?;
     put_capabilities(&mut group, &application.capabilities);
     if !application.acls.is_empty() {

@@ -35,7 +35,9 @@ use protos::wire::protos::AnchorPeer;
 use crate::duration::{DurationError, GoDuration};
 
 pub use defaults::{BATCH_TIMEOUT, batch_size, bft_options, raft_options};
-pub use groups::{application_org_group, channel_group, check_raft_options, orderer_org_group};
+pub use groups::{
+    application_group, application_org_group, channel_group, check_raft_options, orderer_org_group,
+};
 pub(crate) use policies::role_principal;
 pub use policies::{any_of_roles, implicit, signature};
 
@@ -55,7 +57,7 @@ pub struct Profile {
     pub orderer: OrdererProfile,
     /// The `Application` group. Required unless there are consortiums.
     pub application: Option<ApplicationProfile>,
-    /// The `Consortiums` group of a system channel, by name. Such a block can be built, but nodes cannot join it.
+    /// The `Consortiums` group of a system channel, by name.
     pub consortiums: Option<BTreeMap<String, Vec<Organization>>>,
 }
 
@@ -227,7 +229,7 @@ pub fn genesis_block_like(
     block(group, channel, nonce, now)
 }
 
-fn reset_versions(group: &mut ConfigGroup) {
+pub(crate) fn reset_versions(group: &mut ConfigGroup) {
     group.version = 0;
     group.values.values_mut().for_each(|value| value.version = 0);
     group.policies.values_mut().for_each(|policy| policy.version = 0);

@@ -26,7 +26,7 @@ const REMOVED: &[(&str, &str)] = &[
     ),
     (
         "General.SystemChannel",
-        "the system channel was removed in v3; delete the key",
+        "the bootstrap block names the system channel; delete the key",
     ),
 ];
 
@@ -126,10 +126,10 @@ pub const KEYS: &[Key] = &[
         "168h",
     )),
     key("General.Cluster.TLSHandshakeTimeShift", Kind::Duration, "0s"),
-    key("General.BootstrapMethod", Kind::Text, "none"),
-    ignored("General.BootstrapFile", FILE),
-    ignored("General.GenesisMethod", Kind::Text),
-    ignored("General.GenesisFile", FILE),
+    key("General.BootstrapMethod", Kind::Text, ""),
+    key("General.BootstrapFile", FILE, ""),
+    key("General.GenesisMethod", Kind::Text, ""),
+    key("General.GenesisFile", FILE, "genesisblock"),
     key("General.LocalMSPDir", FILE, "msp"),
     key("General.LocalMSPID", Kind::Text, "SampleOrg"),
     unsupported(

@@ -102,6 +102,8 @@ pub struct General {
     pub connection_timeout: Duration,
     /// Largest gRPC message, in bytes. Default 100 MiB.
     pub recv_bytes_max: usize,
+    /// A config block of the system channel. Set only under `BootstrapMethod: file`.
+    pub bootstrap_file: Option<PathBuf>,
     /// Folder with this node's certificate and key. Default `msp` beside the file.
     pub local_msp_dir: PathBuf,
     /// MSP id of this node's organisation. Default `SampleOrg`.

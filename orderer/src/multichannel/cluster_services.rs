@@ -10,9 +10,9 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use protos::{ChannelId, ConsenterId};
 
-use crate::cluster::catchup::Appender;
 use crate::cluster::catchup::holder::BlockRange;
 use crate::cluster::catchup::verifier::Anchor;
+use crate::cluster::catchup::{Appender, Puller};
 use crate::cluster::onboarding::recent::RecentBlocks;
 use crate::cluster::onboarding::{
     FetchError, FollowerEnd, FollowerState, FollowerStatus, Gap, Host, JoinBlock,
@@ -68,6 +68,11 @@ pub trait ClusterServices: Send + Sync {
         _at: Option<Anchor>,
     ) -> BoxFuture<'static, Result<RecentBlocks, FetchError>> {
         async { Err(FetchError::NoOthers) }.boxed()
+    }
+
+    /// Returns the connections for reading blocks from other orderers.
+    fn puller(&self) -> Option<Arc<Puller>> {
+        None
     }
 
     /// Starts a follower. Must be called within a `tokio` runtime, which then runs it.

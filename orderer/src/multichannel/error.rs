@@ -26,6 +26,8 @@ pub enum JoinError {
     /// The channel already exists on this node.
     #[error("cannot join: channel already exists")]
     AlreadyExists,
+    #[error("cannot join: system channel exists")]
+    SystemChannelExists,
     /// A channel of that name is being removed.
     #[error("cannot join: channel pending removal")]
     PendingRemoval,
@@ -84,6 +86,10 @@ pub enum UpdateError {
 pub enum RemoveError {
     #[error("cannot remove: channel does not exist")]
     NoChannel,
+    #[error("cannot remove: system channel exists")]
+    SystemChannelExists,
+    #[error("cannot remove: the system channel uses solo; run ordain config migrate-to-raft first")]
+    SoloSystemChannel,
     /// The channel is already being removed.
     #[error("cannot remove: channel pending removal")]
     Pending,
@@ -117,7 +123,9 @@ pub enum RoleError {
     Identity(#[from] NoClusterIdentity),
     #[error(transparent)]
     Capabilities(#[from] UnsupportedCapabilities),
-    #[error("config contains consortiums: system channel not supported")]
+    #[error(
+        "config contains consortiums: system channel not supported without General.BootstrapMethod: file"
+    )]
     SystemChannel,
     #[error(transparent)]
     Type(#[from] NotAvailable),

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use configtx::join::check_join_block;
+use configtx::join::{check_bootstrap_block, check_join_block};
 use configtx::keys::BLOCK_VALIDATION_PATH;
 use configtx::{Bundle, known_good};
 use consensus::{ConfigChange, Members};
@@ -25,7 +25,15 @@ pub(super) struct CheckedJoin {
 impl CheckedJoin {
     /// Checks a join block (`docs/spec/rules.md` §12).
     pub(super) fn check(block: Block, node: &NodeContext, now: SystemTime) -> Result<Self, JoinError> {
-        let bundle = check_join_block(&block).map_err(not_joinable)?;
+        let system = node
+            .system
+            .exists()
+            .then(|| check_bootstrap_block(&block).ok())
+            .flatten();
+        let system = system.filter(|config| config.has_consortiums() && node.system.is(config.channel_id()));
+        let bundle = system
+            .map_or_else(|| check_join_block(&block), Ok)
+            .map_err(not_joinable)?;
         check_consensus(&bundle, node, now).map_err(JoinError::refused)?;
         let role = node.role(&bundle).map_err(JoinError::refused)?;
         let joined = Self {

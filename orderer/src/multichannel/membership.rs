@@ -263,8 +263,13 @@ impl Host for StopWhenConsenter {
             Ok(ConfiguredRole::Standalone) => FollowDecision::Stop,
             Ok(ConfiguredRole::Follower) => {
                 // If a later config lists this node again, that entry is usable.
-                *unusable_id = None;
-                FollowDecision::Follow
+                let was_listed = unusable_id.take().is_some();
+                // A node with a system channel only tracks the channels that it does not serve.
+                if was_listed && self.node.system.exists() {
+                    FollowDecision::Stop
+                } else {
+                    FollowDecision::Follow
+                }
             }
             Ok(ConfiguredRole::Consenter(_)) | Err(_) => FollowDecision::Follow,
         }

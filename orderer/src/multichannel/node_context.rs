@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use super::cluster_services::{ClusterServices, Standalone};
 use super::damaged_blocks::RepairSignal;
 use super::disk_space::DiskSpace;
+use super::manager::system::SystemChannel;
 use super::proposals::ProposalChecks;
 use super::refused::Reports;
 use super::retention::Retention;
@@ -46,6 +47,7 @@ pub struct NodeContext {
     /// Signals that a block is unreadable.
     pub repair_signal: RepairSignal,
     pub retention: Arc<Retention>,
+    pub system: Arc<SystemChannel>,
     pub metrics: Arc<Metrics>,
     /// Exports traces, if that is enabled.
     pub telemetry: Option<Telemetry>,
@@ -74,6 +76,7 @@ impl NodeContext {
             cluster: Arc::new(Standalone::default()),
             repair_signal: RepairSignal::default(),
             retention: Retention::new(None, None),
+            system: Arc::default(),
             metrics: Arc::default(),
             telemetry: None,
         }

@@ -218,15 +218,26 @@ fn authorised_config(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeE
 }
 
 /// Builds the signed CONFIG envelope described in `docs/spec/rules.md` §4. `last_update` is preserved byte for byte.
-fn config_envelope(
+pub(crate) fn config_envelope(
     bundle: &Bundle,
     last_update: &Bytes,
+    proposer: &Proposer<'_>,
+) -> Result<Bytes, ProcessError> {
+    let data = encode_config_envelope(bundle.config(), last_update);
+    signed_envelope(HeaderType::Config, bundle, data.into(), proposer)
+}
+
+/// Builds an envelope from this node for the channel of `bundle`.
+pub(crate) fn signed_envelope(
+    kind: HeaderType,
+    bundle: &Bundle,
+    data: Bytes,
     proposer: &Proposer<'_>,
 ) -> Result<Bytes, ProcessError> {
     let since = proposer.now.duration_since(SystemTime::UNIX_EPOCH);
     let seconds = since.as_ref().map_or(0, Duration::as_secs);
     let channel_header = ChannelHeader {
-        r#type: HeaderType::Config as i32,
+        r#type: kind as i32,
         channel_id: bundle.channel_id().to_string(),
         timestamp: Some(prost_types::Timestamp {
             seconds: i64::try_from(seconds).unwrap_or(i64::MAX),
@@ -243,7 +254,7 @@ fn config_envelope(
             channel_header: channel_header.encode_to_vec().into(),
             signature_header: signature_header.encode_to_vec().into(),
         }),
-        data: encode_config_envelope(bundle.config(), last_update).into(),
+        data,
     };
     let payload = payload.encode_to_vec();
     let signature = proposer

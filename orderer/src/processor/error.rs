@@ -20,6 +20,12 @@ pub enum ProcessError {
     /// This node does not order for the channel.
     #[error("channel does not exist")]
     UnknownChannel,
+    /// Replaces `UnknownChannel` on a node with a system channel.
+    #[error("channel does not exist")]
+    NotCreated,
+    /// A request to create a channel is invalid.
+    #[error(transparent)]
+    Creation(Arc<dyn std::error::Error + Send + Sync>),
     /// The channel exists, but cannot order now.
     #[error("{reason}")]
     Unavailable { reason: String },
@@ -117,11 +123,13 @@ impl ProcessError {
         match self {
             Self::InitialChecks(error) | Self::FinalChecks(error) => error.status(),
             Self::Denied { .. } => Status::Forbidden,
+            Self::NotCreated => Status::NotFound,
             Self::Maintenance | Self::Unavailable { .. } | Self::MembersUnknown | Self::Consensus(_) => {
                 Status::ServiceUnavailable
             }
             Self::Unreadable(_)
             | Self::UnknownChannel
+            | Self::Creation(_)
             | Self::NotDirect
             | Self::NoLongerSupported
             | Self::Kind { .. }
@@ -145,7 +153,7 @@ impl ProcessError {
         match self {
             Self::InitialChecks(error) | Self::FinalChecks(error) => error.reason(),
             Self::Unreadable(_) => "unreadable",
-            Self::UnknownChannel => "unknown_channel",
+            Self::UnknownChannel | Self::NotCreated => "unknown_channel",
             Self::Unavailable { .. } | Self::MembersUnknown => "unavailable",
             Self::NotDirect => "not_direct",
             Self::NoLongerSupported => "no_longer_supported",
@@ -157,7 +165,7 @@ impl ProcessError {
             Self::SignatureHeader(_) => "signature_header",
             Self::NoPolicy { .. } => "no_policy",
             Self::Denied { .. } => "denied",
-            Self::ConfigUpdate { .. } => "config_update",
+            Self::ConfigUpdate { .. } | Self::Creation(_) => "config_update",
             Self::MaintenanceStep(_) => "maintenance_step",
             Self::Consensus(_) => "consensus",
             Self::NoLastUpdate => "no_last_update",

@@ -150,7 +150,7 @@ impl Rules {
     }
 
     /// Runs all filters and verifies the signature.
-    pub(super) fn check_signed(&self, opened: &Opened, now: SystemTime) -> Result<(), ProcessError> {
+    pub(crate) fn check_signed(&self, opened: &Opened, now: SystemTime) -> Result<(), ProcessError> {
         let signer = self.filter(opened, now)?;
         if signer.verify(&opened.payload, &opened.signature) {
             Ok(())
@@ -159,7 +159,7 @@ impl Rules {
         }
     }
 
-    pub(super) fn check_size(&self, envelope: &Envelope) -> Result<(), ProcessError> {
+    pub(crate) fn check_size(&self, envelope: &Envelope) -> Result<(), ProcessError> {
         size::check(
             envelope.size(),
             self.bundle.orderer().batch_size.absolute_max_bytes,

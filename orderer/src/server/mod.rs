@@ -95,7 +95,7 @@ pub enum RunError {
     LocalMsp(#[from] LocalMspError),
     #[error("{0}; restart the node, and report this bug with the log attached")]
     Task(TaskFailure),
-    #[error("FileLedger.Location: {0}")]
+    #[error("{setting}: {0}", setting = .0.setting())]
     Manager(#[from] OpenError),
     /// The raft log cannot be opened until its disk has free space.
     #[error("Consensus.WALDir: {0}")]

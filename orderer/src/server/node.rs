@@ -30,6 +30,7 @@ use crate::metrics::{Metrics, statsd};
 use crate::multichannel::NodeContext;
 use crate::multichannel::consenters::NodeConsenters;
 use crate::multichannel::manager::Manager;
+use crate::multichannel::manager::system::SystemChannel;
 use crate::multichannel::refused::Reports;
 use crate::multichannel::repair;
 use crate::multichannel::retention::{self, Retention};
@@ -113,6 +114,7 @@ impl Node {
             consenters,
         };
         let manager = Arc::new(open_manager(config, identity, network, common)?);
+        manager.start_creating().await;
         let (stopping, stopping_seen) = watch::channel(false);
         let stop = CancellationToken::new();
         let health = HealthReporter::new();
@@ -307,6 +309,7 @@ fn open_manager(
         sign_when_refused: config.general.authentication.sign_when_refused,
         cut_when_idle: config.general.cut_when_idle,
         cluster: Arc::new(network),
+        system: Arc::new(SystemChannel::new(config.general.bootstrap_file.clone())),
         metrics: common.metrics,
         telemetry: common.telemetry,
         ..NodeContext::standalone(identity, reports, common.consenters)

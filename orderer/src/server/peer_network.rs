@@ -73,6 +73,10 @@ impl ClusterServices for PeerNetwork {
         recent::fetch(Arc::clone(&self.puller), join, at).boxed()
     }
 
+    fn puller(&self) -> Option<Arc<Puller>> {
+        Some(Arc::clone(&self.puller))
+    }
+
     fn follow(&self, spec: FollowerSpec) -> Arc<dyn Follower> {
         Arc::new(onboarding::Follower::start(onboarding::FollowerSpec {
             puller: Arc::clone(&self.puller),

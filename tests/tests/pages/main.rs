@@ -16,4 +16,5 @@ mod relay;
 mod runbook;
 mod services;
 mod start;
+mod system_channel;
 mod upgrade;

@@ -149,6 +149,6 @@ async fn listed_by(node: &NodeAccess) -> Vec<String> {
     let Some(admin) = &node.admin else {
         return Vec::new();
     };
-    let channels = admin.list().await.into_iter().flat_map(|list| list.channels);
+    let channels = admin.all_channels().await.into_iter().flatten();
     channels.map(|channel| channel.name).collect()
 }

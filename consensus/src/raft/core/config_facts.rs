@@ -30,9 +30,19 @@ pub(super) struct ConfigFacts {
 }
 
 impl ConfigFacts {
-    /// Returns `None` if the entry is not a CONFIG envelope.
+    /// Returns `None` if the entry is neither a CONFIG envelope nor the wrapper of one.
     pub(super) fn read(entry: &Bytes) -> Option<Self> {
         let opened = Opened::open(entry.clone()).ok()?;
+        if opened.channel_header.r#type == HeaderType::OrdererTransaction as i32 {
+            // The wrapped config belongs to another channel.
+            let update = outline::last_update(configtx::system::wrapped_config(entry)?.data).ok()??;
+            return Some(Self {
+                is_raft: true,
+                writes_consensus_type: false,
+                consenters: None,
+                update: update.encode_to_vec().into(),
+            });
+        }
         if opened.channel_header.r#type != HeaderType::Config as i32 {
             return None;
         }

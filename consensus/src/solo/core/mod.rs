@@ -262,6 +262,9 @@ impl SoloCore {
     fn order_config(&mut self, ticket: TicketId, envelope: Envelope, actions: &mut Vec<Action>) {
         self.cut(actions);
         self.newest = ticket;
+        if crate::chain::is_wrapper(envelope.entry()) {
+            return self.write(ticket, vec![envelope], actions);
+        }
         let number = self.put_in_flight(ticket, envelope.size(), true);
         actions.push(Action::WriteConfigBlock { number, envelope });
     }

@@ -33,6 +33,10 @@ impl Registrar for Participation {
         names
     }
 
+    fn system_channel(&self) -> Option<ChannelId> {
+        self.0.system_channel_id()
+    }
+
     fn channel(&self, channel: &ChannelId) -> Option<ChannelInfo> {
         self.0.get(channel.as_str()).map(|channel| info(&channel))
     }
@@ -143,6 +147,7 @@ fn following(state: FollowerState, channel: &ChainSupport) -> (Relation, Status)
             (Relation::Consenter, Status::Onboarding)
         }
         FollowerState::Onboarding => (Relation::Follower, Status::Onboarding),
+        FollowerState::Tracking => (Relation::ConfigTracker, Status::Inactive),
         FollowerState::Active => (Relation::Follower, Status::Active),
     }
 }

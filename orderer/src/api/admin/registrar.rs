@@ -16,6 +16,11 @@ pub trait Registrar: Send + Sync + 'static {
     /// Returns the sorted names of all channels, regardless of their state.
     fn channels(&self) -> Vec<ChannelId>;
 
+    /// Returns the name of the system channel, which is one of the [`channels`](Self::channels).
+    fn system_channel(&self) -> Option<ChannelId> {
+        None
+    }
+
     /// Returns the state of the named channel.
     fn channel(&self, channel: &ChannelId) -> Option<ChannelInfo>;
 
@@ -102,7 +107,7 @@ pub enum Relation {
     Consenter,
     /// Not a consenter.
     Follower,
-    /// Not known yet.
+    /// Not a consenter, on a node with a system channel.
     ConfigTracker,
     /// The consensus type has no members (solo).
     Other,

@@ -24,12 +24,12 @@ struct ShortJson<'a> {
     url: String,
 }
 
-/// The channel list. `systemChannel` is always null because v3 has no system channel. `channels` is omitted when empty,
+/// The channel list. `channels` is omitted when empty,
 /// which both strict and lenient parsers accept (`docs/spec/dropin.md` §3).
 #[derive(Serialize)]
 struct ListJson<'a> {
     #[serde(rename = "systemChannel")]
-    system_channel: (),
+    system_channel: Option<ShortJson<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     channels: Vec<ShortJson<'a>>,
 }
@@ -93,14 +93,18 @@ pub(super) fn channel_path(channel: &ChannelId) -> String {
     format!("{CHANNELS_PATH}/{channel}")
 }
 
-pub(super) fn list(channels: &[ChannelId]) -> Response<Body> {
+pub(super) fn list(channels: &[ChannelId], system: Option<&ChannelId>) -> Response<Body> {
     let short = |channel| ShortJson {
         name: ChannelId::as_str(channel),
         url: channel_path(channel),
     };
     let body = ListJson {
-        system_channel: (),
-        channels: channels.iter().map(short).collect(),
+        system_channel: system.map(short),
+        channels: channels
+            .iter()
+            .filter(|name| Some(*name) != system)
+            .map(short)
+            .collect(),
     };
     uncached(json(StatusCode::OK, &body))
 }
@@ -125,15 +129,15 @@ pub(super) fn block(block: &SealedBlock) -> Response<Body> {
 pub(super) fn join_error(error: &JoinError) -> Response<Body> {
     let status = match error {
         JoinError::InvalidBlock(_) | JoinError::Refused(_) => StatusCode::BAD_REQUEST,
-        JoinError::AlreadyExists => StatusCode::METHOD_NOT_ALLOWED,
+        JoinError::AlreadyExists | JoinError::SystemChannelExists => StatusCode::METHOD_NOT_ALLOWED,
         JoinError::PendingRemoval => StatusCode::CONFLICT,
         JoinError::RemovalFailed | JoinError::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
     let reply = self::error(status, &error.to_string());
-    if matches!(error, JoinError::AlreadyExists) {
-        with_text(reply, ALLOW, "GET, DELETE")
-    } else {
-        reply
+    match error {
+        JoinError::AlreadyExists => with_text(reply, ALLOW, "GET, DELETE"),
+        JoinError::SystemChannelExists => with_text(reply, ALLOW, "GET"),
+        _ => reply,
     }
 }
 
@@ -164,6 +168,14 @@ pub(super) fn no_content() -> Response<Body> {
 pub(super) fn remove_error(error: &RemoveError) -> Response<Body> {
     let status = match error {
         RemoveError::NoChannel => StatusCode::NOT_FOUND,
+        RemoveError::SoloSystemChannel => StatusCode::BAD_REQUEST,
+        RemoveError::SystemChannelExists => {
+            return with_text(
+                self::error(StatusCode::METHOD_NOT_ALLOWED, &error.to_string()),
+                ALLOW,
+                "GET",
+            );
+        }
         RemoveError::Pending => StatusCode::CONFLICT,
         RemoveError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };

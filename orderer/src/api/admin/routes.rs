@@ -103,7 +103,7 @@ async fn all_channels<R: Registrar>(api: Api<R>, request: Request) -> Response<B
     match method {
         Method::POST => join(&api, request, |block| api.registrar.join(block)).await,
         Method::PUT => update(&api, request).await,
-        _ => reply::list(&api.registrar.channels()),
+        _ => reply::list(&api.registrar.channels(), api.registrar.system_channel().as_ref()),
     }
 }
 

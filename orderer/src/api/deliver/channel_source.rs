@@ -30,7 +30,11 @@ impl Channels for Manager {
             ChannelRole::Follower { reason, .. }
                 if !ChannelRole::follower_serves_blocks(reason.as_deref()) =>
             {
-                return Err(WireStatus::NotFound);
+                return Err(if self.node().system.exists() {
+                    WireStatus::ServiceUnavailable
+                } else {
+                    WireStatus::NotFound
+                });
             }
             // A consenter that cannot order still has valid blocks, but will fall behind.
             ChannelRole::Follower { .. } | ChannelRole::None => watch::channel(true).1,

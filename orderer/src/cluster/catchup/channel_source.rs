@@ -106,7 +106,7 @@ impl BlockSource for ChannelSource {
             return async { Heights::default() }.boxed();
         };
         let time = self.puller.limits().pull_timeout;
-        let links = self.links(endpoints(&bundle));
+        let links = self.links(self.puller.with_system(&bundle, endpoints));
         let theirs = consenters.into_iter().map(|consenter| {
             let link = endpoint_of(&consenter, &bundle).map(|endpoint| self.link(endpoint));
             (consenter, link)

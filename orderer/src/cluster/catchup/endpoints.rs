@@ -66,7 +66,7 @@ fn add(found: &mut Vec<Endpoint>, addresses: &[String], root_cas: &[Bytes]) {
 
 /// An address that is listed several times gets the CAs of every listing, because an organisation may list the nodes of
 /// another one.
-fn merge(found: &mut Vec<Endpoint>, mut endpoint: Endpoint) {
+pub(super) fn merge(found: &mut Vec<Endpoint>, mut endpoint: Endpoint) {
     match found.iter_mut().find(|known| known.address == endpoint.address) {
         Some(known) => {
             endpoint.root_cas.retain(|ca| !known.root_cas.contains(ca));

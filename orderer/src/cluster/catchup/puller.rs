@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use consensus::{ConsenterMetadata, ConsenterTable, Member};
@@ -33,6 +33,7 @@ pub struct Puller {
     /// Reads the consenters of a config.
     consenters: Arc<ConsenterTable>,
     limits: Limits,
+    system_config: ArcSwapOption<Bundle>,
     /// Connections shared by height probes, short block ranges and streams that follow a channel. Long ranges use
     /// dedicated connections, so that a channel with a slow disk does not delay other channels.
     shared: Mutex<BTreeMap<String, Connection>>,
@@ -88,6 +89,7 @@ impl Puller {
             tls: None,
             consenters: Arc::new(consensus::consenters(None)),
             limits,
+            system_config: ArcSwapOption::empty(),
             shared: Mutex::default(),
         }
     }
@@ -98,9 +100,33 @@ impl Puller {
         Self { consenters, ..self }
     }
 
-    /// Returns all block sources listed in `config`.
+    /// Returns all block sources listed in `config` or in the system channel's config.
     pub fn sources(&self, config: &Bundle) -> Vec<Endpoint> {
-        endpoints::sources(config, &self.consenters)
+        self.with_system(config, |config| endpoints::sources(config, &self.consenters))
+    }
+
+    /// Adds the system channel's orderers to a channel's own, which may all be gone if `config` is old.
+    pub(super) fn with_system(
+        &self,
+        config: &Bundle,
+        list: impl Fn(&Bundle) -> Vec<Endpoint>,
+    ) -> Vec<Endpoint> {
+        let mut found = list(config);
+        // The system channel's orderers have no say in a BFT channel.
+        if let Some(system) = self
+            .system_config
+            .load_full()
+            .filter(|_| !config.orderer().has_signature_quorum())
+        {
+            for endpoint in list(&system) {
+                endpoints::merge(&mut found, endpoint);
+            }
+        }
+        found
+    }
+
+    pub(crate) fn set_system_config(&self, config: Option<Arc<Bundle>>) {
+        self.system_config.store(config);
     }
 
     /// Returns the consenters in `config`, or an empty list if there are none or they cannot be read.

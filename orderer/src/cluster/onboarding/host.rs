@@ -41,6 +41,8 @@ pub enum FollowerState {
     Onboarding,
     /// The ledger contains the join block.
     Active,
+    /// The node has a system channel, and fetches no blocks until a config lists it.
+    Tracking,
 }
 
 /// Why a follower has ended.
@@ -50,6 +52,8 @@ pub enum FollowerEnd {
     Stopped,
     /// Stopped by its host after a config block.
     Consenter,
+    /// No other orderer has later blocks, so this node is still the only consenter.
+    Confirmed,
     Failed(WriteError),
     /// The follower panicked with this message.
     Panicked(String),

@@ -24,7 +24,12 @@ pub(super) fn complete(mut settings: Vec<Effective>, config: &Config) -> Vec<Eff
 
 fn derived(config: &Config) -> Vec<DerivedSetting> {
     let location = Origin::Derived("FileLedger.Location");
+    let method = match config.general.bootstrap_file {
+        Some(_) => ("file", Origin::Derived("General.GenesisMethod")),
+        None => ("none", Origin::Default),
+    };
     let mut all = vec![
+        ("General.BootstrapMethod", format!("{:?}", method.0), method.1),
         (
             "FileLedger.Location",
             path(&config.ledger.location),

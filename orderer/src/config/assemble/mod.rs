@@ -47,7 +47,7 @@ pub(super) fn config(file: &Path, values: &Values) -> Result<Config, Vec<Problem
 }
 
 fn general(assembly: &mut Assembly<'_>) -> General {
-    check_bootstrap(assembly);
+    let bootstrap_file = bootstrap_file(assembly);
     let tls = assembly.tls("General.TLS");
     let cluster = cluster(assembly, tls.as_ref());
     if tls.is_none() {
@@ -61,6 +61,7 @@ fn general(assembly: &mut Assembly<'_>) -> General {
         keepalive: assembly.keepalive("General.Keepalive"),
         connection_timeout: assembly.values.duration("General.ConnectionTimeout"),
         recv_bytes_max: assembly.size("General.MaxRecvMsgSize"),
+        bootstrap_file,
         local_msp_dir: PathBuf::from(assembly.values.text("General.LocalMSPDir")),
         local_msp_id: assembly.values.text("General.LocalMSPID").to_owned(),
         bccsp: bccsp(assembly),
@@ -123,25 +124,30 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     })
 }
 
-/// Checks the bootstrap method. Fabric v3 supports only `none`; any other method implies a system channel.
-fn check_bootstrap(assembly: &mut Assembly<'_>) {
-    let method = assembly.values.text("General.BootstrapMethod");
-    if method != "none" {
-        let what = format!(
-            "General.BootstrapMethod is '{method}', but only 'none' is supported since v3: channels are \
-             joined through the admin API"
-        );
-        assembly.problem("General.BootstrapMethod", what);
-    }
-    // `GenesisMethod` is the name that this key had before Fabric 2.0. Some Compose files still set it and expect the
-    // node to start with a channel.
-    let former = assembly.values.text("General.GenesisMethod");
-    if !["", "none"].contains(&former) {
-        assembly.warn(format!(
+/// Returns the bootstrap file if the method is `file`. The keys from before Fabric 2.0 apply if the newer ones are empty.
+fn bootstrap_file(assembly: &mut Assembly<'_>) -> Option<PathBuf> {
+    let values = assembly.values;
+    let former = values.text("General.GenesisMethod");
+    match (values.text("General.BootstrapMethod"), former) {
+        ("file", _) | ("", "file") => {
+            let key = if values.is_set("General.BootstrapFile") {
+                "General.BootstrapFile"
+            } else {
+                "General.GenesisFile"
+            };
+            return Some(values.text(key).into());
+        }
+        ("" | "none", "" | "none") => {}
+        ("" | "none", _) => assembly.warn(format!(
             "General.GenesisMethod is '{former}', but has no effect: a node starts without channels; join \
              one with `ordain channel join --block FILE`"
-        ));
+        )),
+        (method, _) => {
+            let what = format!("General.BootstrapMethod is '{method}', but must be 'none' or 'file'");
+            assembly.problem("General.BootstrapMethod", what);
+        }
     }
+    None
 }
 
 fn bccsp(assembly: &mut Assembly<'_>) -> Bccsp {

@@ -143,8 +143,8 @@ fn relations_between_keys_are_checked() {
             "General.TLS.PrivateKey is not set",
         ),
         (
-            "General: {BootstrapMethod: file}",
-            "only 'none' is supported since v3",
+            "General: {BootstrapMethod: provisional}",
+            "must be 'none' or 'file'",
         ),
         (
             "General: {BCCSP: {Default: PKCS11}}",
@@ -257,8 +257,20 @@ fn throttling_without_client_auth_causes_warning() {
 }
 
 #[test]
+fn older_bootstrap_keys_apply_only_without_newer_ones() {
+    let file = |keys: &str| good(&format!("General: {{{keys}}}")).general.bootstrap_file;
+    assert_eq!(file("BootstrapFile: /a"), None);
+    assert_eq!(file("BootstrapMethod: none, GenesisMethod: file"), None);
+    assert_eq!(file("GenesisMethod: file, GenesisFile: /b"), Some("/b".into()));
+    assert_eq!(
+        file("BootstrapMethod: file, BootstrapFile: /a, GenesisFile: /b"),
+        Some("/a".into())
+    );
+}
+
+#[test]
 fn legacy_genesis_settings_cause_warning() {
-    let config = good("General: {GenesisMethod: file, GenesisFile: genesis.block}");
+    let config = good("General: {BootstrapMethod: none, GenesisMethod: file, GenesisFile: genesis.block}");
     let message = config.warnings.join("\n");
     assert!(message.contains("ordain channel join"), "{message}");
     assert!(

@@ -208,12 +208,15 @@ impl ChainSupport {
 
     /// Returns this node's role under the current config, or under the join block while the channel is onboarding.
     pub fn configured_role(&self) -> Option<ConfiguredRole> {
-        let join = self.join.as_ref().filter(|_| self.is_onboarding());
-        let bundle = match join {
+        self.node.role(&*self.newest_config()?).ok()
+    }
+
+    /// Returns the current config, or the join block's config while the channel is onboarding.
+    pub(super) fn newest_config(&self) -> Option<Arc<configtx::Bundle>> {
+        Some(match self.join.as_ref().filter(|_| self.is_onboarding()) {
             Some(join) => Arc::clone(join.block.config()),
             None => Arc::clone(self.view.as_ref()?.rules().bundle()),
-        };
-        self.node.role(&bundle).ok()
+        })
     }
 
     /// Returns the consenters of the current config, in order; `None` if the consensus type has no members.
@@ -276,6 +279,9 @@ impl ChainSupport {
                     Health::Running => Ok((self.next_chain(current_kind, chain), rules)),
                     health => unavailable(format!("channel is {health}")),
                 }
+            }
+            (ChannelRole::Follower { reason: None, .. }, _) if self.node.system.exists() => {
+                unavailable(format!("channel {} is not serviced by me", self.channel))
             }
             // This error makes clients try another node.
             (ChannelRole::Follower { reason: None, .. }, _) => Err(ProcessError::UnknownChannel),

@@ -19,6 +19,7 @@ use crate::multichannel::channel_ledger::ChannelLedger;
 use crate::multichannel::cluster_services::{Follower, FollowerSpec};
 use crate::multichannel::error::RoleError;
 use crate::multichannel::health::Health;
+use crate::multichannel::manager::system::tracker::Tracker;
 use crate::multichannel::membership::{ConfiguredRole, StopWhenConsenter};
 use crate::multichannel::view::{ChannelError, NewestBlock};
 use crate::processor::verify_pool::panic_text;
@@ -69,6 +70,8 @@ impl ChannelRole {
 /// The role to prepare next.
 enum NextRole {
     FromConfig,
+    /// Like `FromConfig`, after other orderers have confirmed that the config is the newest.
+    Confirmed,
     Follower(FollowReason),
 }
 
@@ -86,6 +89,8 @@ enum PreparedRole {
 struct FollowReason {
     /// The id under which this node cannot participate. The node follows until a config assigns a different id.
     unusable_id: Option<ConsenterId>,
+    /// The config lists only this node, but may be outdated.
+    is_confirming: bool,
     /// The explanation shown to operators.
     reason: Option<String>,
 }
@@ -188,6 +193,7 @@ impl RoleSupervisor {
                 Ok(Ended::NotMember) => Some(self.after_not_member(&**chain)),
                 Ok(Ended::LostLog { reason }) => Some(NextRole::Follower(FollowReason {
                     unusable_id: own_id(&**chain),
+                    is_confirming: false,
                     reason: Some(reason),
                 })),
                 Err(failure) => self.failed(failure),
@@ -195,6 +201,7 @@ impl RoleSupervisor {
             ChannelRole::Follower { follower, .. } => match follower.ended().await {
                 FollowerEnd::Stopped => self.stopped(),
                 FollowerEnd::Consenter => Some(NextRole::FromConfig),
+                FollowerEnd::Confirmed => Some(NextRole::Confirmed),
                 FollowerEnd::Failed(error) => self.failed(error),
                 FollowerEnd::Panicked(message) => self.failed(format!("follower panicked: {message}")),
             },
@@ -208,6 +215,7 @@ impl RoleSupervisor {
             None => NextRole::Follower(FollowReason::default()),
             id if id == old_id => NextRole::Follower(FollowReason {
                 unusable_id: old_id,
+                is_confirming: false,
                 reason: None,
             }),
             Some(_) => NextRole::FromConfig,
@@ -258,7 +266,7 @@ impl RoleSupervisor {
         let (node, rules) = (&self.support.node, self.ledger.rules());
         let bundle = rules.bundle();
         bundle.check_supported()?;
-        if bundle.has_consortiums() {
+        if bundle.has_consortiums() && !node.system.is(bundle.channel_id()) {
             return Err(RoleError::SystemChannel);
         }
         let consensus_type = &bundle.orderer().consensus_type.kind;
@@ -270,7 +278,13 @@ impl RoleSupervisor {
             NextRole::FromConfig if self.support.is_onboarding() || !has_chain() => {
                 PreparedRole::Follower(FollowReason::default())
             }
-            NextRole::FromConfig => self.prepare_chain(&**consenter, consensus_type)?,
+            NextRole::FromConfig if node.must_confirm_sole_consenter(bundle, &**consenter) => {
+                PreparedRole::Follower(FollowReason {
+                    is_confirming: true,
+                    ..FollowReason::default()
+                })
+            }
+            NextRole::FromConfig | NextRole::Confirmed => self.prepare_chain(&**consenter, consensus_type)?,
         };
         if let PreparedRole::Follower(_) = role {
             let channel = &self.support.channel;
@@ -304,6 +318,7 @@ impl RoleSupervisor {
             Err(HandleChainError::NotMember) => Ok(PreparedRole::Follower(FollowReason::default())),
             Err(HandleChainError::LostLog { reason }) => Ok(PreparedRole::Follower(FollowReason {
                 unusable_id: self.configured_id(),
+                is_confirming: false,
                 reason: Some(reason),
             })),
             Err(error) => Err(error.into()),
@@ -338,7 +353,12 @@ impl RoleSupervisor {
         }
     }
 
-    fn follow(&self, FollowReason { unusable_id, reason }: FollowReason) {
+    fn follow(&self, cause: FollowReason) {
+        let FollowReason {
+            unusable_id,
+            is_confirming,
+            reason,
+        } = cause;
         let support = &self.support;
         let host = StopWhenConsenter {
             node: Arc::clone(&support.node),
@@ -346,11 +366,21 @@ impl RoleSupervisor {
             unusable_id: Mutex::new(unusable_id),
         };
         let join = support.join.as_ref().filter(|_| support.is_onboarding());
-        let follower = support.node.cluster.follow(FollowerSpec {
+        let spec = FollowerSpec {
             appender: Arc::clone(&self.ledger) as _,
             host: Arc::new(host),
             join: join.map(|join| join.block.clone()),
-        });
+        };
+        let follower = if support.node.system.exists() && reason.is_none() && join.is_none() {
+            Arc::new(Tracker::start(
+                Arc::clone(&support.node),
+                self.ledger.config(),
+                spec,
+                is_confirming,
+            ))
+        } else {
+            support.node.cluster.follow(spec)
+        };
         let reason = reason.map(|reason| match &support.members().unwrap_or_default()[..] {
             [first, _] if first.identity.is_none() => format!(
                 "{reason}. With two consenters there is no quorum for a config update: see `orderer ledger allow-vote --help`"

@@ -24,6 +24,9 @@ use crate::processor::{self, ProcessError, Verdict, config_update};
 impl ChannelLedger {
     /// Recomputes a CONFIG envelope from its update, against the current config.
     fn propose_again(&self, envelope: &Envelope, members: &Members) -> Result<Envelope, ProcessError> {
+        if let Some(config) = configtx::system::wrapped_config(envelope.entry()) {
+            return self.node.wrap_again(&self.rules(), &config);
+        }
         let (update, now) = (config_update::last_update(envelope)?, SystemTime::now());
         match processor::process(update, |_| Some(self.rules()), now)? {
             Verdict::Ready(_) => Err(ProcessError::NoLastUpdate),

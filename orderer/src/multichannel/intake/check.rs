@@ -8,6 +8,7 @@ use configtx::identity::BatchVerifier;
 use consensus::Chain;
 use logging::Excerpt;
 use protos::ChannelId;
+use protos::envelope::Opened;
 
 use super::{CheckedEnvelope, Checker, Refusal, Verdicts};
 use crate::metrics::MessageType;
@@ -25,6 +26,8 @@ struct Candidate {
 /// The envelopes of one stream that passed all other checks.
 struct Batch {
     candidates: Vec<Candidate>,
+    /// Envelopes for the system channel, each with its index in the batch.
+    creations: Vec<(usize, Opened)>,
     /// The rejection of the envelope after the candidates. It ends the stream, so later envelopes are ignored.
     refusal: Option<Refusal>,
 }
@@ -38,7 +41,7 @@ impl Checker for Manager {
         let mut slow = Vec::new();
         for (index, batch) in batches.into_iter().enumerate() {
             let verified = verified.by_ref().take(batch.candidates.len());
-            if batch.has_config_update() {
+            if batch.has_config_update() || !batch.creations.is_empty() {
                 slow.push((index, batch, verified.collect::<Vec<_>>()));
             } else {
                 report(index, self.verdicts(batch, verified, now));
@@ -86,12 +89,18 @@ fn verify_batches(signatures: &BatchVerifier, batches: &[Batch]) -> Vec<bool> {
 impl Manager {
     fn prepare_all(&self, channels: &Channels, envelopes: &[Bytes], now: SystemTime) -> Batch {
         let mut candidates = Vec::with_capacity(envelopes.len());
-        for envelope in envelopes {
+        let mut creations = Vec::new();
+        for (index, envelope) in envelopes.iter().enumerate() {
             match self.prepare(channels, envelope.clone(), now) {
                 Ok(candidate) => candidates.push(candidate),
                 Err(refusal) => {
+                    if let Some(request) = self.for_system_channel(channels, envelope) {
+                        creations.push((index, request));
+                        continue;
+                    }
                     return Batch {
                         candidates,
+                        creations,
                         refusal: Some(refusal),
                     };
                 }
@@ -99,6 +108,7 @@ impl Manager {
         }
         Batch {
             candidates,
+            creations,
             refusal: None,
         }
     }
@@ -133,7 +143,27 @@ impl Manager {
     fn verdicts(&self, batch: Batch, verified: impl IntoIterator<Item = bool>, now: SystemTime) -> Verdicts {
         let candidates = batch.candidates.into_iter().zip(verified);
         let verdicts = candidates.map(|(candidate, verified)| self.verdict(candidate, verified, now));
-        verdicts.chain(batch.refusal.map(Err)).collect()
+        let mut verdicts: Verdicts = verdicts.chain(batch.refusal.map(Err)).collect();
+        for (index, request) in batch.creations {
+            if verdicts.iter().take(index).all(Result::is_ok) {
+                verdicts.insert(index, self.creation_verdict(&request, now));
+            }
+        }
+        verdicts
+    }
+
+    fn creation_verdict(&self, request: &Opened, now: SystemTime) -> Result<CheckedEnvelope, Refusal> {
+        let header = &request.channel_header;
+        let kind = MessageType::from_header_type(header.r#type);
+        let checked = self.check_open().and_then(|()| self.check_creation(request, now));
+        let (channel, chain, submission) =
+            checked.map_err(|error| refuse(&header.channel_id, kind, &error))?;
+        Ok(CheckedEnvelope {
+            channel,
+            chain,
+            kind,
+            submission,
+        })
     }
 
     fn verdict(

@@ -35,6 +35,7 @@ impl Manager {
     /// has started.
     pub async fn join(self: &Arc<Self>, join: Block) -> Result<JoinedChannel, JoinError> {
         let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
+        self.check_system_join(&join)?;
         self.join_checked(join, None).await
     }
 
@@ -46,6 +47,12 @@ impl Manager {
         at: Option<Anchor>,
     ) -> Result<JoinedChannel, JoinError> {
         let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
+        self.check_system_join(&join)?;
+        if self.node.system.is(&join.channel) {
+            return Err(JoinError::refused(
+                "a system channel needs all its blocks; omit --recent",
+            ));
+        }
         self.check_joinable(&join.channel)?;
         let block = JoinBlock::read(&join.block).map_err(JoinError::invalid)?;
         let recent = self.node.cluster.fetch_recent(block, at).await;
@@ -180,7 +187,7 @@ impl Manager {
 }
 
 /// Writes the genesis block, unless the ledger has it already.
-fn put_genesis(store: &mut BlockStore, join: &Block) -> Result<(), JoinError> {
+pub(super) fn put_genesis(store: &mut BlockStore, join: &Block) -> Result<(), JoinError> {
     let genesis = SealedBlock::seal(join).map_err(JoinError::internal)?;
     if store.next_number() == BlockNumber::GENESIS {
         store.append(&genesis).map_err(JoinError::internal)?;

@@ -6,11 +6,13 @@
 //! | `ledgers` | opening ledgers, including partly corrupt or missing ones |
 //! | `join` | joining, on request or from a join file at startup |
 //! | `remove` | removing a channel with its blocks |
+//! | `system` | the system channel, and the channels that it creates |
 
 mod join;
 mod ledgers;
 mod remove;
 mod start;
+pub(crate) mod system;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -51,6 +53,7 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Manager {
     ledgers: Arc<LedgerFactory>,
     joins: JoinFiles,
+    markers: system::markers::Markers,
     node: Arc<NodeContext>,
     channels: ArcSwap<Channels>,
     /// Locked while a channel is joined or removed.

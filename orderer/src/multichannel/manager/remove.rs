@@ -26,6 +26,7 @@ use crate::multichannel::view::View;
 impl Manager {
     /// Removes `channel`. Completes when all its data is deleted.
     pub async fn remove(self: &Arc<Self>, channel: ChannelId) -> Result<(), RemoveError> {
+        self.check_system_removal(&channel)?;
         if self.get(channel.as_str()).is_none() {
             return Err(RemoveError::NoChannel);
         }
@@ -35,7 +36,7 @@ impl Manager {
         let manager = Arc::clone(self);
         // Run the removal in its own task, so that a client disconnect does not cancel it.
         let removing = tokio::spawn(async move {
-            let removed = manager.remove_whole(&channel).await;
+            let removed = manager.remove_permanently(&channel).await;
             manager.removing.lock().remove(&channel);
             removed
         });
@@ -57,7 +58,7 @@ impl Manager {
         Ok(())
     }
 
-    async fn remove_whole(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
+    pub(super) async fn remove_whole(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
         let _one_at_a_time = self.changing.lock().await;
         let channel = self.get(name.as_str()).ok_or(RemoveError::NoChannel)?;
         tracing::info!(target: LOGGER, "Removing channel {name}");

@@ -1,7 +1,7 @@
 //! Opens the data folder and every channel in it.
 
 use std::collections::{HashSet, VecDeque};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant, SystemTime};
@@ -12,7 +12,9 @@ use parking_lot::Mutex as SyncMutex;
 use protos::ChannelId;
 use tokio::sync::Mutex;
 
+use super::system::markers::Markers;
 use super::{Manager, catch_panic, forget_rest};
+use crate::cause::Cause;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::{ChainSupport, ChannelRole};
 use crate::multichannel::error::JoinError;
@@ -32,6 +34,12 @@ pub enum OpenError {
     /// A ledger folder or the ledger index cannot be opened.
     #[error(transparent)]
     Ledgers(#[from] FactoryError),
+    #[error("cannot use the folder system-channel: {0}")]
+    Markers(#[source] Cause),
+    #[error(
+        "cannot start a system channel from {file}: {source}; correct the file, or set General.BootstrapMethod to none"
+    )]
+    Bootstrap { file: PathBuf, source: Cause },
     /// The folder containing the join files cannot be used.
     #[error("cannot access the join files in {location}: {source}")]
     Joins {
@@ -41,14 +49,24 @@ pub enum OpenError {
     },
 }
 
+impl OpenError {
+    /// Returns the setting that names the unusable file or folder.
+    pub(crate) fn setting(&self) -> &'static str {
+        match self {
+            Self::Bootstrap { .. } => "General.BootstrapFile",
+            _ => "FileLedger.Location",
+        }
+    }
+}
+
 /// A channel to open at startup.
-enum StoredChannel {
+pub(super) enum StoredChannel {
     Join(JoinFile),
     Ledger(ChannelId),
 }
 
 impl StoredChannel {
-    fn channel(&self) -> &ChannelId {
+    pub(super) fn channel(&self) -> &ChannelId {
         match self {
             Self::Join(file) => &file.channel,
             Self::Ledger(channel) => channel,
@@ -72,10 +90,11 @@ impl Manager {
         let unusable = |source| joins_error(&location, source);
         let joins = JoinFiles::open(&location).map_err(unusable)?;
         let ledgers = open_ledgers(options, &|channel| Ok(forget_rest(channel, &joins, &node)?))?;
-        let join_files = joins.load().map_err(unusable)?;
+
         let manager = Self {
             ledgers: Arc::new(ledgers),
             joins,
+            markers: Markers::below(&location),
             node: Arc::new(node),
             channels: ArcSwap::default(),
             changing: Mutex::new(()),
@@ -83,7 +102,8 @@ impl Manager {
             removing: SyncMutex::default(),
             is_closed: AtomicBool::new(false),
         };
-        manager.open_all(join_files);
+        manager.bootstrap()?;
+        manager.open_all(manager.joins.load().map_err(unusable)?);
         manager.log_start();
         Ok(manager)
     }
@@ -97,6 +117,7 @@ impl Manager {
         let ledgers = self.ledgers.channels().into_iter();
         let ledgers = ledgers.filter(|channel| !joined.contains(channel) && !lost.contains(channel));
         to_open.extend(ledgers.map(StoredChannel::Ledger));
+        self.open_system_channel(&mut to_open);
         let threads = OPENERS_MAX.min(to_open.len());
         let to_open = SyncMutex::new(to_open);
         let opened = SyncMutex::new(Vec::new());
@@ -121,7 +142,7 @@ impl Manager {
     }
 
     /// Opens one channel. Returns `None` if its ledger is empty.
-    fn open_one(&self, one: StoredChannel) -> Option<Arc<ChainSupport>> {
+    pub(super) fn open_one(&self, one: StoredChannel) -> Option<Arc<ChainSupport>> {
         let channel = one.channel().clone();
         let opened = catch_panic(|| match one {
             StoredChannel::Join(file) => Some(self.join_or_open(file)),
@@ -180,6 +201,10 @@ impl Manager {
             }
         }
         let count = channels.len();
+        if let Some(system) = self.system_channel_id() {
+            tracing::info!(target: LOGGER, "Starting with system channel {system}, number of application channels: {}", count - 1);
+            return;
+        }
         tracing::info!(
             target: LOGGER,
             "Registrar initializing without a system channel, number of application channels: {count}, \

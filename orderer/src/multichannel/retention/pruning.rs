@@ -59,6 +59,8 @@ pub enum PruneError {
          with --older-than"
     )]
     NoWindow,
+    #[error("cannot prune the system channel: its blocks define the other channels")]
+    SystemChannel,
     #[error("cannot prune: the channel is not healthy on this node")]
     Stopped,
     #[error("another archive operation is in progress{NEXT}try again later")]
@@ -133,6 +135,9 @@ impl Pruning {
     /// Prunes at an operator's request. Performs blocking I/O.
     pub fn on_request(mut self, request: PruneRequest) -> Result<PruneReport, PruneError> {
         let node = Arc::clone(&self.retention().node);
+        if self.is_system_channel() {
+            return Err(PruneError::SystemChannel);
+        }
         let window = request.window.or(node.window).ok_or(PruneError::NoWindow)?;
         let _work = node.work.try_lock_for(WAIT_MAX).ok_or(PruneError::Busy)?;
         self.begin_turn(request)?;
@@ -158,9 +163,13 @@ impl Pruning {
     pub(super) fn by_settings(mut self) -> Result<PruneReport, PruneError> {
         let node = Arc::clone(&self.retention().node);
         let work = node.work.lock();
-        let report = node.watched(|| self.turn(node.window));
+        let report = node.watched(|| self.turn(node.window.filter(|_| !self.is_system_channel())));
         parking_lot::MutexGuard::unlock_fair(work);
         report
+    }
+
+    fn is_system_channel(&self) -> bool {
+        self.view.rules().bundle().has_consortiums()
     }
 
     fn turn(&mut self, window: Option<Window>) -> Result<PruneReport, PruneError> {

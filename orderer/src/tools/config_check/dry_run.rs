@@ -18,6 +18,7 @@ use super::resources;
 use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
 use crate::config::{Config, Environment, Listen, ServerTls};
+use crate::multichannel::manager::system::bootstrap;
 use crate::server::expiry::{files, warnings::ExpiryWarnings};
 use crate::server::foreign;
 use crate::server::local_msp::{self, LocalMspError};
@@ -35,6 +36,7 @@ pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
     findings.extend(listeners(config));
     findings.push(calls(config));
     findings.extend(folders(config));
+    findings.extend(bootstrap_block(config));
     if let Some(location) = &config.ledger.archive {
         findings.extend(archive::findings(location, &config.ledger.location, environment));
     }
@@ -47,6 +49,21 @@ pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
     }
     findings.extend(names::certificates_without_names(config));
     findings
+}
+
+/// A node that has ledgers starts without the block.
+fn bootstrap_block(config: &Config) -> Option<Finding> {
+    let file = config.general.bootstrap_file.as_ref()?;
+    let ledgers = ledger::foreign::entries(&config.ledger.location.join("chains")).ok()?;
+    ledgers.is_empty().then(|| match bootstrap::read_block(file) {
+        Ok((channel, _)) => ok(format!(
+            "General.BootstrapFile: a config block of the system channel {channel}"
+        )),
+        Err(error) => problem(
+            Code::InvalidSetting,
+            format!("General.BootstrapFile: {}: {error}", file.display()),
+        ),
+    })
 }
 
 fn tls_code(error: &TlsError) -> Code {

@@ -4,7 +4,7 @@
 //! chains/<channel>/blockfile_* ──> FabricBlocks ──> verified ──> a channel here
 //!                                                          └─ this node is a consenter, all members stopped ──> a raft log
 //! pendingops/join/<channel>.join ─ no blocks yet ──> reported; must be joined again
-//! chains/<system channel>/ ─ skipped and reported
+//! chains/<system channel>/ ─ imported last under `BootstrapMethod: file`; otherwise skipped and reported
 //! ```
 
 use std::mem;
@@ -54,7 +54,10 @@ pub(super) fn run(
     target: &Folder,
     json: bool,
 ) -> Result<(), Failure> {
-    let source = Source::open(arguments)?;
+    let mut source = Source::open(arguments)?;
+    if target.accepts_system_channel() {
+        source.channels.append(&mut source.system);
+    }
     let config = target.config.as_ref().ok_or_else(|| {
         Failure::new("--fabric requires the node's orderer.yaml; the data folder alone is not sufficient")
             .hint("pass --config FILE instead of --location")
@@ -70,7 +73,7 @@ pub(super) fn run(
     let factory = target.open()?;
     let logs = Logs::open(members, config, true)?;
     for channel in &source.channels {
-        print_report(&source.move_channel(channel, &factory, &logs)?, json)?;
+        print_report(&source.move_channel(channel, &factory, target, &logs)?, json)?;
     }
     source.print_skipped(json);
     Ok(())
@@ -131,7 +134,7 @@ impl Source {
         Ok(())
     }
 
-    /// Skips the Fabric 2 system channel, which this node does not use and which would keep it from becoming ready.
+    /// Separates the system channel from the other channels.
     fn skip_system_channel(&mut self) -> Result<(), Failure> {
         for channel in mem::take(&mut self.channels) {
             let first = self.open_blocks(&channel)?.next();
@@ -150,7 +153,8 @@ impl Source {
     fn print_skipped(&self, json: bool) {
         for channel in &self.system {
             let text = format!(
-                "skipping channel {channel}: it is the system channel, which was removed in Fabric 3"
+                "skipping channel {channel}: it is the system channel, and General.BootstrapMethod is not 'file'\n  \
+                 next: if other nodes keep the system channel, change that setting and import it with --channel {channel}"
             );
             if json {
                 eprintln!("{text}");
@@ -208,10 +212,13 @@ impl Source {
         &self,
         channel: &ChannelId,
         factory: &LedgerFactory,
+        target: &Folder,
         logs: &Logs<'_>,
     ) -> Result<ImportReport, Failure> {
         let (mut blocks, bar) = self.blocks(channel)?;
-        let taken = take(factory, Some(channel.clone()), &mut || next(&mut blocks, &bar))?;
+        let taken = take(factory, target, Some(channel.clone()), &mut || {
+            next(&mut blocks, &bar)
+        })?;
         bar.finish_and_clear();
         let imported = ImportReport {
             channel: channel.to_string(),

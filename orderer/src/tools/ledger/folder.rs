@@ -75,6 +75,12 @@ impl FolderArguments {
 }
 
 impl Folder {
+    pub(super) fn accepts_system_channel(&self) -> bool {
+        self.config
+            .as_ref()
+            .is_some_and(|config| config.general.bootstrap_file.is_some())
+    }
+
     /// Returns the settings, or an error stating that `what` requires them.
     pub(super) fn settings(&self, what: &str) -> Result<&Config, Failure> {
         self.config.as_ref().ok_or_else(|| {

@@ -90,7 +90,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let factory = folder.open()?;
     let logs = members.open_logs(&folder)?;
-    let taken = take(&factory, None, &mut next)?;
+    let taken = take(&factory, &folder, None, &mut next)?;
     let imported = ImportReport {
         channel: taken.channel.to_string(),
         height: taken.height().0,

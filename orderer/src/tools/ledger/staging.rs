@@ -9,8 +9,10 @@ use ledger::{ChainImport, ImportError, LedgerFactory};
 use protos::{ChannelId, Height, SealedBlock};
 use serde::Serialize;
 
+use super::folder::Folder;
 use super::sequence::{Job, Sequence};
 use super::{damaged, pipeline, print_line};
+use crate::multichannel::manager::system::markers::Markers;
 
 /// Number of bytes written between syncs. This limit bounds memory usage.
 const SYNC_BYTES: usize = 32 << 20;
@@ -34,6 +36,7 @@ impl StagedChain<'_> {
 /// error.
 pub(super) fn take<'a>(
     factory: &'a LedgerFactory,
+    target: &Folder,
     channel: Option<ChannelId>,
     next: &mut dyn FnMut() -> Result<Option<SealedBlock>, Failure>,
 ) -> Result<StagedChain<'a>, Failure> {
@@ -59,9 +62,8 @@ pub(super) fn take<'a>(
     )?;
     writing.sync()?;
     let sequence = sequence.into_inner();
-    if sequence.bundle().is_some_and(Bundle::has_consortiums) {
-        let what = "cannot import a system channel: system channels were removed in Fabric 3";
-        return Err(Failure::new(what).hint("nothing was imported; import the other channels"));
+    if let Some(system) = sequence.bundle().filter(|config| config.has_consortiums()) {
+        mark_system_channel(system, target)?;
     }
     match (
         sequence.channel().cloned(),
@@ -77,6 +79,25 @@ pub(super) fn take<'a>(
         }),
         _ => Err(damaged("there are no blocks to import")),
     }
+}
+
+fn mark_system_channel(config: &Bundle, target: &Folder) -> Result<(), Failure> {
+    let refused = |cause: &dyn std::fmt::Display| {
+        Failure::new(format!(
+            "cannot import the system channel {}: {cause}",
+            config.channel_id()
+        ))
+    };
+    if !target.accepts_system_channel() {
+        return Err(refused(&"General.BootstrapMethod is not 'file'")
+            .hint("change that setting and pass --config FILE, or import only the other channels"));
+    }
+    if !configtx::system::supports_consensus(config) {
+        return Err(refused(&"it must use solo or etcdraft"));
+    }
+    Markers::below(&target.location)
+        .set_system(config.channel_id())
+        .map_err(|error| refused(&error))
 }
 
 struct ImportWriter<'a> {

@@ -13,10 +13,9 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer as _};
 
 use super::EditError;
 use super::group::{Group, decode};
-use super::organisation::no_organisation;
+use super::organisation::{no_organisation, parents};
 
 const X509: i32 = 0;
-const PARTS: [&str; 2] = [keys::ORDERER, keys::APPLICATION];
 
 /// Replaces an organisation's CAs, administrators and roles with those in `settings`.
 ///
@@ -82,11 +81,9 @@ fn change_msp(
     name: &str,
     change: impl Fn(&str, &mut FabricMspConfig) -> Result<(), EditError>,
 ) -> Result<Config, EditError> {
-    let id = id_of(&mut config, name)?;
-    for part in PARTS {
-        let Ok(parent) = Group::find(&mut config, &[part]) else {
-            continue;
-        };
+    let id = id_of(&config, name)?;
+    for (part, _) in parents(&config.clone()).into_iter().rev() {
+        let parent = Group::find(&mut config, &part)?;
         for (org, group) in &mut parent.content.groups {
             let path = format!("{}/{org}", parent.path);
             if msp_id(&path, group)? == id {
@@ -118,10 +115,10 @@ fn change_in(
 }
 
 /// Returns the MSP id of the organisation `name`, searching application organisations first.
-fn id_of(config: &mut Config, name: &str) -> Result<String, EditError> {
-    for part in PARTS.into_iter().rev() {
-        if let Ok(org) = Group::find(config, &[part, name]) {
-            return msp_id(&org.path, org.content);
+fn id_of(config: &Config, name: &str) -> Result<String, EditError> {
+    for (part, parent) in parents(config) {
+        if let Some(org) = parent.groups.get(name) {
+            return msp_id(&format!("/Channel/{}/{name}", part.join("/")), org);
         }
     }
     Err(no_organisation(config, name))

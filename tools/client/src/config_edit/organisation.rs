@@ -37,7 +37,27 @@ pub fn add_organisation(
     name: &str,
     group: ConfigGroup,
 ) -> Result<Config, EditError> {
-    let parent = Group::find(&mut config, &[part.group()])?;
+    insert(&mut Group::find(&mut config, &[part.group()])?, name, group)?;
+    Ok(config)
+}
+
+/// Adds the organisation `name` to a consortium of a system channel. Anchor peers in `group` are omitted.
+pub fn add_to_consortium(
+    mut config: Config,
+    consortium: &str,
+    name: &str,
+    mut group: ConfigGroup,
+) -> Result<Config, EditError> {
+    group.values.remove(keys::ANCHOR_PEERS);
+    insert(
+        &mut Group::find(&mut config, &[keys::CONSORTIUMS, consortium])?,
+        name,
+        group,
+    )?;
+    Ok(config)
+}
+
+fn insert(parent: &mut Group<'_>, name: &str, group: ConfigGroup) -> Result<(), EditError> {
     let path = parent.path_of(name);
     tree::check_key(name).map_err(|reason| EditError::Name {
         path: parent.path.clone(),
@@ -48,7 +68,7 @@ pub fn add_organisation(
         return Err(EditError::Exists { path });
     }
     parent.content.groups.insert(name.to_owned(), group);
-    Ok(config)
+    Ok(())
 }
 
 /// Removes an organisation from one part of the channel.
@@ -56,8 +76,18 @@ pub fn add_organisation(
 /// The last organisation cannot be removed, because the organisations' administrators administer the group. Neither can
 /// an organisation with BFT consenters. Raft consenters belong to no organisation in the config; nodes reject the
 /// removal of a consenter's CA.
-pub fn remove_organisation(mut config: Config, part: Part, name: &str) -> Result<Config, EditError> {
-    let parent = Group::find(&mut config, &[part.group()])?;
+pub fn remove_organisation(config: Config, part: Part, name: &str) -> Result<Config, EditError> {
+    remove(config, &[part.group()], name)
+}
+
+/// Removes an organisation from a consortium. The last one stays, because anyone may create channels in an empty
+/// consortium.
+pub fn remove_from_consortium(config: Config, consortium: &str, name: &str) -> Result<Config, EditError> {
+    remove(config, &[keys::CONSORTIUMS, consortium], name)
+}
+
+fn remove(mut config: Config, from: &[&str], name: &str) -> Result<Config, EditError> {
+    let parent = Group::find(&mut config, from)?;
     let path = parent.path_of(name);
     let Some(org) = parent.content.groups.get(name) else {
         return Err(no_organisation(&config, name));
@@ -65,7 +95,7 @@ pub fn remove_organisation(mut config: Config, part: Part, name: &str) -> Result
     if parent.content.groups.len() == 1 {
         return Err(EditError::LastOrganisation { path });
     }
-    if part == Part::Orderer {
+    if from == [keys::ORDERER] {
         let id = msp_id(&path, org)?;
         let consenters: Orderers = parent.value_or_default(keys::ORDERERS)?;
         let own = consenters.consenter_mapping.iter().filter(|one| one.msp_id == id);
@@ -134,13 +164,30 @@ fn org_of<'a>(
     Group::find(config, &[part.group()])?.child(name).map_err(missing)
 }
 
+/// Returns the groups that contain organisations, each with its path below the root.
+pub(super) fn parents(config: &Config) -> Vec<(Vec<&str>, &ConfigGroup)> {
+    let mut parents = Vec::new();
+    for (name, group) in config.channel_group.iter().flat_map(|root| &root.groups) {
+        if name == keys::CONSORTIUMS {
+            parents.extend(
+                group
+                    .groups
+                    .iter()
+                    .map(|(name, group)| (vec![keys::CONSORTIUMS, name], group)),
+            );
+        } else {
+            parents.push((vec![name.as_str()], group));
+        }
+    }
+    parents
+}
+
 pub(super) fn organisations(config: &Config) -> Vec<String> {
-    let root = config.channel_group.as_ref();
-    let groups = root.into_iter().flat_map(|root| &root.groups);
-    let parts = groups.filter(|(name, _)| [keys::ORDERER, keys::APPLICATION].contains(&name.as_str()));
-    let paths = parts.flat_map(|(part, group)| {
-        let path = move |name| format!("/{}/{part}/{name}", tree::ROOT);
-        group.groups.keys().map(path)
+    let paths = parents(config).into_iter().flat_map(|(parent, group)| {
+        group
+            .groups
+            .keys()
+            .map(move |name| format!("/{}/{}/{name}", tree::ROOT, parent.join("/")))
     });
     paths.collect()
 }

@@ -33,7 +33,7 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
-use configtx::genesis::{application_org_group, orderer_org_group};
+use configtx::genesis::{application_group, application_org_group, orderer_org_group};
 use configtx::keys;
 use protos::wire::common::ConfigGroup;
 
@@ -99,19 +99,51 @@ impl ConfigtxFile {
     /// Returns an error if the profile is missing, incomplete or inconsistent, or a referenced file is missing or
     /// unusable.
     pub fn profile(&self, name: &str) -> Result<ReadProfile, ConfigtxError> {
-        let Some(section) = self.root.profiles.get(name) else {
-            return Err(ConfigtxError::NoProfile {
-                file: self.file.clone(),
-                name: name.to_owned(),
-                known: self.root.profiles.keys().cloned().collect(),
-            });
-        };
+        let section = self.section(name)?;
         let mut converter = Converter::new(&self.file);
         let profile = converter.profile(section).map_err(|fault| self.at(fault))?;
         Ok(ReadProfile {
             profile,
             warnings: converter.warnings,
         })
+    }
+
+    /// Returns the consortium and the `Application` group of the profile `name`, for a channel creation request. The
+    /// organisations' groups are empty, so their files are not needed.
+    ///
+    /// # Errors
+    /// Returns an error if the profile, its consortium or its `Application` section is missing or incomplete.
+    pub fn creation(&self, name: &str) -> Result<(String, ConfigGroup), ConfigtxError> {
+        let section = self.section(name)?;
+        let consortium = section.consortium.text.clone();
+        let Some(application) = section.application.as_ref().filter(|_| !consortium.is_empty()) else {
+            return Err(self.at(section
+                .at
+                .invalid("a channel creation request requires a Consortium and an Application section")));
+        };
+        let settings = Converter::application_settings(application).map_err(|fault| self.at(fault))?;
+        let mut group = application_group(&settings).map_err(|source| ConfigtxError::Genesis {
+            file: self.file.clone(),
+            source,
+        })?;
+        group.groups.extend(
+            application
+                .organizations
+                .iter()
+                .map(|org| (org.name.text.clone(), foreign_group())),
+        );
+        Ok((consortium, group))
+    }
+
+    fn section(&self, name: &str) -> Result<&sections::Profile, ConfigtxError> {
+        self.root
+            .profiles
+            .get(name)
+            .ok_or_else(|| ConfigtxError::NoProfile {
+                file: self.file.clone(),
+                name: name.to_owned(),
+                known: self.root.profiles.keys().cloned().collect(),
+            })
     }
 
     /// Returns the config group for the organisation `name` in the `Organizations` list. The organisation is treated as

@@ -199,9 +199,7 @@ impl GenesisSpec {
             },
             application: Some(ApplicationProfile {
                 organizations: read_orgs(&self.application_orgs, application_org_policies, &mut warnings)?,
-                policies: application_policies(),
-                capabilities: Some(only("V2_5")),
-                acls: BTreeMap::new(),
+                ..default_application()
             }),
             ..Profile::default()
         };
@@ -213,6 +211,16 @@ impl GenesisSpec {
         let profile = self.profile()?.profile;
         let nonce = rand::random();
         Ok(genesis_block(&profile, self.channel.as_str(), nonce, now)?)
+    }
+}
+
+/// Returns the default `Application` section, without organisations.
+pub fn default_application() -> ApplicationProfile {
+    ApplicationProfile {
+        organizations: Vec::new(),
+        policies: application_policies(),
+        capabilities: Some(only("V2_5")),
+        acls: BTreeMap::new(),
     }
 }
 

@@ -12,7 +12,7 @@ use configtx::capability::{ChannelCapabilities, OrdererCapabilities};
 use configtx::consensus_metadata::SOLO;
 use configtx::genesis::{CapabilityNames, Consensus, Organization, Profile};
 use configtx::identity::{Certificate, IdentityError, MspLevel, MspManager, TlsCertificateError};
-use configtx::join::check_join_block;
+use configtx::join::check_bootstrap_block;
 use configtx::known_good;
 use configtx::validator::consenters::{self, Problem};
 use protos::ChannelId;
@@ -43,10 +43,10 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
         review.organizations(&parent, organizations, channel_capabilities.msp_level());
     }
     if profile.consortiums.is_some() {
-        let past = "this section makes it a system channel block, which orderers since v3 do not support";
+        let past = "this section makes it a system channel block, which needs General.BootstrapMethod: file; Fabric v3 does not support it";
         review.add_warning("/Channel/Consortiums", past);
     }
-    match check_join_block(block) {
+    match check_bootstrap_block(block) {
         Ok(config) => {
             review.consenter_entries(&config);
             review.solo_endpoints(&config);

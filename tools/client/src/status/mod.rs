@@ -93,6 +93,8 @@ pub struct ChannelStatus {
 pub const UNREACHABLE: &str = "unreachable";
 /// State of a node with unknown channels.
 pub const ALIVE: &str = "alive";
+/// The relation of a node that has a system channel to a channel that it does not serve.
+const TRACKER: &str = "config-tracker";
 const READY: &str = "ready";
 const NOT_READY: &str = "not_ready";
 
@@ -202,7 +204,9 @@ fn compare(mut nodes: Vec<NodeStatus>) -> ClusterStatus {
     for channel in nodes.iter_mut().flat_map(|node| &mut node.channels) {
         let info = &channel.said.info;
         let highest = heights.get(&info.name).copied().unwrap_or_default();
-        channel.lag = highest.saturating_sub(info.height).max(channel.said.behind);
+        if info.consensus_relation != TRACKER {
+            channel.lag = highest.saturating_sub(info.height).max(channel.said.behind);
+        }
     }
     nodes.iter_mut().for_each(add_stalled);
     add_missing_channels(&mut nodes);

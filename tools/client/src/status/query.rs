@@ -134,7 +134,7 @@ async fn version(operations: Option<&OperationsClient>) -> Option<String> {
 
 async fn channels(admin: &AdminClient) -> Result<Vec<ChannelStatus>, AdminError> {
     let mut channels = Vec::new();
-    for entry in admin.list().await?.channels {
+    for entry in admin.all_channels().await? {
         let name = ChannelId::parse(&entry.name).map_err(|error| AdminError::Malformed {
             reason: error.to_string(),
         })?;
@@ -157,7 +157,8 @@ pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
         .consensus
         .as_ref()
         .and_then(|consensus| consensus.trouble.clone());
-    let inactive = (info.status != "active").then(|| format!("the channel is {}", info.status));
+    let inactive = (info.status != "active" && info.consensus_relation != super::TRACKER)
+        .then(|| format!("the channel is {}", info.status));
     let fault = info
         .reason
         .clone()

@@ -70,6 +70,13 @@ pub struct Organisation {
     pub identities: OrgSpec,
 }
 
+/// A system channel, with one consortium of all client organisations.
+#[derive(Clone, Debug)]
+pub struct SystemSpec {
+    pub channel: ChannelId,
+    pub consortium: String,
+}
+
 /// Describes a node. All its listeners use the same host.
 #[derive(Clone, Debug)]
 pub struct NodeSpec {
@@ -109,12 +116,22 @@ fn write_error(path: &Path) -> impl FnOnce(io::Error) -> NetworkError {
 
 /// Creates the network in `folder`, which may contain other files.
 pub fn make(folder: &Path, spec: &NetworkSpec, now: SystemTime) -> Result<(), NetworkError> {
+    make_with_system(folder, spec, None, now)
+}
+
+/// Like [`make`]. With a system channel, the nodes start from that channel's block, and `spec.channel` is not created.
+pub fn make_with_system(
+    folder: &Path,
+    spec: &NetworkSpec,
+    system: Option<&SystemSpec>,
+    now: SystemTime,
+) -> Result<(), NetworkError> {
     let network = Network { folder, spec };
     let parts = network.parts();
     if let Some(path) = parts.iter().find(|path| path.symlink_metadata().is_ok()) {
         return Err(NetworkError::Exists { path: path.clone() });
     }
-    let made = network.make(now);
+    let made = network.make(system, now);
     if made.is_err() {
         for path in &parts {
             remove(path);
@@ -148,13 +165,16 @@ struct Network<'a> {
 }
 
 impl Network<'_> {
-    fn make(&self, now: SystemTime) -> Result<(), NetworkError> {
+    fn make(&self, system: Option<&SystemSpec>, now: SystemTime) -> Result<(), NetworkError> {
         let connection = self.connection(self.spec.clients.first())?;
         let manifest = self.make_identities(now)?;
-        genesis::write_block(&genesis_file(self.folder), &self.genesis(&manifest, now)?)?;
+        let block = self.genesis(&manifest, system, now)?;
+        if system.is_none() {
+            genesis::write_block(&genesis_file(self.folder), &block)?;
+        }
         let maker = self.maker();
         for node in &self.spec.nodes {
-            maker.make(node)?;
+            maker.make(node, system.map(|_| &block))?;
         }
         Ok(connection.write(&connection_file(self.folder))?)
     }
@@ -172,7 +192,12 @@ impl Network<'_> {
         Ok(manifest)
     }
 
-    fn genesis(&self, manifest: &Manifest, now: SystemTime) -> Result<Block, GenesisSpecError> {
+    fn genesis(
+        &self,
+        manifest: &Manifest,
+        system: Option<&SystemSpec>,
+        now: SystemTime,
+    ) -> Result<Block, GenesisSpecError> {
         let (spec, root) = (self.spec, self.folder.join(CRYPTO));
         let maker = self.maker();
         let node = |name: &str| spec.nodes.iter().find(|node| maker.common_name(node) == name);
@@ -194,12 +219,12 @@ impl Network<'_> {
                 ..etcdraft::Options::default()
             });
         }
-        Ok(genesis_block(
-            &profile,
-            spec.channel.as_str(),
-            rand::random(),
-            now,
-        )?)
+        if let Some(system) = system {
+            let members = profile.application.take().unwrap_or_default().organizations;
+            profile.consortiums = Some([(system.consortium.clone(), members)].into());
+        }
+        let name = system.map_or(&spec.channel, |system| &system.channel);
+        Ok(genesis_block(&profile, name.as_str(), rand::random(), now)?)
     }
 
     fn maker(&self) -> NodeMaker<'_> {

@@ -10,6 +10,7 @@ use client::HostPort;
 use client::connection_file::{ConnectionFile, OrdererAddresses};
 use client::crypto::{self, KeyType, Manifest, ManifestOrg, OrgPaths, OrgSpec};
 use configtx::identity::Certificate;
+use protos::wire::common::Block;
 
 use super::files::{CRYPTO, KEYS, SETTINGS, connection_file, is_local};
 use super::{NetworkError, NodeSpec, names_of, remove, write_error};
@@ -45,7 +46,7 @@ impl NodeMaker<'_> {
     }
 
     /// Writes a node's settings and moves its keys next to them, so that the folder can be copied to another machine.
-    pub(super) fn make(&self, node: &NodeSpec) -> Result<(), NetworkError> {
+    pub(super) fn make(&self, node: &NodeSpec, bootstrap: Option<&Block>) -> Result<(), NetworkError> {
         let folder = self.folder.join(&node.folder);
         fs::create_dir_all(&folder).map_err(write_error(&folder))?;
         let (paths, name) = (self.paths(), self.common_name(node));
@@ -53,7 +54,16 @@ impl NodeMaker<'_> {
             move_and_link(&made, self.folder, &node.folder).map_err(write_error(&made))?;
         }
         let settings = folder.join(SETTINGS);
-        fs::write(&settings, self.settings(node).to_string()).map_err(write_error(&settings))
+        let mut text = self.settings(node).to_string();
+        if let Some(block) = bootstrap {
+            client::genesis::write_block(&folder.join("system.block"), block)?;
+            text = text.replacen(
+                "General:\n",
+                "General:\n  BootstrapMethod: file\n  BootstrapFile: system.block\n",
+                1,
+            );
+        }
+        fs::write(&settings, text).map_err(write_error(&settings))
     }
 
     fn settings(&self, node: &NodeSpec) -> NodeSettings {
@@ -129,7 +139,7 @@ pub fn add_node(
     }
     let made = maker
         .extend(node, now)
-        .and_then(|()| maker.make(node))
+        .and_then(|()| maker.make(node, None))
         .and_then(|()| list(folder, organisation, name, node));
     if made.is_err() {
         for path in &new {

@@ -4,18 +4,20 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use client::ConnectionFile;
+use client::config_update::UpdateEnvelope;
 use client::genesis::write_block;
 use client::participation::{AdminClient, AdminError, BlockChoice};
 use configtx::Bundle;
 use configtx::block_verify::verify_content;
 use configtx::genesis::genesis_block_like;
 use configtx::orderer_config::ConsensusState;
-use configtx::validator::consenters::entries;
+use configtx::validator::consenters::{address, entries};
 use protos::{ChannelId, SealedBlock};
 use serde_json::json;
 
 use super::arguments::ChannelArgs;
 use super::{await_response, join_checks};
+use crate::config::creation;
 use crate::connect::connection_file;
 use crate::deliver::read_block;
 use crate::{Failure, admin_tls, membership, output};
@@ -29,6 +31,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 ///
 /// The connection file must list all consenters, and all listed nodes must be running. If the command is interrupted,
 /// run it again. To create a channel with different members, use ordain genesis and ordain channel join.
+///
+/// If the network has a system channel, the command sends one signed request instead, and needs no admin listener. The
+/// consenters and batch settings then come from the system channel.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel create payments
@@ -50,6 +55,8 @@ pub(super) struct Args {
     /// ./connection.json].
     #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
+    #[command(flatten)]
+    request: creation::RequestArgs,
 }
 
 /// A node listed in the connection file.
@@ -69,6 +76,12 @@ impl Args {
             Failure::usage("no connection file specified")
                 .hint("run the command in the network's folder, or pass -c FILE")
         })?;
+        if let Some(request) = self.request.plan(&file, self.from.as_ref(), &channel).await? {
+            if self.request.write(&request, &file)? {
+                return Ok(());
+            }
+            return create_by_request(&file, &request, self.output, self.timeout).await;
+        }
         let source = self.from.map_or_else(|| file.channel_id(), Ok)?;
         let nodes = survey(&file, &source, &channel).await?;
         let config = agreed_config(&nodes, &source, self.timeout).await?;
@@ -82,7 +95,8 @@ impl Args {
         let admins: Vec<_> = members.iter().map(|node| node.admin.clone()).collect();
         join_checks::check(genesis.bytes(), &admins, Some(&file)).await?;
         let path = self.output.unwrap_or_else(|| format!("{channel}.block").into());
-        save(&path, &genesis, &channel)?;
+        check_replaceable(&path, &channel)?;
+        write_block(&path, &genesis.decode()?)?;
         for node in members.iter().filter(|node| !node.has_joined) {
             join(node, &genesis).await?;
         }
@@ -97,6 +111,27 @@ impl Args {
             &json!({"channel": channel.as_str(), "from": source.as_str(), "nodes": addresses, "genesis": path.to_string_lossy()}),
         )
     }
+}
+
+async fn create_by_request(
+    file: &ConnectionFile,
+    request: &UpdateEnvelope,
+    output: Option<PathBuf>,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let channel = request.channel();
+    let expected = file.genesis.clone().filter(|_| file.channel == channel.as_str());
+    let path = output
+        .or(expected)
+        .unwrap_or_else(|| format!("{channel}.block").into());
+    check_replaceable(&path, channel)?;
+    let genesis = creation::submit(file, request, timeout).await?;
+    write_block(&path, &genesis.decode()?)?;
+    let nodes: Vec<_> = entries(&verified_config(&genesis)?).iter().map(address).collect();
+    output::result(
+        format_args!("created channel {channel}\ngenesis block: {}", path.display()),
+        &json!({"channel": channel.as_str(), "nodes": nodes, "genesis": path.to_string_lossy()}),
+    )
 }
 
 /// Queries all nodes. Fails if a node does not respond, because that node may already have a channel of this name, with
@@ -219,9 +254,8 @@ async fn interrupted_genesis(
     Ok(block)
 }
 
-/// Saves the genesis block. An existing file is replaced only if it holds a block from an earlier channel with the same
-/// name.
-fn save(path: &Path, genesis: &SealedBlock, channel: &ChannelId) -> Result<(), Failure> {
+/// An existing file is replaced only if it holds a block from an earlier channel with the same name.
+fn check_replaceable(path: &Path, channel: &ChannelId) -> Result<(), Failure> {
     let existing = read_block(path).and_then(|block| verified_config(&block));
     if path.exists() && !existing.is_ok_and(|config| config.channel_id() == channel) {
         return Err(Failure::new(format!(
@@ -230,7 +264,7 @@ fn save(path: &Path, genesis: &SealedBlock, channel: &ChannelId) -> Result<(), F
         ))
         .hint("specify another file with --output"));
     }
-    Ok(write_block(path, &genesis.decode()?)?)
+    Ok(())
 }
 
 /// Nodes are joined in order and the first rejection stops the command, so two concurrent runs cannot mix their genesis

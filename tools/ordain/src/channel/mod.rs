@@ -54,7 +54,7 @@ enum Action {
     Join(join::Args),
     /// List the channels of a node: name, relation, status, height.
     ///
-    /// With --json, prints the node's raw list, which contains only the names.
+    /// With --json, prints the node's raw list, which contains only the names of the application channels.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Examples:
@@ -89,7 +89,7 @@ enum Action {
     ///
     /// The other nodes and the channel config are unaffected; use ordain config remove-consenter to change the config.
     /// The data cannot be restored, so the command asks for confirmation. The node can rejoin a channel with that name
-    /// immediately.
+    /// immediately. Removing a system channel also removes the channels that the node does not serve.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Examples:
@@ -140,7 +140,7 @@ fn as_osnadmin(admin: clap::Arg) -> clap::Arg {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         match self.action {
-            Action::Create(args) => args.run().await,
+            Action::Create(args) => Box::pin(args.run()).await,
             Action::Join(args) => args.run().await,
             Action::List { channel: None, admin } => list(admin).await,
             Action::List {
@@ -192,11 +192,11 @@ fn read(path: &Path) -> Result<Bytes, Failure> {
 async fn list(admin: AdminArgs) -> Result<(), Failure> {
     let json = admin.json;
     let client = admin.any().await?;
-    let list = await_response(&client, client.list()).await?;
     if json {
-        return output::json(&list);
+        return output::json(&await_response(&client, client.list()).await?);
     }
-    for entry in &list.channels {
+    let channels = await_response(&client, client.all_channels()).await?;
+    for entry in &channels {
         let channel = ChannelId::parse(&entry.name).map_err(Failure::new)?;
         match client.info(&channel).await {
             Ok(info) => print_info(&info, false)?,
@@ -205,7 +205,7 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
             Err(error) => return Err(error.into()),
         }
     }
-    if list.channels.is_empty() {
+    if channels.is_empty() {
         eprintln!("the node has no channels; join one with ordain channel join");
     }
     Ok(())

@@ -6,11 +6,11 @@ use configtx::Bundle;
 
 use super::super::connect::ConnectionArgs;
 use super::super::{Failure, output};
-use super::file;
 use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::session::Session;
 use super::show::ShowArgs;
+use super::{creation, file};
 
 /// Show the changes in an update file, the signatures it requires, and the signatures it already has.
 #[derive(Debug, clap::Args)]
@@ -33,6 +33,9 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let update = file::update(&self.file)?;
+        if let Some(summary) = creation::Summary::new(&update) {
+            return output::result(summary.text, &summary.json);
+        }
         let (current, session) = if let Some(path) = &self.config {
             let config = file::config(path)?.config;
             let current = Bundle::new(update.channel().clone(), config).map_err(|error| {

@@ -12,6 +12,7 @@
 //! | `task` | the steps that all tasks share |
 //! | `preflight` | the check of the resulting config, which all commands share |
 //! | `migrate` | the sequence of updates that changes the consensus type |
+//! | `creation` | requests that create a channel through the system channel |
 //! | `new_node` | adds a new node as a consenter |
 //! | `rotate` | rotation of node keys in all their channels |
 //! | `session` | a connection to a node, with the channel's config and an identity |
@@ -21,6 +22,7 @@
 //! | `show` | the report as text or JSON |
 //! | `send` | confirming, submitting, waiting |
 
+pub(super) mod creation;
 mod diff;
 mod edits;
 mod explain;

@@ -35,7 +35,7 @@ pub(super) struct SendArgs {
     no_wait: bool,
     /// How long to wait for each step: for the node to accept the update, for its block, and for changed consenters to be active.
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
-    wait_max: Duration,
+    pub(super) wait_max: Duration,
 }
 
 /// Asks for confirmation. `wants` describes the action.

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::super::connect::{ConnectionArgs, Wait, connect_to_read};
 use super::super::{Failure, admin_tls};
+use super::creation::SystemChannel;
 
 /// Timeout for querying a new node.
 const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,6 +75,18 @@ impl Login {
         Ok(Self::new(arguments.resolve()?, names_identity))
     }
 
+    /// Only orderer organisations can read a system channel. A genesis block in the file indicates another channel.
+    async fn for_system_channel(self) -> Self {
+        let orderer = self.clone().into_orderer();
+        if self.file.genesis.is_some() || orderer.file.identity == self.file.identity {
+            return self;
+        }
+        match SystemChannel::find(&self.file).await {
+            SystemChannel::Named(name) if name.as_str() == self.file.channel => orderer,
+            _ => self,
+        }
+    }
+
     /// Switches to the nodes' administrator, if the file has one. Only orderer organisations can read a channel in
     /// maintenance mode, and only orderer organisations are members of all channels of a node.
     pub(super) fn into_orderer(mut self) -> Self {
@@ -95,7 +108,8 @@ impl Session {
         Self::log_in(Login::resolve(arguments)?).await
     }
 
-    pub(super) async fn log_in(Login { mut file, origin }: Login) -> Result<Self, Failure> {
+    pub(super) async fn log_in(login: Login) -> Result<Self, Failure> {
+        let Login { mut file, origin } = login.for_system_channel().await;
         let identity = Arc::new(file.signing_identity()?);
         let signer = EnvelopeSigner::new(identity.clone(), file.channel_id()?);
         let reached = connect_to_read(&file.targets()?, &signer).await?;

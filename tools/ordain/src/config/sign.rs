@@ -11,10 +11,10 @@ use serde_json::json;
 
 use super::super::connect::{ConnectionArgs, Wait};
 use super::super::{Failure, output};
-use super::file;
 use super::preflight::{Access, Preflight};
 use super::session::{Login, Session};
 use super::signers::{self, SignAs};
+use super::{creation, file};
 
 /// Signing works offline, so the command does not wait long for a node.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(20);
@@ -65,9 +65,10 @@ async fn sign(
     connection: ConnectionArgs,
     preflight: Preflight,
 ) -> Result<Arc<SigningIdentity>, Failure> {
-    let needs_config = named
-        .iter()
-        .any(|one| matches!(one, SignAs::Path(path) if path.is_dir()));
+    if creation::Summary::new(update).is_some() {
+        return creation::sign(update, named, Login::resolve(connection)).await;
+    }
+    let needs_config = named.iter().any(SignAs::needs_config);
     let mut identities = Vec::new();
     let channel = match Login::resolve(connection) {
         Ok(login) => {

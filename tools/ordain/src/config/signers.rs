@@ -40,6 +40,11 @@ impl FromStr for SignAs {
 }
 
 impl SignAs {
+    /// Whether the MSP id must be looked up in a config.
+    pub(super) fn needs_config(&self) -> bool {
+        matches!(self, Self::Path(path) if path.is_dir())
+    }
+
     pub(super) fn load(&self, channel: Option<&Bundle>) -> Result<SigningIdentity, Failure> {
         match self {
             Self::Named { msp_id, folder } => Ok(msp_folder::signing_identity(folder, msp_id)?),

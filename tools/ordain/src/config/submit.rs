@@ -2,14 +2,16 @@
 
 use std::path::PathBuf;
 
-use super::super::Failure;
+use client::config_update::UpdateEnvelope;
+
 use super::super::connect::ConnectionArgs;
-use super::file;
+use super::super::{Failure, output};
 use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::send::{self, SendArgs};
 use super::session::Session;
 use super::show::ShowArgs;
+use super::{creation, file};
 
 /// Submit a signed update, and wait until it is ordered.
 ///
@@ -38,6 +40,9 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         send::require_confirmation(self.yes)?;
         let update = file::update(&self.file)?;
+        if let Some(summary) = creation::Summary::new(&update) {
+            return Box::pin(self.create(&update, summary)).await;
+        }
         let session = Session::open(self.connection).await?;
         if session.signer.channel() != update.channel() {
             return Err(Failure::usage(format!(
@@ -63,5 +68,15 @@ impl Args {
             .wait_for_members(&session, &current, &update, report.ordered)
             .await;
         Ok(())
+    }
+
+    async fn create(self, request: &UpdateEnvelope, summary: creation::Summary) -> Result<(), Failure> {
+        let channel = request.channel();
+        output::step(&summary.text)?;
+        if !self.yes {
+            send::confirm(&format!("create channel {channel}"))?;
+        }
+        creation::submit(&self.connection.resolve()?, request, self.send.wait_max).await?;
+        output::result(format_args!("created channel {channel}"), &summary.json)
     }
 }

@@ -2,9 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use client::config_update::UpdateEnvelope;
 use client::configtx_yaml::{ConfigtxFile, Source, find};
 use client::genesis::ReadProfile;
 use client::json;
+use configtx::genesis::channel_group;
+use configtx::system::request;
+use protos::ChannelId;
 
 use super::flags;
 use crate::{Failure, decode, files, output};
@@ -15,6 +19,24 @@ pub(super) struct FileArgs {
     /// The profile that describes the channel.
     #[arg(long, value_name = "NAME", conflicts_with_all = flags::IDS)]
     profile: Option<String>,
+    /// Write a request that creates the channel through a system channel, instead of a block. Sign and send it with
+    /// ordain config sign and ordain config submit, or with peer channel create.
+    #[arg(
+        long,
+        value_name = "FILE",
+        alias = "outputCreateChannelTx",
+        requires = "profile",
+        conflicts_with = "output"
+    )]
+    pub(super) create_tx: Option<PathBuf>,
+    /// The system channel's profile. The request then includes all differences from it, such as fewer consenters.
+    #[arg(
+        long,
+        value_name = "NAME",
+        alias = "channelCreateTxBaseProfile",
+        requires = "create_tx"
+    )]
+    base_profile: Option<String>,
     /// Path of configtx.yaml.
     #[arg(long, value_name = "FILE", conflicts_with = "config_path")]
     config: Option<PathBuf>,
@@ -40,6 +62,27 @@ impl FileArgs {
         let file = self.read()?;
         let about = format!("{}: profile {name}: ", file.file().display());
         Ok(Some((file.profile(name)?, about)))
+    }
+
+    /// Writes an unsigned creation request.
+    pub(super) fn write_request(&self, channel: &ChannelId, path: &Path) -> Result<(), Failure> {
+        let (file, name) = (self.read()?, self.profile.as_deref().unwrap_or_default());
+        let (consortium, application) = file.creation(name)?;
+        let root = |name| channel_group(&file.profile(name)?.profile).map_err(Failure::new);
+        let update = match &self.base_profile {
+            Some(base) => request::for_config(channel, &consortium, root(name)?, root(base)?),
+            None => request::for_application(channel, &consortium, application),
+        };
+        let envelope = UpdateEnvelope::new(channel.clone(), &update.map_err(Failure::new)?);
+        if let Some(folder) = path.parent() {
+            std::fs::create_dir_all(folder)
+                .map_err(|error| Failure::new(format!("cannot create {}: {error}", folder.display())))?;
+        }
+        files::replace(path, &envelope.unsigned(), 0o640)?;
+        output::result(
+            path.display(),
+            &serde_json::json!({"channel": channel.as_str(), "written": path.to_string_lossy()}),
+        )
     }
 
     pub(super) fn print(&self, organization: &str) -> Result<(), Failure> {

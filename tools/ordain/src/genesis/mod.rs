@@ -90,6 +90,9 @@ impl Args {
         let channel = self.channel.unwrap_or_default();
         let named =
             || ChannelId::parse(&channel).map_err(|error| Failure::usage(format!("--channel: {error}")));
+        if let Some(path) = &self.file.create_tx {
+            return self.file.write_request(&named()?, path);
+        }
         let (read, about) = match self.file.profile()? {
             Some(from_file) => from_file,
             None => (self.flags.profile(named()?)?, String::new()),

@@ -14,7 +14,7 @@ use clap::Subcommand;
 use client::crypto::{KeyType, OrgKind};
 use client::genesis::BatchSpec;
 use devnet::arguments::{ChannelCapability, ClusterConsensus, KeyArg, NetworkKeys};
-use devnet::network::{self, NetworkSpec, NodeSpec, Organisation, is_local};
+use devnet::network::{self, NetworkSpec, NodeSpec, Organisation, SystemSpec, is_local};
 use devnet::shell;
 use protos::ChannelId;
 use serde_json::{Value, json};
@@ -99,6 +99,19 @@ struct Init {
     /// organisations can pay each other. PORT is the first port to use [default: 9050].
     #[arg(long, value_name = "PORT", num_args = 0..=1, require_equals = true, default_missing_value = "9050")]
     agents: Option<u16>,
+    /// Start the nodes with a system channel, so that each organisation can create channels with a signed request
+    /// [default name: system-channel].
+    #[arg(long, value_name = "NAME", num_args = 0..=1, require_equals = true, default_missing_value = "system-channel")]
+    #[arg(conflicts_with = "agents", value_parser = |text: &str| ChannelId::parse(text))]
+    system_channel: Option<ChannelId>,
+    /// Name of the system channel's consortium, which consists of the application organisations.
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "SampleConsortium",
+        requires = "system_channel"
+    )]
+    consortium: String,
 }
 
 impl Args {
@@ -116,6 +129,7 @@ impl Init {
         for org in self.org.iter().chain([&self.orderer_org]) {
             org.check_name().map_err(Failure::usage)?;
         }
+        let system = self.system()?;
         let consensus = self.consensus.into();
         let keys = NetworkKeys::new(consensus, self.requested_key()?);
         let clients = self.clients(keys.clients)?;
@@ -137,7 +151,7 @@ impl Init {
         if self.agents.is_some() {
             agents::check(&spec)?;
         }
-        network::make(&self.folder, &spec, SystemTime::now())?;
+        network::make_with_system(&self.folder, &spec, system.as_ref(), SystemTime::now())?;
         if self.consensus == ClusterConsensus::Bft && spec.nodes.len() < 4 {
             output::warn(&[
                 "BFT with fewer than four nodes cannot tolerate any fault: use --nodes 4".to_owned(),
@@ -150,7 +164,7 @@ impl Init {
                 agents::make(&self.folder, &spec, port)?;
                 first_payment(&self.folder, &spec)
             }
-            None => next_steps(&self.folder, &spec),
+            None => next_steps(&self.folder, &spec, system.is_some()),
         };
         let nodes: Vec<_> = spec
             .nodes
@@ -164,6 +178,25 @@ impl Init {
             "nodes": nodes,
         });
         output::result(text.trim_end(), &created)
+    }
+
+    fn system(&self) -> Result<Option<SystemSpec>, Failure> {
+        let Some(channel) = self.system_channel.clone() else {
+            return Ok(None);
+        };
+        if self.consensus == ClusterConsensus::Bft {
+            return Err(Failure::usage("a system channel cannot use BFT")
+                .hint("migrate the application channels later, with ordain config migrate-to-bft"));
+        }
+        if channel == self.channel {
+            return Err(Failure::usage("--system-channel and --channel must differ"));
+        }
+        configtx::tree::check_key(&self.consortium)
+            .map_err(|error| Failure::usage(format!("--consortium: {error}")))?;
+        Ok(Some(SystemSpec {
+            channel,
+            consortium: self.consortium.clone(),
+        }))
     }
 
     /// Returns the application organisations, with the identities of their agents.
@@ -278,7 +311,7 @@ Start the network and make a payment:
 }
 
 /// Describes the new files, with the commands that start the network.
-fn next_steps(folder: &Path, spec: &NetworkSpec) -> String {
+fn next_steps(folder: &Path, spec: &NetworkSpec, has_system: bool) -> String {
     let (count, shown) = (spec.nodes.len(), shell::word(folder));
     let nodes = if count == 1 { "node" } else { "nodes" };
     let mut text = format!(
@@ -313,12 +346,17 @@ fn next_steps(folder: &Path, spec: &NetworkSpec) -> String {
             );
         }
     }
+    let (action, command) = if has_system {
+        ("create", format!("create {}", spec.channel))
+    } else {
+        ("join the nodes to", "join".to_owned())
+    };
     let _ = write!(
         text,
         "
-In another terminal, join the nodes to the channel and try it out:
+In another terminal, {action} the channel and try it out:
   cd {shown}
-  ordain channel join
+  ordain channel {command}
   echo hello | ordain broadcast --acknowledge committed
   ordain deliver
 "

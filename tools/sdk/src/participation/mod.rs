@@ -48,6 +48,14 @@ pub struct ChannelList {
     pub channels: Vec<ChannelEntry>,
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct FullList {
+    system_channel: Option<ChannelEntry>,
+    #[serde(flatten)]
+    others: ChannelList,
+}
+
 /// The state of a channel on a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -258,7 +266,23 @@ impl AdminClient {
         &self.base
     }
 
-    /// Lists all channels on the node.
+    /// Returns the node's system channel, if it has one.
+    pub async fn system_channel(&self) -> Result<Option<ChannelEntry>, AdminError> {
+        let list: FullList = self.json(self.request(Method::GET, CHANNELS)).await?;
+        Ok(list.system_channel)
+    }
+
+    /// Lists the node's system channel and its application channels.
+    pub async fn all_channels(&self) -> Result<Vec<ChannelEntry>, AdminError> {
+        let list: FullList = self.json(self.request(Method::GET, CHANNELS)).await?;
+        Ok(list
+            .system_channel
+            .into_iter()
+            .chain(list.others.channels)
+            .collect())
+    }
+
+    /// Lists all application channels on the node.
     pub async fn list(&self) -> Result<ChannelList, AdminError> {
         self.json(self.request(Method::GET, CHANNELS)).await
     }

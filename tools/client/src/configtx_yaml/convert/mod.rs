@@ -38,8 +38,8 @@ impl<'a> Converter<'a> {
     pub(super) fn profile(&mut self, section: &Profile) -> Result<genesis::Profile, Fault> {
         let Some(orderer) = &section.orderer else {
             return Err(section.at.invalid(
-                "a genesis block requires an Orderer section. Profiles without one were used for channel \
-                 creation transactions on the system channel, which is no longer supported; add an Orderer \
+                "a genesis block requires an Orderer section. Profiles without one are for channel \
+                 creation transactions (--create-tx); otherwise add an Orderer \
                  section that lists the orderer organisations",
             ));
         };
@@ -62,9 +62,17 @@ impl<'a> Converter<'a> {
     }
 
     fn application(&mut self, section: &Application) -> Result<genesis::ApplicationProfile, Fault> {
-        let acls = section.acls.iter();
         Ok(genesis::ApplicationProfile {
             organizations: self.members(&section.organizations)?,
+            ..Self::application_settings(section)?
+        })
+    }
+
+    /// Converts everything except the organisations.
+    pub(super) fn application_settings(section: &Application) -> Result<genesis::ApplicationProfile, Fault> {
+        let acls = section.acls.iter();
+        Ok(genesis::ApplicationProfile {
+            organizations: Vec::new(),
             policies: policies(&section.policies)?,
             capabilities: capabilities(&section.capabilities),
             acls: acls

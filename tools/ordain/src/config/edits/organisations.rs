@@ -21,13 +21,29 @@ enum PartArg {
     Orderer,
     /// An application organisation.
     Application,
+    /// An organisation that may create channels, on a system channel.
+    Consortium,
+}
+
+impl PartArg {
+    /// Returns the consortium to edit, or `None` for another part.
+    fn consortium(self, given: Option<&String>, config: &Config) -> Result<Option<String>, Failure> {
+        match (self, given) {
+            (Self::Consortium, Some(name)) => Ok(Some(name.clone())),
+            (Self::Consortium, None) => super::super::creation::only_consortium(config).map(Some),
+            (_, Some(_)) => Err(Failure::usage(
+                "--consortium only applies to consortium organisations",
+            )),
+            (_, None) => Ok(None),
+        }
+    }
 }
 
 impl From<PartArg> for Part {
     fn from(part: PartArg) -> Self {
         match part {
             PartArg::Orderer => Self::Orderer,
-            PartArg::Application => Self::Application,
+            PartArg::Application | PartArg::Consortium => Self::Application,
         }
     }
 }
@@ -54,6 +70,9 @@ pub(in crate::config) struct AddOrg {
     /// Anchor peer of an application organisation. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     anchor_peer: Vec<Address>,
+    /// The consortium [default: the system channel's only consortium].
+    #[arg(long, value_name = "NAME")]
+    consortium: Option<String>,
 }
 
 impl Edit for AddOrg {
@@ -61,6 +80,14 @@ impl Edit for AddOrg {
         let part = self.part.into();
         self.refuse_misplaced()?;
         let group = self.group(part)?;
+        if let Some(consortium) = self.part.consortium(self.consortium.as_ref(), &config)? {
+            return Ok(organisation::add_to_consortium(
+                config,
+                &consortium,
+                &self.name,
+                group,
+            )?);
+        }
         let config = organisation::add_organisation(config, part, &self.name, group)?;
         if self.anchor_peer.is_empty() {
             return Ok(config);
@@ -76,10 +103,10 @@ impl Edit for AddOrg {
 impl AddOrg {
     fn refuse_misplaced(&self) -> Result<(), Failure> {
         match self.part {
-            PartArg::Orderer if !self.anchor_peer.is_empty() => Err(Failure::usage(
+            PartArg::Orderer | PartArg::Consortium if !self.anchor_peer.is_empty() => Err(Failure::usage(
                 "--anchor-peer only applies to application organisations",
             )),
-            PartArg::Application if !self.endpoint.is_empty() => {
+            PartArg::Application | PartArg::Consortium if !self.endpoint.is_empty() => {
                 Err(Failure::usage("--endpoint only applies to orderer organisations"))
             }
             _ => Ok(()),
@@ -112,10 +139,20 @@ pub(in crate::config) struct RemoveOrg {
     part: PartArg,
     /// The organisation's name in the config.
     name: String,
+    /// The consortium [default: the system channel's only consortium].
+    #[arg(long, value_name = "NAME")]
+    consortium: Option<String>,
 }
 
 impl Edit for RemoveOrg {
     fn apply(&self, config: Config) -> Result<Config, Failure> {
+        if let Some(consortium) = self.part.consortium(self.consortium.as_ref(), &config)? {
+            return Ok(organisation::remove_from_consortium(
+                config,
+                &consortium,
+                &self.name,
+            )?);
+        }
         Ok(organisation::remove_organisation(
             config,
             self.part.into(),

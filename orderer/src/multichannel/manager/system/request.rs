@@ -1,0 +1,186 @@
+//! Validates a creation request, and wraps the new channel's config for ordering in the system channel.
+
+use std::sync::{Arc, LazyLock};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use configtx::Bundle;
+use configtx::system::{self, CreationError};
+use consensus::{Chain, ConfigChange, Members, MetadataError, NotAvailable, Submission, SubmissionKind};
+use protos::envelope::Opened;
+use protos::wire::common::HeaderType;
+use protos::{ChannelId, Envelope};
+
+use super::acknowledge::CreatingChain;
+use crate::multichannel::manager::Channels;
+use crate::multichannel::{Manager, NodeContext};
+use crate::processor::config_update::{config_envelope, last_update, signed_envelope};
+use crate::processor::filter::maintenance;
+use crate::processor::{self, ProcessError, Rules};
+
+/// Any sender may submit a request. This bounds the work for unknown senders, and allows about 50 signatures.
+const UNKNOWN_SENDER_BYTES_MAX: usize = 64 << 10;
+
+/// Begins the nonce of each config that this process wraps.
+static PROCESS_TAG: LazyLock<[u8; 12]> = LazyLock::new(rand::random);
+
+/// Why a node rejects a creation request.
+#[derive(Debug, thiserror::Error)]
+enum CreationRefusal {
+    #[error(transparent)]
+    Config(#[from] CreationError),
+    #[error(transparent)]
+    Consenter(#[from] NotAvailable),
+    #[error("consensus metadata update for channel creation is invalid: invalid new config metadata: {0}")]
+    Metadata(#[from] MetadataError),
+    /// Tools match Fabric's spelling.
+    #[error("channel creation would exceed maximimum number of channels: {0}")]
+    TooMany(u64),
+    #[error(
+        "channel {0} has already been created, but is not on this node; use another node or another name"
+    )]
+    Exists(ChannelId),
+    #[error(
+        "a creation request above {UNKNOWN_SENDER_BYTES_MAX} bytes must be sent by a member of a consortium or of an orderer organisation"
+    )]
+    UnknownSender,
+}
+
+fn refuse(reason: impl Into<CreationRefusal>) -> ProcessError {
+    ProcessError::Creation(Arc::new(reason.into()))
+}
+
+impl Manager {
+    /// Returns the template config that `request` updates to create its channel.
+    pub fn new_channel_config(&self, request: &Opened) -> Result<Bundle, ProcessError> {
+        let rules = self
+            .system_channel()
+            .and_then(|system| Some(system.view()?.rules()));
+        system::template(rules.ok_or(ProcessError::UnknownChannel)?.bundle(), request).map_err(refuse)
+    }
+
+    /// Opens `envelope` if the system channel must handle it, because it is for an unknown channel.
+    pub(in crate::multichannel) fn for_system_channel(
+        &self,
+        channels: &Channels,
+        envelope: &Bytes,
+    ) -> Option<Opened> {
+        self.system_channel_id()?;
+        let opened = processor::open(envelope.clone()).ok()?;
+        (!channels.contains_key(opened.channel_header.channel_id.as_str())).then_some(opened)
+    }
+
+    /// Validates `request`. Returns the system channel's name, its chain, and the submission for that chain.
+    pub(in crate::multichannel) fn check_creation(
+        &self,
+        request: &Opened,
+        now: SystemTime,
+    ) -> Result<(ChannelId, Arc<dyn Chain>, Submission), ProcessError> {
+        if processor::classify(request.channel_header.r#type)? != processor::Class::ConfigUpdate {
+            return Err(ProcessError::NotCreated);
+        }
+        let system = self.system_channel().ok_or(ProcessError::UnknownChannel)?;
+        // If the template uses a later config than these rules, the chain rebuilds the wrapper.
+        let (chain, rules) = system.accepting()?;
+        if let Some(reason) = self.node.system.progress.borrow().failure.clone() {
+            return Err(ProcessError::Unavailable { reason });
+        }
+        check_size(&rules, request)?;
+        let template = self.new_channel_config(request)?;
+        let channel = template.channel_id();
+        if self.markers.is_removed(channel).unwrap_or(false) {
+            return Err(refuse(CreationRefusal::Exists(channel.clone())));
+        }
+        let submission = Submission {
+            envelope: self.node.wrap(&rules, &template, request, now)?,
+            kind: SubmissionKind::Config,
+            config_seq: rules.bundle().sequence(),
+        };
+        let chain = CreatingChain {
+            chain,
+            system: Arc::clone(&self.node.system),
+        };
+        Ok((system.id().clone(), Arc::new(chain), submission))
+    }
+}
+
+fn check_size(rules: &Rules, request: &Opened) -> Result<(), ProcessError> {
+    rules.check_size(&request.envelope)?;
+    if request.envelope.size() <= UNKNOWN_SENDER_BYTES_MAX {
+        return Ok(());
+    }
+    let header = request
+        .signature_header()
+        .map_err(ProcessError::SignatureHeader)?;
+    match rules.bundle().identify(&header.creator) {
+        Ok(sender) if sender.validate().is_ok() && sender.verify(&request.payload, &request.signature) => {
+            Ok(())
+        }
+        _ => Err(refuse(CreationRefusal::UnknownSender)),
+    }
+}
+
+impl NodeContext {
+    /// Rebuilds the wrapper of `config` after the system channel's config has changed.
+    pub(in crate::multichannel) fn wrap_again(
+        &self,
+        rules: &Rules,
+        config: &Opened,
+    ) -> Result<Envelope, ProcessError> {
+        let request = processor::open(last_update(&config.envelope)?)?;
+        let template = system::template(rules.bundle(), &request).map_err(refuse)?;
+        self.wrap(rules, &template, &request, SystemTime::now())
+    }
+
+    fn wrap(
+        &self,
+        rules: &Rules,
+        template: &Bundle,
+        request: &Opened,
+        now: SystemTime,
+    ) -> Result<Envelope, ProcessError> {
+        let (system, members) = (rules.bundle(), &Members::default());
+        let new = &system::propose(system, template, request).map_err(refuse)?;
+        self.check_may_create(system)?;
+        let validator = self
+            .consenters
+            .validator(&new.orderer().consensus_type.kind)
+            .map_err(refuse)?;
+        validator
+            .validate(&ConfigChange {
+                old: None,
+                new,
+                members,
+                now,
+            })
+            .map_err(refuse)?;
+
+        let mut tagged = self.proposer(members, now);
+        tagged.nonce[..PROCESS_TAG.len()].copy_from_slice(&*PROCESS_TAG);
+        let config = config_envelope(new, request.envelope.entry(), &tagged)?;
+        let proposer = self.proposer(members, now);
+        let wrapper = signed_envelope(HeaderType::OrdererTransaction, system, config, &proposer)?;
+        let wrapper = processor::open(wrapper)?;
+        rules.check_signed(&wrapper, now)?;
+        Ok(wrapper.envelope)
+    }
+
+    fn check_may_create(&self, system: &Bundle) -> Result<(), ProcessError> {
+        let limit = system.orderer().channels_max;
+        if limit != 0 && self.system.created.lock().len() as u64 >= limit {
+            return Err(refuse(CreationRefusal::TooMany(limit)));
+        }
+        if maintenance::is_on(system.orderer()) {
+            let reason = "channel creation is not permitted: maintenance mode".to_owned();
+            return Err(ProcessError::Unavailable { reason });
+        }
+        Ok(())
+    }
+}
+
+/// Whether this process has wrapped `config`. The node then cannot have had the channel before.
+pub(super) fn is_own(config: &Opened) -> bool {
+    config
+        .signature_header()
+        .is_ok_and(|header| header.nonce.starts_with(&*PROCESS_TAG))
+}

@@ -1,0 +1,147 @@
+//! Requests that create a channel through the system channel. Application organisations cannot read that channel, so
+//! only the nodes can evaluate a request's signatures.
+
+mod plan;
+mod submit;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::config_change::changes;
+use client::config_change::facts::plain;
+use client::config_change::tree::Tree;
+use client::config_update::{UpdateEnvelope, newest_config};
+use client::envelope::EnvelopeSigner;
+use client::{ConnectionFile, administrators};
+use configtx::identity::SigningIdentity;
+use configtx::system::request;
+use configtx::{Bundle, keys};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use prost::Message as _;
+use protos::ChannelId;
+use protos::wire::common::ConfigUpdate;
+use serde_json::{Value, json};
+
+pub(crate) use plan::RequestArgs;
+pub(super) use plan::only_consortium;
+pub(crate) use submit::submit;
+
+use super::session::Login;
+use super::signers::{self, SignAs};
+use crate::{Failure, admin_tls, table};
+
+/// How long to wait for information that the commands can do without.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The system channel according to the admin listeners.
+pub(super) enum SystemChannel {
+    Named(ChannelId),
+    Absent,
+    /// No admin listener responds.
+    Unknown,
+}
+
+impl SystemChannel {
+    /// Uses the first response, because either all nodes of a network have the system channel or none.
+    pub(super) async fn find(file: &ConnectionFile) -> Self {
+        let admins = admin_tls::listeners(file).await.unwrap_or_default();
+        let requests = admins
+            .iter()
+            .map(async |(_, admin)| admin.system_channel().await.ok());
+        match first_response(requests).await {
+            Some(Some(entry)) => ChannelId::parse(&entry.name).map_or(Self::Unknown, Self::Named),
+            Some(None) => Self::Absent,
+            None => Self::Unknown,
+        }
+    }
+}
+
+async fn first_response<T>(requests: impl Iterator<Item = impl Future<Output = Option<T>>>) -> Option<T> {
+    let mut responses = requests
+        .collect::<FuturesUnordered<_>>()
+        .filter_map(std::future::ready);
+    tokio::time::timeout(LOOKUP_TIMEOUT, responses.next())
+        .await
+        .ok()?
+}
+
+/// Returns the config of `channel`, if it exists and the file's identity may read it.
+async fn readable_config(file: &ConnectionFile, channel: &ChannelId) -> Option<Bundle> {
+    let signer = EnvelopeSigner::new(Arc::new(file.signing_identity().ok()?), channel.clone());
+    let targets = file.targets().ok()?;
+    let requests = targets
+        .iter()
+        .map(async |target| newest_config(&target.connect().await.ok()?, &signer).await.ok());
+    Some(first_response(requests).await?.bundle)
+}
+
+/// The content of a creation request.
+pub(super) struct Summary {
+    pub(super) text: String,
+    pub(super) json: Value,
+}
+
+impl Summary {
+    /// Returns `None` if `update` is for an existing channel.
+    pub(super) fn new(update: &UpdateEnvelope) -> Option<Self> {
+        let decoded = ConfigUpdate::decode(update.config_update().clone()).ok()?;
+        let consortium = plain(&request::consortium(&decoded)?);
+        let (mut read, mut written) = (decoded.read_set?, decoded.write_set?);
+        read.values.remove(keys::CONSORTIUM);
+        written.values.remove(keys::CONSORTIUM);
+        let names: Vec<_> = written
+            .groups
+            .get(keys::APPLICATION)?
+            .groups
+            .keys()
+            .map(|name| plain(name))
+            .collect();
+        let (channel, changes, signatures) =
+            (update.channel(), changes(&read, &written), update.signatures());
+        let tree = Tree {
+            changes: &changes,
+            versions: false,
+            colours: table::has_colors(),
+        };
+        Some(Self {
+            text: format!(
+                "new channel {channel} for {} of consortium {consortium}\n\n{tree}\nsignatures: {signatures}",
+                names.join(", ")
+            ),
+            json: json!({
+                "channel": channel.as_str(), "consortium": consortium, "organisations": names,
+                "changes": changes, "signatures": signatures,
+            }),
+        })
+    }
+}
+
+/// Signs with the `named` identities, or else with the administrator of the connection's organisation. Returns the
+/// last signer.
+pub(super) async fn sign(
+    request: &mut UpdateEnvelope,
+    named: &[SignAs],
+    login: Result<Login, Failure>,
+) -> Result<Arc<SigningIdentity>, Failure> {
+    let mut identities = Vec::new();
+    let mut config = None;
+    if named.is_empty() {
+        let Login { file, origin } = login?;
+        let admin = origin
+            .as_ref()
+            .and_then(administrators::of_own_organisation)
+            .and_then(|files| files.load().ok());
+        identities.push(Arc::new(admin.map_or_else(|| file.signing_identity(), Ok)?));
+    } else if named.iter().any(SignAs::needs_config) {
+        let file = login?.file;
+        config = readable_config(&file, &file.channel_id()?).await;
+    }
+    for one in named {
+        identities.push(Arc::new(one.load(config.as_ref())?));
+    }
+    signers::sign(request, &identities)?;
+    identities
+        .pop()
+        .ok_or_else(|| Failure::usage("no signing identity specified"))
+}
