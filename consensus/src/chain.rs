@@ -136,8 +136,11 @@ impl Submission {
 
     /// Wraps an envelope that another orderer has validated. The header type determines the submission kind.
     pub(crate) fn forwarded(envelope: Envelope, config_seq: ConfigSeq) -> Self {
-        let is_config = header_type(envelope.entry()) == Some(HeaderType::Config as i32);
-        let kind = if is_config || is_wrapper(envelope.entry()) {
+        let found = header_type(envelope.entry()).map(HeaderType::try_from);
+        let kind = if matches!(
+            found,
+            Some(Ok(HeaderType::Config | HeaderType::OrdererTransaction))
+        ) {
             SubmissionKind::Config
         } else {
             SubmissionKind::Normal
@@ -148,11 +151,6 @@ impl Submission {
             config_seq,
         }
     }
-}
-
-/// Whether `entry` needs a block of its own although it does not change the channel's config.
-pub(crate) fn is_wrapper(entry: &bytes::Bytes) -> bool {
-    header_type(entry) == Some(HeaderType::OrdererTransaction as i32)
 }
 
 /// How a submission is ordered.

@@ -173,13 +173,23 @@ impl Genesis {
         self.around(config)
     }
 
-    /// Builds the genesis block for a system channel.
+    /// Builds the genesis block for a system channel, in whose empty consortium `Open` anyone may create channels.
     pub(crate) fn system_block(&self) -> Block {
         let config = configtx::config_block::ConfigBlock::read(&self.block());
         let mut config = config.unwrap().config;
         let root = config.channel_group.as_mut().unwrap();
+        let mut consortium = ConfigGroup::default();
+        let policy = root.policies["Admins"].policy.as_ref().unwrap().encode_to_vec();
+        consortium
+            .values
+            .entry("ChannelCreationPolicy".to_owned())
+            .or_default()
+            .value = policy.into();
         root.groups
-            .insert("Consortiums".to_owned(), ConfigGroup::default());
+            .entry("Consortiums".to_owned())
+            .or_default()
+            .groups
+            .insert("Open".to_owned(), consortium);
         self.around(config)
     }
 

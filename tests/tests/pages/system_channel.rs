@@ -89,3 +89,13 @@ fn wiped_founder_does_not_restart_its_channel_alone() {
     book.run("await_info 'height 5'; order");
     book.run("await_info 'height 6'");
 }
+
+#[test]
+#[ignore = "needs Fabric 2.5's orderer in ORDAIN_OTHER"]
+fn fabric_network_moves_to_ordain_and_back() {
+    let mut book = Runbook::open("system-channel.md", 3);
+    book.run("FABRIC_ORDERER=$ORDAIN_OTHER");
+    for part in include_str!("system_channel_fabric.sh").split("\n\n") {
+        book.run(part);
+    }
+}

@@ -18,6 +18,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use blockcutter::Receiver;
+use protos::envelope::header_type;
+use protos::wire::common::HeaderType;
 use protos::{BlockNumber, ConfigSeq, Envelope, Height};
 
 use crate::chain::{Submission, SubmissionKind};
@@ -262,7 +264,8 @@ impl SoloCore {
     fn order_config(&mut self, ticket: TicketId, envelope: Envelope, actions: &mut Vec<Action>) {
         self.cut(actions);
         self.newest = ticket;
-        if crate::chain::is_wrapper(envelope.entry()) {
+        // A wrapped config belongs to another channel.
+        if header_type(envelope.entry()) == Some(HeaderType::OrdererTransaction as i32) {
             return self.write(ticket, vec![envelope], actions);
         }
         let number = self.put_in_flight(ticket, envelope.size(), true);

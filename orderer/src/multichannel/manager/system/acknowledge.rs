@@ -9,8 +9,8 @@ use consensus::{
 };
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
-use protos::ConsenterId;
 use protos::envelope::Opened;
+use protos::{ChannelId, ConsenterId};
 use tokio::sync::watch;
 
 use super::SystemChannel;
@@ -19,6 +19,7 @@ use super::creator::request_hash;
 /// The system channel's chain, for submitting wrappers.
 pub(super) struct CreatingChain {
     pub(super) chain: Arc<dyn Chain>,
+    pub(super) reservation: Arc<ChannelId>,
     pub(super) system: Arc<SystemChannel>,
 }
 
@@ -37,16 +38,15 @@ impl SystemChannel {
             return Err(TicketError::Unknown { reason });
         }
         let name = config.channel_header.channel_id.as_str();
-        if self
-            .created
-            .lock()
-            .get(name)
-            .is_some_and(|first| first.request == request_hash(config))
-        {
-            return Ok(number);
+        let first = self.created.lock().get(name).cloned();
+        match first.filter(|first| first.request == request_hash(config)) {
+            Some(first) => first
+                .fault
+                .map_or(Ok(number), |reason| Err(TicketError::Unknown { reason })),
+            None => Err(TicketError::Dropped {
+                reason: format!("channel {name} was created by another request; choose another name"),
+            }),
         }
-        let reason = format!("channel {name} was created by another request; choose another name");
-        Err(TicketError::Dropped { reason })
     }
 }
 
@@ -59,8 +59,9 @@ impl Chain for CreatingChain {
                 .collect();
             let mut ordered = self.chain.enqueue_all(submissions).await?;
             let (completion, tickets) = consensus::ticket::tickets(configs.len());
-            let system = Arc::clone(&self.system);
+            let (system, reservation) = (Arc::clone(&self.system), Arc::clone(&self.reservation));
             tokio::spawn(async move {
+                let _reserved = reservation;
                 for (index, config) in configs.into_iter().enumerate() {
                     if let Some((config, outcome)) = config.zip(ordered.next().await) {
                         completion.resolve(index..index + 1, &system.confirm(&config, outcome).await);

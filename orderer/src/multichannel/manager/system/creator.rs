@@ -17,7 +17,7 @@ use super::request;
 use crate::cause::BoxedError;
 use crate::multichannel::manager::catch_panic;
 use crate::multichannel::manager::join::put_genesis;
-use crate::multichannel::{ChainSupport, LOGGER, Manager};
+use crate::multichannel::{ChainSupport, Health, LOGGER, Manager};
 
 /// The longest delay before a failed pass is repeated, or a rejoined system channel is noticed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,6 +38,8 @@ pub(super) struct Creation {
     pub(super) genesis: Option<Hash>,
     /// See [`request::is_own`].
     pub(super) is_own: bool,
+    /// Set if the new channel was quarantined immediately.
+    pub(super) fault: Option<String>,
 }
 
 /// Identifies the request behind `config`, regardless of its signatures.
@@ -106,6 +108,7 @@ impl Manager {
             request: request_hash(&config),
             genesis: genesis.header.as_ref().map(block::header_hash),
             is_own: request::is_own(&config),
+            fault: None,
         };
         let first = self
             .node
@@ -127,9 +130,14 @@ impl Manager {
         let mut store = self.ledgers.open_channel(name)?;
         put_genesis(&mut store, genesis)?;
         let opened = catch_panic(|| ChainSupport::open(name.clone(), store, None, &self.node));
-        self.insert(
-            &opened.unwrap_or_else(|panic| ChainSupport::quarantined(name.clone(), &self.node, &panic)),
-        );
+        let channel =
+            opened.unwrap_or_else(|panic| ChainSupport::quarantined(name.clone(), &self.node, &panic));
+        if let Health::Quarantined(reason) = channel.health()
+            && let Some(creation) = self.node.system.created.lock().get_mut(name)
+        {
+            creation.fault = Some(format!("channel {name} is quarantined on this node: {reason}"));
+        }
+        self.insert(&channel);
         Ok(())
     }
 }

@@ -21,7 +21,7 @@ pub(in crate::multichannel) mod tracker;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwapOption;
 use configtx::Bundle;
@@ -42,6 +42,10 @@ pub struct SystemChannel {
     config: ArcSwapOption<Bundle>,
     /// The first creation of each name, rebuilt from the ledger at startup.
     created: Mutex<HashMap<ChannelId, Creation>>,
+    /// The names in this node's pending requests.
+    requested: Mutex<Vec<Weak<ChannelId>>>,
+    /// Held while a request from an unknown sender is validated, so that such senders occupy at most one thread.
+    unknown_sender: Mutex<()>,
     progress: watch::Sender<Progress>,
 }
 

@@ -1,16 +1,19 @@
 //! Validates a creation request, and wraps the new channel's config for ordering in the system channel.
 
-use std::sync::{Arc, LazyLock};
+use std::collections::HashSet;
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use configtx::Bundle;
 use configtx::system::{self, CreationError};
 use consensus::{Chain, ConfigChange, Members, MetadataError, NotAvailable, Submission, SubmissionKind};
+use parking_lot::MutexGuard;
 use protos::envelope::Opened;
 use protos::wire::common::HeaderType;
 use protos::{ChannelId, Envelope};
 
+use super::SystemChannel;
 use super::acknowledge::CreatingChain;
 use crate::multichannel::manager::Channels;
 use crate::multichannel::{Manager, NodeContext};
@@ -85,7 +88,7 @@ impl Manager {
         if let Some(reason) = self.node.system.progress.borrow().failure.clone() {
             return Err(ProcessError::Unavailable { reason });
         }
-        check_size(&rules, request)?;
+        let _admitted = self.node.system.admit(&rules, request)?;
         let template = self.new_channel_config(request)?;
         let channel = template.channel_id();
         if self.markers.is_removed(channel).unwrap_or(false) {
@@ -98,25 +101,53 @@ impl Manager {
         };
         let chain = CreatingChain {
             chain,
+            reservation: self.node.system.reserve(rules.bundle(), channel)?,
             system: Arc::clone(&self.node.system),
         };
         Ok((system.id().clone(), Arc::new(chain), submission))
     }
 }
 
-fn check_size(rules: &Rules, request: &Opened) -> Result<(), ProcessError> {
-    rules.check_size(&request.envelope)?;
-    if request.envelope.size() <= UNKNOWN_SENDER_BYTES_MAX {
-        return Ok(());
-    }
-    let header = request
-        .signature_header()
-        .map_err(ProcessError::SignatureHeader)?;
-    match rules.bundle().identify(&header.creator) {
-        Ok(sender) if sender.validate().is_ok() && sender.verify(&request.payload, &request.signature) => {
-            Ok(())
+impl SystemChannel {
+    /// Returns a guard if the sender is unknown. The caller holds it until the request is validated.
+    fn admit(&self, rules: &Rules, request: &Opened) -> Result<Option<MutexGuard<'_, ()>>, ProcessError> {
+        rules.check_size(&request.envelope)?;
+        let header = request
+            .signature_header()
+            .map_err(ProcessError::SignatureHeader)?;
+        let sender = rules.bundle().identify(&header.creator);
+        if sender.is_ok_and(|one| one.validate().is_ok() && one.verify(&request.payload, &request.signature))
+        {
+            return Ok(None);
         }
-        _ => Err(refuse(CreationRefusal::UnknownSender)),
+        if request.envelope.size() > UNKNOWN_SENDER_BYTES_MAX {
+            return Err(refuse(CreationRefusal::UnknownSender));
+        }
+        self.unknown_sender
+            .try_lock()
+            .map(Some)
+            .ok_or_else(|| ProcessError::Unavailable {
+                reason: "too many creation requests from unknown senders; try again".to_owned(),
+            })
+    }
+
+    /// Counts `channel` towards the system channel's limit for as long as the result exists.
+    fn reserve(&self, system: &Bundle, channel: &ChannelId) -> Result<Arc<ChannelId>, ProcessError> {
+        let (mut requested, created) = (self.requested.lock(), self.created.lock());
+        requested.retain(|name| name.strong_count() > 0);
+        let pending: Vec<_> = requested.iter().filter_map(Weak::upgrade).collect();
+        let names: HashSet<_> = created
+            .keys()
+            .chain(pending.iter().map(|name| &**name))
+            .chain([channel])
+            .collect();
+        let limit = system.orderer().channels_max;
+        if limit != 0 && names.len() as u64 > limit {
+            return Err(refuse(CreationRefusal::TooMany(limit)));
+        }
+        let reservation = Arc::new(channel.clone());
+        requested.push(Arc::downgrade(&reservation));
+        Ok(reservation)
     }
 }
 
@@ -129,6 +160,7 @@ impl NodeContext {
     ) -> Result<Envelope, ProcessError> {
         let request = processor::open(last_update(&config.envelope)?)?;
         let template = system::template(rules.bundle(), &request).map_err(refuse)?;
+        self.system.reserve(rules.bundle(), template.channel_id())?;
         self.wrap(rules, &template, &request, SystemTime::now())
     }
 
@@ -141,7 +173,10 @@ impl NodeContext {
     ) -> Result<Envelope, ProcessError> {
         let (system, members) = (rules.bundle(), &Members::default());
         let new = &system::propose(system, template, request).map_err(refuse)?;
-        self.check_may_create(system)?;
+        if maintenance::is_on(system.orderer()) {
+            let reason = "channel creation is not permitted: maintenance mode".to_owned();
+            return Err(ProcessError::Unavailable { reason });
+        }
         let validator = self
             .consenters
             .validator(&new.orderer().consensus_type.kind)
@@ -163,18 +198,6 @@ impl NodeContext {
         let wrapper = processor::open(wrapper)?;
         rules.check_signed(&wrapper, now)?;
         Ok(wrapper.envelope)
-    }
-
-    fn check_may_create(&self, system: &Bundle) -> Result<(), ProcessError> {
-        let limit = system.orderer().channels_max;
-        if limit != 0 && self.system.created.lock().len() as u64 >= limit {
-            return Err(refuse(CreationRefusal::TooMany(limit)));
-        }
-        if maintenance::is_on(system.orderer()) {
-            let reason = "channel creation is not permitted: maintenance mode".to_owned();
-            return Err(ProcessError::Unavailable { reason });
-        }
-        Ok(())
     }
 }
 

@@ -1,6 +1,7 @@
 mod bft;
 mod crashes;
 mod roles;
+mod system_channel;
 
 use std::path::Path;
 use std::time::SystemTime;

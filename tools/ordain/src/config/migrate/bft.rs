@@ -81,6 +81,10 @@ type Identities = Vec<(Address, bft_consenter::Enrolment)>;
 impl Args {
     pub(in crate::config) async fn run(self) -> Result<(), Failure> {
         let (migration, current) = self.how.open().await?;
+        if current.has_consortiums() {
+            return Err(Failure::new("a system channel cannot use BFT")
+                .hint("select an application channel with --channel"));
+        }
         let mut identities = Identities::new();
         if current.orderer().consensus_type.kind == ETCDRAFT {
             super::refuse_outsider(&migration.session, &current)?;
