@@ -51,7 +51,11 @@ pub(crate) async fn submit(
                     return Err(Failure::new(format!("cannot create channel {channel}: {error}"))
                         .hint("check the consortium and its organisations; collect more signatures with --request and ordain config sign"));
                 }
-                Ok(Err(error)) => (may_be_ordered, cause) = (true, error.to_string()),
+                Ok(Err(error)) => {
+                    may_be_ordered |=
+                        error.is_outcome_unknown() || !matches!(error, BroadcastError::Refused { .. });
+                    cause = error.to_string();
+                }
                 Ok(Ok(_)) | Err(_) => (may_be_ordered, wait) = (true, LOOKUP_TIMEOUT),
             }
         }
