@@ -143,8 +143,11 @@ impl Submission {
 
     /// Wraps an envelope that another orderer has validated. The header type determines the submission kind.
     pub(crate) fn forwarded(envelope: Envelope, config_seq: ConfigSeq) -> Self {
-        let is_config = header_type(envelope.entry()) == Some(HeaderType::Config as i32);
-        let kind = if is_config {
+        let found = header_type(envelope.entry()).map(HeaderType::try_from);
+        let kind = if matches!(
+            found,
+            Some(Ok(HeaderType::Config | HeaderType::OrdererTransaction))
+        ) {
             SubmissionKind::Config
         } else {
             SubmissionKind::Normal
@@ -162,7 +165,8 @@ impl Submission {
 pub enum SubmissionKind {
     /// Ordered in a batch with other envelopes.
     Normal,
-    /// A CONFIG envelope created from a config update. Ordered in a block of its own.
+    /// A CONFIG envelope created from a config update. Ordered in a block of its own. On a solo or Raft system
+    /// channel, the envelope may be wrapped in an `ORDERER_TRANSACTION`, whose block is not a config block.
     Config,
 }
 

@@ -27,6 +27,8 @@ pub enum JoinError {
     /// The channel already exists on this node.
     #[error("cannot join: {CHANNEL_EXISTS}")]
     AlreadyExists,
+    #[error("cannot join: system channel exists")]
+    SystemChannelExists,
     /// A channel of that name is being removed.
     #[error("cannot join: channel pending removal")]
     PendingRemoval,
@@ -85,6 +87,10 @@ pub enum UpdateError {
 pub enum RemoveError {
     #[error("cannot remove: channel does not exist")]
     NoChannel,
+    #[error("cannot remove: system channel exists")]
+    SystemChannelExists,
+    #[error("cannot remove: the system channel uses solo; run ordain config migrate-to-raft first")]
+    SoloSystemChannel,
     /// The channel is already being removed.
     #[error("cannot remove: channel pending removal")]
     Pending,
@@ -118,7 +124,9 @@ pub enum RoleError {
     Identity(#[from] NoClusterIdentity),
     #[error(transparent)]
     Capabilities(#[from] UnsupportedCapabilities),
-    #[error("config contains consortiums: system channel not supported")]
+    #[error(
+        "config contains consortiums: system channel not supported without General.BootstrapMethod: file"
+    )]
     SystemChannel,
     #[error(transparent)]
     Type(#[from] NotAvailable),
