@@ -1,5 +1,9 @@
 //! `ordain node`
 
+mod can_stop;
+mod chart;
+mod quorum;
+
 use clap::Subcommand;
 use client::status::NodeAccess;
 use serde::Serialize;
@@ -18,6 +22,11 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    CanStop(can_stop::Args),
+    #[command(hide = true)]
+    Coordinate(chart::Coordinate),
+    #[command(hide = true)]
+    PrepareUpgrade(chart::PrepareUpgrade),
     /// Show or change the log level of nodes.
     ///
     /// A change applies immediately and lasts until the node restarts. The variable `FABRIC_LOGGING_SPEC` sets the
@@ -47,25 +56,33 @@ struct LogLevel<'a> {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Action::LogLevel { spec, json, nodes } = self.action;
-        let mut failed = None;
-        for node in nodes.resolve().await?.access {
-            match log_level(&node, spec.as_deref()).await {
-                Ok(spec) if json => output::json(&LogLevel {
-                    node: &node.name,
-                    spec,
-                })?,
-                Ok(spec) => output::line(format!("{:<24} {spec}", node.name))?,
-                // Continue with the other nodes.
-                Err(failure) => {
-                    if let Some(before) = failed.replace(failure) {
-                        failure::report(&before);
-                    }
+        match self.action {
+            Action::CanStop(args) => args.run().await,
+            Action::Coordinate(args) => args.run().await,
+            Action::PrepareUpgrade(args) => args.run().await,
+            Action::LogLevel { spec, json, nodes } => log_levels(nodes, spec.as_deref(), json).await,
+        }
+    }
+}
+
+async fn log_levels(nodes: NodesArgs, spec: Option<&str>, json: bool) -> Result<(), Failure> {
+    let mut failed = None;
+    for node in nodes.resolve().await?.access {
+        match log_level(&node, spec).await {
+            Ok(spec) if json => output::json(&LogLevel {
+                node: &node.name,
+                spec,
+            })?,
+            Ok(spec) => output::line(format!("{:<24} {spec}", node.name))?,
+            // Continue with the other nodes.
+            Err(failure) => {
+                if let Some(before) = failed.replace(failure) {
+                    failure::report(&before);
                 }
             }
         }
-        failed.map_or(Ok(()), Err)
     }
+    failed.map_or(Ok(()), Err)
 }
 
 /// Sets the log spec if one is given, and returns the active spec.

@@ -1,0 +1,66 @@
+//! `ordain node can-stop`
+
+use std::time::{Duration, Instant};
+
+use super::quorum::{SmallChannels, obstacles};
+use crate::nodes::NodesArgs;
+use crate::{Failure, output};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Check that every channel keeps its quorum without a node.
+///
+/// Run it before each restart. The node's own report is sufficient, but also list the other nodes that you can reach:
+/// their reports reveal a member that has just failed, or that responds without voting.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Examples:
+  ordain node can-stop orderer2:7050 -c connection.json --timeout 1m
+  ordain node can-stop --operations localhost:8443 && systemctl restart orderer
+
+Exit status: 0 the nodes can stop; 2 invalid command line; 3 a channel needs them, or they do not respond.")]
+pub(super) struct Args {
+    /// The nodes to stop together, named as in ordain status [default: all listed nodes].
+    #[arg(value_name = "NODE")]
+    stopping: Vec<String>,
+    /// How long to wait until the nodes can stop [default: check once].
+    #[arg(long, value_name = "TIME", value_parser = crate::genesis::duration)]
+    timeout: Option<Duration>,
+    /// How to treat channels that tolerate no failure, such as those with one or two members.
+    #[arg(long, value_name = "POLICY", default_value = "protect")]
+    small_channels: SmallChannels,
+    #[command(flatten)]
+    nodes: NodesArgs,
+}
+
+impl Args {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let nodes = self.nodes.resolve().await?;
+        let stopping = select(
+            nodes.access.iter().map(|node| node.name.as_str()).collect(),
+            &self.stopping,
+        )?;
+        let started_at = Instant::now();
+        loop {
+            let reasons = obstacles(&nodes.status().await.nodes, &stopping, self.small_channels);
+            let json = serde_json::json!({"can_stop": reasons.is_empty(), "reasons": reasons});
+            if reasons.is_empty() {
+                return output::result(format_args!("{} can stop", stopping.join(", ")), &json);
+            }
+            if started_at.elapsed() >= self.timeout.unwrap_or_default() {
+                output::result(reasons.join("\n"), &json)?;
+                return Err(Failure::problems_found()
+                    .hint("run ordain status, and repair the unavailable members first"));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+fn select<'a>(mut listed: Vec<&'a str>, named: &[String]) -> Result<Vec<&'a str>, Failure> {
+    if let Some(unknown) = named.iter().find(|name| !listed.contains(&name.as_str())) {
+        return Err(Failure::usage(format!("unknown node {unknown}"))
+            .hint(format!("choose from {}", listed.join(", "))));
+    }
+    listed.retain(|node| named.is_empty() || named.iter().any(|name| name == node));
+    Ok(listed)
+}

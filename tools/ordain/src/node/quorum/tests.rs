@@ -1,0 +1,111 @@
+use client::operations::Reason;
+use client::status::ChannelStatus;
+use serde_json::json;
+
+use super::*;
+
+/// Returns the reports of the healthy members `o-0`, `o-1` and so on.
+pub(in crate::node) fn healthy(kind: &str, count: u64) -> Vec<NodeStatus> {
+    let members: Vec<_> = (1..=count).collect();
+    let node = |id: &u64| {
+        let report = json!({
+            "ready": true, "name": "ch", "url": "", "consensusRelation": "consenter", "status": "active", "height": 1,
+            "consensus": {"type": kind, "id": id, "leader": 1, "term": 1, "members": members, "active": members},
+        });
+        let said = serde_json::from_value(report).unwrap();
+        NodeStatus {
+            channels: vec![ChannelStatus { lag: 0, said }],
+            ..without_channels(&format!("o-{}", id - 1), "ready")
+        }
+    };
+    members.iter().map(node).collect()
+}
+
+pub(in crate::node) fn without_channels(name: &str, state: &str) -> NodeStatus {
+    NodeStatus {
+        node: name.to_owned(),
+        state: state.to_owned(),
+        ..NodeStatus::default()
+    }
+}
+
+fn can_stop(nodes: &[NodeStatus], stopping: &[&str]) -> bool {
+    obstacles(nodes, stopping, SmallChannels::Protect).is_empty()
+}
+
+#[test]
+fn healthy_channel_spares_the_members_beyond_its_quorum() {
+    for (kind, members, spare) in [
+        ("etcdraft", 2, 0),
+        ("etcdraft", 3, 1),
+        ("etcdraft", 5, 2),
+        ("BFT", 4, 1),
+        ("BFT", 5, 1),
+        ("BFT", 7, 2),
+    ] {
+        for count in 1..=3 {
+            let stopping = &["o-0", "o-1", "o-2"][..count];
+            assert_eq!(
+                can_stop(&healthy(kind, members), stopping),
+                count <= spare,
+                "{kind}: {count} of {members}"
+            );
+        }
+    }
+}
+
+#[test]
+fn lone_report_relies_on_its_active_list() {
+    for (active, expected) in [(vec![1, 2, 3], true), (vec![1, 2], false), (vec![], false)] {
+        let mut node = healthy("etcdraft", 3).remove(0);
+        node.channels[0].said.info.consensus.as_mut().unwrap().active = active;
+        assert_eq!(can_stop(&[node], &["o-0"]), expected);
+    }
+}
+
+#[test]
+fn failed_member_does_not_count_although_listed_as_active() {
+    let faults: [fn(&mut NodeStatus); 4] = [
+        |node| *node = without_channels("o-1", "starting"),
+        |node| node.channels.clear(),
+        |node| node.channels[0].said.ready = false,
+        |node| {
+            node.reasons.push(Reason {
+                code: "disk_full".to_owned(),
+                message: String::new(),
+                blocking: true,
+            })
+        },
+    ];
+    for fault in faults {
+        let mut nodes = healthy("etcdraft", 3);
+        fault(&mut nodes[1]);
+        assert!(!can_stop(&nodes, &["o-0"]), "{nodes:?}");
+        assert!(can_stop(&nodes, &["o-1"]), "{nodes:?}");
+    }
+}
+
+#[test]
+fn unreachable_node_neither_counts_nor_may_stop() {
+    let mut nodes = healthy("etcdraft", 3);
+    nodes[1] = without_channels("o-1", "unreachable");
+    assert!(!can_stop(&nodes, &["o-0"]));
+    assert!(!can_stop(&nodes, &["o-1"]));
+}
+
+#[test]
+fn follower_is_not_a_member() {
+    let mut follower = healthy("etcdraft", 3).remove(2);
+    follower.channels[0].said.info.consensus_relation = "follower".to_owned();
+    let nodes = [healthy("etcdraft", 2), vec![follower]].concat();
+    assert!(!can_stop(&nodes, &["o-0"]));
+    assert!(can_stop(&nodes, &["o-2"]));
+}
+
+#[test]
+fn small_channel_is_interrupted_only_with_all_members() {
+    let mut nodes = healthy("etcdraft", 2);
+    assert!(obstacles(&nodes, &["o-0"], SmallChannels::Interrupt).is_empty());
+    nodes[1].channels.clear();
+    assert_eq!(obstacles(&nodes, &["o-0"], SmallChannels::Interrupt).len(), 1);
+}
