@@ -7,12 +7,15 @@
 //! | 2 | invalid node identity, data folder, logging spec or logging format; or SIGQUIT |
 //! | 143, 130 | a second SIGTERM or SIGINT before shutdown finished |
 
-use std::path::PathBuf;
+use std::error::Error as _;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::{Parser, Subcommand};
 use cli::{Failure, convention, output};
+use http_server::operations::probe;
+use http_server::operations::systemd::{is_permanent, settings_exit_status};
 
 use crate::LOGGER;
 use crate::config::{self, Config, ConfigError, Effective, Environment, environment};
@@ -78,6 +81,16 @@ Examples:
   orderer config check                            check the file that orderer start would use
   FABRIC_CFG_PATH=/etc/my-node orderer config check --json";
 
+const TEACHING_HEALTH: &str = "\
+Requests /healthz at the address in the node's settings. A node without a quorum is healthy, because a restart would
+not help.
+
+Examples:
+  orderer health
+  orderer health --config /etc/my-node/orderer.yaml
+
+Exit status: 0 healthy; 1 the node does not respond, or needs a restart.";
+
 const TEACHING_VERSION: &str = "\
 Examples:
   orderer version
@@ -104,6 +117,9 @@ enum Command {
     Config(config_check::Command),
     /// Diagnose this node and suggest fixes
     Doctor(doctor::Arguments),
+    /// Check that the node on this machine is alive
+    #[command(after_help = TEACHING_HEALTH)]
+    Health,
     /// Print the version, commit and platform
     #[command(after_help = TEACHING_VERSION)]
     Version {
@@ -160,6 +176,7 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
         }
         Command::Config(command) => return Ok(config_check::run(&command, environment)),
         Command::Doctor(arguments) => return Ok(doctor::run(&arguments, environment)),
+        Command::Health => health(environment)?,
         Command::Quickstart(_) if environment.contains_key(config::FILE_FLAG) => {
             return Err(Failure::new(
                 "quickstart does not accept --config, because it generates its own settings",
@@ -188,9 +205,10 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
 
 /// Initialises logging first, so that all later steps are logged.
 fn start(environment: &Environment) -> Result<ExitCode, Failure> {
-    let logging =
-        logging::init(environment, LOGGERS).map_err(|error| Failure::new(error).with_status(NODE_FAILURE))?;
-    let config = load(environment)?;
+    let logging = logging::init(environment, LOGGERS)
+        .map_err(|error| Failure::new(error).with_status(settings_exit_status(NODE_FAILURE)))?;
+    let config =
+        load(environment).map_err(|error| Failure::from(error).with_status(settings_exit_status(USAGE)))?;
     announce(&config);
     Ok(match server::run(&config, Arc::new(logging)) {
         Ok(()) => ExitCode::SUCCESS,
@@ -202,6 +220,24 @@ fn start(environment: &Environment) -> Result<ExitCode, Failure> {
             ExitCode::from(exit_status(&error))
         }
     })
+}
+
+fn health(environment: &Environment) -> Result<(), Failure> {
+    let config = match config::locate(environment) {
+        Ok(file) => Config::read(&file, environment)?,
+        // The variables alone can locate the listener.
+        Err(_) => Config::parse(
+            Path::new("orderer.yaml"),
+            "FileLedger: {Location: .}",
+            environment,
+        )?,
+    };
+    probe::check(
+        &config.operations.listen,
+        config.operations.tls.as_ref(),
+        &config.general.listen,
+    )?;
+    output::result("healthy", &serde_json::json!({"healthy": true}))
 }
 
 fn load(environment: &Environment) -> Result<Config, ConfigError> {
@@ -228,11 +264,27 @@ fn lines(settings: &[Effective]) -> String {
 }
 
 fn exit_status(error: &RunError) -> u8 {
-    match error {
+    let status = match error {
         RunError::Tls { .. } | RunError::ClusterTls(_) | RunError::Listen { .. } | RunError::Task(_) => USAGE,
         // Status 2 tells a service manager not to start the node again.
         _ if error.is_hsm_outage() => USAGE,
         _ => NODE_FAILURE,
+    };
+    if is_settings_error(error) {
+        settings_exit_status(status)
+    } else {
+        status
+    }
+}
+
+/// Whether each start fails in the same way until the operator corrects a setting, or a file that a setting names.
+fn is_settings_error(error: &RunError) -> bool {
+    match error {
+        RunError::Tls { .. } | RunError::ClusterTls(_) | RunError::Foreign(_) => true,
+        RunError::LocalMsp(_) => !error.is_hsm_outage(),
+        _ => std::iter::successors(error.source(), |cause| (*cause).source())
+            .filter_map(|cause| cause.downcast_ref())
+            .any(is_permanent),
     }
 }
 

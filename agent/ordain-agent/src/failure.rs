@@ -1,12 +1,14 @@
 //! Hints for `ordain-agent` errors.
 
 use std::error::Error;
+use std::io;
 
-use ::settings::SettingsError;
+use ::settings::{Listen, SettingsError};
 use cli::Failure;
 use client::connection::ConnectError;
 use client::connection_file::ConnectionFileError;
 use client::yaml::{YamlError, YamlFault};
+use http_server::operations::systemd::{is_permanent, settings_exit_status};
 use tonic::{Code, Status};
 
 use crate::refusal::CODE;
@@ -19,6 +21,24 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
         .or_else(|| error.downcast_ref().map(connect))
         .or_else(|| error.downcast_ref().map(connection_file))
         .or_else(|| error.downcast_ref().map(yaml))
+}
+
+/// Marks a failed start that a restart cannot fix.
+pub(crate) fn in_settings(error: impl Into<Failure>) -> Failure {
+    let failure = error.into();
+    let status = settings_exit_status(failure.status());
+    failure.with_status(status)
+}
+
+pub(crate) fn cannot_listen(section: &str, listen: &Listen, error: &io::Error) -> Failure {
+    let failure = Failure::new(format!("cannot listen on {listen}: {error}")).hint(format!(
+        "another agent may be using this address; set {section}.ListenAddress to a different port"
+    ));
+    if is_permanent(error) {
+        in_settings(failure)
+    } else {
+        failure
+    }
 }
 
 /// Converts an error status from the agent.

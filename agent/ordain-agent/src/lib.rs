@@ -133,6 +133,10 @@ enum Command {
     Backup(commands::backup::Args),
     Restore(commands::backup::RestoreArgs),
     Doctor(commands::doctor::Args),
+    /// Check that the agent on this machine is alive, at the address in its settings.
+    #[command(after_long_help = "Example:
+  ordain-agent health")]
+    Health,
     Demo(demo::Args),
     /// Print the version.
     #[command(after_long_help = "Example:
@@ -188,8 +192,10 @@ pub fn run_with(rules: &Rules, arbitrator: &Extensions) -> ExitCode {
 /// Initializes logging first, so that no message is lost.
 fn serve(agent: &AgentArgs, program: Program<'_>) -> Result<(), Failure> {
     let environment = environment();
-    let logging = logging::init(&environment, LOGGERS).map_err(Failure::new)?;
-    let config = agent.config(&environment)?;
+    let logging = logging::init(&environment, LOGGERS)
+        .map_err(Failure::new)
+        .map_err(failure::in_settings)?;
+    let config = agent.config(&environment).map_err(failure::in_settings)?;
     announce(&config);
     server::run(&config, program, logging)
 }
@@ -240,6 +246,11 @@ fn execute(command: Command, agent: &AgentArgs, rules: &Rules) -> Result<(), Fai
         Command::Backup(args) => runtime.block_on(args.run(agent)),
         Command::Restore(args) => runtime.block_on(args.run(agent)),
         Command::Doctor(args) => runtime.block_on(args.run(agent)),
+        Command::Health => {
+            let Config { operations, api, .. } = agent.settings()?;
+            http_server::operations::probe::check(&operations.listen, operations.tls.as_ref(), &api.listen)?;
+            output::result("healthy", &serde_json::json!({"healthy": true}))
+        }
         Command::Demo(args) => {
             runtime.block_on(args.run())?;
             output::summary(&serde_json::json!({"ok": true}))

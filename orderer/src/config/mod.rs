@@ -262,6 +262,10 @@ impl Config {
     pub fn parse(file: &Path, text: &str, environment: &Environment) -> Result<Self, ConfigError> {
         let values = keys::TABLE.read(file, text, environment)?;
         let invalid = |problems| SettingsError::invalid(file, problems).into();
-        assemble::config(file, &values).map_err(invalid)
+        // Not a key of the file, which earlier versions would reject after a rollback.
+        let is_firewalled = environment
+            .get("ORDAIN_OPERATIONS_FIREWALLED")
+            .is_some_and(|value| value == "true");
+        assemble::config(file, &values, is_firewalled).map_err(invalid)
     }
 }

@@ -161,6 +161,7 @@ pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
         reload::start(config, running);
         tracing::info!(target: LOGGER, "Beginning to serve requests");
         node.begin();
+        http_server::operations::systemd::notify_ready();
         let failure = tokio::select! {
             () = signals.ended() => None,
             failure = supervisor::first_failure() => Some(failure),

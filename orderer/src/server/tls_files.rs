@@ -1,14 +1,16 @@
 //! Warnings about TLS files that do not keep the node from starting.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+
+use rustix::process::{getegid, geteuid};
 
 use crate::config::{Config, ServerTls};
 use crate::tls::files::certificates;
 
-/// Mode bits that let the group or everybody read a file.
-const OTHERS_READ: u32 = 0o044;
+const GROUP_READS: u32 = 0o040;
+const WORLD_READS: u32 = 0o004;
 
 /// Returns a warning for each private key that other users can read, and for each unreadable CA file.
 pub fn warnings(config: &Config) -> Vec<String> {
@@ -85,5 +87,9 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
 }
 
 fn is_readable_by_others(file: &Path) -> bool {
-    fs::metadata(file).is_ok_and(|metadata| metadata.permissions().mode() & OTHERS_READ != 0)
+    fs::metadata(file).is_ok_and(|metadata| {
+        // Kubernetes mounts a Secret for root and the pod's group, so the node itself needs the group's access.
+        let needs_group = metadata.uid() != geteuid().as_raw() && metadata.gid() == getegid().as_raw();
+        metadata.mode() & WORLD_READS != 0 || (metadata.mode() & GROUP_READS != 0 && !needs_group)
+    })
 }

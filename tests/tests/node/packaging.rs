@@ -64,6 +64,28 @@ fn healthy_node_feeds_the_watchdog_of_the_unit() {
     let mut received = [0; 32];
     let length = systemd.recv(&mut received).expect("a notification");
     assert_eq!(&received[..length], b"WATCHDOG=1");
+    assert_eq!(unit_value("Type"), "notify");
+    let mut notifications = (0..4).map(|_| {
+        let length = systemd.recv(&mut received).expect("a notification");
+        received[..length].to_vec()
+    });
+    assert!(notifications.any(|text| text == b"READY=1"));
+}
+
+#[test]
+fn settings_error_has_the_status_that_prevents_a_restart() {
+    let (variable, status) = (
+        "ORDAIN_SETTINGS_EXIT_STATUS",
+        unit_value("RestartPreventExitStatus"),
+    );
+    assert!(text("systemd/orderer.service").contains(&format!("Environment={variable}={status}\n")));
+    for setting in ["ORDERER_GENERAL_LISTENPORT", "ORDERER_GENERAL_LOCALMSPDIR"] {
+        let mut network = Network::new(&NetworkSpec::default());
+        network.node.set_variable(variable, &status);
+        network.node.set_variable(setting, "wrong");
+        let exit = network.node.start_expecting_failure(Duration::from_mins(1));
+        assert_eq!(exit.code(), status.parse().ok(), "{setting}");
+    }
 }
 
 #[test]

@@ -151,6 +151,18 @@ impl Config {
 }
 
 impl ChannelConfig {
+    /// Whether the connection file, the MSP folder and the TLS files can be read. Does not log in to an HSM.
+    pub(crate) fn has_readable_files(&self) -> bool {
+        ConnectionFile::read(&self.connection).is_ok_and(|file| {
+            let tls = self
+                .tls
+                .iter()
+                .flat_map(|tls| [&tls.certificate, &tls.key, &tls.ca]);
+            let mut paths = tls.chain(&file.genesis).chain([&file.identity.msp]);
+            file.targets().is_ok() && paths.all(|path| std::fs::File::open(path).is_ok())
+        })
+    }
+
     /// Returns the name of the ordering channel specified in the connection file.
     pub(crate) fn name(&self) -> Result<String, ConnectionFileError> {
         let file = ConnectionFile::read(&self.connection)?;

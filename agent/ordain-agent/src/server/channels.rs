@@ -27,6 +27,7 @@ use super::relay::{self, Relay};
 use super::sums::SumsCheck;
 use super::voting;
 use crate::config::{ChannelConfig, Config};
+use crate::failure::in_settings;
 use crate::{key_file, owner, refusal};
 
 /// Timeout for stopping a channel. Everything that the agent has committed to is already on disk.
@@ -79,11 +80,12 @@ impl Channels {
         let mut channels = Self::default();
         let mut ledgers = Vec::new();
         for settings in &config.channels {
-            let file = ConnectionFile::read(&settings.connection)?;
-            let name = file.channel_id()?.as_str().to_owned();
+            let file = ConnectionFile::read(&settings.connection).map_err(in_settings)?;
+            let name = file.channel_id().map_err(in_settings)?.as_str().to_owned();
             if channels.running.contains_key(&name) || channels.broken.contains_key(&name) {
                 let message = format!("two connection files in the settings refer to channel {name}");
-                return Err(Failure::new(message).hint("remove one of them from Channel or FurtherChannels"));
+                return Err(in_settings(Failure::new(message))
+                    .hint("remove one of them from Channel or FurtherChannels"));
             }
             let folder = config.folder.join(&name);
             match Channel::start(settings, &folder, key, program, &name, &counters).await {
@@ -105,7 +107,13 @@ impl Channels {
         if channels.running.is_empty()
             && let Some((name, reason)) = channels.broken.first_key_value()
         {
-            return Err(Failure::new(format!("channel {name}: {reason}")));
+            let failure = Failure::new(format!("channel {name}: {reason}"));
+            let may_recover = config.channels.iter().any(ChannelConfig::has_readable_files);
+            return Err(if may_recover {
+                failure
+            } else {
+                in_settings(failure)
+            });
         }
         channels.swaps = Some(Swaps::start(ledgers).map_err(Failure::new)?);
         Ok(channels)

@@ -41,6 +41,7 @@ use crate::api::v1::swaps_server::SwapsServer;
 use crate::api::v1::votes_server::VotesServer;
 use crate::api::v1::watcher_server::WatcherServer;
 use crate::config::Listener;
+use crate::failure::{cannot_listen, in_settings};
 
 /// Timeout for the TLS handshake, and for the first bytes of a connection.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -126,12 +127,9 @@ pub(super) async fn start(
     stop: CancellationToken,
 ) -> Result<Api, Failure> {
     let routes = routes(service, health)?;
-    let tls = |error| Failure::new(format!("API.TLS: {error}"));
+    let tls = |error| in_settings(Failure::new(format!("API.TLS: {error}")));
     let acceptor = Acceptor::for_grpc(settings.tls.as_ref(), HANDSHAKE_TIMEOUT).map_err(tls)?;
-    let failed = |error| {
-        Failure::new(format!("cannot listen on {}: {error}", settings.listen))
-            .hint("another agent may be using this address; set API.ListenAddress to a different port")
-    };
+    let failed = |error| cannot_listen("API", &settings.listen, &error);
     let bound = bind(&settings.listen).await.map_err(failed)?;
     let bounds = Bounds::from_limits(&LIMITS, Counter::default());
     let incoming = Incoming::bounded(bound, acceptor.clone(), bounds).map_err(failed)?;

@@ -73,6 +73,7 @@ use tonic_health::server::HealthReporter;
 
 use self::metrics::Metrics;
 use crate::config::{Config, Listener};
+use crate::failure::{cannot_listen, in_settings};
 use crate::owner;
 use channels::{Channels, Program};
 use listener::{HANDSHAKE_TIMEOUT, LIMITS};
@@ -116,7 +117,7 @@ pub(crate) fn run(config: &Config, program: Program<'_>, logging: Logging) -> Re
 async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> Result<Operations, Failure> {
     let watched = Arc::<AgentProbe>::default();
     let operations = start_operations(&config.operations, &watched, logging).await?;
-    let key = owner::read_key(config)?;
+    let key = owner::read_key(config).map_err(in_settings)?;
     let metrics = Arc::new(Metrics::new());
     let channels = Arc::new(Channels::start(config, &key, program, |name| metrics.counters(name)).await?);
     watched.serving(Arc::clone(&channels));
@@ -134,6 +135,7 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
     let signals = Signals::install()?;
     tracing::info!("The API is served at {}", api.address);
     tracing::info!("Beginning to serve requests");
+    http_server::operations::systemd::notify_ready();
     let failure = tokio::select! {
         () = signals.ended(reload) => None,
         failure = supervisor::first_failure() => Some(failure),
@@ -171,11 +173,8 @@ async fn start_operations(
     };
     let started = Operations::start(options, Arc::clone(watched) as _, logging).await;
     started.map_err(|error| match error {
-        StartError::Tls(error) => Failure::new(format!("Operations.TLS: {error}")),
-        StartError::Listen(error) => Failure::new(format!("cannot listen on {}: {error}", settings.listen))
-            .hint(
-                "another agent may be using this address; set Operations.ListenAddress to a different port",
-            ),
+        StartError::Tls(error) => in_settings(Failure::new(format!("Operations.TLS: {error}"))),
+        StartError::Listen(error) => cannot_listen("Operations", &settings.listen, &error),
         error @ StartError::Thread(_) => Failure::new(error),
     })
 }

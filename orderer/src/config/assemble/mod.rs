@@ -21,7 +21,7 @@ use protection::{disk_guard, throttling};
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 30;
 
 /// Builds the configuration, or reports all problems.
-pub(super) fn config(file: &Path, values: &Values) -> Result<Config, Vec<Problem>> {
+pub(super) fn config(file: &Path, values: &Values, is_firewalled: bool) -> Result<Config, Vec<Problem>> {
     let mut assembly = Assembly::new(values);
     let ledger = ledger(&mut assembly, file);
     let config = Config {
@@ -30,7 +30,7 @@ pub(super) fn config(file: &Path, values: &Values) -> Result<Config, Vec<Problem
         consensus: consensus(&mut assembly, &ledger),
         ledger,
         admin: admin(&mut assembly),
-        operations: operations(&mut assembly),
+        operations: operations(&mut assembly, is_firewalled),
         metrics: self::metrics::metrics(&mut assembly),
         participation: ChannelParticipation {
             request_body_bytes_max: assembly.size("ChannelParticipation.MaxRequestBodySize"),
@@ -250,10 +250,10 @@ fn admin(assembly: &mut Assembly<'_>) -> Admin {
     Admin { listen, tls }
 }
 
-fn operations(assembly: &mut Assembly<'_>) -> Operations {
+fn operations(assembly: &mut Assembly<'_>, is_firewalled: bool) -> Operations {
     let tls = assembly.tls("Operations.TLS");
     let listen = assembly.listen("Operations.ListenAddress");
-    if tls.is_none() && !listen.is_loopback() {
+    if tls.is_none() && !is_firewalled && !listen.is_loopback() {
         assembly.warn(format!(
             "Operations.TLS.Enabled is false and Operations.ListenAddress is {listen}: anyone who can reach \
              that address can read metrics and channel names, and change the logging spec"

@@ -1,7 +1,7 @@
 //! Finds the processes that use the node's ports.
 
-use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 
 use client::diagnostics::{Code, Finding};
 
@@ -18,6 +18,12 @@ const LISTENING: &str = "0A";
 struct ListeningProcess {
     id: u32,
     name: String,
+}
+
+struct Socket {
+    /// The target of its links in `/proc/PID/fd`.
+    link: String,
+    user: u32,
 }
 
 /// Returns a finding for each listener whose port is in use.
@@ -64,34 +70,56 @@ fn port_in_use(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -
 
 /// The process that listens on `port`, if this user may see it.
 fn holder(port: u16) -> Option<ListeningProcess> {
-    let sockets: BTreeSet<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
+    let sockets: Vec<_> = ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
         .filter_map(|table| fs::read_to_string(table).ok())
         .flat_map(|table| listening(&table, port))
-        .map(|inode| format!("socket:[{inode}]"))
         .collect();
     let processes = fs::read_dir("/proc").ok()?;
     let ids = processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok());
-    ids.filter(|id| has_one(*id, &sockets)).find_map(|id| {
-        let name = fs::read_to_string(format!("/proc/{id}/comm")).ok()?;
-        Some(ListeningProcess {
-            id,
-            name: name.trim().to_owned(),
+    let processes: Vec<_> = ids
+        .filter_map(|id| {
+            let name = fs::read_to_string(format!("/proc/{id}/comm")).ok()?;
+            Some(ListeningProcess {
+                id,
+                name: name.trim().to_owned(),
+            })
         })
-    })
+        .collect();
+    let inspected = processes.iter().find(|process| has_one(process.id, &sockets));
+    inspected
+        .or_else(|| {
+            processes
+                .iter()
+                .find(|process| is_sandboxed_node(process, &sockets))
+        })
+        .cloned()
 }
 
-fn has_one(id: u32, sockets: &BTreeSet<String>) -> bool {
+/// systemd's `PrivateUsers` hides a node's file descriptors even from the node's user, but not the owner of its sockets.
+fn is_sandboxed_node(process: &ListeningProcess, sockets: &[Socket]) -> bool {
+    let user = rustix::process::geteuid().as_raw();
+    process.name == OWN_NAME
+        && sockets.iter().any(|socket| socket.user == user)
+        && fs::metadata(format!("/proc/{}", process.id)).is_ok_and(|folder| folder.uid() == user)
+        && fs::read_link(format!("/proc/{}/exe", process.id)).is_err()
+}
+
+fn has_one(id: u32, sockets: &[Socket]) -> bool {
     let Ok(files) = fs::read_dir(format!("/proc/{id}/fd")) else {
         return false;
     };
     files
         .filter_map(|file| fs::read_link(file.ok()?.path()).ok())
-        .any(|target| target.to_str().is_some_and(|target| sockets.contains(target)))
+        .any(|target| {
+            sockets
+                .iter()
+                .any(|socket| target.as_os_str() == socket.link.as_str())
+        })
 }
 
-/// Returns the inodes of the sockets that listen on `port`, parsed from a kernel socket table.
-fn listening(table: &str, port: u16) -> Vec<String> {
+/// Returns the sockets that listen on `port`, parsed from a kernel socket table.
+fn listening(table: &str, port: u16) -> Vec<Socket> {
     let wanted = format!(":{port:04X}");
     let lines = table
         .lines()
@@ -101,7 +129,12 @@ fn listening(table: &str, port: u16) -> Vec<String> {
         .filter(|words| {
             words.get(1).is_some_and(|local| local.ends_with(&wanted)) && words.get(3) == Some(&LISTENING)
         })
-        .filter_map(|words| words.get(9).map(|inode| (*inode).to_owned()))
+        .filter_map(|words| {
+            Some(Socket {
+                link: format!("socket:[{}]", words.get(9)?),
+                user: words.get(7)?.parse().ok()?,
+            })
+        })
         .collect()
 }
 

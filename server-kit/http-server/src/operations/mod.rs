@@ -13,6 +13,8 @@
 //! |---|---|
 //! | `routes` | paths, and the authentication of clients |
 //! | [`health`] | faults that need a restart |
+//! | [`probe`] | the client of `/healthz` |
+//! | [`systemd`] | reports the outcome of a start |
 //! | `watchdog` | reports health to systemd |
 //! | [`reply`] | statuses and JSON |
 //!
@@ -22,8 +24,10 @@
 //! certificate. Those routes omit names from responses to clients without a certificate.
 
 pub mod health;
+pub mod probe;
 pub mod reply;
 mod routes;
+pub mod systemd;
 mod watchdog;
 
 use std::net::SocketAddr;

@@ -8,6 +8,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use super::health::FailedCheck;
+use super::systemd::address;
 
 /// Several notifications are sent per timeout period, so that one late notification does not cause a restart.
 const NOTIFICATIONS_PER_TIMEOUT: u32 = 4;
@@ -58,15 +59,6 @@ impl Watchdog {
         socket.set_nonblocking(true)?;
         socket.send_to_addr(b"WATCHDOG=1", &self.address).map(drop)
     }
-}
-
-fn address(socket: &str) -> io::Result<SocketAddr> {
-    #[cfg(target_os = "linux")]
-    if let Some(name) = socket.strip_prefix('@') {
-        use std::os::linux::net::SocketAddrExt as _;
-        return SocketAddr::from_abstract_name(name);
-    }
-    SocketAddr::from_pathname(socket)
 }
 
 #[cfg(all(test, target_os = "linux"))]
