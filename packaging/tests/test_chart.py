@@ -7,7 +7,7 @@ import unittest
 from typing import Any
 
 import yaml
-from containers import LEDGER, PACKAGING, Container, NetworkTest, Result, run
+from containers import LEDGER, PACKAGING, Container, NetworkTest
 
 CHART = PACKAGING / "helm/ordain"
 ALL_VALUES = f"--values={PACKAGING}/tests/all-values.yaml"
@@ -43,7 +43,8 @@ class Objects(unittest.TestCase):
         }
         for objects in (self.default, self.full):
             spec = objects["StatefulSet/ordain"]["spec"]
-            self.assertEqual({key: spec[key] for key in spec.keys() - {"replicas", "template"}}, released)
+            immutable = spec.keys() - {"replicas", "template", "updateStrategy"}
+            self.assertEqual({key: spec[key] for key in immutable}, released)
             mounts = spec["template"]["spec"]["containers"][0]["volumeMounts"]
             self.assertIn({"name": "data", "mountPath": LEDGER}, mounts)
 
@@ -96,10 +97,14 @@ class Objects(unittest.TestCase):
         self.assertEqual(job["metadata"]["annotations"]["helm.sh/hook"], "pre-upgrade,pre-rollback")
         self.assertFalse(SELECTOR.items() <= job["spec"]["template"]["metadata"]["labels"].items())
 
-    def test_on_delete_strategy_has_no_upgrade_check(self) -> None:
+    def test_on_delete_strategy_restarts_nothing(self) -> None:
         objects = render("--set=updateStrategy=OnDelete")
         self.assertEqual(objects["StatefulSet/ordain"]["spec"]["updateStrategy"]["type"], "OnDelete")
-        self.assertNotIn("Job/ordain-upgrade-check", objects)
+        self.assertIn("--only-evictions", pod_of(objects["Deployment/ordain-coordinator"])["containers"][0]["args"])
+
+    def test_adding_a_node_keeps_the_pod_template(self) -> None:
+        larger = render("--set=nodes=4")
+        self.assertEqual(pod_of(larger["StatefulSet/ordain"]), pod_of(self.default["StatefulSet/ordain"]))
 
 
 class Nodes(NetworkTest):
@@ -129,7 +134,7 @@ class Nodes(NetworkTest):
         secrets = self.secrets()
         for source in (source["secret"] for source in keys["projected"]["sources"]):
             self.assertTrue(source["optional"])
-            for item in source["items"]:
+            for item in source["items"] if source["name"] in secrets else []:
                 node.files[f"{mounts['keys']}/{item['path']}"] = secrets[source["name"]][item["key"]]
 
     def install(self, *options: str) -> None:
@@ -142,41 +147,35 @@ class Nodes(NetworkTest):
 
     def is_ready(self, node: Container) -> bool:
         probe = pod_of(self.objects["StatefulSet/ordain"])["containers"][0]["readinessProbe"]
-        if "httpGet" in probe:
-            return node.get(7054, probe["httpGet"]["path"])[0] == 200
         *command, address = probe["exec"]["command"]
         return node.execute(*command, address.replace("127.0.0.1", node.host)).returncode == 0
 
-    def upgrade_check(self, objects: dict[str, Any] | None = None) -> Result:
-        (container,) = pod_of((objects or self.objects)["Job/ordain-upgrade-check"])["containers"]
-        addresses = {f"ordain-{index}.ordain:7054": f"{node.host}:7054" for index, node in enumerate(self.nodes)}
-        env = {variable["name"]: variable["value"] for variable in container["env"]}
-        return run(*(addresses.get(word, word) for word in container["command"]), env=env)
-
     def wait_until_ready(self) -> None:
         self.wait_for(lambda: all(map(self.is_ready, self.nodes)), "the readiness probes")
-        self.wait_for(lambda: self.upgrade_check().returncode == 0, "the upgrade check to pass")
 
-    def wait_for_refusal(self, reason: str, objects: dict[str, Any] | None = None) -> None:
-        def is_refused() -> bool:
-            result = self.upgrade_check(objects)
-            return result.returncode == 1 and reason in result.stdout
+    def can_stop(self, index: int) -> bool:
+        listeners = [f"--operations={node.host}:7054" for node in self.nodes]
+        result = self.nodes[index].execute("ordain", "node", "can-stop", f"{self.nodes[index].host}:7054", *listeners)
+        self.assertIn(result.returncode, (0, 3), result.stdout)
+        return result.returncode == 0
 
-        self.wait_for(is_refused, f"the upgrade check to report: {reason}")
-
-    def test_empty_volume_is_not_ready_and_blocks_upgrades(self) -> None:
+    def test_follower_or_empty_volume_is_not_ready_and_blocks_restarts(self) -> None:
         self.create_network(3)
         self.install()
         self.assertFalse(any(map(self.is_ready, self.nodes)))
         self.join()
         self.wait_until_ready()
+        self.wait_for(lambda: self.can_stop(1), "a spare member")
 
         first = self.nodes[0]
+        self.succeed(self.ordain("config", "remove-consenter", f"{first.host}:7050", "--yes"))
+        self.wait_for(lambda: '"follower"' in first.get(7054, "/readyz?verbose")[1], "the removal")
+        self.assertFalse(self.is_ready(first))
+        self.assertFalse(self.can_stop(1))
         first.remove()
-        self.wait_for_refusal(f"{first.host}:7054 does not respond")
         shutil.rmtree(first.path(LEDGER))
         first.start()
-        self.wait_for_refusal(f"{first.host}:7054 has no channel")
+        self.wait_for(lambda: first.get(7054, "/readyz")[0] == 200, "the restart")
         self.assertFalse(self.is_ready(first))
 
     def test_bft_orders_with_tls_secrets_of_cert_manager(self) -> None:
@@ -187,12 +186,12 @@ class Nodes(NetworkTest):
         self.join()
         self.wait_until_ready()
         self.order("all")
-        self.wait_for_refusal("channel other does not exist on this node", render(ALL_VALUES))
+        self.wait_for(lambda: self.can_stop(0), "a spare member")
+        self.objects = render(ALL_VALUES)
+        self.assertFalse(self.is_ready(self.nodes[0]), "the channel `other` is missing")
 
-        # The last pod is replaced first, so it may be down. For a release of three, it is another organisation's node.
         self.nodes[3].remove()
-        self.wait_for(lambda: self.upgrade_check().returncode == 0, "the upgrade check to pass")
-        self.wait_for_refusal("member_missing", render("--set=nodes=3"))
+        self.assertFalse(self.can_stop(0))
         self.order("three")
 
     def test_maintenance_pod_accepts_a_restored_volume(self) -> None:
@@ -210,7 +209,9 @@ class Nodes(NetworkTest):
 
         objects = render("--set=nodes=1,maintenance=true")
         self.assertEqual(objects["StatefulSet/ordain"]["spec"]["replicas"], 0)
-        self.assertNotIn("Job/ordain-upgrade-check", objects)
+        self.assertNotIn("Deployment/ordain-coordinator", objects)
+        claim = objects["PersistentVolumeClaim/data-ordain-0"]
+        self.assertEqual(claim["metadata"]["annotations"]["helm.sh/resource-policy"], "keep")
         pod = objects["Pod/ordain-maintenance-0"]["spec"]
         self.assertIn({"name": "data", "persistentVolumeClaim": {"claimName": "data-ordain-0"}}, pod["volumes"])
         self.configure(node, pod, "ordain-maintenance-0")

@@ -91,6 +91,7 @@ class DeploymentTools(NetworkTest):
     def start(self, port: int, scheme: str = "http") -> None:
         self.node.start()
         self.wait_for(lambda: self.node.get(port, "/healthz", scheme)[0] == 200, "the liveness probe")
+        self.succeed(self.node.execute("orderer", "health"))
 
     def order_and_remove(self, port: int, scheme: str = "http", admin_port: int = 7053) -> None:
         self.start(port, scheme)

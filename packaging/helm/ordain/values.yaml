@@ -13,14 +13,17 @@ image:
 # MSP ID of the organisation that runs the nodes.
 mspId: OrdererMSP
 
-# A pod is ready only if it has all of these channels. If the list is empty, it needs at least one channel.
+# A pod is ready only if it is a member of all of these channels or, if the list is empty, of at least one channel.
 channels: []
 
-# RollingUpdate: an upgrade restarts the pods one at a time, and is refused if that would lose a quorum.
+# RollingUpdate: the coordinator restarts the pods one at a time, each only if every channel keeps its quorum.
 # OnDelete: an upgrade restarts nothing, and you delete the pods yourself.
 updateStrategy: RollingUpdate
 
-# Number of pods that drains may take down at once. The default is 1 for three or more nodes, otherwise 0.
+# The image of the coordinator and of the upgrade check. The default is the nodes' image, which must then be newer than 0.2.0.
+coordinatorImage: ""
+
+# 0 forbids evictions, and any other number allows one at a time. The default is 1 for three or more nodes, otherwise 0.
 maxUnavailable: null
 
 # Stops all nodes and mounts each volume in an idle pod NAME-maintenance-N, for commands such as `orderer ledger accept-copy`.

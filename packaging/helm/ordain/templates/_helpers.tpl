@@ -26,6 +26,8 @@ ORDERER_ADMIN_TLS_CERTIFICATE: /etc/ordain/$(POD)/tls/server.crt
 ORDERER_ADMIN_TLS_PRIVATEKEY: /etc/ordain/$(POD)/tls/server.key
 ORDERER_ADMIN_TLS_CLIENTROOTCAS: "[/etc/ordain/$(POD)/tls/ca.crt]"
 ORDERER_OPERATIONS_LISTENADDRESS: 0.0.0.0:7054
+# By network-policy.yaml.
+ORDAIN_OPERATIONS_FIREWALLED: true
 ORDERER_METRICS_PROVIDER: prometheus
 {{- end -}}
 
@@ -36,6 +38,16 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
+{{- end -}}
+
+{{- define "ordain.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .Values.storage.className }}
+storageClassName: {{ . }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ .Values.storage.size }}
 {{- end -}}
 
 {{- /* The query of /readyz that selects the required channels. */ -}}

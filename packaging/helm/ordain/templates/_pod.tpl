@@ -7,7 +7,6 @@ earlier chart lacks may be absent here.
 {{- define "ordain.pod" -}}
 # Kubernetes would add variables such as ORDERER_PORT for a Service called orderer, and the node would read them as settings.
 enableServiceLinks: false
-automountServiceAccountToken: false
 securityContext:
   runAsNonRoot: true
   runAsUser: 7050
@@ -35,6 +34,7 @@ tolerations: {{- toYaml . | nindent 2 }}
 
 {{- /* Additional fields for pods that mount a node's volume. */ -}}
 {{- define "ordain.nodePod" -}}
+automountServiceAccountToken: false
 {{- with include "ordain.serviceAccountName" . }}
 serviceAccountName: {{ quote . }}
 {{- end }}
@@ -87,12 +87,12 @@ volumeMounts:
 {{- define "ordain.volumes" -}}
 {{- $secrets := .Values.secrets | default dict -}}
 # All pods share one list of volumes, so each node's keys are in a folder named after its pod. The Secrets are optional: a
-# missing one stops only its own node.
+# missing one stops only its own node. The list grows in steps of eight, because every change of it restarts all pods.
 - name: keys
   projected:
     defaultMode: 0440
     sources:
-      {{- range until (int .Values.nodes) }}
+      {{- range until (div (add .Values.nodes 7) 8 | mul 8 | int) }}
       {{- $pod := printf "%s-%d" $.Release.Name . }}
       - secret:
           name: {{ $pod }}{{ dig "identity" "suffix" "" $secrets }}

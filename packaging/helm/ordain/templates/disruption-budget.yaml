@@ -4,11 +4,12 @@ metadata:
   name: {{ .Release.Name }}
   labels: {{- include "ordain.labels" . | nindent 4 }}
 spec:
-  {{- if kindIs "invalid" .Values.maxUnavailable }}
-  # A channel needs three members to keep its quorum without one of them.
-  maxUnavailable: {{ ge (int .Values.nodes) 3 | ternary 1 0 }}
-  {{- else }}
-  maxUnavailable: {{ int .Values.maxUnavailable }}
-  {{- end }}
+  {{- /* A channel needs three members to keep its quorum without one of them. */}}
+  {{- $evicts := kindIs "invalid" .Values.maxUnavailable | ternary (ge (int .Values.nodes) 3) (gt (int .Values.maxUnavailable) 0) }}
+  maxUnavailable: {{ ternary 1 0 $evicts }}
+  # While a channel cannot spare a node, the coordinator is not ready and uses up the budget.
   selector:
-    matchLabels: {{- include "ordain.selector" . | nindent 6 }}
+    matchLabels:
+      app.kubernetes.io/instance: {{ .Release.Name }}
+    matchExpressions:
+      - { key: app.kubernetes.io/name, operator: In, values: [ordain{{ if $evicts }}, ordain-coordinator{{ end }}] }

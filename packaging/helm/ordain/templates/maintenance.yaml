@@ -1,6 +1,17 @@
 {{- if .Values.maintenance }}
 {{- $name := .Release.Name }}
 {{- range until (int .Values.nodes) }}
+{{- if not (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .)) }}
+---
+# In a new cluster, the StatefulSet has not created the claim yet. The claim must outlive the maintenance.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-{{ $name }}-{{ . }}
+  labels: {{- include "ordain.selector" $ | nindent 4 }}
+  annotations: { helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false" }
+spec: {{- include "ordain.claim" $ | nindent 2 }}
+{{- end }}
 ---
 apiVersion: v1
 kind: Pod

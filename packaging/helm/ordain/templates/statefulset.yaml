@@ -9,10 +9,8 @@ spec:
   serviceName: {{ $name }}
   # A node becomes ready only when a majority responds, so pods must start in parallel.
   podManagementPolicy: Parallel
-  {{- if eq (.Values.updateStrategy | default "") "OnDelete" }}
-  # The null removes the default stored by the API server, which rejects it in combination with OnDelete.
-  updateStrategy: { type: OnDelete, rollingUpdate: null }
-  {{- end }}
+  # The coordinator replaces the pods. A rolling update would ignore the quorums.
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels: {{- include "ordain.selector" . | nindent 6 }}
   template:
@@ -47,19 +45,15 @@ spec:
             httpGet: { path: /healthz, port: operations }
             periodSeconds: 10
           readinessProbe:
-            {{- if .Values.channels }}
-            httpGet: { path: {{ printf "/readyz?%s" (include "ordain.channelQuery" .) | quote }}, port: operations }
-            {{- else }}
-            # /readyz alone succeeds on a node without channels.
+            # /readyz alone succeeds on a follower, and on a node without channels.
             exec:
               command:
                 - bash
                 - -c
                 - {{ .Files.Get "files/readiness.sh" | toYaml | indent 16 | trim }}
                 - readiness
-                - ready
+                - {{ include "ordain.channelQuery" . | quote }}
                 - 127.0.0.1:7054
-            {{- end }}
             periodSeconds: 5
             timeoutSeconds: 5
       volumes:
@@ -68,11 +62,4 @@ spec:
     - metadata:
         name: data
         labels: {{- include "ordain.selector" . | nindent 10 }}
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ .Values.storage.size }}
+      spec: {{- include "ordain.claim" . | nindent 8 }}

@@ -1,14 +1,13 @@
-{{- if not (or .Values.maintenance (eq (.Values.updateStrategy | default "") "OnDelete")) }}
-{{- $name := .Release.Name }}
-# With podManagementPolicy Parallel, a rolling update ignores pods that are down and not yet updated, and the disruption budget.
+{{- $name := printf "%s-upgrade-check" (.Release.Name | trunc 49 | trimSuffix "-") }}
+{{- $hook := dict "helm.sh/hook" "pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $metadata := dict "name" $name "labels" (include "ordain.labels" . | fromYaml) "annotations" $hook }}
+{{ include "ordain.access" (list . $metadata "get, patch" "") }}
+---
+# Kubernetes removes surplus pods immediately, so a lower `nodes` must be checked before it is applied.
 apiVersion: batch/v1
 kind: Job
-metadata:
-  name: {{ $name | trunc 49 | trimSuffix "-" }}-upgrade-check
-  labels: {{- include "ordain.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- $_ := set $hook "helm.sh/hook-weight" "1" }}
+metadata: {{ toJson $metadata }}
 spec:
   backoffLimit: 0
   activeDeadlineSeconds: 240
@@ -17,25 +16,12 @@ spec:
       # These labels differ from the nodes' labels, because the disruption budget and the Services must not select this pod.
       labels:
         app.kubernetes.io/name: ordain-upgrade-check
-        app.kubernetes.io/instance: {{ $name }}
+        app.kubernetes.io/instance: {{ .Release.Name }}
     spec:
       {{- include "ordain.pod" . | nindent 6 }}
+      serviceAccountName: {{ $name }}
       restartPolicy: Never
       containers:
         - name: check
-          {{- include "ordain.image" . | nindent 10 }}
-          resources:
-            requests: { cpu: 50m, memory: 64Mi }
-            limits: { memory: 256Mi }
-          env:
-            - { name: CHANNEL_QUERY, value: {{ include "ordain.channelQuery" . | quote }} }
-          command:
-            - bash
-            - -c
-            - {{ .Files.Get "files/readiness.sh" | toYaml | indent 12 | trim }}
-            - readiness
-            - upgrade
-            {{- range until (int .Values.nodes) }}
-            - {{ $name }}-{{ . }}.{{ $name }}:7054
-            {{- end }}
-{{- end }}
+          {{- include "ordain.toolContainer" . | nindent 10 }}
+          command: [ordain, node, prepare-upgrade, {{ quote .Release.Name }}, --nodes={{ int .Values.nodes }}]
