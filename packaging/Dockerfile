@@ -6,7 +6,10 @@
 #   ordain-agent  /etc/ordain/agent.yaml                 /var/lib/ordain-agent                 the account's key, records
 # docs/operating/install.md has examples.
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.95-bookworm AS toolchain
+
+# packaging/release replaces this stage with the binaries of the packages.
+FROM toolchain AS build
 WORKDIR /source
 COPY . .
 ARG ORDAIN_COMMIT="unknown"
@@ -18,7 +21,7 @@ COPY --chmod=0755 packaging/healthcheck /usr/local/bin/orderer-healthcheck
 COPY packaging/orderer.yaml /etc/hyperledger/fabric/orderer.yaml
 COPY packaging/agent.yaml /etc/ordain/agent.yaml
 # Agents connect to web servers and Ethereum providers.
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=toolchain /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 # Like Fabric's image, this one runs as root so that it can read mounted keys. Any other user that can read them also works
 # (`user:` in a compose file, `--user`) and can write here. The node's files are accessible only to its user.
 RUN install --directory --mode=1777 /var/hyperledger/production/orderer /var/lib/ordain-agent

@@ -1,0 +1,92 @@
+# shellcheck shell=bash
+# The test harness. A test is a function that ends the part at its first failing command.
+set -eu
+[[ -d /tools && -d /w/logs ]] || { echo "start this through tests/deploy/run" >&2; exit 2; }
+log=/w/logs/${0##*/}.log
+exec 3>&1 >"$log" 2>&1
+current=setup
+trap '(($? == 0)) || { set +x; echo "FAIL  $current"; tail -n 25 "$log"; } >&3' EXIT
+
+run_tests() {
+    for current; do
+        set -x
+        "$current"
+        set +x
+        echo "pass  $current" >&3
+    done
+}
+
+# Unlike `!`, this triggers `set -e`.
+not() { ! "$@"; }
+
+# Its timeout is reached only by a failing test, even on a loaded machine.
+eventually() {
+    local deadline=$((SECONDS + 240))
+    until "$@"; do
+        ((SECONDS < deadline)) || return 1
+        sleep 2
+    done
+}
+
+# prints PATTERN COMMAND...
+prints() { "${@:2}" 2>&1 | tee -a "$log.output" | grep -E -- "$1"; }
+
+# page_lines PAGE : prints each line of the page's command blocks as PAGE/HEADING/NUMBER, a tab, and the line.
+page_lines() {
+    awk -v page="$1" '
+        /^```/ { fenced = !fenced; commands = /^```(sh|console)$/; number += commands; next }
+        commands { print page "/" heading "/" number "\t" $0 }
+        !fenced && sub(/^#+ /, "") { heading = $0; number = 0 }' "/w/source/docs/operating/$1.md"
+}
+
+# follow PAGE/HEADING/NUMBER... : runs command blocks of the manual in this shell, after applying the sed script in $edit.
+follow() {
+    local block commands
+    for block; do
+        commands=$(page_lines "${block%%/*}" | grep -F "$block"$'\t' | cut -f2- | sed -e "${edit:-}")
+        [[ $commands ]]
+        eval "$commands"
+        echo "$block" >>/w/logs/followed
+    done
+}
+
+# load_start [PREFIX...] : submits envelopes for at most 20 minutes. PREFIX runs a command where the client is.
+load_start() {
+    load_prefix=("$@")
+    "$@" rm -f stop
+    : >/tmp/acknowledged
+    # shellcheck disable=SC2016 # The client's shell expands the variables.
+    "$@" bash -c 'while [[ ! -e stop ]] && ((SECONDS < 1200)); do
+        id=$(echo load | ordain broadcast --acknowledge committed) && echo "$id"
+        sleep 0.3
+    done' >>/tmp/acknowledged &
+    load_pid=$!
+    load_continues
+}
+
+has_acknowledged() { (($(wc -l </tmp/acknowledged) >= $1)); }
+load_continues() { eventually has_acknowledged $(($(wc -l </tmp/acknowledged) + 2)); }
+
+chain_has_each_envelope_once() {
+    "${load_prefix[@]}" ordain deliver --json | grep -oF -f /tmp/acknowledged | sort | cmp - <(sort /tmp/acknowledged)
+}
+
+load_stop() {
+    load_continues
+    "${load_prefix[@]}" touch stop
+    wait "$load_pid"
+    eventually chain_has_each_envelope_once
+    echo "      $(wc -l </tmp/acknowledged) acknowledged envelopes are in the chain exactly once" >&3
+}
+
+# agent_files HOST : creates a one-node network with services in `pay`, and in `agent` the files of an agent that calls HOST.
+agent_files() {
+    ordain network init pay --agents --nodes 127.0.0.1:7050
+    mkdir -p agent/tls
+    cp -r pay/genesis.block pay/crypto/peerOrganizations/bank.example/users/User1@bank.example/msp agent/
+    cp pay/orderer1/tls/ca.crt agent/tls/
+    cat >agent/connection.json <<END
+{"channel": "mychannel", "genesis": "genesis.block", "identity": {"msp_id": "BankMSP", "msp": "msp"},
+ "tls": {"ca": "tls/ca.crt", "server_name": "localhost"}, "orderers": [{"address": "$1:7050"}]}
+END
+}
