@@ -1,0 +1,180 @@
+#!/usr/bin/env python3
+"""Run a cluster under channel and client churn, and check that its resource use levels off.
+
+Each round creates a channel and removes an older one, writes to the new channel and to a permanent channel that is
+archived and pruned, and kills readers in the middle of their streams. Each row of the table has the peak values of its
+period on any node. Caches take about 200 rounds to fill, so a run needs at least twice as many.
+
+Exit status: 0 if the use levels off, 1 if it grows or an operation fails.
+"""
+
+import argparse
+import json
+import os
+import random
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+PERMANENT = "mychannel"
+TEMPORARY_CHANNELS = 3
+PERIODS = 12
+TIMEOUT_SECONDS = 180
+
+
+class Usage(NamedTuple):
+    """Resource use. `heap_mb` excludes mapped files, which the kernel can evict at any time."""
+
+    resident_mb: float
+    heap_mb: float
+    descriptors: float
+    threads: float
+    ledger_mb: float
+
+
+# How far the peak of the last quarter may exceed the earlier peak.
+TOLERANCE = Usage(resident_mb=4, heap_mb=4, descriptors=10, threads=10, ledger_mb=10)
+
+
+def peak(samples: Iterable[Usage]) -> Usage:
+    return Usage(*map(max, zip(*samples, strict=True)))
+
+
+def measure(pid: int, data: Path) -> Usage:
+    status = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
+    resident, heap = (int(status[key].split()[0]) * 1024 / 1e6 for key in ("VmRSS", "RssAnon"))
+    disk = 0
+    for folder, _, names in os.walk(data):
+        for name in names:
+            with suppress(FileNotFoundError):
+                disk += Path(folder, name).stat().st_blocks * 512
+    return Usage(resident, heap, len(os.listdir(f"/proc/{pid}/fd")), int(status["Threads"]), disk / 1e6)
+
+
+def free_addresses(count: int) -> list[str]:
+    """Return addresses that are each followed by free ports for the node's other listeners."""
+    for first in random.sample(range(10_000, 20_000, 100), 100):
+        with suppress(OSError):
+            for port in range(first, first + 10 * count):
+                socket.create_server(("127.0.0.1", port)).close()
+            return [f"127.0.0.1:{first + 10 * index}" for index in range(count)]
+    sys.exit("FAILED: no free ports between 10000 and 20000")
+
+
+@contextmanager
+def killing(process: subprocess.Popen[bytes]) -> Iterator[subprocess.Popen[bytes]]:
+    with process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+class Cluster:
+    def __init__(self, binaries: Path, consensus: str, cleanup: ExitStack) -> None:
+        self.binaries = binaries
+        self.folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ordain-soak-")))
+        addresses = free_addresses(4 if consensus == "bft" else 3)
+        self.ordain("network", "init", ".", "--consensus", consensus, "--nodes", ",".join(addresses))
+        self.orderers = json.loads((self.folder / "connection.json").read_text())["orderers"]
+        homes = sorted(self.folder.glob("orderer*"))
+        self.nodes = {home: cleanup.enter_context(killing(self.start(home))) for home in homes}
+        self.ordain("channel", "join")
+
+    def start(self, home: Path) -> subprocess.Popen[bytes]:
+        (home / "archive").mkdir()
+        settings = {
+            "ORDERER_FILELEDGER_ARCHIVE": str(home / "archive"),
+            "ORDERER_FILELEDGER_RETAIN": "4 MB",
+            "ORDERER_FILELEDGER_SEGMENTSIZE": "1 MB",
+            # Not measured: the log levels off only at several hundred megabytes.
+            "ORDERER_CONSENSUS_WALDIR": str(home / "wal"),
+            "FABRIC_LOGGING_SPEC": "error",
+        }
+        return subprocess.Popen([self.binaries / "orderer"], cwd=home, env=settings | dict(os.environ))
+
+    def ordain(self, *arguments: str, stdin: str = "") -> str:
+        command = [str(self.binaries / "ordain"), *arguments]
+        result = subprocess.run(
+            command, cwd=self.folder, input=stdin, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False
+        )
+        if result.returncode != 0:
+            sys.exit(f"FAILED: ordain {' '.join(arguments)}: {result.stderr}")
+        return result.stdout
+
+    def reader(self, channel: str, start: str) -> subprocess.Popen[bytes]:
+        """Start a reader that stalls once the pipe of its output is full."""
+        command = [str(self.binaries / "ordain"), "deliver", "--follow", "--no-verify", "--channel", channel]
+        command += ["--from", start, "--orderer", random.choice(self.orderers)["address"]]
+        return subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+
+    def churn(self, number: int) -> None:
+        channel = f"soak{number}"
+        self.ordain("channel", "create", channel)
+        height = json.loads(self.ordain("channel", "info", PERMANENT, "--json"))["height"]
+        starts = [(channel, "oldest"), (PERMANENT, "newest"), (PERMANENT, str(random.randrange(height)))]
+        with ExitStack() as cleanup:
+            readers = [cleanup.enter_context(killing(self.reader(*start))) for start in starts]
+            for name, envelopes in (channel, 10), (PERMANENT, 30):
+                lines = ("x" * 10_000 + "\n") * envelopes
+                self.ordain("broadcast", "--channel", name, "--acknowledge", "committed", stdin=lines)
+            if not all(reader.stdout and reader.stdout.read(1) for reader in readers):
+                sys.exit("FAILED: a reader received no block")
+        if number >= TEMPORARY_CHANNELS:
+            for node in self.orderers:
+                self.ordain("channel", "remove", f"soak{number - TEMPORARY_CHANNELS}", "-y", "--admin", node["admin"])
+
+    def usage(self) -> Usage:
+        for home, node in self.nodes.items():
+            if node.poll() is not None:
+                sys.exit(f"FAILED: {home.name} exited with status {node.returncode}")
+        return peak(measure(node.pid, home / "data") for home, node in self.nodes.items())
+
+
+def soak(cluster: Cluster, minutes: float, interval: float) -> list[Usage]:
+    """Print and return the peak use of each period."""
+    print(*(f"{name:>12}" for name in ("minute", "rounds", *Usage._fields)), flush=True)
+    started, rounds, periods = time.monotonic(), 0, []
+    for period in range(1, PERIODS + 1):
+        end = minutes * period / PERIODS
+        samples: list[Usage] = []
+        while not samples or time.monotonic() < started + end * 60:
+            next_round = time.monotonic() + interval
+            cluster.churn(rounds)
+            rounds += 1
+            samples.append(cluster.usage())
+            time.sleep(max(0, next_round - time.monotonic()))
+        periods.append(peak(samples))
+        print(*(f"{value:12.0f}" for value in (end, rounds, *periods[-1])), flush=True)
+    return periods
+
+
+def growth(periods: list[Usage]) -> list[str]:
+    quarter = len(periods) // 4
+    columns = zip(Usage._fields, peak(periods[:-quarter]), peak(periods[-quarter:]), TOLERANCE, strict=True)
+    return [f"{name} rose from {old:.0f} to {new:.0f}" for name, old, new, margin in columns if new > old + margin]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binaries", type=Path, help="folder that contains orderer and ordain")
+    parser.add_argument("--consensus", choices=["etcdraft", "bft"], default="etcdraft")
+    parser.add_argument("--minutes", type=float, default=120, help="duration (default: %(default)s)")
+    parser.add_argument("--interval", type=float, default=12, help="seconds per round (default: %(default)s)")
+    options = parser.parse_args()
+    with ExitStack() as cleanup:
+        cluster = Cluster(options.binaries.resolve(), options.consensus, cleanup)
+        grown = growth(soak(cluster, options.minutes, options.interval))
+    if grown:
+        sys.exit(f"FAILED: in the last quarter, {', '.join(grown)}")
+    print("passed: resource use levelled off")
+
+
+if __name__ == "__main__":
+    main()
