@@ -13,6 +13,9 @@ const INITIAL_DELAYS: [Duration; 4] = [
 ];
 /// Number of quick attempts (about ten seconds) before the configured backoff applies.
 const QUICK_ATTEMPTS: u32 = 50;
+/// The longest delay unless the operator has chosen a backoff. When a partition ends, both sides are waiting, so no call
+/// cuts the delay short.
+const DEFAULT_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Backoff between connection attempts to one peer.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +26,10 @@ pub(super) struct DialBackoff {
 }
 
 impl DialBackoff {
-    pub(super) fn new(settings: Backoff) -> Self {
+    pub(super) fn new(mut settings: Backoff) -> Self {
+        if settings == Backoff::DEFAULT {
+            settings.max = DEFAULT_DELAY_MAX;
+        }
         Self { settings, failed: 0 }
     }
 
@@ -97,6 +103,12 @@ mod tests {
         assert_eq!((0..1000).map(|_| backoff.next()).max(), Some(SETTINGS.max));
         backoff.reset();
         assert_eq!(backoff.next(), INITIAL_DELAYS[0]);
+    }
+
+    #[test]
+    fn default_settings_retry_within_seconds() {
+        let mut backoff = DialBackoff::new(Backoff::DEFAULT);
+        assert_eq!((0..1000).map(|_| backoff.next()).max(), Some(DEFAULT_DELAY_MAX));
     }
 
     #[test]

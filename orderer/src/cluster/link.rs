@@ -283,7 +283,8 @@ impl LinkTask {
         let delay = self.backoff.next().max(delay_min);
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
-            () = self.shared.peer_called.notified() => {}
+            // A peer can call before its own address works, so one attempt is not enough.
+            () = self.shared.peer_called.notified() => self.backoff.reset(),
         }
         while let Ok(lane) = self.new_lanes.try_recv() {
             self.lanes.push(lane);

@@ -58,7 +58,10 @@ pub(super) async fn serve(
         let started_at = Instant::now();
         let ended = run_stream(&lane, requests.clone(), &session, &link).await;
         let reason = match ended {
-            CloseReason::Closed => return Ok(()),
+            CloseReason::Closed => {
+                link.set_refused(lane.channel(), false);
+                return Ok(());
+            }
             CloseReason::Connection => return Err(StreamsExhausted),
             CloseReason::ByPeer(status) => {
                 link.set_refused(lane.channel(), true);

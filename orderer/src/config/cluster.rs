@@ -64,6 +64,15 @@ pub struct Backoff {
     pub max: Duration,
 }
 
+impl Backoff {
+    /// The defaults of gRPC and of Fabric's sample settings.
+    pub(crate) const DEFAULT: Self = Self {
+        base: Duration::from_secs(1),
+        multiplier: 1.6,
+        max: Duration::from_mins(2),
+    };
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Consensus {
     /// Folder for the consenter's log, created at startup. Defaults to `etcdraft/wal` under `FileLedger.Location`.

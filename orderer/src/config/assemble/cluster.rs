@@ -2,7 +2,6 @@
 //! keys (`docs/spec/behaviour.md` §10.2).
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use ::settings::{Assembly, CertificatePair, ServerTls};
 
@@ -22,13 +21,6 @@ const CLIENT_KEYS: [&str; 2] = [
     "General.Cluster.ClientCertificate",
     "General.Cluster.ClientPrivateKey",
 ];
-
-/// gRPC's defaults, used for the other two keys if only one of the three is set.
-const BACKOFF: Backoff = Backoff {
-    base: Duration::from_secs(1),
-    multiplier: 1.6,
-    max: Duration::from_mins(2),
-};
 
 /// Builds the cluster settings. `general` is the TLS config of the general listener.
 pub(super) fn cluster(assembly: &mut Assembly<'_>, general: Option<&ServerTls>) -> ClusterSettings {
@@ -137,9 +129,13 @@ fn backoff(assembly: &mut Assembly<'_>) -> Backoff {
         assembly.problem("General.Backoff.Multiplier", what);
     }
     Backoff {
-        base: if base.is_zero() { BACKOFF.base } else { base },
+        base: if base.is_zero() {
+            Backoff::DEFAULT.base
+        } else {
+            base
+        },
         multiplier: multiplier_or_default(multiplier),
-        max: if max.is_zero() { BACKOFF.max } else { max },
+        max: if max.is_zero() { Backoff::DEFAULT.max } else { max },
     }
 }
 
@@ -177,7 +173,7 @@ pub(super) fn consensus(assembly: &mut Assembly<'_>, ledger: &FileLedger) -> Con
 /// 0 means that the key is not set.
 fn multiplier_or_default(multiplier: f64) -> f64 {
     if multiplier == 0.0 {
-        BACKOFF.multiplier
+        Backoff::DEFAULT.multiplier
     } else {
         multiplier
     }
