@@ -137,10 +137,25 @@ impl ChannelArchive {
         let missing = self.preview_acceptance(reader)?;
         let mut record = self.state().record_with_faults();
         record.gaps = missing.ranges().to_vec();
+        self.bind(reader, record, random)?;
+        Ok(missing)
+    }
+
+    /// Like [`accept`](Self::accept), but the missing blocks stay required, so that they count as [`lost`](Self::lost).
+    pub fn rebuild(&self, reader: &BlockReader, random: u64) -> Result<BlockRanges, ArchiveError> {
+        self.list(reader)?;
+        if self.state().mismatch.is_some() {
+            let record = self.state().record_with_faults();
+            self.bind(reader, record, random)?;
+        }
+        Ok(self.missing(reader.first()))
+    }
+
+    fn bind(&self, reader: &BlockReader, mut record: Record, random: u64) -> Result<(), ArchiveError> {
         record.archive = Some(self.mark(random)?);
         self.save(reader, record)?;
         self.state().mismatch = None;
-        Ok(missing)
+        Ok(())
     }
 
     /// Returns the blocks that [`accept`](Self::accept) would mark as no longer required, including those already

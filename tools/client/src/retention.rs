@@ -164,6 +164,13 @@ impl PruneClient {
             .await
     }
 
+    /// Makes the node adopt its configured archive and restore the missing blocks from other nodes, in the background.
+    /// [`Retention::missing`] shows the progress.
+    pub async fn rebuild_archive(&self, channel: &ChannelId) -> Result<ArchiveAcceptance, AdminError> {
+        let url = format!("{}/participation/v1/channels/{channel}/archive", self.base);
+        self.send(Method::POST, url).await
+    }
+
     async fn send<T: DeserializeOwned>(&self, method: Method, url: String) -> Result<T, AdminError> {
         let (status, body) = answer(self.http.request(method, url), &self.base).await?;
         if !status.is_success() {

@@ -1,5 +1,5 @@
 //! A channel's archive resource. PUT accepts the archive in its current state, and GET reports which blocks would no
-//! longer be required.
+//! longer be required. POST restores those blocks from other nodes instead.
 
 use axum::body::Body;
 use axum::http::{Response, StatusCode};

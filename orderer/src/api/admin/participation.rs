@@ -26,6 +26,24 @@ use crate::multichannel::{ChainSupport, ChannelRole, Health, Manager};
 #[derive(Clone)]
 pub struct Participation(pub Arc<Manager>);
 
+impl Participation {
+    /// Runs `work` on a thread that may block. Returns `None` if the channel does not exist.
+    fn with_pruning<T: Send + 'static>(
+        &self,
+        channel: &ChannelId,
+        work: impl FnOnce(Pruning) -> Result<T, PruneError> + Send + 'static,
+    ) -> Option<BoxFuture<'_, Result<T, PruneError>>> {
+        let channel = self.0.get(channel.as_str())?;
+        let pruning = Pruning::for_channel(&channel, tokio::runtime::Handle::current());
+        let running = tokio::task::spawn_blocking(move || work(pruning?));
+        Some(
+            running
+                .map(|result| result.unwrap_or(Err(PruneError::Stopped)))
+                .boxed(),
+        )
+    }
+}
+
 impl Registrar for Participation {
     fn channels(&self) -> Vec<ChannelId> {
         let mut names: Vec<_> = self.0.channels().keys().cloned().collect();
@@ -63,14 +81,7 @@ impl Registrar for Participation {
         channel: &ChannelId,
         request: PruneRequest,
     ) -> Option<BoxFuture<'_, Result<PruneReport, PruneError>>> {
-        let channel = self.0.get(channel.as_str())?;
-        let pruning = Pruning::for_channel(&channel, tokio::runtime::Handle::current());
-        let pruned = tokio::task::spawn_blocking(move || pruning?.on_request(request));
-        Some(
-            pruned
-                .map(|pruned| pruned.unwrap_or(Err(PruneError::Stopped)))
-                .boxed(),
-        )
+        self.with_pruning(channel, move |pruning| pruning.on_request(request))
     }
 
     fn accept_archive(
@@ -78,14 +89,11 @@ impl Registrar for Participation {
         channel: &ChannelId,
         is_dry_run: bool,
     ) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>> {
-        let channel = self.0.get(channel.as_str())?;
-        let pruning = Pruning::for_channel(&channel, tokio::runtime::Handle::current());
-        let accepted = tokio::task::spawn_blocking(move || pruning?.accept_archive(is_dry_run));
-        Some(
-            accepted
-                .map(|accepted| accepted.unwrap_or(Err(PruneError::Stopped)))
-                .boxed(),
-        )
+        self.with_pruning(channel, move |pruning| pruning.accept_archive(is_dry_run))
+    }
+
+    fn rebuild_archive(&self, channel: &ChannelId) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>> {
+        self.with_pruning(channel, Pruning::rebuild_archive)
     }
 
     fn block<'a>(

@@ -69,7 +69,11 @@ pub(super) fn response(result: &Result<PruneReport, PruneError>) -> Response<Bod
 pub(super) fn status(error: &PruneError) -> StatusCode {
     match error {
         PruneError::NoWindow => StatusCode::BAD_REQUEST,
-        PruneError::Stopped | PruneError::LastCopy(_) | PruneError::Audit(_) => StatusCode::CONFLICT,
+        PruneError::Stopped
+        | PruneError::NoArchive
+        | PruneError::NoSource
+        | PruneError::LastCopy(_)
+        | PruneError::Audit(_) => StatusCode::CONFLICT,
         PruneError::Busy | PruneError::Archive(_) => StatusCode::SERVICE_UNAVAILABLE,
         PruneError::Ledger(_) => StatusCode::INTERNAL_SERVER_ERROR,
     }

@@ -50,6 +50,9 @@ pub trait Registrar: Send + Sync + 'static {
         is_dry_run: bool,
     ) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>>;
 
+    /// Starts restoring a channel's archive from other nodes. Returns `None` if the channel does not exist.
+    fn rebuild_archive(&self, channel: &ChannelId) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>>;
+
     fn block<'a>(
         &'a self,
         channel: &'a ChannelId,

@@ -273,8 +273,8 @@ async fn channel_archive<R: Registrar>(
     uri: &Uri,
     headers: &HeaderMap,
 ) -> Response<Body> {
-    if ![Method::GET, Method::PUT].contains(method) {
-        return reply::wrong_method(method, "GET, PUT");
+    if ![Method::GET, Method::POST, Method::PUT].contains(method) {
+        return reply::wrong_method(method, "GET, POST, PUT");
     }
     let channel = match channel_name(name, headers) {
         Ok(channel) => channel,
@@ -283,7 +283,12 @@ async fn channel_archive<R: Registrar>(
     if uri.query().is_some() {
         return bad_request("this path does not accept parameters; use GET for a dry run");
     }
-    match api.registrar.accept_archive(&channel, method == Method::GET) {
+    let accepting = if method == Method::POST {
+        api.registrar.rebuild_archive(&channel)
+    } else {
+        api.registrar.accept_archive(&channel, method == Method::GET)
+    };
+    match accepting {
         Some(accepting) => archive::response(&accepting.await),
         None => reply::error(StatusCode::NOT_FOUND, "channel does not exist"),
     }

@@ -72,6 +72,10 @@ impl Registrar for Fake {
         None
     }
 
+    fn rebuild_archive(&self, _: &ChannelId) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>> {
+        None
+    }
+
     fn accept_archive(
         &self,
         _: &ChannelId,

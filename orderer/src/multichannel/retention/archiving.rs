@@ -21,6 +21,8 @@ use crate::multichannel::repair::GapFetch;
 /// The delay after a failed restore, which doubles each time. An attempt delays the other channels by a few seconds.
 const RESTORE_DELAY_FIRST: Duration = Duration::from_secs(1);
 const RESTORE_DELAY_MAX: Duration = Duration::from_mins(5);
+/// How often the archive of an idle channel is listed, to detect deleted objects.
+const LISTING_INTERVAL: Duration = Duration::from_hours(6);
 
 /// An archive that an operator has accepted, or may accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +84,48 @@ impl Pruning {
         Ok(Acceptance { location, missing })
     }
 
+    /// Adopts the configured archive, and starts restoring its missing blocks from other orderers. Performs blocking I/O.
+    pub fn rebuild_archive(self) -> Result<Acceptance, PruneError> {
+        let (retention, reader) = (self.retention(), self.view.reader());
+        let archive = retention.archive.as_ref().ok_or(PruneError::NoArchive)?;
+        let _work = retention
+            .node
+            .work
+            .try_lock_for(WAIT_MAX)
+            .ok_or(PruneError::Busy)?;
+        let _listing = retention.listing.lock();
+        if self.others.is_none() {
+            archive.list(reader)?;
+            if !archive.missing(reader.first()).is_empty() {
+                return Err(PruneError::NoSource);
+            }
+        }
+        let missing = archive.rebuild(reader, rand::random())?;
+        let (channel, count) = (reader.channel(), missing.block_count());
+        tracing::info!(target: LOGGER, "channel {channel}: rebuilding the archive, which lacks {count} pruned blocks");
+        retention.state.lock().restore_failure = None;
+        retention.request_turn();
+        let location = retention.node.archive.as_ref().map(|archive| archive.location());
+        Ok(Acceptance { location, missing })
+    }
+
+    /// Whether the archive was listed recently, has every closed segment, and has shown no fault since.
+    pub(super) fn is_archive_current(&self) -> bool {
+        let (retention, reader) = (self.retention(), self.view.reader());
+        let is_complete = retention.archive.as_ref().is_some_and(|archive| {
+            archive.faulty().is_empty()
+                && archive.next_to_write(reader).is_none()
+                && retention.audit().is_ok()
+        });
+        // Many channels never fill a segment, and have nothing to lose.
+        let is_unused = reader.first() == BlockNumber::GENESIS && reader.segments().len() < 2;
+        let state = retention.state.lock();
+        let is_recent = state
+            .attached_at
+            .is_some_and(|at| is_unused || at.elapsed() < LISTING_INTERVAL);
+        is_complete && is_recent && state.turn_error.is_none()
+    }
+
     /// Lists the archive, checks that it belongs to the channel, and rereads any objects whose last read failed.
     pub(super) fn attach(&self, is_dry_run: bool) -> Result<(), ArchiveError> {
         let (retention, reader) = (self.retention(), self.view.reader());
@@ -92,7 +136,9 @@ impl Pruning {
         if is_dry_run {
             return archive.list(reader);
         }
-        let assumed = archive.attach(reader, rand::random())?;
+        let assumed = archive.attach(reader, rand::random());
+        retention.state.lock().attached_at = assumed.is_ok().then(Instant::now);
+        let assumed = assumed?;
         drop(listing);
         if !assumed.is_empty() {
             let channel = reader.channel();

@@ -129,6 +129,8 @@ struct State {
     leaving: Option<(Range<BlockNumber>, BTreeSet<BlockNumber>)>,
     /// Whether the next pass should start immediately.
     is_turn_requested: bool,
+    /// When the archive was last listed and identified; `None` if the last attempt failed.
+    attached_at: Option<Instant>,
     /// The heights that other consenters last reported, keyed by address.
     heights: Vec<(String, u64)>,
     held_back: Option<String>,
@@ -302,7 +304,8 @@ fn audit_advice(error: &AuditError) -> &'static str {
     match error {
         AuditError::OtherArchive { .. } | AuditError::NothingToAdopt { .. } | AuditError::NotSet { .. } => {
             "pruning is suspended until you mount the archive's disk or correct FileLedger.Archive. If the \
-             change is intended, run ordain channel accept-archive"
+             change is intended, run ordain channel accept-archive, with --rebuild to restore a lost archive \
+             from other nodes"
         }
         AuditError::Incomplete { .. } => {
             "pruning is suspended until the objects in FileLedger.Archive are readable again, or you accept \

@@ -59,6 +59,15 @@ pub enum PruneError {
          with --older-than"
     )]
     NoWindow,
+    #[error(
+        "cannot rebuild the archive: none is configured{NEXT}set FileLedger.Archive and restart the node"
+    )]
+    NoArchive,
+    #[error(
+        "cannot rebuild the archive: no other node serves this channel{NEXT}copy the objects from a backup, or \
+         abandon them with ordain channel accept-archive"
+    )]
+    NoSource,
     #[error("cannot prune: the channel is not healthy on this node")]
     Stopped,
     #[error("another archive operation is in progress{NEXT}try again later")]
@@ -164,19 +173,17 @@ impl Pruning {
     }
 
     fn turn(&mut self, window: Option<Window>) -> Result<PruneReport, PruneError> {
-        let (request, reader) = (PruneRequest::default(), self.view.reader());
-        let is_listed = self
-            .retention()
-            .archive
-            .as_ref()
-            .is_some_and(ChannelArchive::is_listed);
-        let is_healthy = is_listed
-            && self.retention().audit().is_ok()
-            && self.retention().state.lock().turn_error.is_none();
-        // Listings cost money, and many channels never fill a segment.
-        if is_healthy && reader.first() == BlockNumber::GENESIS && reader.segments().len() < 2 {
-            return Ok(PruneReport::default());
+        // Listings cost money, so a turn without work does not access the archive.
+        if self.is_archive_current() {
+            let planned = window.map(|window| self.prunable(&self.files(), window));
+            if let (0, held_back) = planned.transpose()?.unwrap_or_default() {
+                return Ok(PruneReport {
+                    held_back,
+                    ..PruneReport::default()
+                });
+            }
         }
+        let request = PruneRequest::default();
         self.begin_turn(request)?;
         // Prune first, because pruning frees disk space. Pruning also archives the oldest segments before deleting
         // them.
@@ -206,11 +213,16 @@ impl Pruning {
         self.view.retention()
     }
 
+    /// Returns how many of the oldest `files` may be pruned, and the member that holds back further ones.
+    fn prunable(&self, files: &[SegmentFile], window: Window) -> Result<(usize, Option<String>), PruneError> {
+        let due = self.due(files, window)?;
+        let others = if due > 0 { self.consenters()? } else { Vec::new() };
+        Ok(plan::prunable_count(files, due, window, &others))
+    }
+
     fn prune(&self, window: Window, request: PruneRequest) -> Result<PruneReport, PruneError> {
         let files = self.files();
-        let due = self.due(&files, window)?;
-        let others = if due > 0 { self.consenters()? } else { Vec::new() };
-        let (count, held_back) = plan::prunable_count(&files, due, window, &others);
+        let (count, held_back) = self.prunable(&files, window)?;
         let from = self.view.reader().first();
         let mut report = PruneReport {
             from,

@@ -19,7 +19,9 @@ const OBJECT_BYTES_MIN: u64 = 16 << 10;
 /// Initial delay between scan rounds, which doubles after each round. It is short because faults in a new setup tend to
 /// appear early.
 const ROUND_DELAY_FIRST: Duration = Duration::from_secs(15);
-const ROUND_DELAY_MAX: Duration = Duration::from_hours(24);
+const ROUND_DELAY_MAX: Duration = Duration::from_hours(30 * 24);
+/// The initial delay is at least this many times as long as a round, because object stores charge for retrieval.
+const ROUND_DELAY_FACTOR: u32 = 30;
 /// Keeps an outage from marking one object after another as unreadable.
 const OUTAGE_DELAY: Duration = Duration::from_mins(1);
 
@@ -30,6 +32,8 @@ pub(super) struct ArchiveScan {
     rate: u64,
     due: Instant,
     rounds: u32,
+    /// Bytes read in this round.
+    round_bytes: u64,
     /// The objects that remain to be verified in this round.
     pending: Vec<(ChannelId, Segment)>,
 }
@@ -40,6 +44,7 @@ impl ArchiveScan {
             rate,
             due: Instant::now(),
             rounds: 0,
+            round_bytes: 0,
             pending: Vec::new(),
         }
     }
@@ -64,13 +69,27 @@ impl ArchiveScan {
                 Some(Err(_)) => delay = OUTAGE_DELAY,
             }
         }
+        self.round_bytes = self.round_bytes.saturating_add(bytes);
         if self.pending.is_empty() {
-            delay = delay.max(Backoff::new(ROUND_DELAY_FIRST, ROUND_DELAY_MAX).pause_after(self.rounds));
+            delay = delay.max(self.round_delay());
         }
-        self.due = Instant::now() + delay.max(Duration::from_millis(bytes.saturating_mul(1000) / self.rate));
+        self.due = Instant::now() + delay.max(self.reading_time(bytes));
+    }
+
+    fn reading_time(&self, bytes: u64) -> Duration {
+        Duration::from_millis(bytes.saturating_mul(1000) / self.rate)
+    }
+
+    fn round_delay(&self) -> Duration {
+        let first = self
+            .reading_time(self.round_bytes)
+            .saturating_mul(ROUND_DELAY_FACTOR);
+        Backoff::new(first.clamp(ROUND_DELAY_FIRST, ROUND_DELAY_MAX), ROUND_DELAY_MAX)
+            .pause_after(self.rounds)
     }
 
     fn begin_round(&mut self, manager: &Weak<Manager>) {
+        self.round_bytes = 0;
         let channels = manager.upgrade().map(|manager| manager.channels());
         for (name, channel) in channels.iter().flat_map(|channels| channels.iter()) {
             let archive = channel.view().and_then(|view| view.retention().archive.as_ref());
@@ -99,5 +118,25 @@ impl ChannelRetention {
         let archive = self.archive.as_ref()?;
         let verified = self.node.watched(|| archive.confirm(segment));
         Some(verified.inspect_err(|_| self.request_turn()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_or_old_archives_are_scanned_monthly() {
+        let delay = |round_bytes, rounds| {
+            ArchiveScan {
+                rounds,
+                round_bytes,
+                ..ArchiveScan::new(1 << 20)
+            }
+            .round_delay()
+        };
+        assert_eq!(delay(1 << 10, 1), ROUND_DELAY_FIRST);
+        assert_eq!(delay(1 << 10, 20), ROUND_DELAY_MAX);
+        assert_eq!(delay(1 << 40, 1), ROUND_DELAY_MAX);
     }
 }

@@ -1,8 +1,12 @@
 //! `ordain channel accept-archive`
 
+use client::participation::AdminClient;
 use client::retention::{ArchiveAcceptance, PruneClient};
+use protos::ChannelId;
+use serde_json::json;
 
 use super::arguments::{AdminArgs, ChannelArgs};
+use super::await_response;
 use crate::connect::Wait;
 use crate::{Failure, output, prompt};
 
@@ -12,10 +16,13 @@ use crate::{Failure, output, prompt};
 /// command if you intentionally replaced or removed the archive, or if the blocks cannot be restored. The node then no
 /// longer reports or restores the blocks that are currently missing. Do not use this command while the archive's disk
 /// is unmounted.
+///
+/// If the archive was lost and other nodes still serve its blocks, use --rebuild.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel accept-archive mychannel --admin localhost:7053 --dry-run
   ordain channel accept-archive mychannel --admin localhost:7053
+  ordain channel accept-archive --rebuild --admin localhost:7053
 
 Exit status: 0 if the archive was accepted; 1 if the node cannot list or write to the archive, or does not respond.")]
 pub(super) struct Args {
@@ -24,6 +31,10 @@ pub(super) struct Args {
     /// Show which blocks are missing from the archive, without changing anything.
     #[arg(long)]
     dry_run: bool,
+    /// Restore the missing blocks from other nodes instead of abandoning them. Without a channel, applies to all channels
+    /// of the node.
+    #[arg(long, conflicts_with = "dry_run")]
+    rebuild: bool,
     /// Do not ask for confirmation before abandoning missing blocks.
     #[arg(short, long)]
     yes: bool,
@@ -33,6 +44,9 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
+        if self.rebuild {
+            return self.run_rebuild().await;
+        }
         let (channel, json) = (self.channel.id()?, self.admin.json);
         let (address, tls) = self.admin.first_listener().await?;
         let client = PruneClient::new(&address, tls.as_ref())?;
@@ -70,6 +84,54 @@ impl Args {
             summary(&acceptance)
         ))
     }
+
+    async fn run_rebuild(self) -> Result<(), Failure> {
+        let json = self.admin.json;
+        let (address, tls) = self.admin.first_listener().await?;
+        let channels = match self.channel.given() {
+            Some(channel) => vec![channel],
+            None => all_channels(&AdminClient::new(&address, tls.as_ref())?).await?,
+        };
+        let client = PruneClient::new(&address, tls.as_ref())?;
+        let mut errors = Vec::new();
+        for channel in channels {
+            let response = client.rebuild_archive(&channel);
+            match Wait::default()
+                .until(format!("a response from {address}"), response)
+                .await?
+            {
+                Ok(archive) => print_rebuild(&channel, &archive, json)?,
+                Err(error) => errors.push(format!("{channel} at {address}: {error}")),
+            }
+        }
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::new(errors.join("\n")))
+        }
+    }
+}
+
+async fn all_channels(client: &AdminClient) -> Result<Vec<ChannelId>, Failure> {
+    let list = await_response(client, client.list()).await?;
+    let entries = list.channels.iter();
+    entries
+        .map(|entry| ChannelId::parse(&entry.name).map_err(Failure::new))
+        .collect()
+}
+
+fn print_rebuild(channel: &ChannelId, archive: &ArchiveAcceptance, json: bool) -> Result<(), Failure> {
+    if json {
+        return output::json(
+            &json!({"channel": channel.as_str(), "location": archive.location, "missing": archive.missing}),
+        );
+    }
+    let outcome = if archive.missing.is_empty() {
+        "nothing has to be fetched"
+    } else {
+        "the node is restoring them, and ordain channel info shows the progress"
+    };
+    output::line(format!("{channel}: {}; {outcome}", summary(archive)))
 }
 
 fn summary(acceptance: &ArchiveAcceptance) -> String {

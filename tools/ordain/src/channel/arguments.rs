@@ -28,9 +28,12 @@ pub(super) struct ChannelArgs {
 }
 
 impl ChannelArgs {
+    pub(super) fn given(self) -> Option<ChannelId> {
+        self.channel.or(self.channel_id)
+    }
+
     pub(super) fn id(self) -> Result<ChannelId, Failure> {
-        let given = self.channel.or(self.channel_id);
-        given.ok_or_else(|| {
+        self.given().ok_or_else(|| {
             Failure::usage("no channel specified").hint("pass it as the CHANNEL argument or with --channel")
         })
     }
@@ -38,7 +41,7 @@ impl ChannelArgs {
     /// Returns the specified channel, or else the channel of the connection file. Commands that delete blocks must not
     /// use this default.
     pub(super) fn id_or_default(self, admin: &AdminArgs) -> Result<ChannelId, Failure> {
-        admin.channel(self.channel.or(self.channel_id))
+        admin.channel(self.given())
     }
 }
 
