@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::crypto::KeyType;
-use client::genesis::BatchSpec;
+use client::genesis::{BatchSpec, ConsensusKind};
 use sdk::{Client, ConnectionFile, Options};
 use tests::fixture::clients::{read_chain, until};
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
@@ -21,6 +21,7 @@ use crate::softhsm::{PIN, SoftHsm};
 const FAILS: &str = "signing is suspended until the HSM recovers";
 const IS_BACK: &str = "the HSM has recovered: token";
 const CKR_PIN_INCORRECT: u64 = 0xa0;
+const CKR_SESSION_COUNT: u64 = 0xb1;
 
 /// Starts a cluster whose members keep their keys in these tokens.
 async fn start(spec: ClusterSpec, tokens: &[SoftHsm]) -> Cluster {
@@ -35,7 +36,9 @@ async fn start(spec: ClusterSpec, tokens: &[SoftHsm]) -> Cluster {
     }
     cluster.launch(&cluster.all());
     cluster.join(&cluster.all()).await;
-    cluster.leader().await;
+    if cluster.spec().consensus != ConsensusKind::Solo {
+        cluster.leader().await;
+    }
     cluster
 }
 
@@ -206,4 +209,46 @@ async fn newly_rejected_pin_is_tried_only_once() {
     .await;
     let logins = hsm.calls("login").into_iter();
     assert_eq!(logins.filter(|result| *result == CKR_PIN_INCORRECT).count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_free_session_is_enough_to_keep_signing() {
+    let tokens = [SoftHsm::behind_proxy(20)];
+    fs::write(tokens[0].path("sessions"), "1").unwrap();
+    let mut spec = ClusterSpec::with_members(1);
+    spec.batch.max_message_count = 1;
+    let (cluster, oracle) = (start(spec, &tokens).await, oracle());
+    let load = Load::start(&cluster, &[0], &oracle, LoadSpec::default());
+    until("a refused session", TIMEOUT, || {
+        tokens[0].calls("open").contains(&CKR_SESSION_COUNT)
+    })
+    .await;
+    load.wait_for_progress(20).await;
+    load.stop().await;
+    cluster.assert_converged(&[0], &oracle).await;
+    assert!(!cluster.members[0].node.log().contains(FAILS));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_consensus_type_resumes_once_sessions_are_free() {
+    for spec in [
+        ClusterSpec::solo(),
+        ClusterSpec::with_members(3),
+        ClusterSpec::bft(4),
+    ] {
+        let tokens: Vec<_> = (0..spec.members).map(|_| SoftHsm::behind_proxy(0)).collect();
+        let (cluster, oracle) = (start(spec, &tokens).await, oracle());
+        let load = Load::start(&cluster, &cluster.all(), &oracle, LoadSpec::default());
+        load.wait_for_progress(10).await;
+        fs::write(tokens[0].path("sessions"), "0").unwrap();
+        until_logged(&cluster, 0, FAILS).await;
+        assert_contains(
+            &get(&cluster, 0, "/readyz?verbose").await.1,
+            "has no free session",
+        );
+        fs::remove_file(tokens[0].path("sessions")).unwrap();
+        until_logged(&cluster, 0, IS_BACK).await;
+        load.stop().await;
+        cluster.assert_converged(&cluster.all(), &oracle).await;
+    }
 }

@@ -73,13 +73,20 @@ pub enum Pkcs11Error {
     Failed { label: String, reason: String },
     #[error("token {label:?} did not respond within {time:?}")]
     Timeout { label: String, time: Duration },
+    #[error(
+        "token {label:?} has no free session (CKR_SESSION_COUNT); close the sessions of other applications, or \
+         raise the token's limit"
+    )]
+    NoSession { label: String },
 }
 
 impl Pkcs11Error {
     /// Whether the token is unreachable, so that the same settings may work later. A wrong label, PIN or key is not an outage.
     pub fn is_outage(&self) -> bool {
         match self {
-            Self::Initialize { .. } | Self::Failed { .. } | Self::Timeout { .. } => true,
+            Self::Initialize { .. } | Self::Failed { .. } | Self::Timeout { .. } | Self::NoSession { .. } => {
+                true
+            }
             Self::NoToken { found, .. } => found.is_empty(),
             _ => false,
         }

@@ -23,6 +23,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The delay increases after this many retries, because a cloud library consumes quota each time it is initialised.
 const QUICK_RETRIES: u32 = 30;
 const LATE_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// How long no thread is added after the token has refused a session.
+const GROWTH_DELAY: Duration = Duration::from_secs(10);
 /// Timeout for the threads to close their sessions. A library can crash if the process exits during a call.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The message signed to probe the token. Not a valid message in any protocol.
@@ -65,6 +67,7 @@ struct State {
     taken: usize,
     workers: usize,
     idle: usize,
+    session_refused_at: Option<Instant>,
     is_recovering: bool,
     fault: Option<Pkcs11Error>,
     is_closed: bool,
@@ -174,7 +177,11 @@ impl Shared {
     fn enqueue(self: &Arc<Self>, jobs: Vec<Job>) -> Result<(usize, usize), Pkcs11Error> {
         let mut state = self.state.lock();
         let missing = (state.jobs.len() + jobs.len()).saturating_sub(state.idle);
-        for _ in 0..missing.min(self.token.sessions_max() - state.workers) {
+        let allowed = match state.session_refused_at {
+            Some(at) if at.elapsed() < GROWTH_DELAY => 0,
+            _ => self.token.sessions_max() - state.workers,
+        };
+        for _ in 0..missing.min(allowed) {
             match self.spawn("pkcs11-sign", |shared| shared.serve()) {
                 Ok(()) => state.workers += 1,
                 Err(error) if state.workers == 0 => return Err(error),
@@ -206,6 +213,13 @@ impl Shared {
         while let Some(job) = self.next_job() {
             let started_at = Instant::now();
             let signed = self.token.sign(&mut session, &job.input);
+            if let Err(Pkcs11Error::NoSession { .. }) = signed {
+                let mut state = self.state.lock();
+                // The token fails only if no thread has a session.
+                if state.workers > 1 {
+                    return self.retire(&mut state, job);
+                }
+            }
             if signed.is_ok() {
                 (self.on_signature)(started_at.elapsed());
             }
@@ -217,6 +231,15 @@ impl Shared {
         }
         self.state.lock().workers -= 1;
         self.changed.notify_all();
+    }
+
+    /// Removes the calling thread from the pool, and leaves its `job` to the other threads.
+    fn retire(&self, state: &mut State, job: Job) {
+        state.jobs.push_front(job);
+        state.taken -= 1;
+        state.workers -= 1;
+        state.session_refused_at = Some(Instant::now());
+        self.work.notify_one();
     }
 
     fn next_job(&self) -> Option<Job> {

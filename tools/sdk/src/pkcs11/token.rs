@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use configtx::identity::{HashFamily, KeyAlgorithm, PublicKey};
-use cryptoki::error::Error;
+use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
@@ -150,7 +150,12 @@ impl Token {
         let session = calls
             .open_ro_session(slot)
             .or_else(|error| calls.open_rw_session(slot).or(Err(error)));
-        let session = session.map_err(|error| self.failed(&error))?;
+        let session = session.map_err(|error| match error {
+            Error::Pkcs11(RvError::SessionCount, _) => Pkcs11Error::NoSession {
+                label: self.label().to_owned(),
+            },
+            error => self.failed(&error),
+        })?;
         if info.login_required() {
             let pin = self.config.pin.as_ref();
             if pin.is_none() && !info.protected_authentication_path() {
