@@ -48,6 +48,14 @@ impl RecentLocations {
         BlockNumber(self.first.0.saturating_add(self.recent.len() as u64))
     }
 
+    /// The number of complete index batches in `recent`, by count and by size.
+    fn batches(&self) -> (usize, u64) {
+        (
+            self.recent.len() / INDEX_BATCH_RECORDS,
+            self.recent_bytes / INDEX_BATCH_BYTES,
+        )
+    }
+
     fn restart_at(&mut self, first: BlockNumber) {
         self.first = first;
         self.recent.clear();
@@ -93,6 +101,7 @@ impl RecordLocator {
     /// Adds the locations of the next blocks, which must be durable.
     pub(crate) fn add(&self, locations: &[RecordLocation]) {
         let mut newest = self.write();
+        let batches = newest.batches();
         for location in locations {
             if newest.segments.last().is_none_or(|last| *last < location.segment) {
                 newest.segments.push(location.segment);
@@ -100,9 +109,10 @@ impl RecordLocator {
             newest.recent_bytes = newest.recent_bytes.saturating_add(location.len);
             newest.recent.push(*location);
         }
-        let many = newest.recent.len() >= INDEX_BATCH_RECORDS || newest.recent_bytes >= INDEX_BATCH_BYTES;
+        // An index that has failed, for example on a full disk, is retried once per batch rather than for every block.
+        let is_due = newest.batches() != batches;
         drop(newest);
-        if many {
+        if is_due {
             self.flush_to_index();
         }
     }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
 use crate::cache::RecentBlocks;
-use crate::disk::{Directory, File};
+use crate::disk::{Directory, File, is_out_of_descriptors};
 use crate::locator::RecordLocator;
 use crate::notify::{CorruptionWatcher, HeightWatcher, UnreadableBlock, Watchers};
 use crate::segment::record::Head;
@@ -43,11 +43,16 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// Returns the number of the unreadable block, or `None` if the block was pruned or the channel was removed.
+    /// Returns true if the block's file could not be opened for lack of a file descriptor.
+    pub fn is_out_of_descriptors(&self) -> bool {
+        matches!(self, Self::Disk { source, .. } if is_out_of_descriptors(source))
+    }
+
+    /// Returns the number of the block that needs repair, if there is one.
     pub fn block(&self) -> Option<BlockNumber> {
         match self {
             Self::Damaged(corruption) => Some(corruption.block),
-            Self::Disk { block, .. } => Some(*block),
+            Self::Disk { block, .. } => (!self.is_out_of_descriptors()).then_some(*block),
             Self::Pruned { .. } | Self::Removed { .. } => None,
         }
     }
@@ -325,6 +330,13 @@ impl BlockReader {
             return Err(ReadError::Removed { channel });
         }
         Ok(())
+    }
+
+    /// Closes the files that are kept open for reading. Does nothing while a reader opens one, because the disk may hang.
+    pub fn close_files(&self) {
+        if let Ok(mut open) = self.0.files.open.try_lock() {
+            open.clear();
+        }
     }
 
     pub fn path_of(&self, segment: Segment) -> PathBuf {

@@ -93,6 +93,9 @@ pub enum LogError {
     /// Nothing was written. Safe to retry.
     #[error("{}: {source}", path.display())]
     DiskFull { path: PathBuf, source: Cause },
+    /// Nothing was written. Safe to retry.
+    #[error("{}: {source}", path.display())]
+    OutOfDescriptors { path: PathBuf, source: Cause },
     #[error("{}: in use by another process", path.display())]
     InUse { path: PathBuf },
     /// The log is corrupt, so a retry cannot succeed.
@@ -110,6 +113,11 @@ pub type Cause = Arc<dyn Error + Send + Sync>;
 impl LogError {
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::DiskFull { .. })
+    }
+
+    /// Whether a retry succeeds once disk space or file descriptors are available.
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, Self::DiskFull { .. } | Self::OutOfDescriptors { .. })
     }
 
     pub fn is_in_use(&self) -> bool {

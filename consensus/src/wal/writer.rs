@@ -49,7 +49,7 @@ pub(crate) struct Progress {
 impl Progress {
     /// Returns the fatal error that prevents further writes, if any.
     pub(crate) fn failure(&self) -> Option<&LogError> {
-        self.error.as_ref().filter(|error| !error.is_disk_full())
+        self.error.as_ref().filter(|error| !error.is_shortage())
     }
 }
 
@@ -160,15 +160,15 @@ fn write_all(log: &dyn Wal, mut jobs: Vec<Job>) {
     }
 }
 
-/// Writes a batch, retrying while the disk is full.
+/// Writes a batch, retrying during a shortage.
 fn write_retrying(log: &dyn Wal, writes: &[(ChannelId, LogWrite)], jobs: &[Job]) -> Result<(), LogError> {
     if writes.is_empty() {
         return Ok(());
     }
     loop {
         match log.write(writes) {
-            Err(error) if error.is_disk_full() => {
-                report_disk_full(jobs, &error);
+            Err(error) if error.is_shortage() => {
+                report_shortage(jobs, &error);
                 std::thread::park_timeout(FULL_DISK_INTERVAL);
             }
             outcome => return outcome,
@@ -177,11 +177,15 @@ fn write_retrying(log: &dyn Wal, writes: &[(ChannelId, LogWrite)], jobs: &[Job])
 }
 
 /// Notifies the chains, and logs once.
-fn report_disk_full(jobs: &[Job], error: &LogError) {
+fn report_shortage(jobs: &[Job], error: &LogError) {
     let unaware = jobs.iter().filter(|job| job.progress.borrow().error.is_none());
     let unaware: Vec<_> = unaware.collect();
     if !unaware.is_empty() {
-        tracing::warn!(%error, "the raft log disk is full; waiting for free space");
+        if error.is_disk_full() {
+            tracing::warn!(%error, "the raft log disk is full; waiting for free space");
+        } else {
+            tracing::warn!(%error, "the raft log is waiting for file descriptors");
+        }
     }
     for job in unaware {
         report(&job.progress, Err(error.clone()));

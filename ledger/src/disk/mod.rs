@@ -140,3 +140,17 @@ pub fn is_disk_full(error: &io::Error) -> bool {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
     )
 }
+
+/// Returns true if the process or the system has no free file descriptor.
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
+    matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
+}
+
+/// Returns true if `error` was caused by a lack of disk space or file descriptors, so that a retry may succeed.
+pub fn is_shortage(error: &(dyn std::error::Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |error| error.source())
+        .filter_map(|error| error.downcast_ref())
+        .any(|error| is_disk_full(error) || is_out_of_descriptors(error))
+}

@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use protos::{BlockNumber, Height};
 
-use crate::disk::{Directory, Entry, EntryKind, File, is_disk_full};
+use crate::disk::{Directory, Entry, EntryKind, File, is_disk_full, is_shortage};
 use crate::kept;
 use record::Head;
 
@@ -210,7 +210,7 @@ pub(crate) fn remove_folders(folder: &dyn Directory) {
 pub(crate) struct WriteFault {
     pub(crate) file: PathBuf,
     pub(crate) source: io::Error,
-    /// True if the disk was full and the files were truncated to their last known good state.
+    /// True if the cause is a shortage and the files are in their last known good state.
     pub(crate) cut_back: bool,
 }
 
@@ -358,7 +358,7 @@ impl SegmentWriter {
             Err(source) => {
                 return Err(WriteFault {
                     file: self.folder.path().join(name),
-                    cut_back: is_disk_full(&source),
+                    cut_back: is_shortage(&source),
                     source,
                 });
             }

@@ -36,8 +36,9 @@ fn save(folder: &dyn Directory, file: &dyn File, start: RecordStart, len: u64) -
     let name = format!("tail-{:020}-{:08x}", start.number.0, crc32c::crc32c(&bytes));
     clear(folder, &name);
     let copy = folder.create(&name)?;
-    copy.write_at(0, &[&bytes])?;
-    copy.sync()?;
+    let written = copy.write_at(0, &[&bytes]).and_then(|()| copy.sync());
+    // A partial copy would take the last free space from the other channels.
+    written.inspect_err(|_| clear(folder, &name))?;
     folder.sync_dir()?;
     Ok(folder.path().join(name))
 }

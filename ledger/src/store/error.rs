@@ -69,6 +69,9 @@ pub enum WriteError {
         file: PathBuf,
         source: io::Error,
     },
+    /// The next segment file could not be opened. Retry as for a full disk.
+    #[error("cannot create {file}: {source}")]
+    OutOfDescriptors { file: PathBuf, source: io::Error },
     /// Another I/O error. The state on disk is unknown until the store is reopened. Reads still work.
     #[error("cannot write {file}: {source}")]
     Disk {

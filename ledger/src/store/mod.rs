@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use protos::block::Hash;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
-use crate::disk::Directory;
+use crate::disk::{Directory, is_out_of_descriptors};
 use crate::index::Index;
 use crate::locator::RecordLocator;
 use crate::reader::{BlockReader, Shared};
@@ -144,7 +144,7 @@ impl BlockStore {
     ///
     /// # Errors
     /// - [`AppendError::NotNext`], [`AppendError::BrokenLink`], [`AppendError::TooLarge`]: nothing was written.
-    /// - [`WriteError::DiskFull`]: retry from [`next_number`](Self::next_number) once there is free space.
+    /// - [`WriteError::DiskFull`], [`WriteError::OutOfDescriptors`]: retry from [`next_number`](Self::next_number).
     /// - [`WriteError::Disk`]: the outcome is unknown, and the store accepts no more blocks until it is reopened.
     pub fn append(&mut self, block: &SealedBlock) -> Result<(), AppendError> {
         self.check_poison()?;
@@ -285,6 +285,9 @@ impl BlockStore {
         let next = self.writer.next();
         self.unsynced.retain(|(block, _)| block.number() < next);
         self.publish_durable();
+        if is_out_of_descriptors(&source) {
+            return WriteError::OutOfDescriptors { file, source };
+        }
         WriteError::DiskFull { file, source }
     }
 }

@@ -29,6 +29,7 @@ pub mod raft_log;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -57,6 +58,8 @@ pub struct Metrics {
     channels: ArcSwap<HashMap<ChannelId, Arc<ChannelMetrics>>>,
     samplers: Mutex<Vec<Sampler>>,
     pub(crate) open_writes: Arc<OpenWrites>,
+    /// Counts the log writes that failed for lack of disk space or file descriptors.
+    pub(crate) log_shortages: Arc<AtomicU64>,
 }
 
 impl Default for Metrics {
@@ -71,6 +74,7 @@ impl Default for Metrics {
             channels: ArcSwap::default(),
             samplers: Mutex::default(),
             open_writes: Arc::default(),
+            log_shortages: Arc::default(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Measures the writes to the raft log.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use consensus::wal::{LogError, LogState, LogWrite, RetiredLogOrigin, Wal};
@@ -16,6 +17,7 @@ pub struct TimedLog {
     fsync: Histogram,
     writes: Histogram,
     open_writes: Arc<OpenWrites>,
+    shortages: Arc<AtomicU64>,
 }
 
 impl TimedLog {
@@ -26,6 +28,7 @@ impl TimedLog {
             fsync: families.consensus.fsync.clone(),
             writes: families.ordain.envelopes.log_sync_writes.clone(),
             open_writes: Arc::clone(&metrics.open_writes),
+            shortages: Arc::clone(&metrics.log_shortages),
         }
     }
 }
@@ -41,8 +44,13 @@ impl Wal for TimedLog {
 
     fn write(&self, writes: &[(ChannelId, LogWrite)]) -> Result<(), LogError> {
         let started_at = Instant::now();
-        self.open_writes
-            .track(WriteTarget::Log, || self.log.write(writes))?;
+        let written = self
+            .open_writes
+            .track(WriteTarget::Log, || self.log.write(writes));
+        if written.as_ref().is_err_and(LogError::is_shortage) {
+            self.shortages.fetch_add(1, Ordering::Relaxed);
+        }
+        written?;
         self.fsync.observe_time(started_at.elapsed());
         self.writes.observe(to_f64(writes.len() as u64));
         Ok(())

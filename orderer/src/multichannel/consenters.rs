@@ -50,7 +50,7 @@ impl NodeConsenters {
                 log_needs_restart = log.needs_restart();
                 Arc::new(TimedLog::new(Arc::new(log), metrics))
             }
-            Err(error) if error.is_disk_full() => return Err(error.into()),
+            Err(error) if error.is_shortage() => return Err(error.into()),
             Err(error) => {
                 tracing::error!(target: LOGGER, "the raft log is unusable, so no raft channel will start: {error}");
                 Arc::new(BrokenLog(error))

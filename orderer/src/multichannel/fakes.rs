@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use configtx::{Bundle, validator};
@@ -86,6 +87,8 @@ pub(super) struct FakeConsenter {
     pub(super) chains: Mutex<Vec<Arc<FakeChain>>>,
     /// Errors to return when the next chains are created.
     pub(super) refuses: Mutex<VecDeque<HandleChainError>>,
+    /// If set, counts each of these errors as a shortage.
+    pub(super) shortages: Mutex<Option<Arc<AtomicU64>>>,
     pub(super) removed: Mutex<Vec<ChannelId>>,
     /// Channels that have switched to following.
     pub(super) followed: Mutex<Vec<ChannelId>>,
@@ -99,6 +102,9 @@ impl Consenter for FakeConsenter {
         metadata: ConsenterMetadata,
     ) -> Result<Arc<dyn Chain>, HandleChainError> {
         if let Some(error) = self.refuses.lock().pop_front() {
+            if let Some(count) = &*self.shortages.lock() {
+                count.fetch_add(1, Ordering::Relaxed);
+            }
             return Err(error);
         }
         let chain = Arc::new(FakeChain {

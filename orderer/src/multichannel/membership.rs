@@ -15,6 +15,7 @@ use sdk::participation::IDENTITY_REFUSED;
 
 use super::LOGGER;
 use super::cluster_services::NoClusterIdentity;
+use super::descriptors::read_retrying;
 use super::error::RoleError;
 use super::node_context::NodeContext;
 use crate::cluster::NEXT;
@@ -230,7 +231,7 @@ const LOOKBACK_MAX: usize = 16;
 fn newest_metadata(reader: &BlockReader, number: BlockNumber) -> Option<ConsenterMetadata> {
     let numbers = (1..=number.0).rev().map(BlockNumber).take(LOOKBACK_MAX);
     for number in numbers {
-        let block = reader.get(number).ok()??.decode().ok()?;
+        let block = read_retrying(|| reader.get(number)).ok()??.decode().ok()?;
         let metadata = block::orderer_metadata(&block).ok()??.consenter_metadata;
         if !metadata.is_empty() {
             return Some(ConsenterMetadata(metadata));

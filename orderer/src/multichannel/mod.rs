@@ -14,7 +14,7 @@
 //! | [`intake`] | checks envelopes and hands them to their chains |
 //! | [`view`] | the current config and the blocks, for readers |
 //! | `block_writer`, [`writer_pool`] | block writing and its threads |
-//! | [`disk_space`] | pauses intake while the disk is full |
+//! | [`disk_space`], [`descriptors`] | pause intake during a shortage |
 //! | [`damaged_blocks`], [`repair`] | tracks unreadable blocks and replaces them from other orderers |
 //! | [`retention`] | archives and prunes old blocks, and reads them back |
 //! | [`node_context`] | [`NodeContext`]: state shared by all channels |
@@ -33,6 +33,7 @@ pub mod channel_ledger;
 pub mod cluster_services;
 pub mod consenters;
 pub mod damaged_blocks;
+pub mod descriptors;
 pub mod disk_space;
 pub mod error;
 #[cfg(test)]

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::cluster_services::{ClusterServices, Standalone};
 use super::damaged_blocks::RepairSignal;
+use super::descriptors::Descriptors;
 use super::disk_space::DiskSpace;
 use super::proposals::ProposalChecks;
 use super::refused::Reports;
@@ -33,6 +34,7 @@ pub struct NodeContext {
     pub proposals: ProposalChecks,
     /// Free space in the data folder.
     pub space: DiskSpace,
+    pub descriptors: Descriptors,
     /// Where refused configs are reported.
     pub reports: Reports,
     /// Counts config activations across all channels.
@@ -66,6 +68,7 @@ impl NodeContext {
             signatures: Arc::default(),
             proposals: ProposalChecks::default(),
             space: DiskSpace::default(),
+            descriptors: Descriptors::default(),
             reports,
             configs: watch::Sender::new(0),
             tls_key_changes: watch::Sender::new(()),

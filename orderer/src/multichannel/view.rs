@@ -14,6 +14,7 @@ use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 use tokio::sync::watch;
 
 use super::damaged_blocks::DamagedBlocks;
+use super::descriptors::read_retrying;
 use super::node_context::NodeContext;
 use super::refused::{self, RefusedConfig};
 use super::retention::ChannelRetention;
@@ -168,7 +169,7 @@ impl View {
 
 impl NewestBlock {
     pub(super) fn read(reader: &BlockReader) -> Result<Self, ChannelError> {
-        let sealed = reader.tip()?.ok_or(ChannelError::Empty)?;
+        let sealed = read_retrying(|| reader.tip())?.ok_or(ChannelError::Empty)?;
         let block = sealed
             .decode()
             .map_err(|_| ChannelError::NoConfigBlock(sealed.number()))?;
@@ -209,7 +210,7 @@ fn current_config(reader: &BlockReader, number: BlockNumber) -> Result<Bundle, C
 }
 
 fn read_block(reader: &BlockReader, number: BlockNumber) -> Result<Block, ChannelError> {
-    let found = reader.get(number)?.ok_or(ChannelError::NoConfigBlock(number))?;
+    let found = read_retrying(|| reader.get(number))?.ok_or(ChannelError::NoConfigBlock(number))?;
     found.decode().map_err(|_| ChannelError::NoConfigBlock(number))
 }
 

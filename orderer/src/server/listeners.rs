@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use http_server::descriptors::DescriptorShare;
 use http_server::guarded::ClientLimits;
 use http_server::http1;
 use http_server::http2::{self, Http2, Serve};
@@ -14,6 +15,7 @@ use tokio_util::task::TaskTracker;
 use tonic_health::server::HealthReporter;
 
 use super::RunError;
+use super::consenter_keys::ConsenterKeys;
 use super::key_rotation::KeyRotation;
 use super::routes::{ClusterRoutes, Routes};
 use crate::api::admin::{self, Participation};
@@ -31,6 +33,9 @@ use crate::multichannel::intake::Intake;
 use crate::tasks::Tasks;
 use crate::telemetry::Telemetry;
 use crate::tls::{self, Acceptor, Bounds, Incoming, OwnPair, OwnPairs, TlsError};
+
+/// The name of the listener for clients.
+const GENERAL: &str = "general";
 
 pub(super) struct RunningListener {
     pub(super) name: &'static str,
@@ -81,9 +86,10 @@ pub(super) async fn start_grpc(
         throttle: throttle(general, &manager.node().metrics),
     };
     let deliver = deliver(config, manager, general.tls.as_ref(), &front);
-    let routes = Routes::new(broadcast, deliver, step, front.health);
+    let consenters = ConsenterKeys::new(Arc::clone(manager));
+    let routes = Routes::new(broadcast, deliver, step, consenters, front.health);
     let tls = general.tls.as_ref().zip(front.own.general);
-    let endpoint = ("general", &general.listen, tls);
+    let endpoint = (GENERAL, &general.listen, tls);
     start_http2(config, &manager.node().metrics, endpoint, routes, front.stop).await
 }
 
@@ -158,7 +164,7 @@ pub(super) async fn start_cluster(
 pub(super) fn own_pairs(general: &General) -> Result<OwnPairs, RunError> {
     let cluster = general.cluster.listener.as_ref();
     let listeners = [
-        ("general", general.tls.as_ref()),
+        (GENERAL, general.tls.as_ref()),
         ("cluster", cluster.map(|listener| &listener.tls)),
     ];
     for (listener, tls) in listeners {
@@ -238,7 +244,11 @@ pub(super) async fn start_admin(
 }
 
 fn bounds(listener: &'static str, general: &General, metrics: &Metrics) -> Bounds {
-    Bounds::from_limits(&general.limits, refused(metrics, listener, "too_many"))
+    let mut bounds = Bounds::from_limits(&general.limits, refused(metrics, listener, "too_many"));
+    if listener == GENERAL {
+        bounds.descriptors = DescriptorShare::Clients;
+    }
+    bounds
 }
 
 /// Returns a counter for `listener`'s connections that are refused or closed for the given reason.

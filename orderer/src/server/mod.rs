@@ -32,6 +32,7 @@
 
 pub mod archive;
 mod authorities;
+mod consenter_keys;
 pub mod disk_guard;
 pub mod expiry;
 pub mod file_modes;
@@ -97,9 +98,9 @@ pub enum RunError {
     Task(TaskFailure),
     #[error("FileLedger.Location: {0}")]
     Manager(#[from] OpenError),
-    /// The raft log cannot be opened until its disk has free space.
+    /// The raft log cannot be opened until disk space or file descriptors are available.
     #[error("Consensus.WALDir: {0}")]
-    LogDiskFull(#[source] OpenLogError),
+    LogShortage(#[source] OpenLogError),
     #[error("FileLedger.Archive: {0}")]
     Archive(archive::OpenError),
     /// A folder belongs to a Fabric orderer.
@@ -126,6 +127,14 @@ impl RunError {
     /// Whether the HSM is unreachable, so that the same settings may work later.
     pub fn is_hsm_outage(&self) -> bool {
         matches!(self, Self::LocalMsp(LocalMspError::Token(error)) if error.is_outage())
+    }
+
+    fn is_shortage(&self) -> bool {
+        match self {
+            Self::LogShortage(_) => true,
+            Self::Manager(error) => ledger::disk::is_shortage(error),
+            _ => false,
+        }
     }
 }
 
@@ -178,7 +187,7 @@ pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
     failure.map_or(Ok(()), |failure| Err(RunError::Task(failure)))
 }
 
-/// Waits for an unreachable HSM, and for free space for the raft log. Returns `None` if a signal interrupts the wait.
+/// Waits for an unreachable HSM, and for the end of a shortage. Returns `None` if a signal interrupts the wait.
 async fn prepare_with_retries(
     config: &Config,
     metrics: &Arc<Metrics>,
@@ -190,8 +199,8 @@ async fn prepare_with_retries(
             Err(error) if error.is_hsm_outage() && started_at.elapsed() < HSM_WAIT_TIMEOUT => {
                 tracing::warn!(target: LOGGER, "waiting for the HSM (next attempt in {delay:?}): {error}");
             }
-            Err(error @ RunError::LogDiskFull(_)) => {
-                tracing::warn!(target: LOGGER, "waiting for free disk space (next attempt in {delay:?}): {error}");
+            Err(error) if error.is_shortage() => {
+                tracing::warn!(target: LOGGER, "waiting for free disk space or file descriptors (next attempt in {delay:?}): {error}");
                 started_at = Instant::now();
             }
             prepared => return prepared.map(Some),

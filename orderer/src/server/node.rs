@@ -99,7 +99,7 @@ impl Node {
         let NodeConsenters {
             table,
             log_needs_restart,
-        } = NodeConsenters::open(config, &metrics, serving.subscribe()).map_err(RunError::LogDiskFull)?;
+        } = NodeConsenters::open(config, &metrics, serving.subscribe()).map_err(RunError::LogShortage)?;
         let consenters = Arc::new(table);
         let puller = Arc::new(puller.with_consenters(Arc::clone(&consenters)));
         let network = PeerNetwork {
@@ -286,6 +286,7 @@ fn start_maintenance(config: &Config, manager: &Arc<Manager>, own: OwnPairs) {
     expiry::start(config, manager, own);
     disk_guard::start(config, manager);
     write_monitor::start(manager);
+    manager.start_reopening();
     repair::start(manager, config.ledger.check_rate);
     retention::start(manager, config.ledger.check_rate);
 }

@@ -14,6 +14,7 @@ use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::{HealthReporter, HealthService};
 use tower::ServiceExt as _;
 
+use super::consenter_keys::ConsenterKeys;
 use crate::api::broadcast::Broadcast;
 use crate::api::deliver::{Client, Deliver};
 use crate::cluster::{NODE_STEP, STEP, Step};
@@ -38,6 +39,7 @@ pub struct Routes {
     deliver: Deliver,
     /// `None` if other orderers use a separate listener.
     step: Option<Step>,
+    consenters: Arc<ConsenterKeys>,
     health: HealthServer<HealthService>,
     health_check: Arc<Method>,
 }
@@ -56,13 +58,20 @@ type AnyBody = Either<ReplyBody, TonicBody>;
 
 impl Routes {
     /// Creates routes for the given services, and for the standard health service with the status in `health`.
-    pub fn new(broadcast: Broadcast, deliver: Deliver, step: Option<Step>, health: HealthReporter) -> Self {
+    pub(super) fn new(
+        broadcast: Broadcast,
+        deliver: Deliver,
+        step: Option<Step>,
+        consenters: ConsenterKeys,
+        health: HealthReporter,
+    ) -> Self {
         let health = HealthService::from_health_reporter(health);
         Self {
             health_check: Arc::clone(&broadcast.metrics.families().grpc.health_check),
             broadcast: Arc::new(broadcast),
             deliver,
             step,
+            consenters: Arc::new(consenters),
             health: HealthServer::new(health),
         }
     }
@@ -116,6 +125,11 @@ impl Serve for Routes {
 
     fn too_many_connections(&self) -> Reply {
         too_many_connections()
+    }
+
+    fn is_essential(&self, peer: &Peer) -> bool {
+        peer.certificate()
+            .is_some_and(|certificate| self.consenters.contains(certificate))
     }
 
     fn connected(&self) -> OpenConnection {

@@ -1,5 +1,5 @@
-//! Transfers Raft leadership to other nodes while this node cannot write blocks: its disk hangs, its HSM is failing, or
-//! a channel refuses its signing identity. Such a leader would soon stall its channel.
+//! Transfers Raft leadership to other nodes while this node cannot write blocks: its disk hangs, its HSM is failing, it
+//! has no file descriptors, or a channel refuses its signing identity. Such a leader would soon stall its channel.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::LOGGER;
 use crate::cluster::NEXT;
-use crate::multichannel::Manager;
+use crate::multichannel::{Manager, descriptors};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Delay between transfer attempts. Nodes may fail together, and would otherwise pass leadership around continuously.
@@ -42,6 +42,7 @@ impl WriteMonitor {
         {
             self.transfer_leadership(manager);
         }
+        descriptors::check(manager);
         match (before, writes.hang()) {
             (None, Some(hang)) => {
                 tracing::warn!(target: LOGGER, "intake stops: {hang}{NEXT}check the disk (dmesg, iostat)");
@@ -55,7 +56,9 @@ impl WriteMonitor {
 
     fn transfer_leadership(&mut self, manager: &Manager) {
         let (node, channels) = (manager.node(), manager.channels());
-        let affects_all = node.metrics.open_writes.hang().is_some() || node.identity.fault().is_some();
+        let affects_all = node.metrics.open_writes.hang().is_some()
+            || node.identity.fault().is_some()
+            || node.descriptors.shortage().is_some();
         let affected = channels
             .values()
             .filter(|channel| affects_all || !channel.may_sign());

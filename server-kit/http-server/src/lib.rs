@@ -9,6 +9,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`tls`] | TLS with reloadable files; connections and their peer information |
+//! | [`descriptors`] | reserves file descriptors |
 //! | [`reload`] | detects changed files |
 //! | [`http2`] | HTTP/2 connections of gRPC listeners |
 //! | [`window`] | flow-control windows, larger for authenticated peers |
@@ -25,6 +26,7 @@
 //! Out of scope: application services and authorisation.
 
 pub mod corked;
+pub mod descriptors;
 pub mod grpc_message;
 pub mod guarded;
 pub mod http1;

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use client::participation::BlockChoice;
 use client::retention::Retention;
@@ -132,5 +133,47 @@ pub(crate) async fn lost_and_corrupt_objects_are_restored_from_another_node() {
     ended_with(
         0,
         &cluster.ledger_tool(0, &["import", "export", "--location", "restored"]),
+    );
+}
+
+pub(crate) async fn lost_archive_is_rebuilt_with_one_command() {
+    let oracle = oracle();
+    let mut cluster = start(archiving(ClusterSpec::with_members(2)), &[0, 1]).await;
+    cluster.grow(0, 12, &oracle).await;
+    cluster.until_pruned(0, 9).await;
+    cluster
+        .until_retention(0, "all segments", |retention| {
+            retention.archived_height == Some(12)
+        })
+        .await;
+    fs::remove_dir_all(archive(&cluster, 0).join("fixture")).expect("lost");
+    let rebuild = cluster.ordain_at(0, &["channel", "accept-archive", "--rebuild"]);
+    assert_has(
+        &ended_with(0, &rebuild),
+        "is missing blocks 0 to 8; the node is restoring them",
+    );
+    let is_rebuilt = |retention: &Retention| retention.trouble.is_none() && retention.serves_from() == 0;
+    cluster.until_retention(0, "a complete archive", is_rebuilt).await;
+    cluster.assert_converged(&[0, 1], &oracle).await;
+    cluster.stop(&[0, 1]);
+    ended_with(0, &cluster.ledger_tool(0, &["export", "fixture", "-o", "export"]));
+}
+
+/// A listing would notice the missing marker. The short window makes the node check for work twice per second.
+pub(crate) async fn idle_archive_is_not_listed() {
+    let (mut cluster, oracle) = (archiving(ClusterSpec::with_members(1)), oracle());
+    cluster.set_ledger(0, "Retain", "1s");
+    let cluster = start(cluster, &[0]).await;
+    cluster.grow(0, 3, &oracle).await;
+    cluster.until_pruned(0, 3).await;
+    fs::remove_file(&objects(&cluster, 0, ".id")[0]).expect("lost");
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(cluster.until_pruned(0, 3).await.trouble, None);
+    cluster.grow(0, 1, &oracle).await;
+    assert_eq!(
+        until_stalled(&cluster, "is a different archive")
+            .await
+            .first_block,
+        3
     );
 }

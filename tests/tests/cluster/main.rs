@@ -29,6 +29,7 @@
 //! | `channels` | removing and recreating channels, crashes during joins and removals |
 //! | `many` | 500 channels |
 //! | `migration` | migration from Raft to BFT |
+//! | `shortages` | no file descriptors, no memory |
 //! | `shutdown` | graceful shutdown |
 //! | `listeners` | separate cluster and client listeners |
 //! | `refused` | invalid cluster messages |
@@ -72,6 +73,7 @@ mod renewal;
 mod restarts;
 mod rotation;
 mod sdk;
+mod shortages;
 mod shutdown;
 mod signers;
 mod tool_compatibility;
@@ -171,8 +173,20 @@ fn main() -> ExitCode {
         pruned::absent_member_delays_pruning_and_is_reported,
         archive::unmounted_archive_stops_pruning_until_it_returns,
         archive::gap_stops_only_pruning_until_it_is_accepted,
+        archive::lost_archive_is_rebuilt_with_one_command,
+        archive::idle_archive_is_not_listed,
         archive::lost_and_corrupt_objects_are_restored_from_another_node,
         pruned::last_copy_is_pruned_only_on_operator_confirmation,
+        shortages::solo_resumes_after_descriptor_shortage,
+        shortages::raft_resumes_after_descriptor_shortage,
+        shortages::bft_resumes_after_descriptor_shortage,
+        shortages::solo_orders_despite_leaked_connections,
+        shortages::raft_orders_despite_leaked_connections,
+        shortages::bft_orders_despite_leaked_connections,
+        shortages::solo_loses_nothing_when_memory_runs_out,
+        shortages::raft_loses_nothing_when_memory_runs_out,
+        shortages::bft_loses_nothing_when_memory_runs_out,
+        shortages::member_that_calls_before_its_address_works_is_reconnected,
         hung_disk::raft_leader_with_hung_log_hands_over,
         hung_disk::raft_leader_with_hung_ledger_hands_over,
         hung_disk::bft_leader_with_hung_log_is_not_ready,

@@ -297,3 +297,53 @@ async fn survive_a_kill(network: &mut Network, filler: &Path) {
     orders(&network.connect().await, &network.signer()).await;
     Bystander::existing(network).orders().await;
 }
+
+/// All disks fill up twice. The second time, a power failure leaves tails that must be saved before they are cut.
+async fn resumes_after_crash_on_full_disks(spec: ClusterSpec) {
+    let (mut cluster, oracle) = (Cluster::new(&spec), oracle());
+    let (all, mut fillers) = (cluster.all(), Vec::new());
+    for member in &mut cluster.members {
+        member.node.set_variable("ORDERER_GENERAL_DISKGUARD_MINFREE", "0");
+        mount_small(&member.data_folder(), "16m");
+        fillers.push(member.data_folder().join("filler"));
+    }
+    let free_all = || fillers.iter().try_for_each(fs::remove_file).expect("removed");
+    cluster.launch(&all);
+    cluster.join(&all).await;
+    let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
+    load.wait_for_progress(PROGRESS_ACKS).await;
+    for filler in &fillers {
+        fill(filler);
+    }
+    cluster.members[0].node.wait_for(PAUSED, TIMEOUT);
+    free_all();
+    all_agree(&cluster, &oracle, load).await;
+
+    for (member, filler) in cluster.members.iter_mut().zip(&fillers) {
+        member.node.kill();
+        let segment = member
+            .data_folder()
+            .join("chains/fixture/blocks-00000000000000000000.v1");
+        let mut segment = File::options().append(true).open(segment).expect("a segment");
+        segment.write_all(&vec![0xaa; 2 * MB]).expect("written");
+        fill(filler);
+        member.node.start();
+        member
+            .node
+            .wait_for("the channel then opens automatically", TIMEOUT);
+    }
+    free_all();
+    cluster.assert_converged(&all, &oracle).await;
+}
+
+pub(crate) async fn solo_resumes_after_crash_on_full_disks() {
+    resumes_after_crash_on_full_disks(ClusterSpec::solo()).await;
+}
+
+pub(crate) async fn raft_resumes_after_crash_on_full_disks() {
+    resumes_after_crash_on_full_disks(ClusterSpec::with_members(3)).await;
+}
+
+pub(crate) async fn bft_resumes_after_crash_on_full_disks() {
+    resumes_after_crash_on_full_disks(ClusterSpec::bft(4)).await;
+}

@@ -50,6 +50,9 @@ fn main() -> ExitCode {
         full_disk::leader_with_suddenly_full_disks_does_not_block_cluster,
         full_disk::full_disk_pauses_intake_until_space_is_freed,
         full_disk::node_started_on_full_log_disk_orders_once_space_is_freed,
+        full_disk::solo_resumes_after_crash_on_full_disks,
+        full_disk::raft_resumes_after_crash_on_full_disks,
+        full_disk::bft_resumes_after_crash_on_full_disks,
         install::page_commands_install_run_and_stop_a_node,
         install::package::package_runs_quickstart_in_isolation,
     ])

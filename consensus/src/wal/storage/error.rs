@@ -10,6 +10,8 @@ use crate::wal::LogError;
 
 /// The OS error number for an I/O error, such as a bad sector.
 const EIO: i32 = 5;
+const ENFILE: i32 = 23;
+const EMFILE: i32 = 24;
 
 #[derive(Debug, thiserror::Error)]
 enum EnginePanic {
@@ -51,6 +53,7 @@ pub(super) fn engine_error(folder: &Path, error: raft_engine::Error) -> LogError
     match &*source {
         error if is_locked(error) => LogError::InUse { path },
         Io(error) if is_full(error) => LogError::DiskFull { path, source },
+        Io(error) if is_out_of_descriptors(error) => LogError::OutOfDescriptors { path, source },
         // Returned only for a write that did not fit.
         TryAgain(_) => LogError::DiskFull { path, source },
         Io(error) if is_corruption(error) => LogError::Corrupt { path, source },
@@ -60,11 +63,12 @@ pub(super) fn engine_error(folder: &Path, error: raft_engine::Error) -> LogError
 }
 
 pub(super) fn io_error(path: &Path, error: io::Error) -> LogError {
-    if !is_full(&error) {
-        return LogError::failed(path, error);
-    }
     let (path, source) = (path.to_owned(), Arc::new(error));
-    LogError::DiskFull { path, source }
+    match &*source {
+        error if is_full(error) => LogError::DiskFull { path, source },
+        error if is_out_of_descriptors(error) => LogError::OutOfDescriptors { path, source },
+        _ => LogError::Failed { path, source },
+    }
 }
 
 /// Whether the data is unreadable for every user. An operator can fix other errors, such as missing permissions.
@@ -75,4 +79,8 @@ fn is_corruption(error: &io::Error) -> bool {
 
 fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }

@@ -20,9 +20,10 @@ use std::sync::Mutex;
 use std::time::SystemTime;
 
 use protos::ChannelId;
-use raft_engine::{Engine, LogBatch};
+use raft_engine::LogBatch;
 
 use super::batch::Batch;
+use super::files::Engine;
 use super::read::{ReadError, read_identity};
 use super::records::{marker_bytes, read_marker};
 use super::{EngineLog, State, TABLE, engine_error, io_error, lock};
@@ -154,7 +155,7 @@ fn name_new(
     named.map_err(|error| engine_error(folder, error))?;
     let mut state = lock(state);
     if let Err(error) = state.commit(engine, folder, &mut batch) {
-        if error.is_disk_full() {
+        if error.is_shortage() {
             let _ = fs::remove_file(path(folder, marker.number)); // the log does not reference this marker
         }
         return Err(error);
@@ -179,7 +180,7 @@ impl EngineLog {
         }
         match renew(&self.engine, &self.folder, &self.state) {
             // The previous marker stays valid, and the next compaction tries again.
-            Err(error) if error.is_disk_full() => Ok(()),
+            Err(error) if error.is_shortage() => Ok(()),
             renewed => renewed,
         }
     }

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `batch` | combines [`LogWrite`]s into one engine batch |
 //! | `error` | classifies failures of the engine and the file system |
+//! | `files` | detects a shortage of file descriptors |
 //! | `lost` | handles unreadable logs |
 //! | `marker` | detects whether the folder is the original or a copy |
 //! | `rewrite` | recovery after a failed sync |
@@ -50,10 +51,11 @@ use std::time::Duration;
 
 use protos::ChannelId;
 use raft::eraftpb::Entry;
-use raft_engine::{Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
+use raft_engine::{Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 
 use self::batch::{Batch, Changes, Channel};
 use self::error::{engine_error, guarded, io_error};
+use self::files::{CheckedFiles, Engine};
 use self::read::{read_channel, read_records, read_table};
 use self::snap_dir::{SnapDir, remove_folder};
 use crate::wal::retire;
@@ -61,6 +63,7 @@ use crate::wal::{Checkpoint, LogError, LogState, LogWrite, RetiredLogOrigin, Wal
 
 mod batch;
 mod error;
+mod files;
 mod lost;
 mod marker;
 mod read;
@@ -180,7 +183,9 @@ impl EngineLog {
             purge_threshold,
             ..Config::default()
         };
-        let engine = guarded(&folder, || Engine::open(config))?;
+        let engine = guarded(&folder, || {
+            Engine::open_with_file_system(config, Arc::new(CheckedFiles))
+        })?;
         let engine = Arc::new(engine);
         let state = read_table(&engine, &folder)?;
         let state = Arc::new(Mutex::new(state));
@@ -352,7 +357,7 @@ impl State {
                 self.syncs += 1;
                 Ok(())
             }
-            Err(error) if error.is_disk_full() => Err(error),
+            Err(error) if error.is_shortage() => Err(error),
             Err(error) => Err(self.broken.insert(error).clone()),
         }
     }

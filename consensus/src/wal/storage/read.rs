@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use protos::ChannelId;
 use raft::eraftpb::{Entry, EntryType};
-use raft_engine::Engine;
 
 use super::batch::Channel;
+use super::files::Engine;
 use super::records::{Bounds, InvalidRecord, NAMES, read_bounds, read_checkpoint, read_number, read_record};
 use super::{BOUNDS, CHANNEL, CHECKPOINT, CHECKPOINT_INDEX, Format, NEXT, State, TABLE, guarded};
 use crate::wal::{Checkpoint, EntryKind, Identity, LogEntry, LogError, LogState};

@@ -631,3 +631,37 @@ fn failed_engine_requests_restart_once_disk_recovers() {
     world.open().unwrap();
     assert_eq!(world.indexes("ch1"), (1..=41).collect::<Vec<_>>());
 }
+
+/// Runs in a child process, because all threads share the descriptors.
+#[test]
+fn write_without_descriptors_can_be_retried() {
+    const CHILD: &str = "ORDAIN_FEW_DESCRIPTORS";
+    if std::env::var_os(CHILD).is_none() {
+        let output = std::process::Command::new("sh")
+            .args([
+                "-c",
+                "ulimit -n 64 && exec \"$0\" write_without_descriptors_can_be_retried",
+            ])
+            .arg(std::env::current_exe().unwrap())
+            .env(CHILD, "1")
+            .output()
+            .unwrap();
+        assert!(
+            String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"),
+            "{output:?}"
+        );
+        return;
+    }
+    let mut world = World::new();
+    world.write("one", entries(1..=200, 1));
+    let mut taken: Vec<_> = std::iter::from_fn(|| std::fs::File::open("/dev/null").ok()).collect();
+    let write = || world.log().write(&[(channel("one"), entries(201..=202, 1))]);
+    assert!(write().is_err(), "the write should need a new file");
+    while let Err(error) = write() {
+        assert!(matches!(error, LogError::OutOfDescriptors { .. }), "{error}");
+        taken.pop().unwrap();
+    }
+    drop(taken);
+    world.open().unwrap();
+    assert_eq!(world.indexes("one"), Vec::from_iter(1..=202));
+}

@@ -40,8 +40,8 @@ pub(in crate::multichannel) struct StoreWriter {
     may_sign: bool,
     /// Blocks that wait for the HSM or for another orderer's copy. They come after those in `waiting`.
     unsigned: Vec<(BlockNumber, PreparedBlock<Draft>)>,
-    /// Blocks waiting for disk space.
-    waiting: Option<(Vec<PreparedBlock>, DiskSpaceWaiter)>,
+    /// Blocks waiting for disk space or file descriptors.
+    waiting: Option<(Vec<PreparedBlock>, Shortage)>,
     /// The error that stopped the writer.
     failed: Option<String>,
 }
@@ -52,6 +52,11 @@ struct PreparedBlock<B = SealedBlock> {
     rules: Option<Arc<Rules>>,
     queued_at: Instant,
     done: oneshot::Sender<Result<(), WriteError>>,
+}
+
+enum Shortage {
+    DiskSpace { _waiter: DiskSpaceWaiter },
+    Descriptors,
 }
 
 enum Draft {
@@ -316,16 +321,16 @@ impl StoreWriter {
             })
     }
 
-    /// Makes blocks durable and completes them, or keeps them while the disk is full.
+    /// Makes blocks durable and completes them, or keeps them during a shortage.
     fn persist(
         &mut self,
         blocks: Vec<PreparedBlock>,
-        waiting: Option<DiskSpaceWaiter>,
+        waiting: Option<Shortage>,
         given_up: Option<&'static str>,
     ) {
         let writes = self.open_writes();
         let persisted = match writes.track(WriteTarget::Ledger, || self.append_and_sync(&blocks)) {
-            Err(error) if error.is_disk_full() && given_up.is_none() => {
+            Err(error) if (error.is_disk_full() || error.is_out_of_descriptors()) && given_up.is_none() => {
                 let waiting = waiting.unwrap_or_else(|| self.begin_to_wait(&error));
                 self.waiting = Some((blocks, waiting));
                 return;
@@ -361,8 +366,14 @@ impl StoreWriter {
         }
     }
 
-    fn begin_to_wait(&self, error: &PersistError) -> DiskSpaceWaiter {
-        let waiting = self.node.space.wait();
+    fn begin_to_wait(&self, error: &PersistError) -> Shortage {
+        if error.is_out_of_descriptors() {
+            tracing::error!(target: LOGGER, "channel {}: blocks are waiting for file descriptors: {error}", self.channel);
+            return Shortage::Descriptors;
+        }
+        let waiting = Shortage::DiskSpace {
+            _waiter: self.node.space.wait(),
+        };
         tracing::error!(target: LOGGER, "channel {}: intake is paused until disk space is available: {error}", self.channel);
         waiting
     }
@@ -392,6 +403,13 @@ enum PersistError {
 }
 
 impl PersistError {
+    fn is_out_of_descriptors(&self) -> bool {
+        matches!(
+            self,
+            Self::Append(AppendError::Write(ledger::WriteError::OutOfDescriptors { .. }))
+        )
+    }
+
     fn is_disk_full(&self) -> bool {
         match self {
             Self::Append(error) => error.is_disk_full(),

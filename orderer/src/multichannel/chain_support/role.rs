@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use consensus::{Chain, Consenter, ConsenterSupport as _, Ended, HandleChainError};
@@ -29,6 +30,8 @@ const SHORT_ROLE: Duration = Duration::from_secs(2);
 const SHORT_ROLES_MAX: u32 = 3;
 /// Delay before the next role starts, once too many consecutive roles have ended early.
 const SHORT_ROLES_DELAY: Duration = Duration::from_secs(5);
+/// Delay between attempts to start a role during a shortage.
+const SHORTAGE_DELAY: Duration = Duration::from_secs(2);
 
 /// How long to wait for the previous role's last blocks to become durable.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -67,6 +70,7 @@ impl ChannelRole {
 }
 
 /// The role to prepare next.
+#[derive(Clone)]
 enum NextRole {
     FromConfig,
     Follower(FollowReason),
@@ -82,7 +86,7 @@ enum PreparedRole {
 }
 
 /// The reason the node is a follower. The default means that the config does not list this node.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct FollowReason {
     /// The id under which this node cannot participate. The node follows until a config assigns a different id.
     unusable_id: Option<ConsenterId>,
@@ -99,22 +103,26 @@ pub(super) fn start(support: &Arc<ChainSupport>, ledger: Arc<ChannelLedger>) {
         short_roles: 0,
     };
     let key_changes = support.node.tls_key_changes.subscribe();
-    match supervisor.prepare(NextRole::FromConfig) {
-        Ok(role) => {
-            supervisor.begin(role);
-            let support = Arc::clone(support);
-            tokio::spawn(async move {
-                if let Err(panic) = AssertUnwindSafe(supervisor.run(key_changes)).catch_unwind().await {
-                    let reason = format!("the role supervisor panicked: {}", panic_text(&*panic));
-                    support.health.set(&Health::Quarantined(reason));
-                }
-            });
+    let has_begun = match supervisor.try_prepare(NextRole::FromConfig) {
+        Ok(role) => role.map(|role| supervisor.begin(role)).is_some(),
+        Err(reason) => return supervisor.quarantine(reason),
+    };
+    let running = async move {
+        if has_begun || supervisor.begin_next(NextRole::FromConfig).await {
+            supervisor.run(key_changes).await;
         }
-        Err(reason) => supervisor.quarantine(reason),
-    }
+    };
+    let support = Arc::clone(support);
+    tokio::spawn(async move {
+        if let Err(panic) = AssertUnwindSafe(running).catch_unwind().await {
+            let reason = format!("the role supervisor panicked: {}", panic_text(&*panic));
+            support.health.set(&Health::Quarantined(reason));
+        }
+    });
 }
 
 /// Replaces the role of one channel whenever it ends.
+#[derive(Clone)]
 struct RoleSupervisor {
     support: Arc<ChainSupport>,
     ledger: Arc<ChannelLedger>,
@@ -129,19 +137,49 @@ impl RoleSupervisor {
         while let Some(next) = self.next_role(&mut key_changes).await {
             self.back_off_after_short_roles().await;
             self.settle().await;
-            let supervisor = Self {
-                support: Arc::clone(&self.support),
-                ledger: Arc::clone(&self.ledger),
-                ..self
-            };
-            // Preparing a role reads the consenter's log, which blocks.
-            let prepared = tokio::task::spawn_blocking(move || supervisor.prepare(next)).await;
-            match prepared {
-                Ok(Ok(role)) => self.begin(role),
-                Ok(Err(error)) => return self.quarantine(error),
-                Err(panic) => return self.quarantine(panic),
+            if !self.begin_next(next).await {
+                return;
             }
             self.started = Instant::now();
+        }
+    }
+
+    /// Prepares and starts a role, waiting for the end of any shortage. Returns false if the channel has stopped.
+    async fn begin_next(&self, next: NextRole) -> bool {
+        loop {
+            let (supervisor, next) = (self.clone(), next.clone());
+            // Preparing a role reads the consenter's log, which blocks.
+            match tokio::task::spawn_blocking(move || supervisor.try_prepare(next)).await {
+                Ok(Ok(Some(role))) => {
+                    self.begin(role);
+                    return true;
+                }
+                Ok(Ok(None)) => {
+                    tokio::time::sleep(SHORTAGE_DELAY).await;
+                    if !*self.support.is_closed.lock() {
+                        continue;
+                    }
+                    self.support.health.set(&Health::Stopped);
+                }
+                Ok(Err(error)) => self.quarantine(error),
+                Err(panic) => self.quarantine(panic),
+            }
+            return false;
+        }
+    }
+
+    /// Like [`prepare`](Self::prepare), but returns `None` if a shortage may have caused the failure. Consenters return
+    /// their errors as text, so the cause is taken from the log.
+    fn try_prepare(&self, next: NextRole) -> Result<Option<PreparedRole>, RoleError> {
+        let shortages = || self.support.node.metrics.log_shortages.load(Ordering::Relaxed);
+        let before = shortages();
+        match self.prepare(next) {
+            Err(error) if shortages() != before => {
+                let channel = &self.support.channel;
+                tracing::warn!(target: LOGGER, "channel {channel}: waiting for disk space or file descriptors: {error}");
+                Ok(None)
+            }
+            prepared => prepared.map(Some),
         }
     }
 

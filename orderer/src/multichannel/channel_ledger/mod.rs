@@ -21,6 +21,7 @@ use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
 use super::LOGGER;
 use super::block_writer::{BlockWriter, StoreWriter};
+use super::descriptors::read_retrying;
 use super::node_context::NodeContext;
 use super::view::{ChannelError, NewestBlock, View};
 use crate::cluster::catchup::verifier::Anchor;
@@ -62,7 +63,11 @@ impl ChannelLedger {
         // Corruption is reported only from this point on.
         let config = last_config.filter(|number| view.reader().check(*number).is_ok());
         if let Some(number) = config.filter(|number| store.copied() != Some(*number)) {
-            store_spare_copy(&store, &channel, view.reader().get(number)?.as_ref());
+            store_spare_copy(
+                &store,
+                &channel,
+                read_retrying(|| view.reader().get(number))?.as_ref(),
+            );
         }
         let metrics = node.metrics.open_channel(&channel);
         let store = StoreWriter::new(
@@ -225,7 +230,7 @@ impl Appender for ChannelLedger {
     }
 
     fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ReadError> {
-        match self.view.reader().get(number) {
+        match read_retrying(|| self.view.reader().get(number)) {
             Err(ReadError::Pruned { .. }) => Ok(None),
             read => read,
         }

@@ -19,6 +19,7 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope, Height, b
 
 use super::ChannelLedger;
 use crate::cluster::catchup::Appender;
+use crate::multichannel::descriptors::read_retrying;
 use crate::processor::{self, ProcessError, Verdict, config_update};
 
 impl ChannelLedger {
@@ -47,7 +48,7 @@ impl ChannelLedger {
         let own = if Height::of_tip(number) == tip.height {
             tip.hash
         } else {
-            let kept = self.reader().get(number);
+            let kept = read_retrying(|| self.reader().get(number));
             let kept = kept.map_err(|error| refused(error.to_string()))?;
             *kept
                 .ok_or_else(|| refused("the block is not durable yet".to_owned()))?

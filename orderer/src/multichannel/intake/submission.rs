@@ -11,7 +11,7 @@ use crate::processor::config_update::AdmittedUpdate;
 use crate::processor::{ProcessError, Proposer, ValidEnvelope, Verdict};
 
 impl Manager {
-    /// Rejects all envelopes during shutdown, while the disk is nearly full or hangs, and while the HSM is failing.
+    /// Rejects all envelopes during shutdown or a shortage, while the disk hangs, and while the HSM is failing.
     pub(super) fn check_open(&self) -> Result<(), ProcessError> {
         if self.is_closed() {
             let reason = "the node is stopping".to_owned();
@@ -19,6 +19,10 @@ impl Manager {
         }
         if let Some(low) = self.node().space.low() {
             let reason = format!("intake is paused: {low}");
+            return Err(ProcessError::Unavailable { reason });
+        }
+        if let Some(shortage) = self.node().descriptors.shortage() {
+            let reason = format!("intake is paused: {shortage}");
             return Err(ProcessError::Unavailable { reason });
         }
         if let Some(hang) = self.node().metrics.open_writes.hang() {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use configtx::Bundle;
 use ledger::BlockStore;
+use ledger::disk::is_shortage;
 use prost::Message as _;
 use protos::wire::common::Block;
 use protos::{ChannelId, Height};
@@ -66,6 +67,7 @@ impl Manager {
                 let health = Health::HalfRemoved(reason);
                 Some(ChainSupport::in_health(channel.clone(), &self.node, &health))
             }
+            Err(error) if is_shortage(&error) => Some(self.postpone(channel, &error)),
             Err(error) => Some(self.open_damaged(channel, &error)),
         }
     }
@@ -117,6 +119,9 @@ impl Manager {
     fn join_again(&self, channel: &ChannelId, block: Block) -> Arc<ChainSupport> {
         let saved = self.joins.save(channel, &Bytes::from(block.encode_to_vec()));
         if let Err(error) = saved {
+            if is_shortage(&error) {
+                return self.postpone(channel, &error);
+            }
             return ChainSupport::quarantined(channel.clone(), &self.node, &format!("join file: {error}"));
         }
         self.finish_join(JoinFile {

@@ -5,11 +5,13 @@
 //! | `start` | opening the data folder, and every channel in it |
 //! | `ledgers` | opening ledgers, including partly corrupt or missing ones |
 //! | `join` | joining, on request or from a join file at startup |
+//! | `reopen` | opening channels after a shortage |
 //! | `remove` | removing a channel with its blocks |
 
 mod join;
 mod ledgers;
 mod remove;
+mod reopen;
 mod start;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -57,6 +59,8 @@ pub struct Manager {
     changing: Mutex<()>,
     /// Channels that have lost all their blocks. They can be rejoined without being removed first.
     lost: SyncMutex<HashSet<ChannelId>>,
+    /// Channels that a shortage has kept from opening.
+    postponed: SyncMutex<HashSet<ChannelId>>,
     /// Channels that are being removed.
     removing: SyncMutex<HashSet<ChannelId>>,
     /// Set once intake is closed and all envelopes are rejected.

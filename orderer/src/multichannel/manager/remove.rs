@@ -19,6 +19,7 @@ use super::{Manager, RELEASE_TIMEOUT};
 use crate::cause::cause;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::ChainSupport;
+use crate::multichannel::descriptors::read_retrying;
 use crate::multichannel::error::{CleanupError, RemoveError};
 use crate::multichannel::health::Health;
 use crate::multichannel::view::View;
@@ -60,6 +61,7 @@ impl Manager {
     async fn remove_whole(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
         let _one_at_a_time = self.changing.lock().await;
         let channel = self.get(name.as_str()).ok_or(RemoveError::NoChannel)?;
+        self.postponed.lock().remove(name);
         tracing::info!(target: LOGGER, "Removing channel {name}");
         self.insert(&ChainSupport::in_health(
             name.clone(),
@@ -111,7 +113,7 @@ fn removed_chain(view: &View) -> Option<RemovedChain> {
 /// Returns a block's hash, taken from the next block if this one is corrupt. Returns `None` if the block does not
 /// exist.
 fn hash_of(reader: &BlockReader, number: BlockNumber) -> Result<Option<Hash>, ReadError> {
-    reader.get(number).map_or_else(
+    read_retrying(|| reader.get(number)).map_or_else(
         |corruption| {
             let next = reader.get(number.next())?;
             let hash = next.and_then(|next| Hash::try_from(next.previous_hash()).ok());

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
+use ledger::disk::is_shortage;
 use ledger::{FactoryError, IndexState, LedgerFactory, LedgerOptions};
 use parking_lot::Mutex as SyncMutex;
 use protos::ChannelId;
@@ -42,7 +43,7 @@ pub enum OpenError {
 }
 
 /// A channel to open at startup.
-enum StoredChannel {
+pub(super) enum StoredChannel {
     Join(JoinFile),
     Ledger(ChannelId),
 }
@@ -80,6 +81,7 @@ impl Manager {
             channels: ArcSwap::default(),
             changing: Mutex::new(()),
             lost: SyncMutex::default(),
+            postponed: SyncMutex::default(),
             removing: SyncMutex::default(),
             is_closed: AtomicBool::new(false),
         };
@@ -121,7 +123,7 @@ impl Manager {
     }
 
     /// Opens one channel. Returns `None` if its ledger is empty.
-    fn open_one(&self, one: StoredChannel) -> Option<Arc<ChainSupport>> {
+    pub(super) fn open_one(&self, one: StoredChannel) -> Option<Arc<ChainSupport>> {
         let channel = one.channel().clone();
         let opened = catch_panic(|| match one {
             StoredChannel::Join(file) => Some(self.join_or_open(file)),
@@ -163,8 +165,9 @@ impl Manager {
 
     /// Quarantines a channel that could not be joined.
     fn joined(&self, channel: ChannelId, joined: Result<Arc<ChainSupport>, JoinError>) -> Arc<ChainSupport> {
-        joined.unwrap_or_else(|error| {
-            ChainSupport::quarantined(channel, &self.node, &format!("join file: {error}"))
+        joined.unwrap_or_else(|error| match error {
+            JoinError::Internal(cause) if is_shortage(&*cause) => self.postpone(&channel, &cause),
+            error => ChainSupport::quarantined(channel, &self.node, &format!("join file: {error}")),
         })
     }
 

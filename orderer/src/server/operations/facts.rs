@@ -133,6 +133,9 @@ impl FactsSource {
             disk_hang: manager
                 .as_ref()
                 .and_then(|manager| Some(manager.node().metrics.open_writes.hang()?.to_string())),
+            descriptor_shortage: manager
+                .as_ref()
+                .and_then(|manager| manager.node().descriptors.shortage()),
             hsm_fault: manager
                 .as_ref()
                 .and_then(|manager| manager.node().identity.fault()),

@@ -97,7 +97,14 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
 /// may fail.
 fn process_findings(status: &NodeStatus) -> impl Iterator<Item = Finding> {
     let is_own = |reason: &&Reason| {
-        [NEW_KEY, "disk_full", "disk_hangs", "hsm_failing"].contains(&reason.code.as_str())
+        [
+            NEW_KEY,
+            "disk_full",
+            "disk_hangs",
+            "hsm_failing",
+            "out_of_descriptors",
+        ]
+        .contains(&reason.code.as_str())
     };
     let reasons = status.reasons.iter().filter(is_own);
     reasons.map(|reason| nodes::of_reason("this node", reason))

@@ -41,6 +41,11 @@ pub trait Serve: Clone + Send + Sync + 'static {
     /// Returns the response to the first call on a connection that exceeds the limit.
     fn too_many_connections(&self) -> Response<Self::Body>;
 
+    /// Whether a connection from `peer` is served even if it exceeds the limit.
+    fn is_essential(&self, _peer: &Peer) -> bool {
+        false
+    }
+
     /// Counts a connection as open until the returned guard is dropped.
     fn connected(&self) -> OpenConnection;
 }
@@ -66,7 +71,7 @@ pub async fn serve(
         tokio::select! {
             () = stop.cancelled() => break,
             next = incoming.accept() => match next {
-                Some(connection) if connection.is_surplus() => {
+                Some(connection) if connection.is_surplus() && !routes.is_essential(connection.peer()) => {
                     connections.spawn(refuse_connection(connection, http2.clone(), routes.clone()));
                 }
                 Some(connection) => {

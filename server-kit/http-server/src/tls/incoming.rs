@@ -18,6 +18,7 @@ use tokio::task::AbortHandle;
 
 use super::acceptor::{Acceptor, HandshakeError};
 use super::connection::{Connection, ConnectionSlot, remote_addr};
+use crate::descriptors::DescriptorShare;
 
 /// Maximum number of excess connections being rejected concurrently. Further ones are closed immediately.
 const SURPLUS_MAX: usize = 64;
@@ -41,6 +42,7 @@ const ACCEPT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Bounds {
     pub connections: usize,
+    pub descriptors: DescriptorShare,
     /// Maximum number of concurrent handshakes; further connections wait in the OS backlog. Slow clients can delay
     /// others by at most one handshake timeout.
     pub handshakes: usize,
@@ -54,6 +56,7 @@ impl Bounds {
     pub fn from_limits(limits: &Limits, refused: Counter) -> Self {
         Self {
             connections: limits.connections,
+            descriptors: DescriptorShare::Listeners,
             handshakes: limits.handshakes,
             header_time: limits.header_time,
             refused,
@@ -65,6 +68,7 @@ impl Default for Bounds {
     fn default() -> Self {
         Self {
             connections: 10_000,
+            descriptors: DescriptorShare::Listeners,
             handshakes: 1024,
             header_time: Duration::from_secs(10),
             refused: Counter::default(),
@@ -181,7 +185,7 @@ async fn accept_all(
         };
         match listener.accept().await {
             Ok((stream, _)) => {
-                if let Some(slot) = slots.take() {
+                if let Some(slot) = slots.take(&stream) {
                     let slot = (slot, permit);
                     tokio::spawn(handshake(
                         stream,
@@ -207,6 +211,8 @@ async fn accept_all(
 struct ConnectionSlots {
     served: Arc<Semaphore>,
     surplus: Arc<Semaphore>,
+    descriptors: DescriptorShare,
+    warnings: LogLimiter<()>,
     refused: Counter,
 }
 
@@ -216,18 +222,34 @@ impl ConnectionSlots {
         Self {
             served: Arc::new(Semaphore::new(served)),
             surplus: Arc::new(Semaphore::new(SURPLUS_MAX)),
+            descriptors: bounds.descriptors,
+            warnings: LogLimiter::new(1, ACCEPT_LOG_INTERVAL),
             refused: bounds.refused.clone(),
         }
     }
 
     /// Returns `None` if the connection must be closed immediately.
-    fn take(&self) -> Option<ConnectionSlot> {
-        if let Ok(permit) = Arc::clone(&self.served).try_acquire_owned() {
+    fn take(&self, stream: &TcpStream) -> Option<ConnectionSlot> {
+        if !self.descriptors.contains(stream) {
+            self.warn_about_descriptors();
+        } else if let Ok(permit) = Arc::clone(&self.served).try_acquire_owned() {
             return Some(ConnectionSlot::Served(permit));
         }
         self.refused.inc();
-        let surplus = Arc::clone(&self.surplus).try_acquire_owned();
-        surplus.ok().map(ConnectionSlot::Surplus)
+        let permit = Arc::clone(&self.surplus).try_acquire_owned().ok()?;
+        DescriptorShare::Surplus
+            .contains(stream)
+            .then_some(ConnectionSlot::Surplus(permit))
+    }
+
+    fn warn_about_descriptors(&self) {
+        if let Some(suppressed) = self.warnings.admit((), Instant::now()) {
+            let more = suppressed_note(suppressed);
+            tracing::warn!(
+                "refusing connections because few file descriptors are left; find the client that leaks \
+                 connections, or raise the open file limit{more}"
+            );
+        }
     }
 }
 

@@ -118,6 +118,7 @@ fn next_step(code: &str) -> &'static str {
             "free some space or enlarge the file system: the node then resumes automatically. For files that \
              may be deleted, see docs/operating/operations.md"
         }
+        "out_of_descriptors" => "raise the open file limit; the node resumes automatically",
         "disk_hangs" => "check the disk (dmesg, iostat); restarting the node will not help",
         "certificate_expired" | "certificate_expires" => CERTIFICATE_RENEWAL,
         "unreadable" => "restore the file or its permissions before restarting the node",

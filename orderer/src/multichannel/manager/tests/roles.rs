@@ -294,3 +294,14 @@ async fn failed_removal_is_reported_and_resumes_on_retry() {
     node.manager.remove(name()).await.unwrap();
     node.join(0).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn role_that_fails_during_a_shortage_starts_later() {
+    let node = Node::on(MEMBER);
+    let (consenter, reason) = (&node.fakes.consenter, "no space".to_owned());
+    *consenter.shortages.lock() = Some(Arc::clone(&node.manager.node().metrics.log_shortages));
+    *consenter.refuses.lock() = vec![HandleChainError::Unusable { reason }; 2].into();
+    node.join(0).await;
+    node.until(Health::Running).await;
+    assert_eq!(node.chains(), 1);
+}

@@ -29,6 +29,7 @@ pub struct Facts {
     pub disk_full_reason: Option<String>,
     /// Describes a write that does not finish, if any.
     pub disk_hang: Option<String>,
+    pub descriptor_shortage: Option<&'static str>,
     pub hsm_fault: Option<configtx::identity::SignError>,
     /// A file system with less free space than this causes a warning.
     pub free_bytes_min: u64,
@@ -154,6 +155,8 @@ pub enum Code {
     Unreadable,
     /// The disk is unresponsive.
     DiskHangs,
+    /// The process cannot open files.
+    OutOfDescriptors,
     /// The requested channel does not exist on this node.
     NoSuchChannel,
     /// The channel is quarantined until the next start.
@@ -233,6 +236,11 @@ pub fn evaluate(facts: Facts) -> Report {
             facts
                 .disk_hang
                 .map(|hang| Reason::blocking(Code::DiskHangs, hang)),
+        )
+        .chain(
+            facts
+                .descriptor_shortage
+                .map(|reason| Reason::blocking(Code::OutOfDescriptors, reason)),
         )
         .chain(facts.hsm_fault.map(|fault| {
             Reason::blocking(

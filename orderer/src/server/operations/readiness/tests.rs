@@ -243,6 +243,7 @@ fn node(stage: Stage) -> Facts {
         disks: vec![disk(50 * GIB, 100 * GIB)],
         disk_full_reason: None,
         disk_hang: None,
+        descriptor_shortage: None,
         hsm_fault: None,
         free_bytes_min: GIB,
         certificates: vec![certificate(100 * DAY_SECONDS)],
