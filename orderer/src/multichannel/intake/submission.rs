@@ -12,7 +12,7 @@ use crate::processor::config_update::AdmittedUpdate;
 use crate::processor::{ProcessError, Proposer, ValidEnvelope, Verdict};
 
 impl Manager {
-    /// Rejects all envelopes during shutdown, while the disk is nearly full or hangs, and while the HSM is failing.
+    /// Rejects all envelopes during shutdown or a shortage, while the disk hangs, and while the HSM is failing.
     pub(super) fn check_open(&self) -> Result<(), ProcessError> {
         if self.is_closed() {
             let reason = NODE_STOPPING.to_owned();
@@ -20,6 +20,10 @@ impl Manager {
         }
         if let Some(low) = self.node().space.low() {
             let reason = format!("{INTAKE_PAUSED}: {low}");
+            return Err(ProcessError::Unavailable { reason });
+        }
+        if let Some(shortage) = self.node().descriptors.shortage() {
+            let reason = format!("intake is paused: {shortage}");
             return Err(ProcessError::Unavailable { reason });
         }
         if let Some(hang) = self.node().metrics.open_writes.hang() {

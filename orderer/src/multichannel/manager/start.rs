@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
+use ledger::disk::is_shortage;
 use ledger::{FactoryError, IndexState, LedgerFactory, LedgerOptions};
 use parking_lot::Mutex as SyncMutex;
 use protos::ChannelId;
@@ -99,6 +100,7 @@ impl Manager {
             channels: ArcSwap::default(),
             changing: Mutex::new(()),
             lost: SyncMutex::default(),
+            postponed: SyncMutex::default(),
             removing: SyncMutex::default(),
             is_closed: AtomicBool::new(false),
         };
@@ -184,8 +186,9 @@ impl Manager {
 
     /// Quarantines a channel that could not be joined.
     fn joined(&self, channel: ChannelId, joined: Result<Arc<ChainSupport>, JoinError>) -> Arc<ChainSupport> {
-        joined.unwrap_or_else(|error| {
-            ChainSupport::quarantined(channel, &self.node, &format!("join file: {error}"))
+        joined.unwrap_or_else(|error| match error {
+            JoinError::Internal(cause) if is_shortage(&*cause) => self.postpone(&channel, &cause),
+            error => ChainSupport::quarantined(channel, &self.node, &format!("join file: {error}")),
         })
     }
 
