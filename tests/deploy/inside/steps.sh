@@ -79,14 +79,14 @@ load_stop() {
     echo "      $(wc -l </tmp/acknowledged) acknowledged envelopes are in the chain exactly once" >&3
 }
 
-# agent_files HOST : creates a one-node network with services in `pay`, and in `agent` the files of an agent that calls HOST.
+# agent_files HOST PORT... : creates a network with services in `pay`, and in `agent` the files of an agent that calls HOST.
 agent_files() {
-    ordain network init pay --agents --nodes 127.0.0.1:7050
+    ordain network init pay --agents=9070 --nodes "$(printf '127.0.0.1:%s\n' "${@:2}" | paste -sd,)"
     mkdir -p agent/tls
     cp -r pay/genesis.block pay/crypto/peerOrganizations/bank.example/users/User1@bank.example/msp agent/
     cp pay/orderer1/tls/ca.crt agent/tls/
     cat >agent/connection.json <<END
 {"channel": "mychannel", "genesis": "genesis.block", "identity": {"msp_id": "BankMSP", "msp": "msp"},
- "tls": {"ca": "tls/ca.crt", "server_name": "localhost"}, "orderers": [{"address": "$1:7050"}]}
+ "tls": {"ca": "tls/ca.crt", "server_name": "localhost"}, "orderers": [$(printf '{"address": "'"$1"':%s"}\n' "${@:2}" | paste -sd,)]}
 END
 }
