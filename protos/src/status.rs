@@ -10,6 +10,7 @@ pub const INTAKE_PAUSED: &str = "intake is paused";
 pub const IDENTITY_REFUSED: &str = "the channel does not accept the identity of this node";
 pub const MAINTENANCE: &str = "normal transactions are rejected";
 pub const NO_CHANNEL: &str = "channel does not exist";
+pub const NOT_SERVED: &str = "is not serviced by me";
 pub const NOT_IDEMPOTENT: &str = "idempotent submission is not available";
 pub const ONLY_TRANSACTIONS: &str = "order endorser transactions";
 pub const ALREADY_PENDING: &str = "failed to submit request: request already exists";
@@ -76,6 +77,7 @@ impl Condition {
         ];
         let parts = [
             (NO_CHANNEL, Self::NoChannel),
+            (NOT_SERVED, Self::NoChannel),
             (ONLY_TRANSACTIONS, Self::OnlyTransactions),
             (ALREADY_PENDING, Self::AlreadySubmitted),
             (ALREADY_PROCESSED, Self::AlreadySubmitted),

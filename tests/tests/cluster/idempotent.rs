@@ -10,6 +10,7 @@ use prost::Message as _;
 use protos::Height;
 use protos::idempotent::{Disposition, IdempotentRequest, IdempotentResponse, QUERY};
 use sdk::{Client, ConnectionFile, Options, Receipt, Start};
+use tests::fixture::candidate::Program;
 use tests::fixture::clients::until;
 use tests::fixture::cluster::{Cluster, ClusterSpec, oracle};
 use tests::fixture::raw::{RawConnection, WINDOW_BYTES, framed};
@@ -214,4 +215,43 @@ pub(crate) async fn copy_older_than_the_unpruned_blocks_is_not_ordered() {
         send_twice(&cluster, 0, &envelope, Height(3)).await.disposition(),
         Disposition::Stale
     );
+}
+
+/// Node 0 runs `ORDAIN_OTHER`, which must lack idempotent submission. Leaders are restarted until both kinds have led.
+async fn submit_beside_other_software(spec: ClusterSpec) {
+    let mut cluster = Cluster::new(&spec.for_fabric());
+    cluster.members[0]
+        .node
+        .set_program(Program::other().expect("ORDAIN_OTHER").path);
+    cluster.launch(&cluster.all());
+    cluster.join(&cluster.all()).await;
+    let (mut receipts, mut has_led) = (Vec::new(), [false; 2]);
+    loop {
+        let leader = cluster.leader().await;
+        for node in cluster.all() {
+            receipts.push(
+                client(&cluster, node)
+                    .submit("an order")
+                    .await
+                    .expect("a receipt"),
+            );
+        }
+        has_led[usize::from(leader == 0)] = true;
+        if has_led == [true; 2] {
+            return assert_chain_is(&cluster, receipts).await;
+        }
+        cluster.equal_heights(&cluster.all(), cluster.channel()).await;
+        cluster.members[leader].node.kill();
+        cluster.leader_other_than(leader).await;
+        cluster.launch(&[leader]);
+        cluster.until_consenter(leader).await;
+    }
+}
+
+pub(crate) async fn mixed_raft_group_gives_receipts_under_either_leader() {
+    submit_beside_other_software(ClusterSpec::with_members(3)).await;
+}
+
+pub(crate) async fn mixed_bft_group_gives_receipts_under_either_leader() {
+    submit_beside_other_software(ClusterSpec::bft(4)).await;
 }

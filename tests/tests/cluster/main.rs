@@ -107,6 +107,8 @@ fn main() -> ExitCode {
         bft_fabric::mixed_cluster_removes_and_readds_members_under_load,
         bft_fabric::mixed_cluster_migrates_from_raft_to_bft,
         proofs::proofs_of_other_orderers_contain_the_whole_block,
+        idempotent::mixed_raft_group_gives_receipts_under_either_leader,
+        idempotent::mixed_bft_group_gives_receipts_under_either_leader,
         behind::snapshots_are_exchanged_with_fabric,
         copied::wiped_member_elects_another_program_after_allow_vote,
         pruned::fabrics_orderer_catches_up_past_pruned_members,

@@ -18,8 +18,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use blockcutter::Receiver;
-use protos::idempotent::Position;
 use protos::envelope::header_type;
+use protos::idempotent::Position;
 use protos::wire::common::HeaderType;
 use protos::{BlockNumber, ConfigSeq, Envelope, Height};
 

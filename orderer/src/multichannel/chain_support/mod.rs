@@ -20,6 +20,7 @@ use arc_swap::ArcSwap;
 use consensus::{Chain, Member};
 use ledger::{BlockReader, BlockStore};
 use parking_lot::Mutex;
+use protos::status::NOT_SERVED;
 use protos::{ChannelId, Height};
 use sdk::participation::IDENTITY_REFUSED;
 
@@ -281,7 +282,7 @@ impl ChainSupport {
                 }
             }
             (ChannelRole::Follower { reason: None, .. }, _) if self.node.system.exists() => {
-                unavailable(format!("channel {} is not serviced by me", self.channel))
+                unavailable(format!("channel {} {NOT_SERVED}", self.channel))
             }
             // This error makes clients try another node.
             (ChannelRole::Follower { reason: None, .. }, _) => Err(ProcessError::UnknownChannel),
