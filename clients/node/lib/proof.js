@@ -13,6 +13,8 @@ const MALFORMED = 'the file is corrupt, or is not a proof of format version 1';
 
 // The fields of each message: a number, bytes, a list of bytes, or a list of messages.
 const SIGNATURE = { 1: 'bytes', 2: 'bytes' };
+const IDENTIFIER_HEADER = { 1: 'number', 2: 'bytes' };
+const SIGNATURE_HEADER = { 1: 'bytes', 2: 'bytes' };
 const CONFIG = { 1: 'bytes', 2: SIGNATURE, 3: 'number', 4: 'bytes', 5: 'bytes' };
 const WHOLE_BLOCK = { 1: 'bytes', 2: SIGNATURE, 3: 'bytes', 4: 'list' };
 const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: SIGNATURE, 6: WHOLE_BLOCK };
@@ -149,6 +151,10 @@ class Config {
   /** @param {Block} block @param {number} lastConfig @param {Message} signed */
   blockWitnesses(block, lastConfig, signed) {
     const [name, value, signatures] = [`block ${block.number}`, signed.bytes(1), messages(signed, 2)];
+    // The signed bytes do not mark the end of the value, which could be moved to the start of every header.
+    const schema = this.#isBft ? IDENTIFIER_HEADER : SIGNATURE_HEADER;
+    const hasCanonical = signatures.some((one) => canonical(one.message(1), schema).equals(one.bytes(1)));
+    check(hasCanonical, `no signature of ${name} has a canonical header`);
     const named = value.length ? signed.message(1).embedded(1).number(1) : lastConfig;
     check(named === lastConfig, `${name} does not name config block ${lastConfig}`);
     const witnesses = this.#witnesses(signatures, name, (header) => ({

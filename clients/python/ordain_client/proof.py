@@ -18,6 +18,7 @@ MALFORMED = "the file is corrupt, or is not a proof of format version 1"
 
 # The fields of each message: a number, bytes, a list of bytes, or a list of messages.
 SIGNATURE = {1: bytes, 2: bytes}
+IDENTIFIER_HEADER, SIGNATURE_HEADER = {1: int, 2: bytes}, {1: bytes, 2: bytes}
 CONFIG = {1: bytes, 2: SIGNATURE, 3: int, 4: bytes, 5: bytes}
 WHOLE_BLOCK = {1: bytes, 2: SIGNATURE, 3: bytes, 4: list}
 PROOF = {1: CONFIG, 2: int, 3: int, 4: bytes, 5: SIGNATURE, 6: WHOLE_BLOCK}
@@ -148,6 +149,10 @@ class _Config:
 
     def block_witnesses(self, block: Block, last_config: int, signed: Message) -> _Witnesses:
         name, value, signatures = f"block {block.number}", signed.bytes(1), list(map(Message, signed.all(2)))
+        # The signed bytes do not mark the end of the value, which could be moved to the start of every header.
+        schema = IDENTIFIER_HEADER if self._is_bft else SIGNATURE_HEADER
+        has_canonical = any(_canonical(one.message(1), schema) == one.bytes(1) for one in signatures)
+        _require(has_canonical, f"no signature of {name} has a canonical header")
         named = signed.message(1).embedded(1).number(1) if value else last_config
         _require(named == last_config, f"{name} does not name config block {last_config}")
         claims = (

@@ -1,12 +1,15 @@
 //! `ordain find`
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use client::ConnectionFile;
 use client::deliver::{DeliverError, DeliverService};
 use sdk::blocks::BlockSource;
 use serde::Serialize;
+use tokio::time::timeout;
 use transaction_index::{
     BlockSummary, FillError, IdPrefix, Location, Lookup, TransactionIndex, catch_up, first_served, open_for,
 };
@@ -14,6 +17,8 @@ use transaction_index::{
 use super::connect::{ReadArgs, Wait, choose, lenient_client};
 use super::{Failure, output};
 
+/// How long a silent node may delay the result that an id is missing.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 
 /// Find the block that contains a transaction.
@@ -153,23 +158,35 @@ async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Lo
             Lookup::Missing => {}
         }
         let first = index.range()?.map_or(0, |(first, _)| first);
-        let node = node_with_blocks_before(first, source, &mut candidates).await;
-        source.prefer(node.ok_or_else(|| not_found(first, height - 1))?);
-        index.clear()?;
+        let better = node_with_more_blocks(first..height, source, &mut candidates).await;
+        let (node, has_older) = better.ok_or_else(|| not_found(first, height - 1))?;
+        source.prefer(node);
+        if has_older {
+            index.clear()?;
+        }
     }
 }
 
-async fn node_with_blocks_before(
-    first: u64,
+/// Returns the next node that has blocks outside `searched`, and whether it has older ones.
+async fn node_with_more_blocks(
+    searched: Range<u64>,
     source: &BlockSource,
     nodes: &mut impl Iterator<Item = usize>,
-) -> Option<usize> {
+) -> Option<(usize, bool)> {
     for node in nodes {
-        if first > 0
+        let Ok(Ok(tip)) = timeout(PROBE_TIMEOUT, source.tip(node)).await else {
+            continue;
+        };
+        if searched.start > 0
             && let Ok(reader) = source.reader(node).await
-            && first_served(&reader, 0).await.is_ok_and(|served| served < first)
+            && first_served(&reader, 0)
+                .await
+                .is_ok_and(|first| first < searched.start)
         {
-            return Some(node);
+            return Some((node, true));
+        }
+        if tip.height > searched.end {
+            return Some((node, false));
         }
     }
     None

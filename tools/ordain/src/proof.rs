@@ -69,8 +69,8 @@ impl Args {
         Output::to(Some(path.clone())).write(&proof.bytes)?;
         if proven.discloses_block {
             output::warn(&[format!(
-                "the orderers do not sign statements, so the proof contains the whole block {block} and discloses its \
-                 other transactions"
+                "too few of the reachable orderers can sign statements, so the proof contains the whole block {block} \
+                 and discloses its other transactions"
             )]);
         }
         let genesis = hex::encode(proven.genesis_hash);

@@ -131,6 +131,11 @@ impl Channel {
         }
     }
 
+    /// Returns the block number of the newest known config.
+    pub(crate) fn known_config_block(&self) -> u64 {
+        self.cached().as_ref().map_or(0, |known| known.config.number.0)
+    }
+
     /// Returns the batch timeout of the newest known config.
     pub(crate) fn batch_timeout(&self) -> Duration {
         let cached = self.cached();

@@ -112,6 +112,10 @@ impl VerifiedConfig {
         block::set_signatures(&mut block, BlockNumber(last_config), value.clone(), slot);
         verify_signatures(&block, &self.bundle).map_err(invalid)?;
         let name = format!("block {}", header.number);
+        // The signed bytes do not mark the end of the value, which could be moved to the start of every header.
+        if !signatures.iter().any(|one| self.is_canonical(&one.signer)) {
+            return Err(invalid(format!("no signature of {name} has a canonical header")));
+        }
         if block::last_config(&block) != Ok(BlockNumber(last_config)) {
             return Err(invalid(format!(
                 "{name} does not name config block {last_config}"
@@ -119,6 +123,15 @@ impl VerifiedConfig {
         }
         let signers = signatures.iter().map(|one| self.block_signer(header, value, one));
         self.witnesses(signers, &name)
+    }
+
+    fn is_canonical(&self, header: &[u8]) -> bool {
+        let encoded = if self.is_bft() {
+            IdentifierHeader::decode(header).map(|header| header.encode_to_vec())
+        } else {
+            SignatureHeader::decode(header).map(|header| header.encode_to_vec())
+        };
+        encoded.is_ok_and(|encoded| encoded == header)
     }
 
     /// Under BFT, only signatures by consenter ID count, because the same keys may sign the blocks of a Raft channel.

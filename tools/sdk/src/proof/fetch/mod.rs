@@ -88,6 +88,11 @@ impl Channel {
         let configs = timeout(self.options.patience, source.configs(&genesis, &newest)).await;
         let (configs, last) =
             configs.map_err(|_| NodeError::Temporary("timed out fetching the configs".to_owned()))??;
+        if last.number < self.known_config_block() {
+            return Err(NodeError::Temporary(
+                "the orderer lacks the current config".to_owned(),
+            ));
+        }
         let mut file = ProofFile {
             configs,
             block,

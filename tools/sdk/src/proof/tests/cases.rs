@@ -184,6 +184,7 @@ pub(super) fn forged() -> Vec<(&'static str, ProofFile, &'static str)> {
             with_invented_config(),
             "does not match the result",
         ),
+        ("value-moved-into-header", with_moved_value(), "block 3"),
         ("merged-entries", with_merged_entries(), "an entry is malformed"),
         (
             "transaction-altered",
@@ -254,6 +255,15 @@ fn with_foreign_config() -> ProofFile {
     file.configs = unsigned(&raft(1).with_data(1, "other").migrated().blocks)
         .0
         .configs;
+    file
+}
+
+/// Keeps the signed bytes, but hides the last config that they name.
+fn with_moved_value() -> ProofFile {
+    let mut file = whole(&recorded("ecdsa/chain/raft-three")[..4], 0);
+    let record = &mut file.configs[1];
+    let moved = std::mem::take(&mut record.value);
+    record.signatures[0].signer = [moved, record.signatures[0].signer.clone()].concat().into();
     file
 }
 
