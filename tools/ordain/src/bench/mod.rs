@@ -12,8 +12,9 @@ use clap::builder::RangedU64ValueParser;
 use client::broadcast::Acknowledge;
 use client::connection::Target;
 use client::connection_file::ConnectionFile;
+use client::deliver::DeliverError;
 use client::envelope::EnvelopeSigner;
-use client::load::{self, Chain, LoadReport, LoadSpec, Progress, ReadReport, ReadSpec};
+use client::load::{self, Chain, LoadReport, LoadSpec, Progress, ReadError, ReadReport, ReadSpec};
 use serde::Serialize;
 
 use super::Failure;
@@ -133,6 +134,16 @@ where
     RangedU64ValueParser::new().range(min..=max)
 }
 
+fn is_pruned(error: &ReadError) -> bool {
+    matches!(
+        error,
+        ReadError::Deliver {
+            source: DeliverError::Refused { status: 404 },
+            ..
+        }
+    )
+}
+
 impl Args {
     pub(super) async fn run(mut self) -> Result<(), Failure> {
         let channels = std::mem::take(&mut self.channel);
@@ -228,7 +239,7 @@ impl Args {
             return Err(Failure::usage("no channel specified"));
         };
         let reached = connect_to_read(&targets, signer).await?;
-        let target = targets.swap_remove(reached.index);
+        let mut target = targets.remove(reached.index);
         let mut reports: Option<ReadReport> = None;
         let mut known = Vec::new();
         for signer in signers {
@@ -236,11 +247,18 @@ impl Args {
                 continue;
             }
             known.push(signer.channel());
-            let chain = Chain::open(self.read_spec(connection, signer, target.clone())?).await?;
-            let bar = bar::for_reading(progress, chain.blocks());
-            let report = chain.read(progress).await;
-            bar.finish_and_clear();
-            let report = report?;
+            let report = loop {
+                let chain = Chain::open(self.read_spec(connection, signer, target.clone())?).await?;
+                let bar = bar::for_reading(progress, chain.blocks());
+                let report = chain.read(progress).await;
+                bar.finish_and_clear();
+                if targets.is_empty() || !report.as_ref().is_err_and(is_pruned) {
+                    break report?;
+                }
+                eprintln!("{} has pruned blocks; trying the next node", target.address);
+                let reached = connect_to_read(&targets, signer).await?;
+                target = targets.remove(reached.index);
+            };
             reports = Some(match reports {
                 Some(before) => before.and(report),
                 None => report,

@@ -136,6 +136,13 @@ impl Member {
                 }
             }
         };
+        if let Some(reason) = end.as_ref().and_then(BroadcastError::message_too_large)
+            && let Some((index, _)) = in_flight.pop_front()
+        {
+            return self
+                .refused(index, Status::RequestEntityTooLarge as i32, reason)
+                .await;
+        }
         match end {
             Some(BroadcastError::Refused { status, info, .. }) if !info.starts_with(OUTCOME_UNKNOWN) => {
                 if let Some((index, _)) = in_flight.pop_front() {
