@@ -7,6 +7,7 @@ use http_server::descriptors::DescriptorShare;
 use http_server::guarded::ClientLimits;
 use http_server::http1;
 use http_server::http2::{self, Http2, Serve};
+use settings::Limits;
 use supervisor::Task;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -17,6 +18,7 @@ use tonic_health::server::HealthReporter;
 use super::RunError;
 use super::consenter_keys::ConsenterKeys;
 use super::key_rotation::KeyRotation;
+use super::open_files::http_limits;
 use super::routes::{ClusterRoutes, Routes};
 use crate::api::admin::{self, Participation};
 use crate::api::broadcast::Broadcast;
@@ -192,7 +194,7 @@ async fn start_http2(
     let general = &config.general;
     let acceptor = Acceptor::for_grpc_showing(tls, general.connection_timeout)
         .map_err(|source| tls_error(name, source))?;
-    let incoming = listen(name, at, acceptor.clone(), bounds(name, general, metrics)).await?;
+    let incoming = listen(name, at, acceptor.clone(), bounds(name, &general.limits, metrics)).await?;
     let settings = Http2 {
         keepalive: general.keepalive.clone(),
         streams_max: general.limits.streams_per_connection,
@@ -227,7 +229,11 @@ pub(super) async fn start_admin(
     let timeout = config.general.connection_timeout;
     let acceptor = Acceptor::for_http(config.admin.tls.as_ref(), timeout)
         .map_err(|source| tls_error(listener, source))?;
-    let bounds = bounds(listener, &config.general, &manager.node().metrics);
+    let bounds = bounds(
+        listener,
+        &http_limits(config.general.limits),
+        &manager.node().metrics,
+    );
     let incoming = listen(listener, &config.admin.listen, acceptor.clone(), bounds).await?;
     let registrar = Arc::new(Participation(Arc::clone(manager)));
     let router = admin::router(registrar, config.participation.request_body_bytes_max);
@@ -243,8 +249,8 @@ pub(super) async fn start_admin(
     })
 }
 
-fn bounds(listener: &'static str, general: &General, metrics: &Metrics) -> Bounds {
-    let mut bounds = Bounds::from_limits(&general.limits, refused(metrics, listener, "too_many"));
+fn bounds(listener: &'static str, limits: &Limits, metrics: &Metrics) -> Bounds {
+    let mut bounds = Bounds::from_limits(limits, refused(metrics, listener, "too_many"));
     if listener == GENERAL {
         bounds.descriptors = DescriptorShare::Clients;
     }

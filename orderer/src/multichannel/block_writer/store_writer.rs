@@ -331,7 +331,11 @@ impl StoreWriter {
         let writes = self.open_writes();
         let persisted = match writes.track(WriteTarget::Ledger, || self.append_and_sync(&blocks)) {
             Err(error) if (error.is_disk_full() || error.is_out_of_descriptors()) && given_up.is_none() => {
-                let waiting = waiting.unwrap_or_else(|| self.begin_to_wait(&error));
+                let is_same =
+                    |old: &Shortage| matches!(old, Shortage::DiskSpace { .. }) == error.is_disk_full();
+                let waiting = waiting
+                    .filter(is_same)
+                    .unwrap_or_else(|| self.begin_to_wait(&error));
                 self.waiting = Some((blocks, waiting));
                 return;
             }

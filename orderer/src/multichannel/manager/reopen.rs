@@ -45,7 +45,7 @@ impl Manager {
             Err(error) => return tracing::warn!(target: LOGGER, "cannot read the join files: {error}"),
         };
         let postponed = std::mem::take(&mut *self.postponed.lock());
-        for channel in postponed {
+        for channel in postponed.into_iter().take_while(|_| !self.is_closed()) {
             let stored = match joins.iter().position(|file| file.channel == channel) {
                 Some(index) => StoredChannel::Join(joins.swap_remove(index)),
                 None => StoredChannel::Ledger(channel.clone()),

@@ -31,7 +31,7 @@ use parking_lot::RwLock;
 use supervisor::{Task, TaskFailure};
 
 use crate::config::Config;
-use crate::server::{Node, RunError};
+use crate::server::{Node, RunError, open_files};
 use crate::tls::Acceptor;
 use facts::{FactsSource, NodeState};
 use readyz::NodeProgram;
@@ -59,7 +59,7 @@ impl Operations {
             listen: config.operations.listen.clone(),
             tls: config.operations.tls.clone(),
             handshake_timeout: config.general.connection_timeout,
-            limits: config.general.limits,
+            limits: open_files::http_limits(config.general.limits),
         };
         let listener = operations::Operations::start(options, Arc::clone(&node) as _, loggers).await;
         let listener = listener.map_err(|error| run_error(error, config))?;

@@ -113,9 +113,9 @@ impl Args {
 }
 
 async fn all_channels(client: &AdminClient) -> Result<Vec<ChannelId>, Failure> {
-    let list = await_response(client, client.list()).await?;
-    let entries = list.channels.iter();
+    let entries = await_response(client, client.all_channels()).await?;
     entries
+        .iter()
         .map(|entry| ChannelId::parse(&entry.name).map_err(Failure::new))
         .collect()
 }
