@@ -61,7 +61,7 @@ class ChannelConfig {
       const signature = new Message(content);
       const creator = signature.message(1).bytes(1);
       const signed = Buffer.concat([block.metadata.bytes(1), signature.bytes(1), block.headerBytes()]);
-      return this.isOrderer(creator) && verifies(new Message(creator).bytes(2), signed, signature.bytes(2));
+      return this.isOrderer(creator) && accepts(new Message(creator).bytes(2), signed, signature.bytes(2));
     });
   }
 
@@ -76,7 +76,7 @@ class ChannelConfig {
       const [signer, nonce] = [header.uint32(1), header.bytes(2)];
       const certificate = this.consenters.get(signer);
       const signed = Buffer.concat([block.metadata.bytes(1), signature.bytes(3), block.headerBytes()]);
-      if (!certificate || !verifies(certificate, signed, signature.bytes(2))) return [];
+      if (!certificate || !accepts(certificate, signed, signature.bytes(2))) return [];
       const namesView = nonce.length >= 16 && nonce.subarray(0, 8).equals(MADE_FOR);
       return [{ signer, view: namesView ? nonce.toString('hex', 8, 16) : undefined }];
     });
@@ -136,6 +136,27 @@ function derElements(rest) {
 }
 
 /**
+ * Orderers ignore padding, so a faulty member's padded signature may be part of a quorum.
+ * @param {Buffer} certificate @param {Buffer} signed @param {Buffer} signature
+ */
+function accepts(certificate, signed, signature) {
+  return verifies(certificate, signed, signature) || verifies(certificate, signed, readEcdsa(signature).unpadded);
+}
+
+/**
+ * Returns an ECDSA signature without the bytes after its two numbers, and the second number in DER.
+ * @param {Buffer} signature
+ */
+function readEcdsa(signature) {
+  const numberAt = (/** @type {number} */ at) => signature.subarray(at, at + 2 + (signature[at + 1] ?? 0));
+  const start = 2 + Math.max((signature[1] ?? 0) - 0x80, 0);
+  const r = numberAt(start);
+  const s = numberAt(start + r.length);
+  const length = r.length + s.length;
+  return { unpadded: Buffer.from([signature[0] ?? 0, ...(length < 0x80 ? [] : [0x81]), length, ...r, ...s]), s };
+}
+
+/**
  * Whether the key of a PEM certificate has made the signature.
  * @param {Buffer} certificate
  * @param {Buffer} signed
@@ -150,4 +171,4 @@ function verifies(certificate, signed, signature) {
   }
 }
 
-module.exports = { ChannelConfig, faultyMax, isMember, verifies };
+module.exports = { ChannelConfig, faultyMax, isMember, readEcdsa, verifies };

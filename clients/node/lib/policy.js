@@ -3,7 +3,7 @@
 
 const { X509Certificate } = require('node:crypto');
 const { isDeepStrictEqual } = require('node:util');
-const { isMember, verifies } = require('./config.js');
+const { isMember, readEcdsa, verifies } = require('./config.js');
 const { Message } = require('./messages.js');
 
 const [GROUPS, VALUES, POLICIES] = [2, 3, 4];
@@ -84,11 +84,7 @@ class Member {
   hasSigned(message, signature) {
     const order = CURVE_ORDERS[this.#certificate.publicKey.asymmetricKeyDetails?.namedCurve ?? ''];
     if (!order) return verifies(this.pem, message, signature);
-    const numberAt = (/** @type {number} */ at) => signature.subarray(at, at + 2 + (signature[at + 1] ?? 0));
-    const start = 2 + Math.max((signature[1] ?? 0) - 0x80, 0);
-    const r = numberAt(start);
-    const s = numberAt(start + r.length);
-    const unpadded = Buffer.from([signature[0] ?? 0, r.length + s.length, ...r, ...s]);
+    const { unpadded, s } = readEcdsa(signature);
     return verifies(this.pem, message, unpadded) && BigInt(`0x${s.toString('hex', 2)}`) <= order / 2n;
   }
 

@@ -30,6 +30,14 @@ export function faultyMax(members: number): number;
  */
 export function isMember(pem: Buffer, msp: Message): boolean;
 /**
+ * Returns an ECDSA signature without the bytes after its two numbers, and the second number in DER.
+ * @param {Buffer} signature
+ */
+export function readEcdsa(signature: Buffer): {
+    unpadded: Buffer<ArrayBuffer>;
+    s: Buffer<ArrayBufferLike>;
+};
+/**
  * Whether the key of a PEM certificate has made the signature.
  * @param {Buffer} certificate
  * @param {Buffer} signed

@@ -52,7 +52,7 @@ class ChannelConfig:
     def _is_by_orderer(self, block: Block, signature: Message) -> bool:
         creator = signature.message(1).bytes(1)
         signed = block.metadata.bytes(1) + signature.bytes(1) + block.header_bytes()
-        return self.is_orderer(creator) and verifies(Message(creator).bytes(2), signed, signature.bytes(2))
+        return self.is_orderer(creator) and _accepts(Message(creator).bytes(2), signed, signature.bytes(2))
 
     def _has_quorum(self, block: Block) -> bool:
         """Whether a quorum of the consenters has signed the block in one view (docs/spec/bft.md)."""
@@ -61,7 +61,7 @@ class ChannelConfig:
             header = signature.message(3)
             signer, nonce = header.uint32(1), header.bytes(2)
             signed = block.metadata.bytes(1) + signature.bytes(3) + block.header_bytes()
-            if signer in self.consenters and verifies(self.consenters[signer], signed, signature.bytes(2)):
+            if signer in self.consenters and _accepts(self.consenters[signer], signed, signature.bytes(2)):
                 view = nonce[8:16] if nonce.startswith(MADE_FOR) and len(nonce) >= 16 else None
                 by_view.setdefault(view, set()).add(signer)
         quorum = (len(self.consenters) + faulty_max(len(self.consenters)) + 2) // 2
@@ -87,6 +87,23 @@ def _revokes(content: bytes, issuer: x509.Certificate, certificate: x509.Certifi
         and isinstance(key, ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey | rsa.RSAPublicKey)
         and crl.is_signature_valid(key)
     )
+
+
+def _accepts(certificate: bytes, signed: bytes, signature: bytes) -> bool:
+    """Orderers ignore padding, so a faulty member's padded signature may be part of a quorum."""
+    return verifies(certificate, signed, signature) or verifies(certificate, signed, unpadded(signature))
+
+
+def unpadded(signature: bytes) -> bytes:
+    """Removes the bytes after the two numbers of an ECDSA signature."""
+    try:
+        start = end = 2 + max(signature[1] - 0x80, 0)
+        for _ in range(2):
+            end += 2 + signature[end + 1]
+        length = [end - start] if end - start < 0x80 else [0x81, end - start]
+        return bytes([signature[0], *length]) + signature[start:end]
+    except (IndexError, ValueError):
+        return signature
 
 
 def verifies(certificate: bytes, signed: bytes, signature: bytes) -> bool:

@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from .config import is_member, verifies
+from .config import is_member, unpadded, verifies
 from .messages import Message
 
 GROUPS, VALUES, POLICIES = 2, 3, 4
@@ -64,7 +64,7 @@ class Member:
         order = CURVE_ORDERS.get(key.curve.name) if isinstance(key, ec.EllipticCurvePublicKey) else None
         if not order:
             return verifies(self.pem, message, signature)
-        signature = _unpadded(signature)
+        signature = unpadded(signature)
         return verifies(self.pem, message, signature) and utils.decode_dss_signature(signature)[1] <= order // 2
 
     def matches(self, principal: Message) -> bool:
@@ -87,17 +87,6 @@ class Member:
     def _is_in_unit(self, unit: Message) -> bool:
         own = self.certificate().subject.get_attributes_for_oid(x509.NameOID.ORGANIZATIONAL_UNIT_NAME)
         return any(attribute.value == unit.text(2) for attribute in own)
-
-
-def _unpadded(signature: bytes) -> bytes:
-    """Removes the bytes after the two numbers of an ECDSA signature."""
-    try:
-        start = end = 2 + max(signature[1] - 0x80, 0)
-        for _ in range(2):
-            end += 2 + signature[end + 1]
-        return bytes([signature[0], end - start]) + signature[start:end]
-    except (IndexError, ValueError):
-        return signature
 
 
 def satisfies(signers: Sequence[Member], group: Message, path: bytes) -> bool:

@@ -38,6 +38,14 @@ test('a block needs the signatures of a quorum', async () => {
   await assert.rejects(believing.check(altered(bft[3], { metadata }), 0), /quorum/);
 });
 
+test('padded signatures count towards a quorum', () => {
+  const slot = bft[1].metadata;
+  const pad = (one) => Buffer.concat([one, encode({ 2: Buffer.concat([new Message(one).bytes(2), Buffer.of(0)]) })]);
+  const fields = [{ 1: slot.bytes(1) }, ...slot.all(2).map((one) => ({ 2: pad(one) }))];
+  const metadata = new Message(Buffer.concat(fields.map(encode)));
+  return assert.doesNotReject(trust(bft, bft, bft[0]).check(altered(bft[1], { metadata }), 0));
+});
+
 test('moved boundaries between entries are rejected', async () => {
   const split = altered(bft[1], { entries: [Buffer.alloc(0), ...bft[1].entries] });
   await assert.rejects(trust(bft, bft, bft[0]).check(split, 0), /data/);

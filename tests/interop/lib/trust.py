@@ -22,6 +22,7 @@ from ordain_client import (
     statuses,
 )
 from ordain_client.chain import Chain
+from ordain_client.config import ChannelConfig
 from ordain_client.messages import Block, Message, bft_consenters, encode
 from ordain_client.orderer import Orderer
 from ordain_client.signer import read_identity
@@ -64,6 +65,12 @@ class TrustTest(unittest.TestCase):
         for signature in (b"", RAFT[2].metadata.bytes(2), by_user):
             with self.assertRaisesRegex(UntrustedError, "signature"):
                 believing.check(replace(RAFT[1], metadata=Message(encode({1: value, 2: signature}))), 0)
+
+    def test_padded_signatures_count_towards_a_quorum(self) -> None:
+        slot = BFT[1].metadata
+        padded = (encode({2: one + encode({2: Message(one).bytes(2) + b"x"})}) for one in slot.all(2))
+        block = replace(BFT[1], metadata=Message(encode({1: slot.bytes(1)}) + b"".join(padded)))
+        self.assertTrue(ChannelConfig(BFT[0]).has_signed(block))
 
     def test_moved_boundaries_between_entries_are_rejected(self) -> None:
         split = replace(BFT[1], entries=[b"", *BFT[1].entries])
