@@ -25,7 +25,7 @@ pub enum ProcessError {
     #[error("{NO_CHANNEL}")]
     UnknownChannel,
     /// Replaces `UnknownChannel` on a node with a system channel.
-    #[error("channel does not exist")]
+    #[error("{NO_CHANNEL}")]
     NotCreated,
     /// A request to create a channel is invalid.
     #[error(transparent)]

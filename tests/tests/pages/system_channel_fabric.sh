@@ -4,8 +4,9 @@ ordain network init net --system-channel --capability V2_0 --nodes "$NODES"
 cd net
 CHANNELS=system-channel
 
+# While it onboards, Fabric waits for its own listener several times per channel.
 start_fabric() {
-    (cd "$NODE_DIR" && FABRIC_CFG_PATH=$PWD exec "$FABRIC_ORDERER" 2>> fabric.log) &
+    (cd "$NODE_DIR" && FABRIC_CFG_PATH=$PWD ORDERER_GENERAL_CLUSTER_RPCTIMEOUT=1s exec "$FABRIC_ORDERER" 2>> fabric.log) &
     echo $! > "$NODE_DIR.pid"
 }
 

@@ -10,6 +10,8 @@ use configtx::system::{self, CreationError};
 use consensus::{Chain, ConfigChange, Members, MetadataError, NotAvailable, Submission, SubmissionKind};
 use parking_lot::MutexGuard;
 use protos::envelope::Opened;
+use protos::idempotent::IdempotentRequest;
+use protos::status::NOT_IDEMPOTENT;
 use protos::wire::common::HeaderType;
 use protos::{ChannelId, Envelope};
 
@@ -69,7 +71,7 @@ impl Manager {
         envelope: &Bytes,
     ) -> Option<Opened> {
         self.system_channel_id()?;
-        let opened = processor::open(envelope.clone()).ok()?;
+        let opened = IdempotentRequest::open(envelope.clone()).ok()?;
         (!channels.contains_key(opened.channel_header.channel_id.as_str())).then_some(opened)
     }
 
@@ -81,6 +83,10 @@ impl Manager {
     ) -> Result<(ChannelId, Arc<dyn Chain>, Submission), ProcessError> {
         if processor::classify(request.channel_header.r#type)? != processor::Class::ConfigUpdate {
             return Err(ProcessError::NotCreated);
+        }
+        if request.envelope.idempotent_height().is_some() {
+            let reason = format!("{NOT_IDEMPOTENT} for channel creation; submit a plain envelope");
+            return Err(ProcessError::Unavailable { reason });
         }
         let system = self.system_channel().ok_or(ProcessError::UnknownChannel)?;
         // If the template uses a later config than these rules, the chain rebuilds the wrapper.
