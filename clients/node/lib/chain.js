@@ -40,6 +40,8 @@ async function retry(attempt, patience) {
 class Chain {
   /** @type {Map<Orderer, number>} */
   #avoidedUntil = new Map();
+  /** @type {Map<Orderer, number>} The block at which an orderer's last stream has failed or timed out. */
+  #undelivered = new Map();
   /** @type {Map<number, Promise<Block>>} */
   #recent = new Map();
   /** @type {Promise<{ orderer: Orderer, newest: Block }> | undefined} */
@@ -141,6 +143,7 @@ class Chain {
           throw new UnavailableError(`${source.address} has delivered an invalid block`);
         }
         for await (const block of source.deliver(this.#seek(first, last, !waits), waits ? SILENCE : STREAM, waits)) {
+          this.#undelivered.delete(source);
           yield { block, source };
           first += 1;
           errors.clear();
@@ -148,6 +151,7 @@ class Chain {
         if (first > last) return;
         throw new UnavailableError(`${source.address} ended the stream before block ${first}`);
       } catch (error) {
+        this.#undelivered.set(source, first);
         if (waits && error instanceof UnavailableError) throw error;
         errors.set(source, ordererFault(error));
       }
@@ -216,7 +220,9 @@ class Chain {
     const chosen = usable[this.trust.isBft ? Math.min(faultyMax(members), usable.length - 1) : 0];
     if (!chosen) throw errors.find((error) => error instanceof UnavailableError) ?? errors[0];
     await this.trust.learn(found, members);
-    return chosen;
+    const sources = usable.filter(({ newest }) => newest.number >= chosen.newest.number).map(({ orderer }) => orderer);
+    const reliable = sources.find((source) => (this.#undelivered.get(source) ?? FOR_EVER) > chosen.newest.number);
+    return { orderer: reliable ?? chosen.orderer, newest: chosen.newest };
   }
 
   /** @param {Orderer} orderer @param {Buffer} request */

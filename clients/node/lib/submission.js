@@ -73,10 +73,8 @@ class Submitter {
     if (hasWitnesses && (transaction.holders.length || performance.now() >= this.#plainUntil)) {
       const receipt = await this.#sendIdempotent(transaction, faulty);
       if (receipt) return receipt;
-      this.#plainUntil = performance.now() + CONFIG_TTL;
     }
     if (!transaction.holders.length) await this.#sendPlain(transaction);
-    transaction.pendingUntil = Date.now() + SETTLE;
     return this.#search(transaction);
   }
 
@@ -127,9 +125,16 @@ class Submitter {
       return { txId: transaction.txId, block: ordered.block, index: ordered.index };
     }
     this.#learnHeight(answers, faulty);
-    const isTooOld = transaction.holders.length && having(answers, STALE).length > answers.length / 2;
-    if (isTooOld || having(answers, UNSUPPORTED).length) return undefined;
-    throw new UnavailableError(transaction.doubt);
+    const unsupported = having(answers, UNSUPPORTED).length;
+    if (unsupported && faulty && transaction.holders.length) {
+      // An older BFT leader could order a second copy.
+      transaction.pendingUntil = Date.now() + SETTLE;
+    } else if (unsupported > faulty) {
+      this.#plainUntil = performance.now() + CONFIG_TTL;
+    } else if (!(transaction.holders.length && having(answers, STALE).length)) {
+      throw new UnavailableError(transaction.doubt);
+    }
+    return undefined;
   }
 
   /** @param {Answer[]} answers @param {number} faulty */
@@ -177,7 +182,7 @@ class Submitter {
   }
 
   /**
-   * Looks for the transaction in the blocks that have not been searched yet.
+   * Looks for the transaction in the blocks that have not been searched yet. That also renews a stale height.
    * @param {SignedTransaction} transaction
    */
   async #search(transaction) {
@@ -188,7 +193,7 @@ class Submitter {
       }
       transaction.firstBlock = number + 1;
     }
-    if (waited > 0 && waited > batchTimeout(await this.#chain.block(newest.lastConfig))) {
+    if (transaction.pendingUntil && waited > 0 && waited > batchTimeout(await this.#chain.block(newest.lastConfig))) {
       throw new UnknownOutcomeError(transaction.txId, transaction.doubt);
     }
     throw new UnavailableError(transaction.doubt);
@@ -225,6 +230,7 @@ class Round {
   /** @param {Answer[]} answers */
   #isEnough(answers) {
     if (this.faulty) return answers.length - having(answers, RETRY).length > 2 * this.faulty;
+    if (this.mode === 'idempotent' && this.transaction.holders.length) return false;
     return having(answers, INVALID, this.mode === 'plain' ? UNKNOWN : UNSUPPORTED).length > 0;
   }
 

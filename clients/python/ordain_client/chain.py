@@ -50,6 +50,8 @@ class Chain:
         self.trust = Trust(self.orderers, file.genesis, self._fetch)
         self.block = lru_cache(RECENT_MAX)(self._block)
         self._avoided_until: dict[Orderer, float] = {}
+        self._undelivered: dict[Orderer, int] = {}
+        """The block at which an orderer's last stream has failed or timed out."""
         self._lock = threading.Lock()
         self._newest_at = -math.inf
         self._newest: tuple[Orderer, Block] | ClientError = UnavailableError()
@@ -115,12 +117,14 @@ class Chain:
                     raise UnavailableError(f"{source.address} has delivered an invalid block")
                 request = self._seek(first, last, best_effort=not waits)
                 for block in source.deliver(request, SILENCE if waits else STREAM, may_idle=waits):
+                    self._undelivered.pop(source, None)
                     yield block, source
                     first, errors = first + 1, {}
                 if first > last:
                     return
                 raise UnavailableError(f"{source.address} ended the stream before block {first}")
             except (RefusedError, UnavailableError, UntrustedError) as error:
+                self._undelivered[source] = first
                 if waits and isinstance(error, UnavailableError):
                     raise
                 errors[source] = error
@@ -174,7 +178,9 @@ class Chain:
         usable = [item for item in found.items() if not self._is_avoided(item[0])] or list(found.items())
         usable.sort(key=lambda item: -item[1].number)
         # Faulty members may claim any height.
-        return usable[min(faulty_max(members), len(usable) - 1) if self.trust.is_bft else 0]
+        newest = usable[min(faulty_max(members), len(usable) - 1) if self.trust.is_bft else 0][1]
+        sources = [orderer for orderer, tip in usable if tip.number >= newest.number]
+        return min(sources, key=lambda source: self._undelivered.get(source, FOR_EVER) <= newest.number), newest
 
     def _tip(self, orderer: Orderer, request: bytes) -> Block | ClientError:
         try:

@@ -69,13 +69,11 @@ class Submitter:
         if self._chain.trust.is_bft:
             self._retype(transaction)
         has_witnesses = len(self._chain.orderers) > 2 * faulty
-        if has_witnesses and (transaction.holders or time.monotonic() >= self._plain_until):
-            if receipt := self._send_idempotent(transaction, faulty):
-                return receipt
-            self._plain_until = time.monotonic() + CONFIG_TTL
+        is_idempotent = has_witnesses and (transaction.holders or time.monotonic() >= self._plain_until)
+        if is_idempotent and (receipt := self._send_idempotent(transaction, faulty)):
+            return receipt
         if not transaction.holders:
             self._send_plain(transaction)
-        transaction.pending_until = time.monotonic() + SETTLE
         return self._search(transaction)
 
     def _faulty(self) -> int:
@@ -115,10 +113,15 @@ class Submitter:
             self._height, self._height_until = max(self._height, position[0] + 1), time.monotonic() + HEIGHT_TTL
             return Receipt(transaction.tx_id, *position)
         self._learn_height(answers, faulty)
-        is_too_old = transaction.holders and len(_having(answers, Disposition.STALE)) > len(answers) // 2
-        if is_too_old or _having(answers, Disposition.UNSUPPORTED):
-            return None
-        raise UnavailableError(transaction.doubt)
+        unsupported = len(_having(answers, Disposition.UNSUPPORTED))
+        if unsupported and faulty and transaction.holders:
+            # An older BFT leader could order a second copy.
+            transaction.pending_until = time.monotonic() + SETTLE
+        elif unsupported > faulty:
+            self._plain_until = time.monotonic() + CONFIG_TTL
+        elif not (transaction.holders and _having(answers, Disposition.STALE)):
+            raise UnavailableError(transaction.doubt)
+        return None
 
     def _learn_height(self, answers: list[Answer], faulty: int) -> bool:
         heights = sorted((answer.height for answer in _having(answers, Disposition.STALE)), reverse=True)
@@ -159,14 +162,14 @@ class Submitter:
         raise RefusedError(common.explain(), status=common.status)
 
     def _search(self, transaction: SignedTransaction) -> Receipt:
-        """Looks for the transaction in the blocks that have not been searched yet."""
+        """Looks for the transaction in the blocks that have not been searched yet. That also renews a stale height."""
         waited, newest = time.monotonic() - transaction.pending_until, self._chain.newest()[1]
         for number in range(transaction.first_block or 0, newest.number + 1):
             for found in transactions(self._chain.signer.channel, self._chain.block(number)):
                 if found.tx_id == transaction.tx_id:
                     return Receipt(found.tx_id, number, found.place.index)
             transaction.first_block = number + 1
-        if waited > 0 and waited > batch_timeout(self._chain.block(newest.last_config)):
+        if transaction.pending_until and waited > 0 and waited > batch_timeout(self._chain.block(newest.last_config)):
             raise UnknownOutcomeError(transaction.tx_id, transaction.doubt)
         raise UnavailableError(transaction.doubt)
 
@@ -190,6 +193,8 @@ class Round:
     def _is_enough(self, answers: list[Answer]) -> bool:
         if self._faulty:
             return len(answers) - len(_having(answers, Disposition.RETRY)) > 2 * self._faulty
+        if self._mode is Mode.IDEMPOTENT and self._transaction.holders:
+            return False
         final = Disposition.UNKNOWN if self._mode is Mode.PLAIN else Disposition.UNSUPPORTED
         return bool(_having(answers, Disposition.INVALID, final))
 

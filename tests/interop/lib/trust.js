@@ -188,6 +188,17 @@ test('old orderers get no second copy', async () => {
 test('a refusal after a lost copy is an unknown outcome', () =>
   assert.rejects(members([LOST, FORBIDDEN]).client.submit('x'), UnknownOutcomeError));
 
+test('a lost copy is resent past an old orderer', async () => {
+  const { client } = members([LOST, new Answer(Disposition.UNSUPPORTED, ''), ordered(5)]);
+  assert.equal((await client.submitWithReceipt('x')).block, 5);
+});
+
+test('one member cannot force plain copies', async () => {
+  const { client, copies } = members([new Answer(Disposition.UNSUPPORTED, ''), PAUSED, PAUSED, PAUSED]);
+  await assert.rejects(client.submit('x'), UnknownOutcomeError);
+  assert.ok(copies.every(({ height }) => height));
+});
+
 test('a silent orderer is asked only once', async () => {
   const { client, copies } = members([undefined, ordered(5)]);
   for (let count = 0; count < 3; count += 1) await client.submit('x');

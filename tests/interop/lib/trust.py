@@ -225,6 +225,15 @@ class SubmissionTest(unittest.TestCase):
         with members(LOST, FORBIDDEN) as (client, _):
             self.assertRaises(UnknownOutcomeError, client.submit, "x")
 
+    def test_lost_copy_is_resent_past_an_old_orderer(self) -> None:
+        with members(LOST, Answer(Disposition.UNSUPPORTED, ""), ordered(5)) as (client, _):
+            self.assertEqual(client.submit_with_receipt("x").block, 5)
+
+    def test_one_member_cannot_force_plain_copies(self) -> None:
+        with members(Answer(Disposition.UNSUPPORTED, ""), PAUSED, PAUSED, PAUSED) as (client, copies):
+            self.assertRaises(UnknownOutcomeError, client.submit, "x")
+            self.assertTrue(all(height for _, height in copies))
+
     def test_silent_orderer_is_asked_only_once(self) -> None:
         with members(None, ordered(5)) as (client, copies):
             for _ in range(3):

@@ -15,7 +15,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from network import Network, Process, Proxy
 
@@ -191,11 +191,12 @@ def expired(network: Network) -> None:
     old = x509.load_pem_x509_certificate(file.read_bytes())
     key = serialization.load_pem_private_key(key_file.read_bytes(), None)
     assert isinstance(key, ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey)
+    algorithm = hashes.SHA256() if isinstance(key, ec.EllipticCurvePrivateKey) else None
     start = old.not_valid_before_utc
     new = x509.CertificateBuilder(
         old.issuer, old.subject, old.public_key(), 1, start, start + timedelta(seconds=5), list(old.extensions)
     )
-    file.write_bytes(new.sign(key, old.signature_hash_algorithm).public_bytes(serialization.Encoding.PEM))
+    file.write_bytes(new.sign(key, algorithm).public_bytes(serialization.Encoding.PEM))
     assert_fail(writers(network) + readers(network), "expired")
     assert_commands_fail(network, "expired")
 
