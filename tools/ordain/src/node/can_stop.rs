@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 Exit status: 0 the nodes can stop; 2 invalid command line; 3 a channel needs them, or they do not respond.")]
 pub(super) struct Args {
-    /// The nodes to stop together, named as in ordain status [default: all listed nodes].
+    /// The nodes to stop together, named as in ordain status [default: the only listed node].
     #[arg(value_name = "NODE")]
     stopping: Vec<String>,
     /// How long to wait until the nodes can stop [default: check once].
@@ -57,9 +57,12 @@ impl Args {
 }
 
 fn select<'a>(mut listed: Vec<&'a str>, named: &[String]) -> Result<Vec<&'a str>, Failure> {
+    let choices = format!("choose from {}", listed.join(", "));
+    if named.is_empty() && listed.len() > 1 {
+        return Err(Failure::usage("no node specified").hint(choices));
+    }
     if let Some(unknown) = named.iter().find(|name| !listed.contains(&name.as_str())) {
-        return Err(Failure::usage(format!("unknown node {unknown}"))
-            .hint(format!("choose from {}", listed.join(", "))));
+        return Err(Failure::usage(format!("unknown node {unknown}")).hint(choices));
     }
     listed.retain(|node| named.is_empty() || named.iter().any(|name| name == node));
     Ok(listed)

@@ -24,6 +24,9 @@ pub(super) enum Step<'a> {
 }
 
 pub(super) fn next_step<'a>(pods: &'a [Pod], nodes: &[NodeStatus], small: SmallChannels) -> Step<'a> {
+    if pods.is_empty() {
+        return Step::Wait("the StatefulSet is missing or has no replicas".to_owned());
+    }
     let obstacle = |pod| first_obstacle(std::slice::from_ref(pod), nodes, small);
     // While a pod is not ready, only such pods are replaced: a faulty template must not spread to the working ones.
     let unready = pods.iter().find(|pod| !pod.is_ready);
@@ -81,6 +84,11 @@ mod tests {
             ..Pod::default()
         };
         (0..count).map(pod).collect()
+    }
+
+    #[test]
+    fn missing_stateful_set_blocks_evictions() {
+        assert!(matches!(next_step(&[], &[], Protect), Step::Wait(_)));
     }
 
     #[test]
