@@ -167,7 +167,7 @@ impl BlockCopy {
     /// Whether the next block needs the signatures of a BFT quorum, so that no single orderer can forge it.
     pub fn needs_quorum(&self) -> bool {
         let verifier = self.verifier.as_ref();
-        verifier.is_some_and(|verifier| verifier.bundle().orderer().is_bft())
+        verifier.is_some_and(|verifier| verifier.bundle().orderer().has_signature_quorum())
     }
 
     /// Verifies `block` as the next one, and writes it. It is durable after [`sync`](Self::sync).

@@ -8,7 +8,7 @@ const FILE: Kind = Kind::Path(Base::ConfigFile);
 const FILES: Kind = Kind::Paths(Base::ConfigFile);
 
 /// Number of per-channel keys. These are the sections `Channel` and `Relay`, which come first.
-const CHANNEL_KEY_COUNT: usize = 47;
+const CHANNEL_KEY_COUNT: usize = 49;
 
 const KEYS: &[Key] = &[
     key("Channel.Connection", FILE, "connection.json"),

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use prost::Message as _;
+use sdk::Backoff;
 use tokio::sync::{Mutex, mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::Payments;
 use crate::links::Dialler;
@@ -15,8 +16,8 @@ use crate::wire::swaps::SwapMessage;
 use crate::wire::swaps::swap_message::Kind;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval between two checks whether a guard has been upgraded.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Backoff between checks whether a guard has been upgraded.
+const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
 /// One dialled connection. It ends when another connection of the same account replaces it.
 pub(crate) struct OldGuardLink {
@@ -92,13 +93,13 @@ impl Payments {
 
     /// Keeps `unbound_guards` current while no payment needs the guard.
     pub(crate) async fn check_guard_version(self, name: String) {
-        let links = &self.0.links;
+        let (links, mut backoff) = (&self.0.links, CHECK_BACKOFF);
         while let Ok(address) = name.parse()
             && links.has_tls()
             && links.guard(&name).is_none_or(|guard| !guard.is_bound)
         {
             drop(links.dial_guard(&address).await);
-            sleep(CHECK_INTERVAL).await;
+            backoff.wait().await;
         }
     }
 }

@@ -155,10 +155,14 @@ impl Swaps {
     ) -> Result<Watched, Refusal> {
         let is_full = |ledger: &SwapLedger| ledger.guarded().count(&organisation) >= GUARDED_MAX;
         let id = (agreement.id().clone(), account);
-        match self.watched(&id) {
-            Some((_, kept)) if version(agreement, &kept) >= version(agreement, &watched) => return Ok(kept),
+        let watched = match self.watched(&id) {
+            Some((_, kept)) if version(agreement, &kept) >= version(agreement, &watched) => kept,
             None if self.0.ledgers.iter().any(is_full) => return Err(Refusal::Full),
-            _ => {}
+            _ => watched,
+        };
+        let has_it = |ledger: &SwapLedger| ledger.guarded().get(&id).is_some_and(|(_, kept)| kept == watched);
+        if self.ledgers_of(agreement).into_iter().flatten().all(has_it) {
+            return Ok(watched);
         }
         let guarded = Guarded {
             account: account.map(Account::to_bytes).unwrap_or_default(),

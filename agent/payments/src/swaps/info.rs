@@ -261,7 +261,7 @@ impl Swaps {
             return Some(crate::waiting::APPLICATION_OWNS.to_owned());
         }
         if !self.is_guarded(entry) {
-            return Some(match &entry.guard_refusal {
+            return Some(match entry.guard_refusals.iter().flatten().next() {
                 Some(reason) => format!("a guard rejected the state: {reason}"),
                 None => {
                     "too few guards other than the partner are connected and have the newest state".to_owned()

@@ -110,7 +110,7 @@ impl Swaps {
 
 impl Entry {
     fn note_guard(&mut self, index: usize, response: Result<Watched, String>) {
-        self.guard_refusal = response.as_ref().err().cloned();
+        self.guard_refusals[index] = response.as_ref().err().cloned();
         let Ok(kept) = response else {
             return;
         };

@@ -159,7 +159,7 @@ struct Entry {
     partner_update: Option<Update>,
     /// In the order of `Swaps::guards_of`. Guards confirm versions.
     guards: Vec<GuardStatus>,
-    guard_refusal: Option<String>,
+    guard_refusals: Vec<Option<String>>,
     /// Both ledgers hold the deposits.
     is_funded: bool,
     /// Whether each ledger's arbitrator has finished.
@@ -247,7 +247,7 @@ impl Entry {
             channel,
             partner_update: None,
             guards: vec![GuardStatus::default(); guards],
-            guard_refusal: None,
+            guard_refusals: vec![None; guards],
             is_funded: false,
             is_resolved: [false; 2],
             is_closed: false,

@@ -22,7 +22,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use configtx::bft;
+use configtx::{OrdererConfig, bft};
 use parking_lot::Mutex;
 use sdk::{Client, Orderer};
 use tokio::sync::watch;
@@ -371,14 +371,17 @@ impl Gate {
     }
 }
 
+fn byzantine_max(orderer: &OrdererConfig) -> Option<usize> {
+    orderer
+        .has_signature_quorum()
+        .then(|| bft::faulty_max(orderer.consenters.len()))
+}
+
 fn view(position: &Position) -> ReplicaView {
-    let orderer = position.config.orderer();
     ReplicaView {
         height: position.height,
         beat: position.beat,
-        byzantine_max: orderer
-            .has_signature_quorum()
-            .then(|| bft::faulty_max(orderer.consenters.len())),
+        byzantine_max: byzantine_max(position.config.orderer()),
         is_busy: position.is_behind,
         is_stuck: position.is_stuck,
         differs: position.difference.is_some(),

@@ -294,3 +294,13 @@ fn uptime_includes_suspends_and_ignores_a_clock_set_back() {
     assert_eq!(uptime.advance(steady + secs(1), wall + secs(3600)), secs(3600));
     assert_eq!(uptime.advance(steady + secs(2), wall), secs(3601));
 }
+
+#[test]
+fn declared_quorum_type_is_treated_like_bft() {
+    let config = crate::testing::Chain::bare(crate::modules::Rules::default()).config;
+    let mut orderer = OrdererConfig::clone(config.orderer());
+    "gate-test".clone_into(&mut orderer.consensus_type.kind);
+    assert_eq!(byzantine_max(&orderer), None);
+    configtx::consensus_metadata::declare_signature_quorum("gate-test");
+    assert_eq!(byzantine_max(&orderer), Some(0));
+}

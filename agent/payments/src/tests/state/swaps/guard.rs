@@ -48,3 +48,17 @@ async fn guard_with_a_closed_gate_stores_but_refuses() {
     assert_eq!(guard(&agent, 1).await.unwrap(), Some(agent.market.state(2)));
     agent.stop().await;
 }
+
+#[tokio::test]
+async fn record_missing_on_one_ledger_is_written_again() {
+    let agent = Market::opened(carol()).start().await;
+    guard(&agent, 1).await.unwrap();
+    let (store, id) = (
+        agent.members[1].guard.swaps(),
+        (agent.market.id(), Some(carol().account())),
+    );
+    store.set(&id, None).await.unwrap();
+    guard(&agent, 1).await.unwrap();
+    assert_eq!(store.get(&id).unwrap().1.newest, Some(agent.market.state(1)));
+    agent.stop().await;
+}
