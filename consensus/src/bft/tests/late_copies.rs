@@ -21,7 +21,7 @@ async fn copy_from_a_pruned_block_is_not_ordered_after_restart() {
     }
     world.ids().for_each(|id| world.start(id));
     let leader = world.chain(1);
-    for (name, height, refusal) in [("a", 1, Some(TOO_OLD)), ("d", 3, None)] {
+    for (name, height, refusal) in [("a", 1, Some(TOO_OLD.as_str())), ("d", 3, None)] {
         let envelope = normal(name).envelope.with_absent_below(Height(height));
         assert_eq!(leader.refusal(&envelope), refusal);
         let message = ClusterMessage::Submit {
