@@ -170,7 +170,7 @@ fn copy(blocks: &[SealedBlock]) -> Vec<u8> {
 fn import(world: &World, copy: &[u8]) -> Result<u64, Failure> {
     let factory = world.factory();
     let mut records = Records::new(copy, "copy".to_owned());
-    let taken = take(&factory, None, &mut || {
+    let taken = take(&factory, &world.folder(), None, &mut || {
         records.next().map_err(super::import::broken)
     })?;
     assert_eq!(taken.channel, channel());
