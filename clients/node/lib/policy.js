@@ -5,6 +5,7 @@ const { X509Certificate } = require('node:crypto');
 const { isDeepStrictEqual } = require('node:util');
 const { isMember, readEcdsa, verifies } = require('./config.js');
 const { Message } = require('./messages.js');
+const { CURVE_ORDERS } = require('./signer.js');
 
 const [GROUPS, VALUES, POLICIES] = [2, 3, 4];
 const [SIGNATURE_POLICY, IMPLICIT_POLICY] = [1, 3];
@@ -12,11 +13,6 @@ const [BY_ROLE, BY_UNIT, BY_IDENTITY] = [0, 1, 2];
 const [MEMBER, ADMIN, CLIENT, PEER, ORDERER] = [0, 1, 2, 3, 4];
 /** @type {Record<number, number>} The field of `msp.FabricNodeOUs` for each role. */
 const UNIT_FIELDS = { [CLIENT]: 2, [PEER]: 3, [ADMIN]: 4, [ORDERER]: 5 };
-/** @type {Record<string, bigint>} */
-const CURVE_ORDERS = {
-  prime256v1: 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n,
-  secp384r1: 0xffffffffffffffffffffffffffffffffffffffffffffffffc7634d81f4372ddf581a0db248b0a77aecec196accc52973n,
-};
 const EMPTY = new Message(Buffer.alloc(0));
 
 /**
@@ -82,7 +78,7 @@ class Member {
    * @param {Buffer} message @param {Buffer} signature
    */
   hasSigned(message, signature) {
-    const order = CURVE_ORDERS[this.#certificate.publicKey.asymmetricKeyDetails?.namedCurve ?? ''];
+    const order = CURVE_ORDERS.get(this.#certificate.publicKey.asymmetricKeyDetails?.namedCurve ?? '');
     if (!order) return verifies(this.pem, message, signature);
     const { unpadded, s } = readEcdsa(signature);
     return verifies(this.pem, message, unpadded) && BigInt(`0x${s.toString('hex', 2)}`) <= order / 2n;

@@ -127,4 +127,4 @@ class Signer {
   }
 }
 
-module.exports = { Signer, readIdentity, transactionId };
+module.exports = { CURVE_ORDERS, Signer, readIdentity, transactionId };

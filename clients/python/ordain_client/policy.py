@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from .config import is_member, unpadded, verifies
 from .messages import Message
+from .signer import CURVE_ORDERS
 
 GROUPS, VALUES, POLICIES = 2, 3, 4
 SIGNATURE_POLICY, IMPLICIT_POLICY = 1, 3
@@ -18,10 +19,6 @@ BY_ROLE, BY_UNIT, BY_IDENTITY = range(3)
 MEMBER, ADMIN, CLIENT, PEER, ORDERER = range(5)
 UNIT_FIELDS = {CLIENT: 2, PEER: 3, ADMIN: 4, ORDERER: 5}
 """The field of `msp.FabricNodeOUs` for each role."""
-CURVE_ORDERS = {
-    "secp256r1": 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551,
-    "secp384r1": 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFC7634D81F4372DDF581A0DB248B0A77AECEC196ACCC52973,
-}
 EMPTY = Message(b"")
 
 

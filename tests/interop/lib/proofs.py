@@ -11,8 +11,9 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 from ordain_client import InvalidProofError, verify_proof
 from ordain_client.messages import Block, Message, encode
-from ordain_client.policy import CURVE_ORDERS, Update
+from ordain_client.policy import Update
 from ordain_client.proof import MAGIC, PROOF
+from ordain_client.signer import CURVE_ORDERS
 
 VECTORS = Path(__file__).parent / "../../vectors"
 CASES = json.loads((VECTORS / "proofs/cases.json").read_text())
