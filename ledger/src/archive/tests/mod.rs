@@ -408,3 +408,20 @@ fn run_seeds(seeds: u64) {
     }
     assert!(pruned > seeds * 2 / 3, "{pruned} were pruned");
 }
+
+#[test]
+fn decoded_blocks_do_not_keep_their_part_in_memory() {
+    let blocks = chain(3, &[], 1);
+    let reader = store_with(&SimDisk::new(1), &blocks).reader();
+    let span = archive_on(&SimDisk::new(1))
+        .span(&reader, reader.segments()[0])
+        .unwrap();
+    let mut builder = ObjectBuilder::new(PART_BYTES);
+    for block in &blocks {
+        builder.push(block).unwrap();
+    }
+    let (manifest, bytes) = builder.finish(&span);
+    let decoded = manifest.parts[0].blocks(bytes.clone()).unwrap();
+    assert!(bytes.is_unique());
+    assert_eq!(decoded, blocks);
+}
