@@ -6,7 +6,7 @@ use serde_json::Value;
 use tests::fixture::variables;
 
 use super::copies::copy;
-use super::swaps::{CHANNELS, Market, OFFER, listed, restart, words};
+use super::swaps::{CHANNELS, Market, OFFER, has_unbound_guard, listed, restart, words};
 use super::*;
 
 const GUARD: usize = 0;
@@ -66,6 +66,8 @@ async fn upgrade_and_cheat(upgraded: &[usize]) {
         .await;
     }
 
+    let is_guard_old = !upgraded.contains(&GUARD);
+    assert_eq!(has_unbound_guard(&market.agents[NORTH]), is_guard_old);
     let north = account(&market.channels[0], "north");
     market.agents[NORTH..].iter_mut().for_each(Agent::kill);
     fs::remove_dir_all(&records).expect("removed");
