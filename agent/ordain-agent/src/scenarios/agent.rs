@@ -113,6 +113,10 @@ impl Agent {
         self.outage.is_none()
     }
 
+    pub(super) fn is_rolled_back(&self) -> bool {
+        matches!(self.outage, Some((Outage::Rollback, _)))
+    }
+
     /// Whether a task has panicked.
     pub(super) fn has_failed(&self) -> bool {
         let ended = |process: &Process| {

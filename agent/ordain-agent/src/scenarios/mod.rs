@@ -21,7 +21,8 @@
 //! - At most one orderer is faulty at a time, and it forges or censors only on a BFT channel. Two orderers have all blocks.
 //! - In the last two minutes of a dispute window, the member's agent runs, or all but k - 1 of its guards do, where k
 //!   is the number of required confirmations. Claims and the channels of applications need the member's agent.
-//! - Records are rolled back or restored only if the member has a guard, and the guard keeps its own records.
+//! - Records are rolled back or restored only if the member has a guard, and the guard keeps its own records. If a
+//!   guard may lack the newest state, all guards run when the rolled-back agent starts.
 //!
 //! A seed determines the plan. Nonces, jitter and the order of ready tasks stay random, so reproducing a failure may
 //! take several runs.

@@ -161,7 +161,7 @@ impl Snapshot {
                  and ticks are not counted, so only the other organisations decide"
             );
             let next = "if the MSP id is mistyped, have the administrators sign a setup with the correct id";
-            finding::warning("unknown_organisation", &location, what, next)
+            finding::warning("unknown_setup_organisation", &location, what, next)
         }));
         findings.extend(
             self.missing_role

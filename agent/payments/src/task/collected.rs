@@ -81,7 +81,7 @@ impl ChannelTask {
         let mut halves = Vec::new();
         match self.pair.half().filter(|half| half.version == payout.version) {
             Some(half) if half.ends() && half.balances == concluded.paid => {
-                halves.extend(record.half.as_ref())
+                halves.extend(record.half.as_ref());
             }
             Some(_) => halves.extend(payout.paid_half(record)),
             None => {}
@@ -130,7 +130,7 @@ impl ChannelTask {
                 match event.kind {
                     Some(Kind::Registered(registered)) => payout.state = registered.state,
                     Some(kind @ (Kind::Concluded(_) | Kind::LockDecided(_))) => {
-                        payout.events.push((number, kind))
+                        payout.events.push((number, kind));
                     }
                     _ => {}
                 }

@@ -7,6 +7,7 @@
 //!    ^────────────── Submitter <───────────┴──> guard
 //! ```
 
+mod cancelled;
 mod messages;
 mod money;
 mod options;

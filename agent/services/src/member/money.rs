@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 
-use super::orders::{ISSUE, submitted_after_all};
+use super::orders::ISSUE;
 use super::rejections::replayable;
 use super::{Member, MemberError};
 use state::account::{Account, Purpose};
@@ -35,12 +35,15 @@ impl Member {
         {
             return Ok(code);
         }
-        match self.submit_order(&key, asset::NAME, &message).await? {
-            code @ (Code::Ok | Code::OldNumber) => Ok(code),
-            code if self.rejections_are_final(asset::NAME) => Ok(code),
-            // Only a successful issuance consumes a number.
-            code => Err(replayable(code)),
-        }
+        let sending = async {
+            match self.submit_order(&key, asset::NAME, &message).await? {
+                code @ (Code::Ok | Code::OldNumber) => Ok(code),
+                code if self.rejections_are_final(asset::NAME) => Ok(code),
+                // Only a successful issuance consumes a number.
+                code => Err(replayable(code)),
+            }
+        };
+        self.unless_repeated((&begin, number), asset::NAME, sending).await
     }
 
     /// Transfers funds from this member's account.
@@ -95,16 +98,17 @@ impl Member {
         {
             return Ok(code);
         }
-        let has_rival = self.check_cancelled(number).await?;
-        if is_exposed {
-            self.set_exposed(Some(number)).await?;
-        }
-        let key = format!("{ORDER}{number}");
-        match self.submit_order(&key, module, &message).await? {
-            Code::OldNumber if has_rival => Err(submitted_after_all()),
-            code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
-            code => Ok(code),
-        }
+        let sending = async {
+            if is_exposed {
+                self.set_exposed(Some(number)).await?;
+            }
+            let key = format!("{ORDER}{number}");
+            match self.submit_order(&key, module, &message).await? {
+                code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
+                code => Ok(code),
+            }
+        };
+        self.unless_repeated((ORDER, number), module, sending).await
     }
 
     pub(super) fn next_order(&self) -> Result<u64, StoreError> {

@@ -6,9 +6,10 @@ use prost::Message as _;
 use tokio::sync::MutexGuard;
 use tokio::time::timeout;
 
+use super::rejections::VOID;
 use super::{Member, MemberError};
 use state::account::Account;
-use state::fold::{Code, Writes};
+use state::fold::Code;
 use state::modules::asset;
 use state::submit::{ORDER, OpenMessage};
 use state::wire::asset::asset_message::Kind;
@@ -18,8 +19,6 @@ use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 pub(super) const RESULT_TIMEOUT: Duration = Duration::from_mins(3);
 /// Key prefix for issuances.
 pub(super) const ISSUE: &str = "issue/";
-/// Key of the number of the last cancelled order, until the next order is made.
-const CANCELLED: &[u8] = b"cancelled order";
 
 /// An order that is not in a block yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,12 +113,6 @@ impl OpenOrder {
     }
 }
 
-pub(super) fn submitted_after_all() -> MemberError {
-    let reason =
-        "this attempt had no effect, but an orderer has submitted the order that was cancelled before it";
-    MemberError::Open(reason.to_owned())
-}
-
 fn written(account: &[u8]) -> String {
     Account::from_bytes(account).map_or_else(|_| String::new(), |account| account.to_string())
 }
@@ -142,29 +135,18 @@ impl Member {
     /// Cancels an order that no orderer has received. Returns false if it is in a block or may still be ordered.
     pub async fn take_back(&self, id: &str) -> bool {
         let is_order = [ORDER, ISSUE].iter().any(|begin| id.starts_with(begin));
-        let is_taken = is_order && self.0.submitter.take_back(id.as_bytes()).await;
-        if is_taken && let Some(Ok(number)) = id.strip_prefix(ORDER).map(str::parse::<u64>) {
-            let _ = self.set_exposed(None).await; // on failure, the order's number is merely voided later
-            let record = (CANCELLED.to_vec(), Some(number.encode_to_vec()));
-            return self.0.store.write(Writes::from([record])).await.is_ok();
-        }
-        is_taken
-    }
-
-    /// An orderer that rejected a cancelled order can still submit it until its number is consumed. If that has happened,
-    /// the next order fails, because it may be a retry. Returns whether the next order competes with a cancelled order.
-    pub(super) async fn check_cancelled(&self, next: u64) -> Result<bool, MemberError> {
-        let Some(cancelled) = self.0.store.read::<u64>(CANCELLED)? else {
-            return Ok(false);
+        let mut open = self.0.submitter.open_messages().into_iter();
+        let Some(order) = open.find(|open| is_order && open.key == id.as_bytes()) else {
+            return false;
         };
-        self.0
-            .store
-            .write(Writes::from([(CANCELLED.to_vec(), None)]))
-            .await?;
-        if cancelled < next {
-            return Err(submitted_after_all());
+        let is_taken = self.0.submitter.take_back(id.as_bytes()).await;
+        if !is_taken || id.ends_with(VOID) {
+            return is_taken;
         }
-        Ok(true)
+        if id.starts_with(ORDER) {
+            let _ = self.set_exposed(None).await; // on failure, the order's number is merely voided later
+        }
+        self.note_cancelled(id, order.module).await.is_ok()
     }
 
     /// Returns whether this account has appeared on the channel or as a partner. An unseen account may have no owner.

@@ -25,7 +25,7 @@ const EXPOSED: &[u8] = b"exposed order";
 /// How long to wait for new blocks that may make a message valid after the replica has rejected the message.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Submission key suffix for an order that voids a rejected order.
-const VOID: &str = "/void";
+pub(super) const VOID: &str = "/void";
 const NOTE: &str = "voids a rejected order";
 
 /// An order that only consumes its number.

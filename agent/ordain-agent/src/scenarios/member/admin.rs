@@ -1,6 +1,5 @@
 //! Metered services, votes, setups, custom modules, and the calls that only read.
 
-use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -165,7 +164,7 @@ pub(in crate::scenarios) fn request_session(member: &Member, gateway: &Relays) {
         }
         let mut request = pin!(gateway.send(http::Request::default()));
         if request.as_mut().now_or_never().is_none() {
-            pending::<()>().await;
+            sleep(Duration::from_secs(10)).await;
         }
     });
 }

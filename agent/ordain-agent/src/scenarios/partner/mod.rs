@@ -125,7 +125,7 @@ impl Partner {
             (Move::Stall, _) => self.messages_left = self.random.random_range(0..3),
             (Move::Resume, _) => {
                 self.messages_left = usize::MAX;
-                self.link = Link::Closed;
+                self.repeat();
             }
             (Move::OpenSwap, _) => self.open_swap(),
             (Move::OfferExchange, _) => self.update_swap(Swap::offer),

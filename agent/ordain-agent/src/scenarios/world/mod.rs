@@ -219,6 +219,15 @@ impl World {
     }
 
     fn end_outages(&mut self) {
+        if self.member().is_rolled_back()
+            && self.now + SETTLING_TIME >= self.member().returns_at
+            && self.setting.confirmations < self.setting.guards
+        {
+            // The agent does not wait for all guards, so the one with the newest state must respond.
+            for guard in &mut self.agents[1..] {
+                guard.returns_at = self.now;
+            }
+        }
         for agent in self
             .agents
             .iter_mut()
