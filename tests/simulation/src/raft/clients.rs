@@ -184,7 +184,7 @@ impl World<Raft> {
         end: Option<BroadcastError>,
         in_flight: &VecDeque<(TicketId, Option<Outcome>)>,
     ) {
-        let Verdicts { first, rest } = Verdicts::from_stream_end(end, &run);
+        let Verdicts { first, rest } = Verdicts::from_stream_end(end);
         let verdicts = std::iter::once(&first).chain(std::iter::repeat(&rest));
         for ((ticket, _), verdict) in in_flight.iter().zip(verdicts) {
             self.log(run.node, || {

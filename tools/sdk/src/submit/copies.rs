@@ -18,6 +18,8 @@ use crate::broadcast::{self, BroadcastError};
 use crate::channel::Channel;
 use crate::connection::Connection;
 
+/// The queue of a slow BFT member also holds copies whose submissions have ended.
+const QUEUED_MIN: usize = 16;
 /// How often the stream is checked for an overdue response.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// An idle connection is closed after this time, before a proxy or NAT drops it silently.
@@ -39,7 +41,7 @@ impl PendingCopy {
     }
 }
 
-fn lost(reason: String) -> IdempotentResponse {
+pub(super) fn lost(reason: String) -> IdempotentResponse {
     IdempotentResponse::unavailable(Disposition::Unknown, reason)
 }
 
@@ -53,7 +55,10 @@ pub(super) struct CopyStream {
 impl CopyStream {
     /// Does not connect before the first copy.
     pub(super) fn new(channel: Arc<Channel>, node: usize) -> Self {
-        let ((sender, queue), is_busy) = (mpsc::channel(channel.options.window()), Arc::default());
+        let ((sender, queue), is_busy) = (
+            mpsc::channel(channel.options.window().max(QUEUED_MIN)),
+            Arc::default(),
+        );
         let worker = Worker {
             channel,
             node,
@@ -75,12 +80,14 @@ impl CopyStream {
         self.is_busy.load(Ordering::Relaxed)
     }
 
-    pub(super) async fn send(&self, request: Bytes) -> IdempotentResponse {
+    pub(super) fn send(&self, request: Bytes) -> oneshot::Receiver<IdempotentResponse> {
         let (reply, response) = oneshot::channel();
-        let _ = self.queue.send(PendingCopy { request, reply }).await; // a failure drops `reply`
+        if let Err(error) = self.queue.try_send(PendingCopy { request, reply }) {
+            error.into_inner().respond(Attempt::unreachable(
+                "an orderer is not reading its stream".to_owned(),
+            ));
+        }
         response
-            .await
-            .unwrap_or_else(|_| lost("the runtime is shutting down".to_owned()))
     }
 }
 

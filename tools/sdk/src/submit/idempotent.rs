@@ -1,22 +1,25 @@
 //! Runs each idempotent submission's [`Attempt`] on shared streams (`docs/spec/idempotent.md`).
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use configtx::bft;
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use futures_util::FutureExt as _;
 use protos::idempotent::{Disposition, IdempotentRequest, IdempotentResponse, Position, QUERY};
 use protos::status::Condition;
 use protos::wire::common::HeaderType;
 use protos::{Height, TxId};
-use tokio::sync::{Mutex as AsyncMutex, MutexGuard, Semaphore};
+use tokio::sync::{Mutex as AsyncMutex, MutexGuard, Semaphore, oneshot};
+use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::attempt::{Attempt, Conclusion};
-use super::copies::CopyStream;
+use super::copies::{CopyStream, lost};
 use super::link::lock;
 use crate::broadcast::status_name;
 use crate::channel::{Channel, NodeError};
@@ -95,7 +98,12 @@ impl IdempotentSubmissions {
         sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
     ) -> Result<Option<Position>, Error> {
         let mut attempt = None;
-        let concluded = timeout(self.channel.options.patience, self.conclude(&mut attempt, sign)).await;
+        // One task may run thousands of submissions, and would poll them all again after each exhausted budget.
+        let concluded = timeout(
+            self.channel.options.patience,
+            unconstrained(self.conclude(&mut attempt, sign)),
+        )
+        .await;
         let reason = match concluded {
             Ok(Ok(Conclusion::Ordered(position))) => return Ok(Some(position)),
             Ok(Ok(Conclusion::Rejected {
@@ -230,7 +238,7 @@ impl IdempotentSubmissions {
         envelope: &Bytes,
         mut querying: Option<MutexGuard<'_, ()>>,
     ) -> Conclusion {
-        let (mut copies, mut ticks, mut responder) = (FuturesUnordered::new(), TICKS, None);
+        let (mut copies, mut ticks, mut responder) = (Vec::new(), TICKS, None);
         let mut tick = pin!(sleep(ticks.next_pause()));
         loop {
             let (height, mut request) = (attempt.height(), None);
@@ -245,9 +253,12 @@ impl IdempotentSubmissions {
             }
             let conclusion = tokio::select! {
                 biased;
-                Some((from, stated, response)) = copies.next() => {
-                    responder = Some(from);
-                    attempt.receive(from, stated, response)
+                (copy, response) = poll_fn(|context| poll_copies(&mut copies, context)) => {
+                    if !matches!(response.disposition(), Disposition::Ordered | Disposition::Stale) {
+                        lock(&self.recent).error = Some(response.info.clone());
+                    }
+                    responder = Some(copy.to);
+                    attempt.receive(copy.to, copy.stated, response)
                 }
                 () = &mut tick => {
                     tick.set(sleep(ticks.next_pause()));
@@ -261,22 +272,39 @@ impl IdempotentSubmissions {
         }
     }
 
-    async fn send(&self, to: usize, stated: Height, request: Bytes) -> (usize, Height, IdempotentResponse) {
+    fn send(&self, to: usize, stated: Height, request: Bytes) -> SentCopy {
         let OrdererStreams { copies, queries, .. } = &self.orderers[to];
         let stream = if stated == QUERY && copies.is_busy() {
             queries
         } else {
             copies
         };
-        let response = stream.send(request).await;
-        if matches!(
-            response.disposition(),
-            Disposition::Retry | Disposition::Unknown | Disposition::Unsupported
-        ) {
-            lock(&self.recent).error = Some(response.info.clone());
+        SentCopy {
+            to,
+            stated,
+            response: stream.send(request),
         }
-        (to, stated, response)
     }
+}
+
+struct SentCopy {
+    to: usize,
+    stated: Height,
+    response: oneshot::Receiver<IdempotentResponse>,
+}
+
+/// Removes a copy that has a response. `FuturesUnordered` would yield after each new copy, which prevents batching.
+fn poll_copies(
+    copies: &mut Vec<SentCopy>,
+    context: &mut Context<'_>,
+) -> Poll<(SentCopy, IdempotentResponse)> {
+    for index in 0..copies.len() {
+        if let Poll::Ready(response) = copies[index].response.poll_unpin(context) {
+            let response = response.unwrap_or_else(|_| lost("the runtime is shutting down".to_owned()));
+            return Poll::Ready((copies.swap_remove(index), response));
+        }
+    }
+    Poll::Pending
 }
 
 impl Recent {

@@ -123,7 +123,7 @@ impl ApplyState {
     ) {
         match self.open.iter_mut().find(|open| open.number == number) {
             Some(OpenWrite { tickets, .. }) => {
-                tickets.insert(tickets.partition_point(|other| *other < ticket), ticket)
+                tickets.insert(tickets.partition_point(|other| *other < ticket), ticket);
             }
             None => ctx.resolve(vec![ticket], Ok(number)),
         }
