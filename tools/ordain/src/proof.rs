@@ -30,7 +30,7 @@ pub(super) struct Args {
     #[arg(value_name = "TXID", required_unless_present = "block")]
     id: Option<IdPrefix>,
     /// Number of the transaction's block, to skip the search.
-    #[arg(long, value_name = "NUMBER", requires = "index")]
+    #[arg(long, value_name = "NUMBER", requires = "index", value_parser = clap::value_parser!(u64).range(1..))]
     block: Option<u64>,
     /// Zero-based index of the transaction in that block.
     #[arg(long, value_name = "NUMBER", requires = "block")]
@@ -56,7 +56,8 @@ impl Args {
         let client = lenient_client(&file)?;
         let proof = Wait::default()
             .until("the proof", client.proof(block, index as usize))
-            .await??;
+            .await?
+            .map_err(explain)?;
         let (proven, position) = (&proof.proven, format!("block {block}, envelope {index}"));
         if let Some(id) = self.id.filter(|id| !id.matches(proven.tx_id.as_bytes())) {
             return Err(
@@ -88,6 +89,19 @@ impl Args {
             }),
         )
     }
+}
+
+fn explain(error: sdk::Error) -> Failure {
+    let hint = match &error {
+        sdk::Error::Unavailable { .. } => {
+            "list all orderers in the connection file, and check them with ordain status"
+        }
+        sdk::Error::Refused { status, .. } if status == "NOT_FOUND" => {
+            "check the channel and the position; a pruned block needs a node with an archive or the full chain"
+        }
+        _ => return error.into(),
+    };
+    Failure::from(error).hint(hint)
 }
 
 async fn locate(file: &ConnectionFile, cache: Option<PathBuf>, id: &IdPrefix) -> Result<(u64, u32), Failure> {

@@ -59,11 +59,12 @@ impl Channel {
             match self.proof_from(&source, block, index).await {
                 Ok(proof) if proof.proven.is_bft || !is_bft => return Ok(proof),
                 Ok(_) => {
-                    unreachable = NodeError::Temporary("no block follows the migration to BFT yet".to_owned())
+                    unreachable =
+                        NodeError::Temporary("no block follows the migration to BFT yet".to_owned());
                 }
                 // The refusal of an orderer that has pruned the block must not hide the other errors.
                 Err(error) if matches!(failure, None | Some(NodeError::Refused { .. })) => {
-                    failure = Some(error)
+                    failure = Some(error);
                 }
                 Err(_) => {}
             }
