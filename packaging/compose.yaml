@@ -37,7 +37,8 @@ services:
             --tls-cert network/orderer1/tls/server.crt --tls-key network/orderer1/tls/server.key
     working_dir: /data
     environment: { ORDAIN_CONNECTION: /data/network/connection.json }
-    healthcheck: { test: [CMD, bash, -c, ": < /dev/tcp/127.0.0.1/8420"], interval: 10s, start_period: 2m }
+    # The image's check is for nodes and agents.
+    healthcheck: { disable: true }
     ports: ["127.0.0.1:8420:8420"]
     volumes: ["data:/data"]
     restart: unless-stopped
