@@ -4,9 +4,8 @@ ordain network init net --system-channel --capability V2_0 --nodes "$NODES"
 cd net
 CHANNELS=system-channel
 
-# While it onboards, Fabric waits for its own listener several times per channel.
 start_fabric() {
-    (cd "$NODE_DIR" && FABRIC_CFG_PATH=$PWD ORDERER_GENERAL_CLUSTER_RPCTIMEOUT=1s exec "$FABRIC_ORDERER" 2>> fabric.log) &
+    (cd "$NODE_DIR" && FABRIC_CFG_PATH=$PWD exec "$FABRIC_ORDERER" 2>> fabric.log) &
     echo $! > "$NODE_DIR.pid"
 }
 
@@ -70,6 +69,8 @@ for node in 1 2 3; do
     take_out $node
     in_all_channels add-consenter "$NODE" --tls-cert "$TLS_CERT"
     ordain config fetch --channel system-channel --orderer "$THROUGH" --block --format protobuf --output "$NODE_DIR/system.block"
+    # While it onboards, Fabric waits for its own listener several times per channel.
+    sed -i '/^General:/a\  Cluster: {RPCTimeout: 1s}' "$NODE_DIR/orderer.yaml"
     start_fabric
     create "back$node"
 done

@@ -61,12 +61,12 @@ impl Chain for CreatingChain {
             let (completion, tickets) = consensus::ticket::tickets(configs.len());
             let (system, reservation) = (Arc::clone(&self.system), Arc::clone(&self.reservation));
             tokio::spawn(async move {
-                let _reserved = reservation;
                 for (index, config) in configs.into_iter().enumerate() {
                     if let Some((config, outcome)) = config.zip(ordered.next().await) {
                         completion.resolve(index..index + 1, &system.confirm(&config, outcome).await);
                     }
                 }
+                drop(reservation);
             });
             Ok(tickets)
         })
