@@ -6,6 +6,8 @@ export type Identity = {
     key: import("node:crypto").KeyObject;
     order?: bigint;
 };
+/** The group orders of the ECDSA curves that orderers accept. */
+export const CURVE_ORDERS: Map<string, bigint>;
 /** Signs envelopes of one identity for one channel. */
 export class Signer {
     /**
