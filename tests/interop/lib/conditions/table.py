@@ -39,7 +39,7 @@ REPORTS = ["status --once", "doctor", "node log-level"]
 
 def writers(network: Network) -> list[Process]:
     libraries = [Process(network, [*library, "submit", "connection.json"]) for library in LIBRARIES]
-    return [*libraries, network.ordain("broadcast --acknowledge committed")]
+    return [*libraries, network.ordain("broadcast --acknowledge committed --timeout 180s")]
 
 
 def readers(network: Network) -> list[Process]:
