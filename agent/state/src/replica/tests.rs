@@ -72,6 +72,7 @@ fn tip(store: &Store) -> Tip {
 /// Creates a replica that follows no orderer.
 fn idle_replica(store: &Store, position: watch::Receiver<Position>) -> Replica {
     Replica {
+        account: None,
         changes: RecentChanges::default(),
         store: store.clone(),
         channel: ChannelTag(*MATERIAL.genesis.hash()),
