@@ -49,7 +49,7 @@ pub fn check(manager: &Manager) {
     match (state.swap(are_exhausted, Ordering::Relaxed), are_exhausted) {
         (false, true) => tracing::warn!(target: LOGGER, "intake stops: {SHORTAGE}{NEXT}{ADVICE}"),
         (true, false) => {
-            tracing::info!(target: LOGGER, "intake resumed: file descriptors are available again")
+            tracing::info!(target: LOGGER, "intake resumed: file descriptors are available again");
         }
         _ => {}
     }
