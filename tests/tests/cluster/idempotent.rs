@@ -12,7 +12,8 @@ use protos::idempotent::{Disposition, IdempotentRequest, IdempotentResponse, QUE
 use sdk::{Client, ConnectionFile, Options, Receipt, Start};
 use tests::fixture::candidate::Program;
 use tests::fixture::clients::until;
-use tests::fixture::cluster::{Cluster, ClusterSpec, oracle};
+use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::raw::{RawConnection, WINDOW_BYTES, framed};
 use tokio::task::JoinSet;
 
