@@ -153,16 +153,17 @@ impl AdminArgs {
     /// Returns the chosen node, or the first responsive node in the connection file. Reports any fallback to a later
     /// node.
     pub(super) async fn any(self) -> Result<AdminClient, Failure> {
-        self.first_passing(|client| async move { client.list().await.map(|_| true) })
-            .await
+        let test = |client: AdminClient| async move { client.list().await.map(|_| true) };
+        Ok(self.first_passing(test).await?.0)
     }
 
-    /// Like [`any`](Self::any), but prefers a node that has `channel` in a state that `is_suitable`.
+    /// Like [`any`](Self::any), but prefers a node that has `channel` in a state that `is_suitable`. Also returns the
+    /// later nodes.
     pub(super) async fn any_with(
         self,
         channel: &ChannelId,
         is_suitable: fn(&ChannelInfo) -> bool,
-    ) -> Result<AdminClient, Failure> {
+    ) -> Result<(AdminClient, Vec<AdminClient>), Failure> {
         let test = |client: AdminClient| {
             let channel = channel.clone();
             async move { Ok(is_suitable(&client.info(&channel).await?)) }
@@ -170,14 +171,17 @@ impl AdminArgs {
         self.first_passing(test).await
     }
 
-    /// Returns the first node that passes `test`, or else the first one that responds.
-    async fn first_passing<F>(self, test: impl Fn(AdminClient) -> F) -> Result<AdminClient, Failure>
+    /// Returns the first node that passes `test`, or else the first one that responds, and the later nodes.
+    async fn first_passing<F>(
+        self,
+        test: impl Fn(AdminClient) -> F,
+    ) -> Result<(AdminClient, Vec<AdminClient>), Failure>
     where
         F: Future<Output = Result<bool, AdminError>> + Send + 'static,
     {
         let clients = self.clients().await?;
         if let [only] = &clients[..] {
-            return Ok(only.clone());
+            return Ok((only.clone(), Vec::new()));
         }
         let tests = in_turn(clients.iter().cloned().map(test), |result| {
             matches!(result, Ok(true))
@@ -205,7 +209,7 @@ impl AdminArgs {
             };
             eprintln!("{reason}; using {}", clients[chosen].url());
         }
-        Ok(clients[chosen].clone())
+        Ok((clients[chosen].clone(), clients[chosen + 1..].to_vec()))
     }
 
     /// Returns the chosen node, or the first node in the connection file, whether or not it is reachable. Used by

@@ -161,8 +161,9 @@ impl Args {
                 let (channel, json) = (channel.id_or_default(&admin)?, admin.json);
                 let update = update::check(read(&envelope)?, &channel, &envelope)?;
                 let file = admin.file()?;
-                let client = admin.any_with(&channel, ChannelInfo::is_ordering).await?;
-                let response = update::submit(&client, &channel, update, file.as_ref(), preflight).await?;
+                let (client, others) = admin.any_with(&channel, ChannelInfo::is_ordering).await?;
+                let response =
+                    update::submit(&client, &others, &channel, update, file.as_ref(), preflight).await?;
                 print_info(&response, json)
             }
         }
@@ -171,7 +172,7 @@ impl Args {
 
 async fn info(channel: &ChannelId, admin: AdminArgs) -> Result<(), Failure> {
     let json = admin.json;
-    let client = admin.any_with(channel, |_| true).await?;
+    let (client, _) = admin.any_with(channel, |_| true).await?;
     print_info(&await_response(&client, client.info(channel)).await?, json)
 }
 

@@ -5,16 +5,18 @@ use std::path::Path;
 use bytes::Bytes;
 use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
-use client::participation::{AdminClient, BlockChoice, ChannelInfo};
+use client::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo};
 use configtx::Bundle;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::envelope::Opened;
+use protos::status::Condition;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
 
 use super::Failure;
 use crate::config::Preflight;
 use crate::consenters;
+use crate::failure::update_cause;
 
 /// Returns the envelope unchanged if it is an update of `channel`.
 ///
@@ -53,6 +55,7 @@ pub(super) fn check(envelope: Bytes, channel: &ChannelId, file: &Path) -> Result
 /// Fabric node unusable (`docs/spec/behaviour.md` §8).
 pub(super) async fn submit(
     client: &AdminClient,
+    others: &[AdminClient],
     channel: &ChannelId,
     envelope: Bytes,
     file: Option<&ConnectionFile>,
@@ -68,7 +71,15 @@ pub(super) async fn submit(
         Ok(current) => preflight.check_as_operator(&current, &update, file).await?,
         Err(cause) => preflight.check_without_config(&update, &cause)?,
     }
-    let response = client.update(envelope).await;
+    let mut response = client.update(envelope.clone()).await;
+    for other in others {
+        let is_not_taken = matches!(&response, Err(AdminError::Refused { reason, .. })
+            if Condition::from_info(update_cause(reason, channel)).is_not_taken());
+        if is_not_taken && other.info(channel).await.is_ok() {
+            eprintln!("a node cannot accept the update now; using {}", other.url());
+            response = other.update(envelope.clone()).await;
+        }
+    }
     if is_bft && response.is_err() {
         eprintln!(
             "the response of one BFT member does not prove the outcome; ordain config submit asks the others too"

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::session::Session;
 use crate::connect::{Wait, lenient_client};
-use crate::failure::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max};
+use crate::failure::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max, update_cause};
 use crate::{Failure, admin_tls};
 
 /// Time without a response after which the next node is tried.
@@ -238,7 +238,7 @@ async fn by_rest(admin: &AdminClient, channel: &ChannelId, sealed: Bytes) -> Res
         .map(drop)
         .map_err(|error| match &error {
             AdminError::Refused { status, reason } => Rejection {
-                cause: cause(reason, *status == 503),
+                cause: cause(update_cause(reason, channel), *status == 503),
                 reason: reason.clone(),
                 failure: error.into(),
             },

@@ -24,7 +24,7 @@ use client::yaml::{YamlError, YamlFault};
 use devnet::network::NetworkError;
 use transaction_index::FillError;
 
-pub(crate) use self::refused::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max};
+pub(crate) use self::refused::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max, update_cause};
 use crate::connect::default_file;
 
 /// Advice for a block that does not verify.

@@ -15,6 +15,12 @@ pub(crate) fn is_above_absolute_max(reason: &str) -> bool {
     reason.contains(ENVELOPE_TOO_LARGE)
 }
 
+/// Returns the cause in an admin listener's rejection of a config update, as Broadcast would report it.
+pub(crate) fn update_cause<'a>(reason: &'a str, channel: &protos::ChannelId) -> &'a str {
+    let parts = reason.split_once(&format!("channel {channel}: "));
+    parts.map_or(reason, |(_, cause)| cause)
+}
+
 /// Advice for in-flight envelopes after a stream broke with this error.
 fn after_break(text: &str) -> &'static str {
     if text.contains(MESSAGE_TOO_LARGE) {
