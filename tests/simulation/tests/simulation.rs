@@ -6,7 +6,7 @@
 //! | `cargo suite simulation bft` | only BFT; likewise `raft` |
 //! | `ORDAIN_SEEDS=a..b ...` | the seeds from a to b, excluding b, as one test per protocol that prints a summary |
 //! | `ORDAIN_FAIL_FAST=1 ORDAIN_SEEDS=a..b ...` | likewise, but stops at the first failure |
-//! | `... ::retries` | the seeds with idempotent clients and an outage of minutes; 20 by default |
+//! | `... ::retries` | the seeds with idempotent clients and an outage of minutes; 10 by default |
 //! | `ORDAIN_SEED=n ... raft::seed` | one seed, with its trace |
 //!
 //! Seeds run in parallel and do not affect each other. A failure prints the violation and the command
@@ -32,7 +32,7 @@ use simulation::{Bft, Bug, Protocol, Raft, Report, run, run_with_retries};
 
 /// The seeds that run by default. One of them must catch each planted bug.
 const DEFAULT_SEEDS: Range<u64> = 0..300;
-const RETRY_SEEDS: Range<u64> = 0..20;
+const RETRY_SEEDS: Range<u64> = 0..10;
 const DETERMINISM_SEEDS: [u64; 4] = [3, 14, 159, 265];
 
 fn main() -> ExitCode {

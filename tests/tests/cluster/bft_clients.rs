@@ -57,6 +57,7 @@ fn run_commands(cluster: &Cluster, connection: &Path) {
     for arguments in [
         &["broadcast", "--acknowledge", "committed", &file][..],
         &["bench", "-n", "100", "--payload", "100"],
+        &["bench", "-n", "100", "--idempotent"],
     ] {
         let output = cluster.ordain(&[arguments, &["-c", &connection]].concat());
         let errors = String::from_utf8_lossy(&output.stderr);

@@ -17,6 +17,8 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::raw::{RawConnection, WINDOW_BYTES, framed};
 use tokio::task::JoinSet;
 
+use super::pruned::{archiving, start};
+
 const SUBMITTERS: usize = 8;
 
 #[derive(Clone, Copy)]
@@ -200,10 +202,7 @@ async fn resend_across_restart(spec: ClusterSpec) {
 }
 
 pub(crate) async fn copy_older_than_the_unpruned_blocks_is_not_ordered() {
-    let spec = ClusterSpec::with_members(1)
-        .with_small_segments()
-        .with_ledger("Retain", "4 blocks");
-    let mut cluster = Cluster::start(&spec).await;
+    let mut cluster = start(archiving(ClusterSpec::with_members(1)), &[0]).await;
     cluster.grow(0, 2, &oracle()).await;
     let envelope = cluster.signer().transaction("once".into()).bytes;
     let first = send_twice(&cluster, 0, &envelope, Height(3)).await;
