@@ -80,8 +80,8 @@ async fn upgrade_and_cheat(upgraded: &[usize]) {
     let south = &mut market.agents[SOUTH];
     south.launch();
     south.wait_until_ready();
-    south.succeed(&payment(&format!("close {north}")));
-    south.succeed(&words(&format!("close {north}")));
+    south.succeed(&payment(&format!("close {north} --timeout 120s")));
+    south.succeed(&words(&format!("close {north} --timeout 120s")));
     let rounds = upgraded.len() as u64;
     until("the guard refutes", async || registered(south) == [rounds; 3]).await;
     market.agents[NORTH].launch();

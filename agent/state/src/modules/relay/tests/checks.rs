@@ -184,7 +184,7 @@ fn challenge_by_another_challenger_leaves_ours_due() {
     market.chain.wait_until(14);
     for (challenger, expected) in [(friend(), [false, true]), (application(), [false, false])] {
         assert_eq!(market.challenge(&challenger, &FIRST), Code::Ok);
-        let due = [friend(), key(8)].map(|own| {
+        let due = [friend(), other()].map(|own| {
             let (header, supplier) = (&market.header, supplier().account());
             market
                 .chain
