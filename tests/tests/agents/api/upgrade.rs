@@ -81,7 +81,7 @@ async fn upgrade_and_cheat(upgraded: &[usize]) {
     south.launch();
     south.wait_until_ready();
     south.succeed(&payment(&format!("close {north} --timeout 120s")));
-    south.succeed(&words(&format!("close {north} --timeout 120s")));
+    south.succeed(&words(&format!("close {north}")));
     let rounds = upgraded.len() as u64;
     until("the guard refutes", async || registered(south) == [rounds; 3]).await;
     market.agents[NORTH].launch();
