@@ -42,7 +42,7 @@ async fn upgrade_and_cheat(upgraded: &[usize]) {
         variables::path("ORDAIN_OLD_AGENT").expect("ORDAIN_OLD_AGENT should be the ordain-agent of 0.2.0");
     let mut market = Market::start_with(|agent| agent.launch_binary(&old)).await;
     market.open().await;
-    market.agents[NORTH].succeed(&payment("open south eur --own 50 --window 10s --timeout 60s"));
+    market.agents[NORTH].succeed(&payment("open south eur --own 50 --window 3s --timeout 60s"));
     let south = &mut market.agents[SOUTH];
     let (records, first) = (south.records(), south.records().with_file_name("first"));
     south.kill();
