@@ -141,10 +141,12 @@ def full(network: Network) -> None:
 
 def pruned(network: Network) -> None:
     def prune() -> None:
-        for _ in range(4):
-            network.succeed("broadcast --acknowledge committed genesis.block")
+        # A BFT channel retains its latest 16 MB.
+        (network.folder / "filler").write_bytes(bytes(5_000_000 if network.is_bft else 5000))
+        for _ in range(5):
+            network.succeed("broadcast --acknowledge committed filler")
         network.succeed("channel prune mychannel --older-than 0s --last-copy")
-        assert network.ordain(f"block 2 --orderer 127.0.0.1:{network.ports[0]}").status() == 1
+        assert network.ordain(f"block 2 --orderer 127.0.0.1:{network.ports[0]}").status() == 1, "nothing was pruned"
 
     assert_unaffected(network, prune)
 

@@ -121,13 +121,13 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
     let best = connected
         .into_iter()
         .max_by_key(|(state, node, _)| (*state, Reverse(*node)));
-    let (state, index, connection) = best.ok_or_else(|| unreachable(errors))?;
+    let (condition, index, connection) = best.ok_or_else(|| unreachable(errors))?;
     source.prefer(index);
     let (address, channel) = (source.address(index), source.channel());
     if !skipped.is_empty() {
         eprintln!("cannot reach {}; using {address}", skipped.join(", "));
     }
-    let stale = match state {
+    let stale = match condition {
         NodeState::Delivers(tip) if !tip.is_fresh => Some(tip),
         _ => None,
     };
