@@ -149,7 +149,7 @@ impl Agent {
         }) = self.running()
         {
             run(runtime, host, async {
-                member::request_session(self.member(), gateway)
+                member::request_session(self.member(), gateway);
             });
         }
     }

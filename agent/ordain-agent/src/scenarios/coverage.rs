@@ -120,7 +120,7 @@ fn variants(proto: &str) -> Vec<(String, u32)> {
             ["oneof", ..] => is_variant = message.ends_with("Message") || message == "Request",
             ["}"] => is_variant = false,
             [_, field, "=", number] if is_variant => {
-                found.push((format!("{package}.{message}/{field}"), number.parse().unwrap()))
+                found.push((format!("{package}.{message}/{field}"), number.parse().unwrap()));
             }
             _ => {}
         }

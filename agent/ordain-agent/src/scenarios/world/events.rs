@@ -29,7 +29,7 @@ impl World {
                 self.around
                     .books
                     .lock()
-                    .issue(&mut orderers.chain(), DOLLAR, 1 + random % 3000)
+                    .issue(&mut orderers.chain(), DOLLAR, 1 + random % 3000);
             }
             Event::MemberBuys => self.member().request_session(),
             Event::MemberPaysInvoice => {
@@ -51,7 +51,7 @@ impl World {
             }
             Event::CopyFolder => {}
             Event::OrdererFault(node, fault) => {
-                orderers.set_fault(Some((node, self.at_current_height(fault))))
+                orderers.set_fault(Some((node, self.at_current_height(fault))));
             }
             Event::OrderersRecover => orderers.set_fault(None),
             Event::Prune => orderers.prune(0),
