@@ -111,9 +111,9 @@ impl<P: Protocol> World<P> {
             return false;
         }
         client.conclusion = event(&mut client.attempt);
-        let (stated, is_open) = (client.attempt.height(), client.conclusion.is_none());
+        let is_open = client.conclusion.is_none();
         while is_open && let Some(node) = self.retries.clients[index].attempt.next_recipient() {
-            self.send_copy(index, node, stated);
+            self.send_copy(index, node, self.retries.clients[index].attempt.height_for(node));
         }
         is_open
     }

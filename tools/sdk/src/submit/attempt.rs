@@ -54,6 +54,8 @@ struct OrdererState {
     is_tried: bool,
     /// Whether a copy that is no longer in flight may be ordered.
     may_have_copy: bool,
+    /// Whether the orderer gets queries instead of copies. A BFT member answers a query with the position, if it has one.
+    is_polled: bool,
     response: Option<IdempotentResponse>,
 }
 
@@ -122,9 +124,18 @@ impl Attempt {
         IdempotentResponse::new(Disposition::Retry, Status::Unknown, reason)
     }
 
-    /// The height to state with the next copy.
+    /// The height below which the envelope is in no block, or [`QUERY`].
     pub fn height(&self) -> Height {
         self.height
+    }
+
+    /// The height to state in the current request to an orderer.
+    pub fn height_for(&self, orderer: usize) -> Height {
+        if self.orderers[orderer].is_polled {
+            QUERY
+        } else {
+            self.height
+        }
     }
 
     /// Returns an orderer that must be sent a copy now.
@@ -141,9 +152,10 @@ impl Attempt {
             .find(|index| {
                 let one = &self.orderers[*index];
                 let is_done = one.disposition() == Some(Disposition::Ordered);
-                !one.is_tried && !one.is_in_flight && !is_done && (may_resend || !one.may_have_copy)
+                !one.is_tried && !one.is_in_flight && !is_done
             })?;
         (self.orderers[index].is_tried, self.orderers[index].is_in_flight) = (true, true);
+        self.orderers[index].is_polled = !may_resend && self.orderers[index].may_have_copy;
         self.next = index + 1;
         Some(index)
     }
@@ -167,7 +179,7 @@ impl Attempt {
         response: IdempotentResponse,
     ) -> Option<Conclusion> {
         self.is_disclosed |= response.status() != Status::Unknown;
-        if stated != self.height {
+        if stated != self.height_for(from) {
             return None;
         }
         let orderer = &mut self.orderers[from];
@@ -285,7 +297,7 @@ impl Attempt {
 
     /// Gives up once no orderer can check back to the stated height.
     fn forgotten(&self) -> Option<Conclusion> {
-        let stale = self.count(|one| one.disposition() == Some(Disposition::Stale));
+        let stale = self.count(|one| !one.is_polled && one.disposition() == Some(Disposition::Stale));
         if stale + self.faulty < self.orderers.len() {
             return None;
         }

@@ -243,9 +243,14 @@ impl IdempotentSubmissions {
         loop {
             let (height, mut request) = (attempt.height(), None);
             while let Some(to) = attempt.next_recipient() {
-                let request =
-                    request.get_or_insert_with(|| IdempotentRequest::wrap(envelope.clone(), height));
-                copies.push(self.send(to, height, request.clone()));
+                let stated = attempt.height_for(to);
+                let wrap = || IdempotentRequest::wrap(envelope.clone(), stated);
+                let request = if stated == height {
+                    request.get_or_insert_with(wrap).clone()
+                } else {
+                    wrap()
+                };
+                copies.push(self.send(to, stated, request));
             }
             if let Some(_unlocked_afterwards) = querying.take_if(|_| height != QUERY) {
                 let mut recent = lock(&self.recent);

@@ -111,12 +111,13 @@ fn orderer_that_ignores_the_query_gets_no_copy() {
 }
 
 #[test]
-fn lost_bft_copy_is_not_resent_beside_old_members() {
-    for (responses, expected) in [("LN--", &[0, 1][..]), ("LO--", &[1])] {
+fn lost_bft_copy_is_only_queried_beside_old_members() {
+    for (responses, expected) in [("LN--", STATED), ("LO--", QUERY)] {
         let mut attempt = Attempt::new(4, 4, 0, STATED);
         respond(&mut attempt, responses);
         attempt.tick();
-        assert_eq!(recipients(&mut attempt), expected);
+        assert_eq!(recipients(&mut attempt), [0, 1]);
+        assert_eq!(attempt.height_for(0), expected);
     }
 }
 
