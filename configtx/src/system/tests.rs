@@ -130,8 +130,8 @@ fn consenters_must_be_a_subset_signed_by_orderers() {
             .unwrap();
         edit(&mut value.value, |kind: &mut ConsensusType| {
             edit(&mut kind.metadata, |raft: &mut ConfigMetadata| {
-                raft.consenters.truncate(2)
-            })
+                raft.consenters.truncate(2);
+            });
         });
     };
     let signers = [&org1_admin(), &org2_admin(), &orderer_admin()];

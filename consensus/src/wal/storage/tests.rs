@@ -663,5 +663,5 @@ fn write_without_descriptors_can_be_retried() {
     }
     drop(taken);
     world.open().unwrap();
-    assert_eq!(world.indexes("one"), Vec::from_iter(1..=202));
+    assert_eq!(world.indexes("one"), (1..=202).collect::<Vec<_>>());
 }

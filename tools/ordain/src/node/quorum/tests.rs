@@ -74,7 +74,7 @@ fn failed_member_does_not_count_although_listed_as_active() {
                 code: "disk_full".to_owned(),
                 message: String::new(),
                 blocking: true,
-            })
+            });
         },
     ];
     for fault in faults {
