@@ -31,8 +31,8 @@ use super::session::Login;
 use super::signers::{self, SignAs};
 use crate::{Failure, admin_tls, table};
 
-/// How long to wait for information that the commands can do without.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for the first node that responds. After that, a busy network looks like an unreachable one.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The system channel according to the admin listeners.
 pub(super) enum SystemChannel {
@@ -49,7 +49,7 @@ impl SystemChannel {
         let requests = admins
             .iter()
             .map(async |(_, admin)| admin.system_channel().await.ok());
-        match first_response(requests).await {
+        match first_response(LOOKUP_TIMEOUT, requests).await {
             Some(Some(entry)) => ChannelId::parse(&entry.name).map_or(Self::Unknown, Self::Named),
             Some(None) => Self::Absent,
             None => Self::Unknown,
@@ -57,13 +57,14 @@ impl SystemChannel {
     }
 }
 
-async fn first_response<T>(requests: impl Iterator<Item = impl Future<Output = Option<T>>>) -> Option<T> {
+async fn first_response<T>(
+    time_max: Duration,
+    requests: impl Iterator<Item = impl Future<Output = Option<T>>>,
+) -> Option<T> {
     let mut responses = requests
         .collect::<FuturesUnordered<_>>()
         .filter_map(std::future::ready);
-    tokio::time::timeout(LOOKUP_TIMEOUT, responses.next())
-        .await
-        .ok()?
+    tokio::time::timeout(time_max, responses.next()).await.ok()?
 }
 
 /// Returns the config of `channel`, if it exists and the file's identity may read it.
@@ -73,7 +74,7 @@ async fn readable_config(file: &ConnectionFile, channel: &ChannelId) -> Option<B
     let requests = targets
         .iter()
         .map(async |target| newest_config(&target.connect().await.ok()?, &signer).await.ok());
-    Some(first_response(requests).await?.bundle)
+    Some(first_response(LOOKUP_TIMEOUT, requests).await?.bundle)
 }
 
 /// The content of a creation request.

@@ -15,9 +15,11 @@ use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{LOOKUP_TIMEOUT, first_response};
+use super::first_response;
 use crate::Failure;
 
+/// How long each step waits before the next node is tried.
+const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns the genesis block once the channel has a leader. A repeated request has no effect, so the nodes are tried
@@ -42,11 +44,11 @@ pub(crate) async fn submit(
     }
     let (mut may_be_ordered, mut cause) = (false, "no node responds".to_owned());
     for target in nodes.targets.iter().cycle().take_while(|_| Instant::now() < end) {
-        let connected = timeout(LOOKUP_TIMEOUT, target.connect()).await;
+        let connected = timeout(NODE_TIMEOUT, target.connect()).await;
         let mut wait = POLL_INTERVAL;
         if let Ok(Ok(connection)) = connected {
             let sent = broadcast::submit_all(&connection, BroadcastOptions::default(), [sealed.clone()]);
-            match timeout(LOOKUP_TIMEOUT, sent).await {
+            match timeout(NODE_TIMEOUT, sent).await {
                 Ok(Err(error @ BroadcastError::Refused { .. })) if !error.is_passing() && !may_be_ordered => {
                     return Err(Failure::new(format!("cannot create channel {channel}: {error}"))
                         .hint("check the consortium and its organisations; collect more signatures with --request and ordain config sign"));
@@ -56,7 +58,7 @@ pub(crate) async fn submit(
                         error.is_outcome_unknown() || !matches!(error, BroadcastError::Refused { .. });
                     cause = error.to_string();
                 }
-                Ok(Ok(_)) | Err(_) => (may_be_ordered, wait) = (true, LOOKUP_TIMEOUT),
+                Ok(Ok(_)) | Err(_) => (may_be_ordered, wait) = (true, NODE_TIMEOUT),
             }
         }
         if let Some(genesis) = nodes.wait_for_genesis(wait).await {
@@ -122,6 +124,6 @@ impl Nodes {
                 block => block.ok()?.map(Ok),
             }
         };
-        first_response(self.targets.iter().map(&fetch)).await
+        first_response(NODE_TIMEOUT, self.targets.iter().map(&fetch)).await
     }
 }
