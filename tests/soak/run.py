@@ -112,7 +112,7 @@ class Cluster:
         """Start a reader that stalls once the pipe of its output is full."""
         command = [str(self.binaries / "ordain"), "deliver", "--follow", "--no-verify", "--channel", channel]
         command += ["--from", start, "--orderer", random.choice(self.orderers)["address"]]
-        return subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        return subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE)
 
     def churn(self, number: int) -> None:
         channel = f"soak{number}"
