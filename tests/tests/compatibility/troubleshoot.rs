@@ -28,11 +28,21 @@ fn texts(page: &str) -> Vec<&str> {
     rows.filter_map(|row| row.split('`').next()).collect()
 }
 
-/// Reads the source files, joining multi-line string literals.
+/// Reads the source files, joining multi-line string literals and inserting the status texts of `protos`.
 fn sources() -> Vec<String> {
     let mut files = Vec::new();
     for folder in SOURCES {
         collect(&workspace().join(folder), &mut files);
+    }
+    let statuses = fs::read_to_string(workspace().join("protos/src/status.rs")).expect("the status texts");
+    for constant in statuses
+        .lines()
+        .filter_map(|line| line.strip_prefix("pub const "))
+    {
+        let (name, text) = constant.split_once(": &str = ").expect("a text constant");
+        for file in &mut files {
+            *file = file.replace(&format!("{{{name}}}"), text.trim_matches(['"', ';']));
+        }
     }
     files
 }
