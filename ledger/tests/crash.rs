@@ -217,7 +217,8 @@ fn published_blocks_survive_crashes_as_one_chain() {
 /// Picks a file of the channel and a byte in that file.
 fn pick_flip_position(world: &mut World) -> (PathBuf, u64, usize) {
     let folder = world.disk.root().folder("chains").unwrap().folder("one").unwrap();
-    let files = folder.list().unwrap();
+    let mut files = folder.list().unwrap();
+    files.retain(|file| file.name.starts_with("blocks-"));
     let which = usize::try_from(world.chance.below(files.len() as u64)).unwrap();
     let len = folder.open(&files[which].name).unwrap().len().unwrap();
     let from_end = files.len() - 1 - which;
@@ -376,7 +377,8 @@ fn arbitrary_segment_content_yields_chain_or_error() {
 /// Overwrites, truncates, extends or removes a segment file.
 fn corrupt_segment(world: &mut World) {
     let folder = world.disk.root().folder("chains").unwrap().folder("one").unwrap();
-    let files = folder.list().unwrap();
+    let mut files = folder.list().unwrap();
+    files.retain(|file| file.name.starts_with("blocks-"));
     if files.is_empty() {
         return;
     }

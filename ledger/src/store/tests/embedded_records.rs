@@ -175,3 +175,20 @@ fn eight_corrupt_bytes_never_look_like_a_torn_tail() {
         );
     }
 }
+
+#[test]
+fn corrupt_anchor_does_not_affect_a_torn_tail() {
+    let blocks = chain_of_imitations(3);
+    for bit in 0..56 * 8_u32 {
+        let disk = SimDisk::new(1);
+        let mut store = open(&disk);
+        append_all(&mut store, &blocks);
+        store.sync().unwrap();
+        let newest = location_of(&store, 2);
+        drop(store);
+        erase(&disk, &newest, 200);
+        let anchor = newest.0.with_file_name("newest.anchor");
+        disk.flip_bit(&anchor, (bit / 8).into(), bit % 8).unwrap();
+        assert_eq!(read_all(&open(&disk)), blocks[..2], "bit {bit}");
+    }
+}
