@@ -130,6 +130,14 @@ groups:
           summary: "{{ $labels.instance }} is not accepting envelopes: a disk is full"
           runbook: troubleshoot.md#intakepaused
 
+      - alert: DescriptorsLow
+        expr: process_open_fds{job="orderers"} / process_max_fds{job="orderers"} > 0.7
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is running out of file descriptors"
+          runbook: troubleshoot.md#descriptorslow
+
       - alert: NewKeyPending
         expr: ordain_new_key_pending == 1
         for: 30m
