@@ -117,6 +117,7 @@ fn run_all(seeds: impl Iterator<Item = u64>, coverage: &Coverage) -> usize {
 #[test]
 fn invariants_hold_and_every_call_and_message_is_exercised() {
     let coverage = Coverage::default();
+    regressions::exercise_rare_calls(&coverage);
     let more = (SHARE.end..COVERAGE_END).take_while(|_| coverage.missing().len() > NOT_SIMULATED.len());
     let received = run_all(SHARE.chain(more), &coverage);
     assert_eq!(

@@ -10,8 +10,12 @@ use super::plan::Event::{self, Member, MemberOutage, OrdererFault, Partner};
 use super::plan::{Feature, Plan, Setting};
 use super::{Coverage, Networks};
 
-/// Runs events, each after a delay in milliseconds, with several seeds for the partner's choices.
 fn run(is_bft: bool, events: &[(u64, Event)]) {
+    run_with(&Coverage::default(), is_bft, events);
+}
+
+/// Runs events, each after a delay in milliseconds, with several seeds for the partner's choices.
+fn run_with(coverage: &Coverage, is_bft: bool, events: &[(u64, Event)]) {
     let networks = Networks::create();
     for seed in 0..4 {
         let setting = Setting {
@@ -30,8 +34,23 @@ fn run(is_bft: bool, events: &[(u64, Event)]) {
             setting,
             rounds: vec![round.collect()],
         };
-        super::run(&networks, &Coverage::default(), &plan).unwrap_or_else(|failure| panic!("{failure}"));
+        super::run(&networks, coverage, &plan).unwrap_or_else(|failure| panic!("{failure}"));
     }
+}
+
+/// These calls succeed only in an order of events that few seeds draw.
+pub(super) fn exercise_rare_calls(coverage: &Coverage) {
+    let events = [
+        (0, Event::MemberEarns),
+        (0, Partner(Move::Open)),
+        (5000, Member(Action::UseModule)),
+        (0, Member(Action::Read)),
+        (2000, Partner(Move::Pay)),
+        (5000, OrdererFault(0, Fault::Refusing)),
+        (500, Member(Action::Transfer)),
+        (500, Member(Action::CancelOrder)),
+    ];
+    run_with(coverage, false, &events);
 }
 
 #[test]
