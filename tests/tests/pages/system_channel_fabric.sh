@@ -11,11 +11,11 @@ start_fabric() {
 
 settle() { until ordain status --once --json 2>&1 | grep '"verdict":"well"' | grep -qv '"lag":[1-9]'; do sleep 1; done; }
 
-# Fabric refuses a membership change until it knows which members are alive.
+# Fabric refuses a membership change until it knows which members are alive, and a leader may drop its own removal.
 in_all_channels() {
     for name in $CHANNELS; do
         until ordain config "$@" --channel "$name" --orderer "$THROUGH" --yes > change.log 2>&1; do
-            grep -q 'quorum loss' change.log || { cat change.log; return 1; }
+            grep -qE 'quorum loss|not committed' change.log || { cat change.log; return 1; }
             sleep 1
         done
     done
