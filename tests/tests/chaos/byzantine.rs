@@ -229,6 +229,11 @@ impl Run {
         let (started, mut member) = (Instant::now(), self.faulty_member());
         member.join(&channel, behaviour);
         self.load(&mut channel).await?;
+        if matches!(behaviour, Behaviour::Flood | Behaviour::Mutate(_)) {
+            self.nodes
+                .until("the member's flood", async || member.count("flood messages") > 0)
+                .await?;
+        }
         let (name, warm_up) = (channel.channel.clone(), started.elapsed());
         let rates = self
             .measure(&channel, window, baseline.map(|rate| rate * SHARE_MIN))

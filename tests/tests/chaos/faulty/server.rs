@@ -6,11 +6,12 @@ use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use prost::Message as _;
-use protos::envelope::Opened;
+use protos::idempotent::{Disposition, IdempotentRequest, IdempotentResponse, Position};
 use protos::wire::common::Status;
+use protos::wire::orderer::ClusterNodeServiceStepRequest;
 use protos::wire::orderer::cluster_node_service_step_request::Payload;
-use protos::wire::orderer::{BroadcastResponse, ClusterNodeServiceStepRequest};
 use protos::wire::smartbftprotos::Message;
+use protos::{BlockNumber, Height};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -24,6 +25,12 @@ use super::grpc::{self, Receiver};
 use super::replica::Input;
 use super::{Shared, source};
 
+const DISPOSITIONS: [Disposition; 4] = [
+    Disposition::Unsupported,
+    Disposition::Retry,
+    Disposition::Invalid,
+    Disposition::Unknown,
+];
 const WINDOW_BYTES: u32 = 16 << 20;
 const REFUSALS: [Status; 3] = [Status::BadRequest, Status::Forbidden, Status::ServiceUnavailable];
 
@@ -125,7 +132,8 @@ async fn step(mut requests: Receiver, shared: &Shared) -> Option<()> {
     }
 }
 
-/// Acknowledges envelopes that are in no block, refuses some that it keeps, and omits some responses.
+/// Invents positions and heights, refuses some envelopes that it keeps, and omits some responses. A plain client reads
+/// only the status.
 async fn broadcast(
     mut requests: Receiver,
     mut responses: SendStream<Bytes>,
@@ -133,18 +141,23 @@ async fn broadcast(
     mut rng: StdRng,
 ) -> Option<()> {
     loop {
-        let opened = Opened::open(requests.next().await?).ok()?;
+        let opened = IdempotentRequest::open(requests.next().await?).ok()?;
         let inbox = shared.inbox(&opened.channel_header.channel_id)?;
         inbox
             .send(Input::Request(opened.envelope.into_entry()))
             .await
             .ok()?;
-        let mut response = BroadcastResponse::default();
-        response.set_status(match rng.random_range(0..500) {
+        let number = rng.random::<u64>() >> rng.random_range(0..64);
+        let response = match rng.random_range(0..500) {
             0 => continue,
-            1 => *REFUSALS.choose(&mut rng)?,
-            _ => Status::Success,
-        });
+            1 => IdempotentResponse::new(
+                *DISPOSITIONS.choose(&mut rng)?,
+                *REFUSALS.choose(&mut rng)?,
+                String::new(),
+            ),
+            2..10 => IdempotentResponse::stale(Height(number), String::new()),
+            _ => IdempotentResponse::ordered(Position::new(BlockNumber(number), 0)),
+        };
         grpc::send(&mut responses, response.encode_to_vec().into()).await?;
     }
 }
