@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import warnings
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from pathlib import Path
@@ -94,7 +95,7 @@ def _validate(value: Any, schema: Any, name: str) -> None:
     if isinstance(value, dict):
         fields, prefix = {key.rstrip("?"): inner for key, inner in schema.items()}, name and f"{name}."
         if unknown := value.keys() - fields.keys():
-            raise ValueError(f"unknown field {prefix}{min(unknown)}; expected {', '.join(fields)}")
+            warnings.warn(f"ignoring unknown field {prefix}{min(unknown)} in the connection file", stacklevel=1)
         for key, inner in fields.items():
             if key in schema or value.get(key) is not None:
                 _validate(value.get(key), inner, prefix + key)

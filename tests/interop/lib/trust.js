@@ -225,7 +225,6 @@ test('invalid arguments are rejected', async () => {
 
 test('an invalid connection file names the field', () => {
   for (const [changes, message] of [
-    [{ TLS: {} }, /unknown field TLS/],
     [{ channel: 'My channel' }, /channel/],
     [{ orderers: ['127.0.0.1:1'] }, /must be an object/],
     [{ orderers: [{ address: '127.0.0.1' }] }, /HOST:PORT/],
@@ -234,6 +233,12 @@ test('an invalid connection file names the field', () => {
   ]) {
     assert.throws(() => clientWith(1, changes), { name: 'FileError', message });
   }
+});
+
+test('an unknown field causes only a warning', (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {});
+  clientWith(1, { TLS: {} }).close();
+  assert.match(warn.mock.calls[0].arguments[0], /unknown field TLS/);
 });
 
 test('status texts are those of the nodes', () => {

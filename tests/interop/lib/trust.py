@@ -261,7 +261,6 @@ class InterfaceTest(unittest.TestCase):
 
     def test_invalid_connection_file_names_the_field(self) -> None:
         for changes, expected in [
-            ({"TLS": {}}, "unknown field TLS"),
             ({"channel": "My channel"}, "channel"),
             ({"orderers": ["127.0.0.1:1"]}, "must be an object"),
             ({"orderers": [{"address": "127.0.0.1"}]}, "HOST:PORT"),
@@ -269,6 +268,10 @@ class InterfaceTest(unittest.TestCase):
             ({"genesis": __file__}, "not a genesis block"),
         ]:
             self.assertRaisesRegex(FileError, expected, client_with, **changes)
+
+    def test_unknown_field_causes_only_a_warning(self) -> None:
+        with self.assertWarnsRegex(UserWarning, "unknown field TLS"):
+            client_with(TLS={}).close()
 
     def test_errors_survive_pickling(self) -> None:
         for error in (UnknownOutcomeError("abc", "no response"), RefusedError("no", status=403)):
