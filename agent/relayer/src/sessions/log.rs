@@ -5,7 +5,7 @@
 //! ```
 //!
 //! An incomplete last record, left by a crash, is truncated when the file is opened. A corrupt record is skipped by
-//! scanning for the next mark. Content that imitates a record header is refused, so the scan finds only real records.
+//! scanning for the next mark. Content that contains a valid record is refused, so that the scan cannot find it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
@@ -83,9 +83,9 @@ impl Log {
         for part in [&MARK[..], &length, &checksum.to_be_bytes()].iter().chain(parts) {
             self.waiting.extend_from_slice(part);
         }
-        if has_inner_header(&self.waiting[start..]) {
+        if has_inner_record(&self.waiting[start..]) {
             self.waiting.truncate(start);
-            return Err(io::Error::other("the content imitates a record header"));
+            return Err(io::Error::other("the content imitates a record"));
         }
         Ok(())
     }
@@ -134,10 +134,9 @@ fn length(head: &[u8]) -> Option<usize> {
     (length <= CONTENT_BYTES_MAX).then_some(length)
 }
 
-/// Whether a header starts inside `record`. It may end in the mark of the next record.
-fn has_inner_header(record: &[u8]) -> bool {
-    let mut marks = (1..record.len()).filter(|at| record[*at] == MARK[0]);
-    marks.any(|at| length(&[&record[at..], &MARK].concat()).is_some())
+/// A mere header or an empty record is harmless, and occurs by chance where a number follows a hash.
+fn has_inner_record(record: &[u8]) -> bool {
+    (1..record.len()).any(|at| whole(&record[at..]).is_some_and(|content| !content.is_empty()))
 }
 
 /// Returns the content of the record at the start of `bytes`, if it is complete and valid.
@@ -259,10 +258,10 @@ mod tests {
         let mut log = Log::open(&path, |_, _| {}).unwrap();
         log.append(&[b"first"]).unwrap();
         assert!(log.append(&[b"before", &inner, b"after"]).is_err());
-        assert!(log.append(&[&MARK, &[0; 3]]).is_err());
-        log.append(&[&MARK]).unwrap();
+        let hash_and_weight = [&[7; 28][..], &MARK, &5_u64.to_be_bytes()].concat();
+        log.append(&[&hash_and_weight]).unwrap();
         log.sync().unwrap();
-        assert_eq!(contents(&path), [&b"first"[..], &MARK]);
+        assert_eq!(contents(&path), [b"first".to_vec(), hash_and_weight]);
     }
 
     #[test]
