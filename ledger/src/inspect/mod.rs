@@ -206,6 +206,11 @@ impl Inspection {
             block: self.expected,
             fault,
         };
+        if self.expected.0 >= self.known_durable.0 && fault != RecordFault::Short {
+            // A short record may be a running node's write, which has finished by now.
+            let proven = self.search(&current).durable_height(current.start(self.expected));
+            self.known_durable = self.known_durable.max(proven);
+        }
         let next = self.next_head(&current);
         let end = next.map_or(current.len, |(offset, _)| offset);
         let bytes = end - current.offset;
@@ -228,6 +233,13 @@ impl Inspection {
             && !reaches_end(&*current.file, current.start(self.expected), current.len)
     }
 
+    fn search<'a>(&'a self, current: &'a OpenSegment) -> RecordSearch<'a> {
+        RecordSearch {
+            folder: &*self.folder,
+            file: &*current.file,
+        }
+    }
+
     /// Finds the next intact head after an unreadable record.
     fn next_head(&self, current: &OpenSegment) -> Option<(u64, Head)> {
         let file = &*current.file;
@@ -236,11 +248,9 @@ impl Inspection {
             .get(self.entered)
             .copied()
             .map(RecordStart::segment_start);
-        let search = RecordSearch {
-            folder: &*self.folder,
-            file,
-        };
-        let next = search.resume_after(current.start(self.expected), next_file)?;
+        let next = self
+            .search(current)
+            .resume_after(current.start(self.expected), next_file)?;
         let head = head_at(file, next).ok()?;
         (next.offset < current.len).then_some((next.offset, head))
     }

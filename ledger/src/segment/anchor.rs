@@ -29,9 +29,12 @@ pub(crate) fn write(
     file.write_at(0, &[position.as_flattened(), block.hash()])
 }
 
-/// Ledgers of Ordain up to 0.2.0 have no anchor until their next block.
+/// Ledgers of Ordain up to 0.2.0 have no anchor until their next block, and a power failure can leave it empty.
 pub(crate) fn exists(folder: &dyn Directory) -> bool {
-    folder.open(NAME).is_ok()
+    folder
+        .open(NAME)
+        .and_then(|file| file.len())
+        .is_ok_and(|len| len > 0)
 }
 
 /// Returns the anchored record if `file` has it after the `unreadable` one.

@@ -2,10 +2,10 @@
 
 use protos::{BlockNumber, Height};
 
+use super::RecordStart;
 use super::record::RecordFault;
 use super::recover::{CorruptRecord, RecoverError, RecoveryScan};
-use super::search::{RecordSearch, following, head_at};
-use super::{RecordStart, anchor};
+use super::search::RecordSearch;
 use crate::disk::File;
 
 /// Maximum number of consecutive missing blocks: the content of ten full segment files of tiny blocks.
@@ -86,16 +86,9 @@ impl RecoveryScan<'_> {
         }
     }
 
-    /// Returns the highest durable height that the reachable records after a fault prove.
     pub(super) fn known_by_later_records(&self, file: &dyn File) -> Height {
-        let heads = following(file, self.at.start()).filter_map(|start| head_at(file, start).ok());
-        let heads = heads.filter(|head| head.durable.0 <= head.number.0);
-        let anchored = anchor::after(self.folder, file, self.at.start()).map(|start| Height(start.number.0));
-        heads
-            .map(|head| head.durable)
-            .chain(anchored)
-            .max()
-            .unwrap_or(Height::EMPTY)
+        let folder = self.folder;
+        RecordSearch { folder, file }.durable_height(self.at.start())
     }
 
     fn corruption(&self, fault: RecordFault) -> CorruptRecord {

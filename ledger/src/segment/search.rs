@@ -12,9 +12,9 @@
 
 use bytes::Bytes;
 use prost::Message;
-use protos::BlockNumber;
 use protos::block::{self, header_hash};
 use protos::wire::common::{Block, BlockHeader};
+use protos::{BlockNumber, Height};
 
 use super::record::{HEAD_BYTES, Head, RecordFault};
 use super::recover::{ReadFault, read_head};
@@ -74,6 +74,18 @@ impl RecordSearch<'_> {
                 .filter(|start| start.number > unreadable.number);
             later.find_map(|trusted| self.link_back(unreadable, trusted))
         })
+    }
+
+    /// Returns the highest durable height that the reachable records after the `unreadable` one prove.
+    pub(crate) fn durable_height(self, unreadable: RecordStart) -> Height {
+        let heads = following(self.file, unreadable).filter_map(|start| head_at(self.file, start).ok());
+        let heads = heads.filter(|head| head.durable.0 <= head.number.0);
+        let anchored = anchor::after(self.folder, self.file, unreadable).map(|start| Height(start.number.0));
+        heads
+            .map(|head| head.durable)
+            .chain(anchored)
+            .max()
+            .unwrap_or(Height::EMPTY)
     }
 
     /// Follows previous hashes from `trusted` towards `unreadable`, and returns the earliest record in this file.

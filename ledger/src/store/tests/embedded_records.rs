@@ -192,3 +192,17 @@ fn corrupt_anchor_does_not_affect_a_torn_tail() {
         assert_eq!(read_all(&open(&disk)), blocks[..2], "bit {bit}");
     }
 }
+
+#[test]
+fn node_and_tools_report_corruption_in_the_last_synced_group() {
+    let disk = SimDisk::new(1);
+    let mut store = open(&disk);
+    append_all(&mut store, &chain(3));
+    store.sync().unwrap();
+    erase(&disk, &location_of(&store, 1), 29);
+    drop(store);
+    let mut inspection = crate::Inspection::open(disk.root().folder("one").unwrap()).unwrap();
+    assert_eq!(inspection.by_ref().count(), 3);
+    assert_eq!(inspection.known_durable(), Height(2));
+    assert_eq!(open(&disk).recovery().damaged.len(), 1);
+}
