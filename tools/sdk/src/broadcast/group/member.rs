@@ -164,10 +164,11 @@ impl Member {
     /// Handles a rejected envelope. The orderer has not read the subsequent ones.
     async fn refused(&mut self, index: u64, status: i32, info: String) {
         self.next = index + 1;
-        if Condition::from_info(&info) == Condition::AlreadySubmitted {
+        let is_passing = status == Status::ServiceUnavailable as i32;
+        // Other rejections can quote any text from the envelope.
+        if is_passing && Condition::from_info(&info) == Condition::AlreadySubmitted {
             return self.vote(index, DeliveryState::Accepted).await;
         }
-        let is_passing = status == Status::ServiceUnavailable as i32;
         let response = BroadcastResponse { status, info };
         self.vote(index, DeliveryState::Failed(NonAcceptance::Refused(response)))
             .await;
