@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the examples/python and examples/node packages: transactions submitted while nodes are killed appear in the
+# Tests the clients/python and clients/node packages: transactions submitted while nodes are killed appear in the
 # chain exactly once, with the IDs reported in advance.
 source lib/check.sh
 
@@ -28,11 +28,14 @@ python=$(dirname "$(lib/build.sh python)")
 node=$(dirname "$(lib/build.sh node)")
 works "block verification in Python" "$python/python" lib/trust.py
 works "block verification in Node.js" env NODE_PATH="$node/node_modules" node lib/trust.js
+works "proofs in both packages" env NODE_PATH="$node/node_modules" "$python/python" lib/proofs.py
 read -ra port <<<"$(node lib/free-ports.js 3)"
 works "a network" "$INTEROP_ORDAIN" network init "$network" \
     --nodes "127.0.0.1:${port[0]},127.0.0.1:${port[1]},127.0.0.1:${port[2]}"
 for number in 1 2 3; do start "$number"; done
 works "the join" timeout 30 bash -c "until '$INTEROP_ORDAIN' channel join -c '$network/connection.json'; do sleep 0.2; done"
+# Keeps submissions in flight while the nodes are killed.
+works "slow blocks" "$INTEROP_ORDAIN" config set-batch --timeout 2s --yes -c "$network/connection.json"
 
 "$python/python" lib/clients.py "$network/connection.json" $count \
     >"$network/python.log" 2>&1 &

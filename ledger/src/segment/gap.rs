@@ -5,7 +5,7 @@ use protos::{BlockNumber, Height};
 use super::RecordStart;
 use super::record::RecordFault;
 use super::recover::{CorruptRecord, RecoverError, RecoveryScan};
-use super::search::{RecordSearch, following, head_at};
+use super::search::RecordSearch;
 use crate::disk::File;
 
 /// Maximum number of consecutive missing blocks: the content of ten full segment files of tiny blocks.
@@ -86,11 +86,9 @@ impl RecoveryScan<'_> {
         }
     }
 
-    /// Returns the highest durable height stored in the reachable records after a fault.
     pub(super) fn known_by_later_records(&self, file: &dyn File) -> Height {
-        let heads = following(file, self.at.start()).filter_map(|start| head_at(file, start).ok());
-        let heads = heads.filter(|head| head.durable.0 <= head.number.0);
-        heads.map(|head| head.durable).max().unwrap_or(Height::EMPTY)
+        let folder = self.folder;
+        RecordSearch { folder, file }.durable_height(self.at.start())
     }
 
     fn corruption(&self, fault: RecordFault) -> CorruptRecord {

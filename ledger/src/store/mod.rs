@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use protos::block::Hash;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
-use crate::disk::Directory;
+use crate::disk::{Directory, is_out_of_descriptors};
 use crate::index::Index;
 use crate::locator::RecordLocator;
 use crate::reader::{BlockReader, Shared};
@@ -144,7 +144,7 @@ impl BlockStore {
     ///
     /// # Errors
     /// - [`AppendError::NotNext`], [`AppendError::BrokenLink`], [`AppendError::TooLarge`]: nothing was written.
-    /// - [`WriteError::DiskFull`]: retry from [`next_number`](Self::next_number) once there is free space.
+    /// - [`WriteError::DiskFull`], [`WriteError::OutOfDescriptors`]: retry from [`next_number`](Self::next_number).
     /// - [`WriteError::Disk`]: the outcome is unknown, and the store accepts no more blocks until it is reopened.
     pub fn append(&mut self, block: &SealedBlock) -> Result<(), AppendError> {
         self.check_poison()?;
@@ -239,10 +239,12 @@ impl BlockStore {
             .unsynced
             .partition_point(|(block, _)| block.number().0 < durable.0);
         let shown: Vec<_> = self.unsynced.drain(..count).collect();
-        let Some((tip, _)) = shown.last() else {
+        let Some((tip, location)) = shown.last() else {
             return;
         };
         self.durable_tip = Some(*tip.hash());
+        // After a failure, an earlier anchor remains.
+        let _ = segment::anchor::write(&*self.folder, tip, location);
         let begins_next_file =
             |location: &RecordLocation| location.offset == 0 && location.segment != BlockNumber::GENESIS;
         let rolled = shown.iter().any(|(_, location)| begins_next_file(location));
@@ -285,6 +287,9 @@ impl BlockStore {
         let next = self.writer.next();
         self.unsynced.retain(|(block, _)| block.number() < next);
         self.publish_durable();
+        if is_out_of_descriptors(&source) {
+            return WriteError::OutOfDescriptors { file, source };
+        }
         WriteError::DiskFull { file, source }
     }
 }

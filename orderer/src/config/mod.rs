@@ -102,6 +102,8 @@ pub struct General {
     pub connection_timeout: Duration,
     /// Largest gRPC message, in bytes. Default 100 MiB.
     pub recv_bytes_max: usize,
+    /// A config block of the system channel. Set only under `BootstrapMethod: file`.
+    pub bootstrap_file: Option<PathBuf>,
     /// Folder with this node's certificate and key. Default `msp` beside the file.
     pub local_msp_dir: PathBuf,
     /// MSP id of this node's organisation. Default `SampleOrg`.
@@ -262,6 +264,10 @@ impl Config {
     pub fn parse(file: &Path, text: &str, environment: &Environment) -> Result<Self, ConfigError> {
         let values = keys::TABLE.read(file, text, environment)?;
         let invalid = |problems| SettingsError::invalid(file, problems).into();
-        assemble::config(file, &values).map_err(invalid)
+        // Not a key of the file, which earlier versions would reject after a rollback.
+        let is_firewalled = environment
+            .get("ORDAIN_OPERATIONS_FIREWALLED")
+            .is_some_and(|value| value == "true");
+        assemble::config(file, &values, is_firewalled).map_err(invalid)
     }
 }

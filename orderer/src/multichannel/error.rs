@@ -8,6 +8,7 @@ use consensus::{HandleChainError, MetadataError, NotAvailable};
 use ledger::ReadError;
 use ledger::archive::ArchiveError;
 use ledger::index::IndexError;
+use protos::status::CHANNEL_EXISTS;
 use protos::{BlockNumber, ChannelId, block};
 
 use super::cluster_services::NoClusterIdentity;
@@ -24,8 +25,10 @@ pub enum JoinError {
     #[error("cannot join: {0}")]
     Refused(#[source] Cause),
     /// The channel already exists on this node.
-    #[error("cannot join: channel already exists")]
+    #[error("cannot join: {CHANNEL_EXISTS}")]
     AlreadyExists,
+    #[error("cannot join: system channel exists")]
+    SystemChannelExists,
     /// A channel of that name is being removed.
     #[error("cannot join: channel pending removal")]
     PendingRemoval,
@@ -84,6 +87,10 @@ pub enum UpdateError {
 pub enum RemoveError {
     #[error("cannot remove: channel does not exist")]
     NoChannel,
+    #[error("cannot remove: system channel exists")]
+    SystemChannelExists,
+    #[error("cannot remove: the system channel uses solo; run ordain config migrate-to-raft first")]
+    SoloSystemChannel,
     /// The channel is already being removed.
     #[error("cannot remove: channel pending removal")]
     Pending,
@@ -117,7 +124,9 @@ pub enum RoleError {
     Identity(#[from] NoClusterIdentity),
     #[error(transparent)]
     Capabilities(#[from] UnsupportedCapabilities),
-    #[error("config contains consortiums: system channel not supported")]
+    #[error(
+        "config contains consortiums: system channel not supported without General.BootstrapMethod: file"
+    )]
     SystemChannel,
     #[error(transparent)]
     Type(#[from] NotAvailable),

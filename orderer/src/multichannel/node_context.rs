@@ -8,7 +8,9 @@ use tokio::sync::watch;
 
 use super::cluster_services::{ClusterServices, Standalone};
 use super::damaged_blocks::RepairSignal;
+use super::descriptors::Descriptors;
 use super::disk_space::DiskSpace;
+use super::manager::system::SystemChannel;
 use super::proposals::ProposalChecks;
 use super::refused::Reports;
 use super::retention::Retention;
@@ -33,6 +35,7 @@ pub struct NodeContext {
     pub proposals: ProposalChecks,
     /// Free space in the data folder.
     pub space: DiskSpace,
+    pub descriptors: Descriptors,
     /// Where refused configs are reported.
     pub reports: Reports,
     /// Counts config activations across all channels.
@@ -46,6 +49,7 @@ pub struct NodeContext {
     /// Signals that a block is unreadable.
     pub repair_signal: RepairSignal,
     pub retention: Arc<Retention>,
+    pub system: Arc<SystemChannel>,
     pub metrics: Arc<Metrics>,
     /// Exports traces, if that is enabled.
     pub telemetry: Option<Telemetry>,
@@ -66,6 +70,7 @@ impl NodeContext {
             signatures: Arc::default(),
             proposals: ProposalChecks::default(),
             space: DiskSpace::default(),
+            descriptors: Descriptors::default(),
             reports,
             configs: watch::Sender::new(0),
             tls_key_changes: watch::Sender::new(()),
@@ -74,6 +79,7 @@ impl NodeContext {
             cluster: Arc::new(Standalone::default()),
             repair_signal: RepairSignal::default(),
             retention: Retention::new(None, None),
+            system: Arc::default(),
             metrics: Arc::default(),
             telemetry: None,
         }

@@ -7,6 +7,10 @@ use configtx::maintenance::MaintenanceError;
 use consensus::MetadataError;
 use protos::ChannelId;
 use protos::envelope::OpenError;
+use protos::status::{
+    CONFIG_REFUSED, ENVELOPE_TOO_LARGE, IDENTITY_EXPIRED, LIVENESS_UNKNOWN, MAINTENANCE, NO_CHANNEL,
+    ONLY_TRANSACTIONS,
+};
 use protos::wire::common::{HeaderType, Status};
 
 use super::config_update::UpdateRefusal;
@@ -18,13 +22,19 @@ pub enum ProcessError {
     #[error("could not determine channel ID: {0}")]
     Unreadable(OpenError),
     /// This node does not order for the channel.
-    #[error("channel does not exist")]
+    #[error("{NO_CHANNEL}")]
     UnknownChannel,
+    /// Replaces `UnknownChannel` on a node with a system channel.
+    #[error("{NO_CHANNEL}")]
+    NotCreated,
+    /// A request to create a channel is invalid.
+    #[error(transparent)]
+    Creation(Arc<dyn std::error::Error + Send + Sync>),
     /// The channel exists, but cannot order now.
     #[error("{reason}")]
     Unavailable { reason: String },
     /// A membership change cannot be validated yet.
-    #[error("it is not known yet which consenters are alive: the leader has not reported them to this node")]
+    #[error("it is {LIVENESS_UNKNOWN}: the leader has not reported them to this node")]
     MembersUnknown,
     /// A CONFIG envelope, which only orderers may create.
     #[error("message is of type that cannot be processed directly")]
@@ -33,11 +43,11 @@ pub enum ProcessError {
     #[error("message is of type that is no longer supported")]
     NoLongerSupported,
     /// Only config updates are allowed.
-    #[error("normal transactions are rejected: maintenance mode")]
+    #[error("{MAINTENANCE}: maintenance mode")]
     Maintenance,
     /// The channel's consensus type does not order this message type.
     #[error(
-        "message is of type {found}, and channels of consensus type {consensus} order endorser transactions (type {}) only",
+        "message is of type {found}, and channels of consensus type {consensus} {ONLY_TRANSACTIONS} (type {}) only",
         HeaderType::EndorserTransaction as i32
     )]
     Kind {
@@ -47,7 +57,7 @@ pub enum ProcessError {
     },
     #[error("message was empty")]
     Empty,
-    #[error("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes")]
+    #[error("message payload is {bytes} bytes and {ENVELOPE_TOO_LARGE} {bytes_max} bytes")]
     TooLarge {
         /// Total size of the payload, signature and unknown fields.
         bytes: usize,
@@ -55,7 +65,7 @@ pub enum ProcessError {
         bytes_max: usize,
     },
     /// The signer's certificate has expired.
-    #[error("broadcast client identity expired")]
+    #[error("{IDENTITY_EXPIRED}")]
     Expired,
     /// The signature header cannot be decoded.
     #[error("could not convert message to signed data: {0}")]
@@ -89,7 +99,7 @@ pub enum ProcessError {
     )]
     MaintenanceStep(MaintenanceError),
     /// The consenter rejects the config.
-    #[error("consensus refuses the config: {0}")]
+    #[error("{CONFIG_REFUSED}: {0}")]
     Consensus(MetadataError),
     /// A config envelope lacks the update from which it was created.
     #[error("config envelope has no last update")]
@@ -117,11 +127,13 @@ impl ProcessError {
         match self {
             Self::InitialChecks(error) | Self::FinalChecks(error) => error.status(),
             Self::Denied { .. } => Status::Forbidden,
+            Self::NotCreated => Status::NotFound,
             Self::Maintenance | Self::Unavailable { .. } | Self::MembersUnknown | Self::Consensus(_) => {
                 Status::ServiceUnavailable
             }
             Self::Unreadable(_)
             | Self::UnknownChannel
+            | Self::Creation(_)
             | Self::NotDirect
             | Self::NoLongerSupported
             | Self::Kind { .. }
@@ -145,7 +157,7 @@ impl ProcessError {
         match self {
             Self::InitialChecks(error) | Self::FinalChecks(error) => error.reason(),
             Self::Unreadable(_) => "unreadable",
-            Self::UnknownChannel => "unknown_channel",
+            Self::UnknownChannel | Self::NotCreated => "unknown_channel",
             Self::Unavailable { .. } | Self::MembersUnknown => "unavailable",
             Self::NotDirect => "not_direct",
             Self::NoLongerSupported => "no_longer_supported",
@@ -157,7 +169,7 @@ impl ProcessError {
             Self::SignatureHeader(_) => "signature_header",
             Self::NoPolicy { .. } => "no_policy",
             Self::Denied { .. } => "denied",
-            Self::ConfigUpdate { .. } => "config_update",
+            Self::ConfigUpdate { .. } | Self::Creation(_) => "config_update",
             Self::MaintenanceStep(_) => "maintenance_step",
             Self::Consensus(_) => "consensus",
             Self::NoLastUpdate => "no_last_update",

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use http_server::descriptors::DescriptorShare;
 use http_server::guarded::ClientLimits;
 use http_server::http1;
 use http_server::http2::{self, Http2, Serve};
+use settings::Limits;
 use supervisor::Task;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -14,7 +16,9 @@ use tokio_util::task::TaskTracker;
 use tonic_health::server::HealthReporter;
 
 use super::RunError;
+use super::consenter_keys::ConsenterKeys;
 use super::key_rotation::KeyRotation;
+use super::open_files::http_limits;
 use super::routes::{ClusterRoutes, Routes};
 use crate::api::admin::{self, Participation};
 use crate::api::broadcast::Broadcast;
@@ -31,6 +35,9 @@ use crate::multichannel::intake::Intake;
 use crate::tasks::Tasks;
 use crate::telemetry::Telemetry;
 use crate::tls::{self, Acceptor, Bounds, Incoming, OwnPair, OwnPairs, TlsError};
+
+/// The name of the listener for clients.
+const GENERAL: &str = "general";
 
 pub(super) struct RunningListener {
     pub(super) name: &'static str,
@@ -81,9 +88,10 @@ pub(super) async fn start_grpc(
         throttle: throttle(general, &manager.node().metrics),
     };
     let deliver = deliver(config, manager, general.tls.as_ref(), &front);
-    let routes = Routes::new(broadcast, deliver, step, front.health);
+    let consenters = ConsenterKeys::new(Arc::clone(manager));
+    let routes = Routes::new(broadcast, deliver, step, consenters, front.health);
     let tls = general.tls.as_ref().zip(front.own.general);
-    let endpoint = ("general", &general.listen, tls);
+    let endpoint = (GENERAL, &general.listen, tls);
     start_http2(config, &manager.node().metrics, endpoint, routes, front.stop).await
 }
 
@@ -158,7 +166,7 @@ pub(super) async fn start_cluster(
 pub(super) fn own_pairs(general: &General) -> Result<OwnPairs, RunError> {
     let cluster = general.cluster.listener.as_ref();
     let listeners = [
-        ("general", general.tls.as_ref()),
+        (GENERAL, general.tls.as_ref()),
         ("cluster", cluster.map(|listener| &listener.tls)),
     ];
     for (listener, tls) in listeners {
@@ -186,7 +194,7 @@ async fn start_http2(
     let general = &config.general;
     let acceptor = Acceptor::for_grpc_showing(tls, general.connection_timeout)
         .map_err(|source| tls_error(name, source))?;
-    let incoming = listen(name, at, acceptor.clone(), bounds(name, general, metrics)).await?;
+    let incoming = listen(name, at, acceptor.clone(), bounds(name, &general.limits, metrics)).await?;
     let settings = Http2 {
         keepalive: general.keepalive.clone(),
         streams_max: general.limits.streams_per_connection,
@@ -221,7 +229,11 @@ pub(super) async fn start_admin(
     let timeout = config.general.connection_timeout;
     let acceptor = Acceptor::for_http(config.admin.tls.as_ref(), timeout)
         .map_err(|source| tls_error(listener, source))?;
-    let bounds = bounds(listener, &config.general, &manager.node().metrics);
+    let bounds = bounds(
+        listener,
+        &http_limits(config.general.limits),
+        &manager.node().metrics,
+    );
     let incoming = listen(listener, &config.admin.listen, acceptor.clone(), bounds).await?;
     let registrar = Arc::new(Participation(Arc::clone(manager)));
     let router = admin::router(registrar, config.participation.request_body_bytes_max);
@@ -237,8 +249,12 @@ pub(super) async fn start_admin(
     })
 }
 
-fn bounds(listener: &'static str, general: &General, metrics: &Metrics) -> Bounds {
-    Bounds::from_limits(&general.limits, refused(metrics, listener, "too_many"))
+fn bounds(listener: &'static str, limits: &Limits, metrics: &Metrics) -> Bounds {
+    let mut bounds = Bounds::from_limits(limits, refused(metrics, listener, "too_many"));
+    if listener == GENERAL {
+        bounds.descriptors = DescriptorShare::Clients;
+    }
+    bounds
 }
 
 /// Returns a counter for `listener`'s connections that are refused or closed for the given reason.

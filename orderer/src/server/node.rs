@@ -30,6 +30,7 @@ use crate::metrics::{Metrics, statsd};
 use crate::multichannel::NodeContext;
 use crate::multichannel::consenters::NodeConsenters;
 use crate::multichannel::manager::Manager;
+use crate::multichannel::manager::system::SystemChannel;
 use crate::multichannel::refused::Reports;
 use crate::multichannel::repair;
 use crate::multichannel::retention::{self, Retention};
@@ -99,7 +100,7 @@ impl Node {
         let NodeConsenters {
             table,
             log_needs_restart,
-        } = NodeConsenters::open(config, &metrics, serving.subscribe()).map_err(RunError::LogDiskFull)?;
+        } = NodeConsenters::open(config, &metrics, serving.subscribe()).map_err(RunError::LogShortage)?;
         let consenters = Arc::new(table);
         let puller = Arc::new(puller.with_consenters(Arc::clone(&consenters)));
         let network = PeerNetwork {
@@ -113,6 +114,7 @@ impl Node {
             consenters,
         };
         let manager = Arc::new(open_manager(config, identity, network, common)?);
+        manager.start_creating().await;
         let (stopping, stopping_seen) = watch::channel(false);
         let stop = CancellationToken::new();
         let health = HealthReporter::new();
@@ -286,6 +288,7 @@ fn start_maintenance(config: &Config, manager: &Arc<Manager>, own: OwnPairs) {
     expiry::start(config, manager, own);
     disk_guard::start(config, manager);
     write_monitor::start(manager);
+    manager.start_reopening();
     repair::start(manager, config.ledger.check_rate);
     retention::start(manager, config.ledger.check_rate);
 }
@@ -307,6 +310,7 @@ fn open_manager(
         sign_when_refused: config.general.authentication.sign_when_refused,
         cut_when_idle: config.general.cut_when_idle,
         cluster: Arc::new(network),
+        system: Arc::new(SystemChannel::new(config.general.bootstrap_file.clone())),
         metrics: common.metrics,
         telemetry: common.telemetry,
         ..NodeContext::standalone(identity, reports, common.consenters)

@@ -17,6 +17,7 @@
 //! | `hung_disk` | disk syncs that do not return |
 //! | `signers` | signing identities that the channel refuses |
 //! | `options` | changed Raft options |
+//! | `proofs` | offline proofs across config changes, new keys, a migration and pruning |
 //! | `pruned` | pruning, with and without archives |
 //! | `corrupt_log` | corrupt Raft logs |
 //! | `random_damage` | random corruption of a member's files |
@@ -29,6 +30,7 @@
 //! | `channels` | removing and recreating channels, crashes during joins and removals |
 //! | `many` | 500 channels |
 //! | `migration` | migration from Raft to BFT |
+//! | `shortages` | no file descriptors, no memory |
 //! | `shutdown` | graceful shutdown |
 //! | `listeners` | separate cluster and client listeners |
 //! | `refused` | invalid cluster messages |
@@ -38,6 +40,7 @@
 //! | `renewal` | certificates of all nodes renewed with new keys |
 //! | `rotation` | certificate renewal with `ordain config rotate` |
 //! | `failover` | `ordain` with a connection file whose first node is down or crashes |
+//! | `idempotent` | resent envelopes during pauses, partitions, restarts and pruning |
 //! | `sdk` | an application written with the crate `sdk`, on nodes that are killed |
 //!
 //! Four long cases run only when a filter selects them: `10_000`, `500`, `any_damaged`. Network partitions and slow
@@ -57,12 +60,14 @@ mod cutting;
 mod failover;
 mod faults;
 mod hung_disk;
+mod idempotent;
 mod listeners;
 mod log_texts;
 mod many;
 mod membership;
 mod migration;
 mod options;
+mod proofs;
 mod pruned;
 mod quorum;
 mod random_damage;
@@ -72,6 +77,7 @@ mod renewal;
 mod restarts;
 mod rotation;
 mod sdk;
+mod shortages;
 mod shutdown;
 mod signers;
 mod tool_compatibility;
@@ -100,7 +106,11 @@ fn main() -> ExitCode {
         bft_fabric::mixed_cluster_rotates_leader_as_each_is_killed,
         bft_fabric::mixed_cluster_removes_and_readds_members_under_load,
         bft_fabric::mixed_cluster_migrates_from_raft_to_bft,
+        proofs::proofs_of_other_orderers_contain_the_whole_block,
+        idempotent::mixed_raft_group_gives_receipts_under_either_leader,
+        idempotent::mixed_bft_group_gives_receipts_under_either_leader,
         behind::snapshots_are_exchanged_with_fabric,
+        copied::wiped_member_elects_another_program_after_allow_vote,
         pruned::fabrics_orderer_catches_up_past_pruned_members,
         bft_fabric::stopped_fabric_channel_resumes_on_ordain_nodes,
     ];
@@ -171,11 +181,26 @@ fn main() -> ExitCode {
         pruned::absent_member_delays_pruning_and_is_reported,
         archive::unmounted_archive_stops_pruning_until_it_returns,
         archive::gap_stops_only_pruning_until_it_is_accepted,
+        archive::lost_archive_is_rebuilt_with_one_command,
+        archive::idle_archive_is_not_listed,
         archive::lost_and_corrupt_objects_are_restored_from_another_node,
         pruned::last_copy_is_pruned_only_on_operator_confirmation,
+        shortages::solo_resumes_after_descriptor_shortage,
+        shortages::raft_resumes_after_descriptor_shortage,
+        shortages::bft_resumes_after_descriptor_shortage,
+        shortages::solo_orders_despite_leaked_connections,
+        shortages::raft_orders_despite_leaked_connections,
+        shortages::bft_orders_despite_leaked_connections,
+        shortages::solo_loses_nothing_when_memory_runs_out,
+        shortages::raft_loses_nothing_when_memory_runs_out,
+        shortages::bft_loses_nothing_when_memory_runs_out,
+        shortages::member_that_calls_before_its_address_works_is_reconnected,
         hung_disk::raft_leader_with_hung_log_hands_over,
         hung_disk::raft_leader_with_hung_ledger_hands_over,
         hung_disk::bft_leader_with_hung_log_is_not_ready,
+        proofs::proofs_survive_archiving_new_keys_and_migration,
+        proofs::proof_comes_from_the_member_that_has_not_pruned,
+        proofs::shared_transaction_id_proves_its_first_use,
         options::changed_raft_options_apply_without_a_restart,
         signers::refused_member_votes_but_writes_no_block,
         signers::one_accepted_identity_repairs_channel_that_refuses_all,
@@ -249,6 +274,14 @@ fn main() -> ExitCode {
         rotation::bft_rotation_restarts_only_for_enrolment_keys,
         failover::every_command_fails_over_and_reports_it,
         failover::submission_to_unresponsive_node_times_out,
+        idempotent::raft_submissions_survive_outage_of_paused_node,
+        idempotent::raft_submissions_survive_outage_of_partitioned_leader,
+        idempotent::bft_submissions_survive_outage_of_paused_node,
+        idempotent::bft_submissions_survive_outage_of_partitioned_leader,
+        idempotent::solo_copies_share_a_position_across_restarts,
+        idempotent::raft_copies_share_a_position_across_restarts,
+        idempotent::bft_copies_share_a_position_across_restarts,
+        idempotent::copy_older_than_the_unpruned_blocks_is_not_ordered,
         sdk::submissions_are_ordered_and_read_once_despite_killed_nodes,
     ];
     suite.run(&[&long[..], &cases, &with_fabric].concat())

@@ -1,19 +1,24 @@
 //! `ordain find`
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use client::ConnectionFile;
 use client::deliver::{DeliverError, DeliverService};
 use sdk::blocks::BlockSource;
 use serde::Serialize;
+use tokio::time::timeout;
 use transaction_index::{
-    BlockSummary, FillError, IdPrefix, Location, Lookup, TransactionIndex, catch_up, open_for,
+    BlockSummary, FillError, IdPrefix, Location, Lookup, TransactionIndex, catch_up, first_served, open_for,
 };
 
 use super::connect::{ReadArgs, Wait, choose, lenient_client};
 use super::{Failure, output};
 
+/// How long a silent node may delay the result that an id is missing.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 
 /// Find the block that contains a transaction.
@@ -50,10 +55,7 @@ struct SearchHit {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (file, service) = self.read.resolve()?;
-        let source = BlockSource::new(&file.targets()?, file.signer()?, service);
-        choose(&source).await?;
-        let folder = self.cache.unwrap_or_else(transaction_index::default_folder);
-        let location = search(&source, &folder, &self.id).await?;
+        let location = locate(&file, service, self.cache, &self.id).await?;
         if service == DeliverService::Orderer {
             let confirmed = confirm(&file, location, &self.id);
             Wait::default()
@@ -69,6 +71,23 @@ impl Args {
             None => format!("block {block}"),
         })
     }
+}
+
+/// Returns the position that one node reports for `id`, without verifying it.
+pub(super) async fn locate(
+    file: &ConnectionFile,
+    service: DeliverService,
+    cache: Option<PathBuf>,
+    id: &IdPrefix,
+) -> Result<Location, Failure> {
+    let source = BlockSource::new(&file.targets()?, file.signer()?, service);
+    choose(&source).await?;
+    search(
+        &source,
+        &cache.unwrap_or_else(transaction_index::default_folder),
+        id,
+    )
+    .await
 }
 
 /// On a BFT channel, checks a search result against the verified block, because the index is built from the unverified
@@ -126,15 +145,60 @@ async fn update(source: &BlockSource, folder: &Path) -> Result<(Arc<TransactionI
 
 /// Updates the index first: the chain may have been replaced, and a new block may make a prefix ambiguous.
 async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Location, Failure> {
-    let (index, height) = update(source, folder).await?;
-    match index.find_prefix(id, height)? {
-        Lookup::Unique(location) => Ok(location),
-        Lookup::Ambiguous => {
-            Err(Failure::new(format!("several ids start with {id}")).hint("specify a longer prefix"))
+    let mut candidates = source.nodes_from(source.preferred());
+    loop {
+        let (index, height) = update(source, folder).await?;
+        match index.find_prefix(id, height)? {
+            Lookup::Unique(location) => return Ok(location),
+            Lookup::Ambiguous => {
+                return Err(
+                    Failure::new(format!("several ids start with {id}")).hint("specify a longer prefix")
+                );
+            }
+            Lookup::Missing => {}
         }
-        Lookup::Missing => Err(
-            Failure::new(format!("the id was not found in blocks up to {}", height - 1))
-                .hint("check the id and the channel; a pending transaction may still be committed"),
-        ),
+        let first = index.range()?.map_or(0, |(first, _)| first);
+        let better = node_with_more_blocks(first..height, source, &mut candidates).await;
+        let (node, has_older) = better.ok_or_else(|| not_found(first, height - 1))?;
+        source.prefer(node);
+        if has_older {
+            index.clear()?;
+        }
     }
+}
+
+/// Returns the next node that has blocks outside `searched`, and whether it has older ones.
+async fn node_with_more_blocks(
+    searched: Range<u64>,
+    source: &BlockSource,
+    nodes: &mut impl Iterator<Item = usize>,
+) -> Option<(usize, bool)> {
+    for node in nodes {
+        let Ok(Ok(tip)) = timeout(PROBE_TIMEOUT, source.tip(node)).await else {
+            continue;
+        };
+        if searched.start > 0
+            && let Ok(reader) = source.reader(node).await
+            && first_served(&reader, 0)
+                .await
+                .is_ok_and(|first| first < searched.start)
+        {
+            return Some((node, true));
+        }
+        if tip.height > searched.end {
+            return Some((node, false));
+        }
+    }
+    None
+}
+
+fn not_found(first: u64, last: u64) -> Failure {
+    if first == 0 {
+        return Failure::new(format!("the id was not found in blocks up to {last}"))
+            .hint("check the id and the channel; a pending transaction may still be committed");
+    }
+    Failure::new(format!(
+        "the id was not found in blocks {first} to {last}, and earlier blocks are pruned"
+    ))
+    .hint("check the id, or select a node that has the earlier blocks with --orderer")
 }

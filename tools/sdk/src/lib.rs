@@ -30,6 +30,7 @@
 //! | [`blocks`] | fetching and following blocks from several nodes, with failover |
 //! | [`verify`] | a chain's links, data hashes and signatures, checked block by block |
 //! | [`history`] | verification of partial chains, and of blocks from before a migration to BFT |
+//! | [`proof`] | offline proofs of single transactions |
 //! | [`msp_folder`] | loading the identity in an MSP folder |
 //! | [`atomic_file`] | crash-safe replacement of a file |
 //! | [`backoff`] | delays between retries |
@@ -61,6 +62,7 @@ mod error;
 mod fake_orderer;
 mod follow;
 pub mod history;
+mod maintenance;
 pub mod msp_folder;
 mod options;
 mod orderer;
@@ -68,6 +70,8 @@ mod orderer;
 pub mod participation;
 #[cfg(feature = "pkcs11")]
 pub mod pkcs11;
+pub mod proof;
+mod repeats;
 mod submit;
 pub mod verify;
 #[cfg(feature = "admin")]

@@ -8,7 +8,7 @@ const FILE: Kind = Kind::Path(Base::ConfigFile);
 const FILES: Kind = Kind::Paths(Base::ConfigFile);
 
 /// Number of per-channel keys. These are the sections `Channel` and `Relay`, which come first.
-const CHANNEL_KEY_COUNT: usize = 47;
+const CHANNEL_KEY_COUNT: usize = 49;
 
 const KEYS: &[Key] = &[
     key("Channel.Connection", FILE, "connection.json"),
@@ -25,8 +25,10 @@ const KEYS: &[Key] = &[
     key("Channel.Forward", Kind::Texts, ""),
     key("Channel.HopDelta", Kind::Duration, "1h"),
     key("Channel.Guards", Kind::Texts, ""),
+    key("Channel.GuardConfirmations", Kind::Count, "1"),
     key("Channel.GuardFor", Kind::Texts, ""),
     key("Channel.WithoutGuard", Kind::Choice(&["wait", "go on"]), "wait"),
+    key("Channel.MaxOrdererSilence", Kind::Duration, "2m"),
     key(
         "Channel.UnknownPaymentChannels",
         Kind::Choice(&["close", "leave"]),

@@ -41,6 +41,7 @@ use crate::api::v1::swaps_server::SwapsServer;
 use crate::api::v1::votes_server::VotesServer;
 use crate::api::v1::watcher_server::WatcherServer;
 use crate::config::Listener;
+use crate::failure::{cannot_listen, in_settings};
 
 /// Timeout for the TLS handshake, and for the first bytes of a connection.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -126,12 +127,9 @@ pub(super) async fn start(
     stop: CancellationToken,
 ) -> Result<Api, Failure> {
     let routes = routes(service, health)?;
-    let tls = |error| Failure::new(format!("API.TLS: {error}"));
+    let tls = |error| in_settings(Failure::new(format!("API.TLS: {error}")));
     let acceptor = Acceptor::for_grpc(settings.tls.as_ref(), HANDSHAKE_TIMEOUT).map_err(tls)?;
-    let failed = |error| {
-        Failure::new(format!("cannot listen on {}: {error}", settings.listen))
-            .hint("another agent may be using this address; set API.ListenAddress to a different port")
-    };
+    let failed = |error| cannot_listen("API", &settings.listen, &error);
     let bound = bind(&settings.listen).await.map_err(failed)?;
     let bounds = Bounds::from_limits(&LIMITS, Counter::default());
     let incoming = Incoming::bounded(bound, acceptor.clone(), bounds).map_err(failed)?;
@@ -157,8 +155,7 @@ pub(super) async fn start(
 }
 
 /// Builds the routes. Reflection is also served under its previous service name, for older clients.
-fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
-    let failed = |error| Failure::new(format!("cannot load the API descriptors: {error}"));
+pub(super) fn api_routes(service: Service) -> Routes {
     let relay = relay::Service {
         channels: Arc::clone(&service.channels),
         stop: service.stop.clone(),
@@ -181,8 +178,7 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
         channels: Arc::clone(&service.channels),
     };
     let watcher = watcher::Service::new(Arc::clone(&service.channels), service.stop.clone());
-    let describe = || Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
-    Ok(Routes::new(AgentServer::new(service))
+    Routes::new(AgentServer::new(service))
         .add_service(RelayServer::new(relay))
         .add_service(SwapsServer::new(swaps))
         .add_service(VotesServer::new(votes))
@@ -191,6 +187,12 @@ fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
         .add_service(SnapshotsServer::new(snapshots))
         .add_service(WatcherServer::new(watcher))
         .add_service(FreshnessServer::new(freshness))
+}
+
+fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
+    let failed = |error| Failure::new(format!("cannot load the API descriptors: {error}"));
+    let describe = || Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
+    Ok(api_routes(service)
         .add_service(HealthServer::new(HealthService::from_health_reporter(health)))
         .add_service(describe().build_v1().map_err(failed)?)
         .add_service(describe().build_v1alpha().map_err(failed)?))

@@ -8,6 +8,7 @@
 //! ```
 
 mod admission;
+mod collected;
 mod locks;
 mod received;
 
@@ -60,7 +61,7 @@ pub(super) enum Command {
     Opened,
     /// A dispute has started or is about to start.
     Stop(oneshot::Sender<()>),
-    /// The payment channel is paid out or was never opened. The task verifies this before it deletes the record.
+    /// The payment channel may be paid out, or was never opened. The task verifies this before it deletes the record.
     Gone,
 }
 
@@ -85,8 +86,6 @@ struct ChannelTask {
     pair: Box<Pair>,
     /// No proposals are made before this time, because an immediate retry after a refusal would be refused again.
     backoff_until: Option<Instant>,
-    /// The final state was submitted.
-    is_shown: bool,
     /// The arbitrator was asked to close the payment channel. It is asked only once, regardless of the number of
     /// refusals.
     is_closing: bool,
@@ -161,7 +160,6 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
     }
     let mut task = ChannelTask {
         backoff_until: None,
-        is_shown: false,
         is_closing: false,
         has_locks: !pair.locks().is_empty(),
         verification: if handle.guarded.is_verified() {
@@ -348,8 +346,14 @@ impl ChannelTask {
             }
         }
         self.verify_locks();
-        self.report_early(effects).await?;
+        // Removal is decided first, so that the reports cover the whole payout.
         effects.removal = self.admit_removal();
+        self.report_early(effects).await?;
+        if let Err(error) = self.report_collected(effects).await {
+            tracing::warn!("cannot report the payments of a payout (retrying): {error}");
+            self.is_removal_requested |= effects.removal.take().is_some();
+            self.backoff_until = Some(Instant::now() + RETRY_DELAY);
+        }
         if let Some(current) = &effects.removal {
             self.payments.0.store.write(self.deletions(current)).await?;
         }
@@ -391,7 +395,11 @@ impl ChannelTask {
 
     fn deletions(&self, _current: &Current) -> Writes {
         let subs = self.pair.subs().map(|sub| sub_key(&self.id, sub));
-        let all = subs.chain([record_key(&self.id), early_key(&self.id)]);
+        let all = subs.chain([
+            record_key(&self.id),
+            early_key(&self.id),
+            collected::cursor_key(&self.id),
+        ]);
         all.map(|key| (key, None)).collect()
     }
 
@@ -437,10 +445,6 @@ impl ChannelTask {
         }
         if self.pair.is_over() || effects.removal.is_some() {
             self.give_up();
-        }
-        if self.pair.complete().r#final && !std::mem::replace(&mut self.is_shown, true) {
-            self.payments
-                .submit_final_state(self.id.clone(), self.pair.record().clone());
         }
         if let Some(current) = effects.removal {
             let subs: Vec<_> = self.pair.subs().cloned().collect();

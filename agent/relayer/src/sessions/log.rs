@@ -5,7 +5,7 @@
 //! ```
 //!
 //! An incomplete last record, left by a crash, is truncated when the file is opened. A corrupt record is skipped by
-//! scanning for the next mark.
+//! scanning for the next mark. Content that contains a valid record is refused, so that the scan cannot find it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
@@ -79,8 +79,13 @@ impl Log {
         let checksum = parts.iter().fold(crc32c::crc32c(&length), |checksum, part| {
             crc32c::crc32c_append(checksum, part)
         });
+        let start = self.waiting.len();
         for part in [&MARK[..], &length, &checksum.to_be_bytes()].iter().chain(parts) {
             self.waiting.extend_from_slice(part);
+        }
+        if has_inner_record(&self.waiting[start..]) {
+            self.waiting.truncate(start);
+            return Err(io::Error::other("the content imitates a record"));
         }
         Ok(())
     }
@@ -127,6 +132,11 @@ fn length(head: &[u8]) -> Option<usize> {
     let length = head.strip_prefix(&MARK)?.first_chunk()?;
     let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
     (length <= CONTENT_BYTES_MAX).then_some(length)
+}
+
+/// A mere header or an empty record is harmless, and occurs by chance where a number follows a hash.
+fn has_inner_record(record: &[u8]) -> bool {
+    (1..record.len()).any(|at| whole(&record[at..]).is_some_and(|content| !content.is_empty()))
 }
 
 /// Returns the content of the record at the start of `bytes`, if it is complete and valid.
@@ -238,6 +248,20 @@ mod tests {
                 assert_eq!(contents(&path).last().unwrap(), b"next", "{cut} of {filled}");
             }
         }
+    }
+
+    #[test]
+    fn content_cannot_imitate_a_record() {
+        let folder = tempfile::tempdir().unwrap();
+        let inner = written(&folder.path().join("inner"), 3);
+        let path = folder.path().join("log");
+        let mut log = Log::open(&path, |_, _| {}).unwrap();
+        log.append(&[b"first"]).unwrap();
+        assert!(log.append(&[b"before", &inner, b"after"]).is_err());
+        let hash_and_weight = [&[7; 28][..], &MARK, &5_u64.to_be_bytes()].concat();
+        log.append(&[&hash_and_weight]).unwrap();
+        log.sync().unwrap();
+        assert_eq!(contents(&path), [b"first".to_vec(), hash_and_weight]);
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //!    ^────────────── Submitter <───────────┴──> guard
 //! ```
 
+mod cancelled;
 mod messages;
 mod money;
 mod options;
@@ -19,6 +20,7 @@ mod watching;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -118,9 +120,9 @@ pub enum MemberError {
     /// The order timed out before reaching an orderer, and was cancelled.
     #[error("the order timed out, so the agent cancelled it: {0}; try again later")]
     TakenBack(String),
-    /// The order was not included in a block before the timeout, but may still be executed.
+    /// The order's result is unknown, usually because the order was not in a block before the timeout.
     #[error(
-        "the order is not in a block yet and may still be executed: {0}; do not repeat it until `statement` \
+        "the order may have been executed or may still be executed: {0}; do not repeat it until `statement` \
          shows its outcome"
     )]
     Open(String),
@@ -195,9 +197,20 @@ impl Member {
         let state = open(&folder.join(STATE)).await?;
         let (types, retention) = (rules.types().clone(), options.retention);
         let fold = Fold::new(ChannelTag(*genesis.hash()), rules.clone());
-        let replica = Replica::start(client.clone(), &genesis, rules.clone(), state.clone(), tasks)?;
+        let account = Some(settings.key.account());
+        let replica = Replica::start_for(
+            account,
+            client.clone(),
+            &genesis,
+            rules.clone(),
+            state.clone(),
+            tasks,
+        )?;
         let store = open(&folder.join(OWN)).await?;
         let submitter = Submitter::start(client.clone(), replica.clone(), store.clone(), tasks.clone())?;
+        if let Some(silence_max) = options.silence_max {
+            submitter.gate().set_silence_max(silence_max);
+        }
         let organisation = file.identity.msp_id.clone();
         let parts = (&replica, &submitter, store.clone());
         let (payments, arbitrator) = start_payments(tasks, &settings, &organisation, parts, options).await?;
@@ -395,7 +408,8 @@ async fn start_payments(
         heard: peer_events,
         terms: settings.terms.clone(),
     };
-    let payments = Payments::start_with(parts, options.unknown_channels)?;
+    let confirmations = options.guard_confirmations.unwrap_or(NonZeroUsize::MIN);
+    let payments = Payments::start_with_confirmations(parts, options.unknown_channels, confirmations)?;
     let parts = arbitrator::Parts {
         life: tasks.clone(),
         key: settings.key.clone(),

@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 
-use super::orders::{ISSUE, ORDER};
+use super::orders::ISSUE;
 use super::rejections::replayable;
 use super::{Member, MemberError};
 use state::account::{Account, Purpose};
@@ -10,6 +10,7 @@ use state::fold::Code;
 use state::modules::asset::{self, REDEEM, TRANSFER};
 use state::modules::setup;
 use state::store::StoreError;
+use state::submit::ORDER;
 use state::wire::asset::asset_message::Kind;
 use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
@@ -34,13 +35,15 @@ impl Member {
         {
             return Ok(code);
         }
-        let submitted = self.0.submitter.submit(key.as_bytes(), asset::NAME, &message);
-        match self.wait_for_result(&key, submitted).await? {
-            code @ (Code::Ok | Code::OldNumber) => Ok(code),
-            code if self.rejections_are_final(asset::NAME) => Ok(code),
-            // Only a successful issuance consumes a number.
-            code => Err(replayable(code)),
-        }
+        let sending = async {
+            match self.submit_order(&key, asset::NAME, &message).await? {
+                code @ (Code::Ok | Code::OldNumber) => Ok(code),
+                code if self.rejections_are_final(asset::NAME) => Ok(code),
+                // Only a successful issuance consumes a number.
+                code => Err(replayable(code)),
+            }
+        };
+        self.unless_repeated((&begin, number), asset::NAME, sending).await
     }
 
     /// Transfers funds from this member's account.
@@ -88,21 +91,24 @@ impl Member {
         let (number, module) = (self.next_order()?, purpose.module);
         let message = message(self.sign_order(purpose, &body(number)));
         let is_exposed = !self.rejections_are_final(module);
-        if is_exposed {
-            if let Some(code) = self
+        if is_exposed
+            && let Some(code) = self
                 .foresee_rejection(module, message.encode_to_vec().into())
                 .await?
-            {
-                return Ok(code);
+        {
+            return Ok(code);
+        }
+        let sending = async {
+            if is_exposed {
+                self.set_exposed(Some(number)).await?;
             }
-            self.set_exposed(Some(number)).await?;
-        }
-        let key = format!("{ORDER}{number}");
-        let submitted = self.0.submitter.submit(key.as_bytes(), module, &message);
-        match self.wait_for_result(&key, submitted).await? {
-            code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
-            code => Ok(code),
-        }
+            let key = format!("{ORDER}{number}");
+            match self.submit_order(&key, module, &message).await? {
+                code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
+                code => Ok(code),
+            }
+        };
+        self.unless_repeated((ORDER, number), module, sending).await
     }
 
     pub(super) fn next_order(&self) -> Result<u64, StoreError> {

@@ -11,15 +11,13 @@ use super::{Member, MemberError};
 use state::account::Account;
 use state::fold::Code;
 use state::modules::asset;
-use state::store::StoreError;
-use state::submit::OpenMessage;
+use state::submit::{ORDER, OpenMessage};
 use state::wire::asset::asset_message::Kind;
 use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
 /// How long a caller waits for the block. Longer than orderers usually need to elect a leader or restart.
 pub(super) const RESULT_TIMEOUT: Duration = Duration::from_mins(3);
-/// Key prefixes for orders and issuances.
-pub(super) const ORDER: &str = "order/";
+/// Key prefix for issuances.
 pub(super) const ISSUE: &str = "issue/";
 
 /// An order that is not in a block yet.
@@ -137,11 +135,18 @@ impl Member {
     /// Cancels an order that no orderer has received. Returns false if it is in a block or may still be ordered.
     pub async fn take_back(&self, id: &str) -> bool {
         let is_order = [ORDER, ISSUE].iter().any(|begin| id.starts_with(begin));
-        let is_taken = is_order && self.0.submitter.take_back(id.as_bytes()).await;
-        if is_taken && id.starts_with(ORDER) && !id.ends_with(VOID) {
+        let mut open = self.0.submitter.open_messages().into_iter();
+        let Some(order) = open.find(|open| is_order && open.key == id.as_bytes()) else {
+            return false;
+        };
+        let is_taken = self.0.submitter.take_back(id.as_bytes()).await;
+        if !is_taken || id.ends_with(VOID) {
+            return is_taken;
+        }
+        if id.starts_with(ORDER) {
             let _ = self.set_exposed(None).await; // on failure, the order's number is merely voided later
         }
-        is_taken
+        self.note_cancelled(id, order.module).await.is_ok()
     }
 
     /// Returns whether this account has appeared on the channel or as a partner. An unseen account may have no owner.
@@ -166,14 +171,17 @@ impl Member {
         })
     }
 
-    /// Waits for an order's result code. On timeout, cancels the order if no orderer has received it.
-    pub(super) async fn wait_for_result(
+    /// Submits an order and waits for its result code. On timeout, cancels the order if no orderer has received it.
+    pub(super) async fn submit_order(
         &self,
         key: &str,
-        submitted: impl Future<Output = Result<Code, StoreError>>,
+        module: &str,
+        message: &impl prost::Message,
     ) -> Result<Code, MemberError> {
+        let submitted = self.0.submitter.submit_order(key, module, message);
         if let Ok(code) = timeout(RESULT_TIMEOUT, submitted).await {
-            return Ok(code?);
+            let unknown = "its number is consumed, and the agent cannot determine by which order";
+            return code?.ok_or_else(|| MemberError::Open(unknown.to_owned()));
         }
         let open = self.open_orders().into_iter().find(|open| open.id == key);
         let why = open.map_or_else(String::new, |open| open.waits_for);

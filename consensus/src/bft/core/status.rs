@@ -4,13 +4,13 @@ use protos::{ConsenterId, Height};
 
 use super::BftCore;
 use super::accepted::Phase;
-use super::history::Lookup;
 use super::shutdown::RunState;
 use super::step::Snapshot;
 use crate::backlog_limit::BacklogState;
 use crate::bft::request::{Request, RequestId};
 use crate::chain::{ClusterStatus, Ended, Submission};
 use crate::consenter::Members;
+use crate::history::Lookup;
 use crate::meter::{BftCounts, BftState, ChainLoad};
 use crate::wal::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
 
@@ -46,7 +46,7 @@ impl BftCore {
     pub fn accepts(&self) -> bool {
         let (queue, config) = (self.pool.queue(), self.members.config());
         *self.shutdown.state() == RunState::Running
-            && queue.has_capacity(self.members.own(), config)
+            && queue.has_capacity(self.members.own(), config, &self.limits)
             && self.load().pending < config.pool_size as u64
             && queue.has_ticket_capacity(config)
     }

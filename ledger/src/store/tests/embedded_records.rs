@@ -98,6 +98,8 @@ fn lost_head_affects_only_its_own_block() {
         (180, 200, true),
         (195, 200, true),
         (180, 29, false),
+        (180, 200, false),
+        (198, 200, false),
     ];
     for (lost, bytes, is_indexed) in cases {
         let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
@@ -118,6 +120,16 @@ fn lost_head_affects_only_its_own_block() {
             let read = store.shared.read(block.number()).ok();
             assert_eq!(read.as_ref(), (block.number() != lost).then_some(block), "{lost}");
         }
+        let inspected = crate::Inspection::open(folder.clone())
+            .unwrap()
+            .filter_map(|found| match found.unwrap() {
+                crate::InspectedRecord::Block { block, .. } => Some(block),
+                _ => None,
+            });
+        assert!(
+            inspected.eq(blocks.iter().filter(|block| block.number() != lost).cloned()),
+            "{lost}"
+        );
         let gap = store.begin_repair(lost).unwrap().next_gap().unwrap().unwrap();
         assert_eq!((gap.first, gap.end), (lost, lost.next()));
     }
@@ -162,4 +174,35 @@ fn eight_corrupt_bytes_never_look_like_a_torn_tail() {
             "byte {at}"
         );
     }
+}
+
+#[test]
+fn corrupt_anchor_does_not_affect_a_torn_tail() {
+    let blocks = chain_of_imitations(3);
+    for bit in 0..56 * 8_u32 {
+        let disk = SimDisk::new(1);
+        let mut store = open(&disk);
+        append_all(&mut store, &blocks);
+        store.sync().unwrap();
+        let newest = location_of(&store, 2);
+        drop(store);
+        erase(&disk, &newest, 200);
+        let anchor = newest.0.with_file_name("newest.anchor");
+        disk.flip_bit(&anchor, (bit / 8).into(), bit % 8).unwrap();
+        assert_eq!(read_all(&open(&disk)), blocks[..2], "bit {bit}");
+    }
+}
+
+#[test]
+fn node_and_tools_report_corruption_in_the_last_synced_group() {
+    let disk = SimDisk::new(1);
+    let mut store = open(&disk);
+    append_all(&mut store, &chain(3));
+    store.sync().unwrap();
+    erase(&disk, &location_of(&store, 1), 29);
+    drop(store);
+    let mut inspection = crate::Inspection::open(disk.root().folder("one").unwrap()).unwrap();
+    assert_eq!(inspection.by_ref().count(), 3);
+    assert_eq!(inspection.known_durable(), Height(2));
+    assert_eq!(open(&disk).recovery().damaged.len(), 1);
 }

@@ -16,6 +16,11 @@ pub trait Registrar: Send + Sync + 'static {
     /// Returns the sorted names of all channels, regardless of their state.
     fn channels(&self) -> Vec<ChannelId>;
 
+    /// Returns the name of the system channel, which is one of the [`channels`](Self::channels).
+    fn system_channel(&self) -> Option<ChannelId> {
+        None
+    }
+
     /// Returns the state of the named channel.
     fn channel(&self, channel: &ChannelId) -> Option<ChannelInfo>;
 
@@ -49,6 +54,9 @@ pub trait Registrar: Send + Sync + 'static {
         channel: &ChannelId,
         is_dry_run: bool,
     ) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>>;
+
+    /// Starts restoring a channel's archive from other nodes. Returns `None` if the channel does not exist.
+    fn rebuild_archive(&self, channel: &ChannelId) -> Option<BoxFuture<'_, Result<Acceptance, PruneError>>>;
 
     fn block<'a>(
         &'a self,
@@ -102,7 +110,7 @@ pub enum Relation {
     Consenter,
     /// Not a consenter.
     Follower,
-    /// Not known yet.
+    /// Not a consenter, on a node with a system channel.
     ConfigTracker,
     /// The consensus type has no members (solo).
     Other,

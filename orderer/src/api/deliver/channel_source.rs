@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use configtx::identity::SigningIdentity;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ledger::ReadError;
@@ -30,7 +31,11 @@ impl Channels for Manager {
             ChannelRole::Follower { reason, .. }
                 if !ChannelRole::follower_serves_blocks(reason.as_deref()) =>
             {
-                return Err(WireStatus::NotFound);
+                return Err(if self.node().system.exists() {
+                    WireStatus::ServiceUnavailable
+                } else {
+                    WireStatus::NotFound
+                });
             }
             // A consenter that cannot order still has valid blocks, but will fall behind.
             ChannelRole::Follower { .. } | ChannelRole::None => watch::channel(true).1,
@@ -39,6 +44,10 @@ impl Channels for Manager {
             view: Arc::clone(view),
             errored,
         }))
+    }
+
+    fn identity(&self) -> Option<Arc<SigningIdentity>> {
+        Some(Arc::clone(&self.node().identity))
     }
 }
 

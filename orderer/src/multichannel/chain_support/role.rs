@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use consensus::{Chain, Consenter, ConsenterSupport as _, Ended, HandleChainError};
@@ -19,6 +20,7 @@ use crate::multichannel::channel_ledger::ChannelLedger;
 use crate::multichannel::cluster_services::{Follower, FollowerSpec};
 use crate::multichannel::error::RoleError;
 use crate::multichannel::health::Health;
+use crate::multichannel::manager::system::tracker::Tracker;
 use crate::multichannel::membership::{ConfiguredRole, StopWhenConsenter};
 use crate::multichannel::view::{ChannelError, NewestBlock};
 use crate::processor::verify_pool::panic_text;
@@ -29,6 +31,8 @@ const SHORT_ROLE: Duration = Duration::from_secs(2);
 const SHORT_ROLES_MAX: u32 = 3;
 /// Delay before the next role starts, once too many consecutive roles have ended early.
 const SHORT_ROLES_DELAY: Duration = Duration::from_secs(5);
+/// Delay between attempts to start a role during a shortage.
+const SHORTAGE_DELAY: Duration = Duration::from_secs(2);
 
 /// How long to wait for the previous role's last blocks to become durable.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -67,8 +71,11 @@ impl ChannelRole {
 }
 
 /// The role to prepare next.
+#[derive(Clone)]
 enum NextRole {
     FromConfig,
+    /// Like `FromConfig`, after other orderers have confirmed that the config is the newest.
+    Confirmed,
     Follower(FollowReason),
 }
 
@@ -82,10 +89,12 @@ enum PreparedRole {
 }
 
 /// The reason the node is a follower. The default means that the config does not list this node.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct FollowReason {
     /// The id under which this node cannot participate. The node follows until a config assigns a different id.
     unusable_id: Option<ConsenterId>,
+    /// The config lists only this node, but may be outdated.
+    is_confirming: bool,
     /// The explanation shown to operators.
     reason: Option<String>,
 }
@@ -99,22 +108,26 @@ pub(super) fn start(support: &Arc<ChainSupport>, ledger: Arc<ChannelLedger>) {
         short_roles: 0,
     };
     let key_changes = support.node.tls_key_changes.subscribe();
-    match supervisor.prepare(NextRole::FromConfig) {
-        Ok(role) => {
-            supervisor.begin(role);
-            let support = Arc::clone(support);
-            tokio::spawn(async move {
-                if let Err(panic) = AssertUnwindSafe(supervisor.run(key_changes)).catch_unwind().await {
-                    let reason = format!("the role supervisor panicked: {}", panic_text(&*panic));
-                    support.health.set(&Health::Quarantined(reason));
-                }
-            });
+    let has_begun = match supervisor.try_prepare(NextRole::FromConfig) {
+        Ok(role) => role.map(|role| supervisor.begin(role)).is_some(),
+        Err(reason) => return supervisor.quarantine(reason),
+    };
+    let running = async move {
+        if has_begun || supervisor.begin_next(NextRole::FromConfig).await {
+            supervisor.run(key_changes).await;
         }
-        Err(reason) => supervisor.quarantine(reason),
-    }
+    };
+    let support = Arc::clone(support);
+    tokio::spawn(async move {
+        if let Err(panic) = AssertUnwindSafe(running).catch_unwind().await {
+            let reason = format!("the role supervisor panicked: {}", panic_text(&*panic));
+            support.health.set(&Health::Quarantined(reason));
+        }
+    });
 }
 
 /// Replaces the role of one channel whenever it ends.
+#[derive(Clone)]
 struct RoleSupervisor {
     support: Arc<ChainSupport>,
     ledger: Arc<ChannelLedger>,
@@ -129,19 +142,49 @@ impl RoleSupervisor {
         while let Some(next) = self.next_role(&mut key_changes).await {
             self.back_off_after_short_roles().await;
             self.settle().await;
-            let supervisor = Self {
-                support: Arc::clone(&self.support),
-                ledger: Arc::clone(&self.ledger),
-                ..self
-            };
-            // Preparing a role reads the consenter's log, which blocks.
-            let prepared = tokio::task::spawn_blocking(move || supervisor.prepare(next)).await;
-            match prepared {
-                Ok(Ok(role)) => self.begin(role),
-                Ok(Err(error)) => return self.quarantine(error),
-                Err(panic) => return self.quarantine(panic),
+            if !self.begin_next(next).await {
+                return;
             }
             self.started = Instant::now();
+        }
+    }
+
+    /// Prepares and starts a role, waiting for the end of any shortage. Returns false if the channel has stopped.
+    async fn begin_next(&self, next: NextRole) -> bool {
+        loop {
+            let (supervisor, next) = (self.clone(), next.clone());
+            // Preparing a role reads the consenter's log, which blocks.
+            match tokio::task::spawn_blocking(move || supervisor.try_prepare(next)).await {
+                Ok(Ok(Some(role))) => {
+                    self.begin(role);
+                    return true;
+                }
+                Ok(Ok(None)) => {
+                    tokio::time::sleep(SHORTAGE_DELAY).await;
+                    if !*self.support.is_closed.lock() {
+                        continue;
+                    }
+                    self.support.health.set(&Health::Stopped);
+                }
+                Ok(Err(error)) => self.quarantine(error),
+                Err(panic) => self.quarantine(panic),
+            }
+            return false;
+        }
+    }
+
+    /// Like [`prepare`](Self::prepare), but returns `None` if a shortage may have caused the failure. Consenters return
+    /// their errors as text, so the cause is taken from the log.
+    fn try_prepare(&self, next: NextRole) -> Result<Option<PreparedRole>, RoleError> {
+        let shortages = || self.support.node.metrics.log_shortages.load(Ordering::Relaxed);
+        let before = shortages();
+        match self.prepare(next) {
+            Err(error) if shortages() != before => {
+                let channel = &self.support.channel;
+                tracing::warn!(target: LOGGER, "channel {channel}: waiting for disk space or file descriptors: {error}");
+                Ok(None)
+            }
+            prepared => prepared.map(Some),
         }
     }
 
@@ -188,6 +231,7 @@ impl RoleSupervisor {
                 Ok(Ended::NotMember) => Some(self.after_not_member(&**chain)),
                 Ok(Ended::LostLog { reason }) => Some(NextRole::Follower(FollowReason {
                     unusable_id: own_id(&**chain),
+                    is_confirming: false,
                     reason: Some(reason),
                 })),
                 Err(failure) => self.failed(failure),
@@ -195,6 +239,7 @@ impl RoleSupervisor {
             ChannelRole::Follower { follower, .. } => match follower.ended().await {
                 FollowerEnd::Stopped => self.stopped(),
                 FollowerEnd::Consenter => Some(NextRole::FromConfig),
+                FollowerEnd::Confirmed => Some(NextRole::Confirmed),
                 FollowerEnd::Failed(error) => self.failed(error),
                 FollowerEnd::Panicked(message) => self.failed(format!("follower panicked: {message}")),
             },
@@ -208,6 +253,7 @@ impl RoleSupervisor {
             None => NextRole::Follower(FollowReason::default()),
             id if id == old_id => NextRole::Follower(FollowReason {
                 unusable_id: old_id,
+                is_confirming: false,
                 reason: None,
             }),
             Some(_) => NextRole::FromConfig,
@@ -258,7 +304,7 @@ impl RoleSupervisor {
         let (node, rules) = (&self.support.node, self.ledger.rules());
         let bundle = rules.bundle();
         bundle.check_supported()?;
-        if bundle.has_consortiums() {
+        if bundle.has_consortiums() && !node.system.is(bundle.channel_id()) {
             return Err(RoleError::SystemChannel);
         }
         let consensus_type = &bundle.orderer().consensus_type.kind;
@@ -270,7 +316,13 @@ impl RoleSupervisor {
             NextRole::FromConfig if self.support.is_onboarding() || !has_chain() => {
                 PreparedRole::Follower(FollowReason::default())
             }
-            NextRole::FromConfig => self.prepare_chain(&**consenter, consensus_type)?,
+            NextRole::FromConfig if node.must_confirm_sole_consenter(bundle, &**consenter) => {
+                PreparedRole::Follower(FollowReason {
+                    is_confirming: true,
+                    ..FollowReason::default()
+                })
+            }
+            NextRole::FromConfig | NextRole::Confirmed => self.prepare_chain(&**consenter, consensus_type)?,
         };
         if let PreparedRole::Follower(_) = role {
             let channel = &self.support.channel;
@@ -304,6 +356,7 @@ impl RoleSupervisor {
             Err(HandleChainError::NotMember) => Ok(PreparedRole::Follower(FollowReason::default())),
             Err(HandleChainError::LostLog { reason }) => Ok(PreparedRole::Follower(FollowReason {
                 unusable_id: self.configured_id(),
+                is_confirming: false,
                 reason: Some(reason),
             })),
             Err(error) => Err(error.into()),
@@ -338,7 +391,12 @@ impl RoleSupervisor {
         }
     }
 
-    fn follow(&self, FollowReason { unusable_id, reason }: FollowReason) {
+    fn follow(&self, cause: FollowReason) {
+        let FollowReason {
+            unusable_id,
+            is_confirming,
+            reason,
+        } = cause;
         let support = &self.support;
         let host = StopWhenConsenter {
             node: Arc::clone(&support.node),
@@ -346,11 +404,21 @@ impl RoleSupervisor {
             unusable_id: Mutex::new(unusable_id),
         };
         let join = support.join.as_ref().filter(|_| support.is_onboarding());
-        let follower = support.node.cluster.follow(FollowerSpec {
+        let spec = FollowerSpec {
             appender: Arc::clone(&self.ledger) as _,
             host: Arc::new(host),
             join: join.map(|join| join.block.clone()),
-        });
+        };
+        let follower = if support.node.system.exists() && reason.is_none() && join.is_none() {
+            Arc::new(Tracker::start(
+                Arc::clone(&support.node),
+                self.ledger.config(),
+                spec,
+                is_confirming,
+            ))
+        } else {
+            support.node.cluster.follow(spec)
+        };
         let reason = reason.map(|reason| match &support.members().unwrap_or_default()[..] {
             [first, _] if first.identity.is_none() => format!(
                 "{reason}. With two consenters there is no quorum for a config update: see `orderer ledger allow-vote --help`"

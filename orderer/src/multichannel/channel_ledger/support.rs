@@ -19,11 +19,15 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope, Height, b
 
 use super::ChannelLedger;
 use crate::cluster::catchup::Appender;
+use crate::multichannel::descriptors::read_retrying;
 use crate::processor::{self, ProcessError, Verdict, config_update};
 
 impl ChannelLedger {
     /// Recomputes a CONFIG envelope from its update, against the current config.
     fn propose_again(&self, envelope: &Envelope, members: &Members) -> Result<Envelope, ProcessError> {
+        if let Some(config) = configtx::system::wrapped_config(envelope.entry()) {
+            return self.node.wrap_again(&self.rules(), &config);
+        }
         let (update, now) = (config_update::last_update(envelope)?, SystemTime::now());
         match processor::process(update, |_| Some(self.rules()), now)? {
             Verdict::Ready(_) => Err(ProcessError::NoLastUpdate),
@@ -47,7 +51,7 @@ impl ChannelLedger {
         let own = if Height::of_tip(number) == tip.height {
             tip.hash
         } else {
-            let kept = self.reader().get(number);
+            let kept = read_retrying(|| self.reader().get(number));
             let kept = kept.map_err(|error| refused(error.to_string()))?;
             *kept
                 .ok_or_else(|| refused("the block is not durable yet".to_owned()))?

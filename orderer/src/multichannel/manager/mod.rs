@@ -5,12 +5,16 @@
 //! | `start` | opening the data folder, and every channel in it |
 //! | `ledgers` | opening ledgers, including partly corrupt or missing ones |
 //! | `join` | joining, on request or from a join file at startup |
+//! | `reopen` | opening channels after a shortage |
 //! | `remove` | removing a channel with its blocks |
+//! | `system` | the system channel, and the channels that it creates |
 
 mod join;
 mod ledgers;
 mod remove;
+mod reopen;
 mod start;
+pub(crate) mod system;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -51,12 +55,15 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Manager {
     ledgers: Arc<LedgerFactory>,
     joins: JoinFiles,
+    markers: system::markers::Markers,
     node: Arc<NodeContext>,
     channels: ArcSwap<Channels>,
     /// Locked while a channel is joined or removed.
     changing: Mutex<()>,
     /// Channels that have lost all their blocks. They can be rejoined without being removed first.
     lost: SyncMutex<HashSet<ChannelId>>,
+    /// Channels that a shortage has kept from opening.
+    postponed: SyncMutex<HashSet<ChannelId>>,
     /// Channels that are being removed.
     removing: SyncMutex<HashSet<ChannelId>>,
     /// Set once intake is closed and all envelopes are rejected.

@@ -19,6 +19,7 @@ use super::{Manager, RELEASE_TIMEOUT};
 use crate::cause::cause;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::ChainSupport;
+use crate::multichannel::descriptors::read_retrying;
 use crate::multichannel::error::{CleanupError, RemoveError};
 use crate::multichannel::health::Health;
 use crate::multichannel::view::View;
@@ -26,6 +27,7 @@ use crate::multichannel::view::View;
 impl Manager {
     /// Removes `channel`. Completes when all its data is deleted.
     pub async fn remove(self: &Arc<Self>, channel: ChannelId) -> Result<(), RemoveError> {
+        self.check_system_removal(&channel)?;
         if self.get(channel.as_str()).is_none() {
             return Err(RemoveError::NoChannel);
         }
@@ -35,7 +37,7 @@ impl Manager {
         let manager = Arc::clone(self);
         // Run the removal in its own task, so that a client disconnect does not cancel it.
         let removing = tokio::spawn(async move {
-            let removed = manager.remove_whole(&channel).await;
+            let removed = manager.remove_permanently(&channel).await;
             manager.removing.lock().remove(&channel);
             removed
         });
@@ -57,9 +59,10 @@ impl Manager {
         Ok(())
     }
 
-    async fn remove_whole(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
+    pub(super) async fn remove_whole(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
         let _one_at_a_time = self.changing.lock().await;
         let channel = self.get(name.as_str()).ok_or(RemoveError::NoChannel)?;
+        self.postponed.lock().remove(name);
         tracing::info!(target: LOGGER, "Removing channel {name}");
         self.insert(&ChainSupport::in_health(
             name.clone(),
@@ -111,7 +114,7 @@ fn removed_chain(view: &View) -> Option<RemovedChain> {
 /// Returns a block's hash, taken from the next block if this one is corrupt. Returns `None` if the block does not
 /// exist.
 fn hash_of(reader: &BlockReader, number: BlockNumber) -> Result<Option<Hash>, ReadError> {
-    reader.get(number).map_or_else(
+    read_retrying(|| reader.get(number)).map_or_else(
         |corruption| {
             let next = reader.get(number.next())?;
             let hash = next.and_then(|next| Hash::try_from(next.previous_hash()).ok());

@@ -12,8 +12,9 @@ use clap::builder::RangedU64ValueParser;
 use client::broadcast::Acknowledge;
 use client::connection::Target;
 use client::connection_file::ConnectionFile;
+use client::deliver::DeliverError;
 use client::envelope::EnvelopeSigner;
-use client::load::{self, Chain, LoadReport, LoadSpec, Progress, ReadReport, ReadSpec};
+use client::load::{self, Chain, LoadReport, LoadSpec, Progress, ReadError, ReadReport, ReadSpec};
 use serde::Serialize;
 
 use super::Failure;
@@ -79,6 +80,9 @@ pub(super) struct Args {
     /// Open a stream for each envelope, as Fabric's gateway does.
     #[arg(long, conflicts_with = "streams")]
     one_by_one: bool,
+    /// Submit idempotently, as the SDK does, on the connection file's channel. Implies --acknowledge committed.
+    #[arg(long, conflicts_with_all = ["one_by_one", "acknowledge", "channel", "read"])]
+    idempotent: bool,
     /// Number of connections shared by the streams with --one-by-one, distributed across all orderers [default: 4].
     #[arg(long, value_name = "N", requires = "one_by_one", value_parser = between::<usize>(1, STREAMS_MAX))]
     connections: Option<usize>,
@@ -130,6 +134,16 @@ where
     RangedU64ValueParser::new().range(min..=max)
 }
 
+fn is_pruned(error: &ReadError) -> bool {
+    matches!(
+        error,
+        ReadError::Deliver {
+            source: DeliverError::Refused { status: 404 },
+            ..
+        }
+    )
+}
+
 impl Args {
     pub(super) async fn run(mut self) -> Result<(), Failure> {
         let channels = std::mem::take(&mut self.channel);
@@ -155,7 +169,14 @@ impl Args {
         self.check_pid()?;
         let spec = self.spec(&connection, signers).await?;
         let bar = bar::for_load(&progress, spec.envelopes);
-        let run = async { Ok(load::run(&spec, &progress).await?) };
+        let run = async {
+            let mut load = load::Load::prepare(&spec, &progress, None).await?;
+            if self.idempotent {
+                load.submit_idempotently(&connection)?;
+            }
+            load.send().await;
+            Ok(load.finish().await.0)
+        };
         let report = stop::on_signal(run, &progress).await;
         bar.finish_and_clear();
         let report = report?;
@@ -192,11 +213,17 @@ impl Args {
             one_by_one: self.one_by_one,
             in_flight_max: self.in_flight.unwrap_or(in_flight),
             node_process: self.pid,
-            acknowledge: self.acknowledge.map(Into::into),
+            acknowledge: self
+                .acknowledge
+                .or(self.idempotent.then_some(AcknowledgeArg::Committed))
+                .map(Into::into),
             rate: self.rate,
             patience: self.patience,
             memory_bytes_max: self.memory << 20,
-            ..LoadSpec::new(reachable(connection.targets()?).await?, signers)
+            ..LoadSpec::new(
+                reachable(connection.targets()?, signers.first().cloned()).await?,
+                signers,
+            )
         })
     }
 
@@ -212,7 +239,7 @@ impl Args {
             return Err(Failure::usage("no channel specified"));
         };
         let reached = connect_to_read(&targets, signer).await?;
-        let target = targets.swap_remove(reached.index);
+        let mut target = targets.remove(reached.index);
         let mut reports: Option<ReadReport> = None;
         let mut known = Vec::new();
         for signer in signers {
@@ -220,11 +247,18 @@ impl Args {
                 continue;
             }
             known.push(signer.channel());
-            let chain = Chain::open(self.read_spec(connection, signer, target.clone())?).await?;
-            let bar = bar::for_reading(progress, chain.blocks());
-            let report = chain.read(progress).await;
-            bar.finish_and_clear();
-            let report = report?;
+            let report = loop {
+                let chain = Chain::open(self.read_spec(connection, signer, target.clone())?).await?;
+                let bar = bar::for_reading(progress, chain.blocks());
+                let report = chain.read(progress).await;
+                bar.finish_and_clear();
+                if targets.is_empty() || !report.as_ref().is_err_and(is_pruned) {
+                    break report?;
+                }
+                eprintln!("{} has pruned blocks; trying the next node", target.address);
+                let reached = connect_to_read(&targets, signer).await?;
+                target = targets.remove(reached.index);
+            };
             reports = Some(match reports {
                 Some(before) => before.and(report),
                 None => report,

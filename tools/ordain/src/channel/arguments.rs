@@ -1,14 +1,15 @@
 //! Arguments shared by the `ordain channel` subcommands. The flags of osnadmin are also accepted.
 
+use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use client::connection::Address;
 use client::connection_file::{ConnectionFile, TlsFiles};
-use client::participation::{AdminClient, AdminError};
+use client::participation::{AdminClient, AdminError, ChannelInfo};
 use client::tls::ClientTls;
 use protos::ChannelId;
 
-use crate::connect::{TlsArgs, Wait, connection_file, unreachable};
+use crate::connect::{TlsArgs, Wait, connection_file, in_turn, unreachable};
 use crate::{Failure, admin_tls};
 
 #[derive(Debug, clap::Args)]
@@ -28,9 +29,12 @@ pub(super) struct ChannelArgs {
 }
 
 impl ChannelArgs {
+    pub(super) fn given(self) -> Option<ChannelId> {
+        self.channel.or(self.channel_id)
+    }
+
     pub(super) fn id(self) -> Result<ChannelId, Failure> {
-        let given = self.channel.or(self.channel_id);
-        given.ok_or_else(|| {
+        self.given().ok_or_else(|| {
             Failure::usage("no channel specified").hint("pass it as the CHANNEL argument or with --channel")
         })
     }
@@ -38,7 +42,7 @@ impl ChannelArgs {
     /// Returns the specified channel, or else the channel of the connection file. Commands that delete blocks must not
     /// use this default.
     pub(super) fn id_or_default(self, admin: &AdminArgs) -> Result<ChannelId, Failure> {
-        admin.channel(self.channel.or(self.channel_id))
+        admin.channel(self.given())
     }
 }
 
@@ -149,24 +153,63 @@ impl AdminArgs {
     /// Returns the chosen node, or the first responsive node in the connection file. Reports any fallback to a later
     /// node.
     pub(super) async fn any(self) -> Result<AdminClient, Failure> {
+        let test = |client: AdminClient| async move { client.list().await.map(|_| true) };
+        Ok(self.first_passing(test).await?.0)
+    }
+
+    /// Like [`any`](Self::any), but prefers a node that has `channel` in a state that `is_suitable`. Also returns the
+    /// later nodes.
+    pub(super) async fn any_with(
+        self,
+        channel: &ChannelId,
+        is_suitable: fn(&ChannelInfo) -> bool,
+    ) -> Result<(AdminClient, Vec<AdminClient>), Failure> {
+        let test = |client: AdminClient| {
+            let channel = channel.clone();
+            async move { Ok(is_suitable(&client.info(&channel).await?)) }
+        };
+        self.first_passing(test).await
+    }
+
+    /// Returns the first node that passes `test`, or else the first one that responds, and the later nodes.
+    async fn first_passing<F>(
+        self,
+        test: impl Fn(AdminClient) -> F,
+    ) -> Result<(AdminClient, Vec<AdminClient>), Failure>
+    where
+        F: Future<Output = Result<bool, AdminError>> + Send + 'static,
+    {
         let clients = self.clients().await?;
         if let [only] = &clients[..] {
-            return Ok(only.clone());
+            return Ok((only.clone(), Vec::new()));
         }
-        let mut errors = Vec::new();
-        for client in clients {
-            let what = format!("a response from {}", client.url());
-            let response = Wait::default().until(what, client.list()).await?;
-            if let Err(error @ AdminError::Transport { .. }) = response {
-                errors.push(error);
-                continue;
-            }
-            for error in errors {
-                eprintln!("{error}; using {}", client.url());
-            }
-            return Ok(client);
+        let tests = in_turn(clients.iter().cloned().map(test), |result| {
+            matches!(result, Ok(true))
+        });
+        let results = Wait::default()
+            .until("a response from an admin listener", tests)
+            .await?;
+        let responded = results
+            .iter()
+            .filter(|(_, result)| !matches!(result, Err(AdminError::Transport { .. })));
+        let Some(&(chosen, _)) = responded.min_by_key(|(_, result)| Reverse(result.as_ref().ok().copied()))
+        else {
+            return Err(unreachable(
+                results
+                    .into_iter()
+                    .filter_map(|(_, result)| result.err())
+                    .collect(),
+            ));
+        };
+        for (index, skipped) in clients[..chosen].iter().map(AdminClient::url).enumerate() {
+            let reason = match results.iter().find(|(other, _)| *other == index) {
+                Some((_, Err(error @ AdminError::Transport { .. }))) => error.to_string(),
+                Some(_) => format!("{skipped} does not serve the channel"),
+                None => format!("no response from {skipped}"),
+            };
+            eprintln!("{reason}; using {}", clients[chosen].url());
         }
-        Err(unreachable(errors))
+        Ok((clients[chosen].clone(), clients[chosen + 1..].to_vec()))
     }
 
     /// Returns the chosen node, or the first node in the connection file, whether or not it is reachable. Used by

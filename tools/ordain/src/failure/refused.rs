@@ -3,13 +3,9 @@
 use cli::Failure;
 use client::broadcast::BroadcastError;
 use client::participation::AdminError;
+use protos::status::{BODY_TOO_LARGE, CHANNEL_EXISTS, ENVELOPE_TOO_LARGE, INVALID_METHOD, MESSAGE_TOO_LARGE};
 
 use super::unless_certificate_required;
-
-/// Fragments of the reasons that Ordain and Fabric nodes give for oversized requests.
-const BODY_TOO_LARGE: &str = "request body too large";
-const MESSAGE_TOO_LARGE: &str = "received message larger than max";
-const ENVELOPE_TOO_LARGE: &str = "exceeds maximum allowed";
 
 pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel rejects envelopes larger than its AbsoluteMaxBytes, including config envelopes; send smaller \
      envelopes, or raise the limit with ordain config set-batch --absolute-bytes";
@@ -17,6 +13,12 @@ pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel rejects envelopes large
 /// Whether `reason` indicates that an envelope is too large for the channel.
 pub(crate) fn is_above_absolute_max(reason: &str) -> bool {
     reason.contains(ENVELOPE_TOO_LARGE)
+}
+
+/// Returns the cause in an admin listener's rejection of a config update, as Broadcast would report it.
+pub(crate) fn update_cause<'a>(reason: &'a str, channel: &protos::ChannelId) -> &'a str {
+    let parts = reason.split_once(&format!("channel {channel}: "));
+    parts.map_or(reason, |(_, cause)| cause)
 }
 
 /// Advice for in-flight envelopes after a stream broke with this error.
@@ -50,7 +52,7 @@ pub(super) fn admin(error: &AdminError) -> Failure {
         )),
         AdminError::Refused {
             status: 405, reason, ..
-        } if reason.starts_with("invalid request method") => {
+        } if reason.starts_with(INVALID_METHOD) => {
             failure.hint("this operation is supported by Ordain nodes only, not by Fabric orderers")
         }
         AdminError::Refused { status: 404, .. } => {
@@ -58,7 +60,7 @@ pub(super) fn admin(error: &AdminError) -> Failure {
         }
         AdminError::Refused {
             status: 405, reason, ..
-        } if reason.contains("already exists") => {
+        } if reason.contains(CHANNEL_EXISTS) => {
             failure.hint("the node has already joined this channel; see ordain channel info NAME")
         }
         AdminError::Refused { status: 405, .. } => {
@@ -78,6 +80,9 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
         ),
         BroadcastError::Refused { .. } if error.is_outcome_unknown() => {
             failure.hint("the envelope may still be ordered; look it up with ordain find before resending it")
+        }
+        BroadcastError::Refused { info, .. } if info.contains(protos::status::IDENTITY_EXPIRED) => {
+            failure.hint("renew the identity's certificate, or select another identity with --msp")
         }
         BroadcastError::Refused { status: 503, .. } => failure
             .hint("this node cannot order transactions on the channel at the moment: try another node, or retry shortly"),

@@ -107,6 +107,11 @@ impl Channel {
         Some(self.config().await.ok()?.consensus)
     }
 
+    /// Like [`consensus`](Self::consensus), with the reason for a failure.
+    pub(crate) async fn try_consensus(self: &Arc<Self>) -> Result<Consensus, NodeError> {
+        Ok(self.config().await?.consensus)
+    }
+
     /// Returns the consensus type. Fails if the channel may be BFT but too few orderers respond to confirm it.
     pub(crate) async fn certain_consensus(self: &Arc<Self>) -> Result<Consensus, NodeError> {
         match self.config().await {
@@ -124,6 +129,11 @@ impl Channel {
             }
             config => Ok(config?.trust),
         }
+    }
+
+    /// Returns the block number of the newest known config.
+    pub(crate) fn known_config_block(&self) -> u64 {
+        self.cached().as_ref().map_or(0, |known| known.config.number.0)
     }
 
     /// Returns the batch timeout of the newest known config.
@@ -144,7 +154,7 @@ impl Channel {
     }
 
     /// Returns the genesis block from the connection file, or else the genesis block that the orderers agreed on.
-    fn known_genesis(&self) -> Option<&SealedBlock> {
+    pub(crate) fn known_genesis(&self) -> Option<&SealedBlock> {
         self.genesis.as_ref().or(self.learned.genesis.get())
     }
 

@@ -25,7 +25,7 @@ use crate::tls::{self, ClientTls, TlsError};
 pub use lag::stalled;
 
 /// Prefix of the [`reason`](ChannelInfo::reason) that a consenter reports when its MSP id or certificate is wrong.
-pub const IDENTITY_REFUSED: &str = "the channel does not accept the identity of this node";
+pub const IDENTITY_REFUSED: &str = protos::status::IDENTITY_REFUSED;
 
 const CHANNELS: &str = "/participation/v1/channels";
 /// Orderers may take up to two minutes to write a response.
@@ -46,6 +46,14 @@ pub struct ChannelList {
     /// The channels. Servers may send null or omit the field for an empty list.
     #[serde(default, deserialize_with = "null_is_empty")]
     pub channels: Vec<ChannelEntry>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct FullList {
+    system_channel: Option<ChannelEntry>,
+    #[serde(flatten)]
+    others: ChannelList,
 }
 
 /// The state of a channel on a node.
@@ -258,7 +266,23 @@ impl AdminClient {
         &self.base
     }
 
-    /// Lists all channels on the node.
+    /// Returns the node's system channel, if it has one.
+    pub async fn system_channel(&self) -> Result<Option<ChannelEntry>, AdminError> {
+        let list: FullList = self.json(self.request(Method::GET, CHANNELS)).await?;
+        Ok(list.system_channel)
+    }
+
+    /// Lists the node's system channel and its application channels.
+    pub async fn all_channels(&self) -> Result<Vec<ChannelEntry>, AdminError> {
+        let list: FullList = self.json(self.request(Method::GET, CHANNELS)).await?;
+        Ok(list
+            .system_channel
+            .into_iter()
+            .chain(list.others.channels)
+            .collect())
+    }
+
+    /// Lists all application channels on the node.
     pub async fn list(&self) -> Result<ChannelList, AdminError> {
         self.json(self.request(Method::GET, CHANNELS)).await
     }
@@ -335,7 +359,10 @@ pub fn http(
     let setup = |error: &(dyn std::error::Error + 'static)| AdminError::Setup {
         reason: innermost(error),
     };
-    let mut builder = reqwest::Client::builder().no_proxy().timeout(timeout);
+    let mut builder = reqwest::Client::builder()
+        .no_proxy()
+        .connect_timeout(crate::connection::CONNECT_TIMEOUT)
+        .timeout(timeout);
     let mut base = format!("http://{address}");
     if let Some(tls) = tls {
         let name = tls.name_for(address.host())?.to_str().into_owned();

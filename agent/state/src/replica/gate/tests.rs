@@ -214,6 +214,16 @@ fn silent_orderers_are_tolerated_until_four_delays_are_left() {
 }
 
 #[test]
+fn silence_limit_closes_the_gate_despite_a_long_window() {
+    let mut agent = Agent::current(3, None);
+    agent.core.set_silence_max(SILENCE_MAX);
+    agent.wait(120);
+    assert_eq!(agent.within(DAY), Ok(()));
+    agent.wait(1);
+    assert_eq!(agent.within(DAY), Err(Closed::Outdated));
+}
+
+#[test]
 fn single_orderer_is_believed_only_while_probes_return() {
     let mut agent = Agent::current(1, None);
     agent.poll_for(30 * 60, &[10]);
@@ -283,4 +293,14 @@ fn uptime_includes_suspends_and_ignores_a_clock_set_back() {
     let (steady, wall) = (uptime.steady, uptime.wall);
     assert_eq!(uptime.advance(steady + secs(1), wall + secs(3600)), secs(3600));
     assert_eq!(uptime.advance(steady + secs(2), wall), secs(3601));
+}
+
+#[test]
+fn declared_quorum_type_is_treated_like_bft() {
+    let config = crate::testing::Chain::bare(crate::modules::Rules::default()).config;
+    let mut orderer = OrdererConfig::clone(config.orderer());
+    "gate-test".clone_into(&mut orderer.consensus_type.kind);
+    assert_eq!(byzantine_max(&orderer), None);
+    configtx::consensus_metadata::declare_signature_quorum("gate-test");
+    assert_eq!(byzantine_max(&orderer), Some(0));
 }

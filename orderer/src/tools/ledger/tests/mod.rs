@@ -129,6 +129,7 @@ impl World {
     fn segments(&self) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.chain_folder()).unwrap();
         let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+        files.retain(|file| file.extension().is_some_and(|version| version == "v1"));
         files.sort();
         files
     }
@@ -169,7 +170,7 @@ fn copy(blocks: &[SealedBlock]) -> Vec<u8> {
 fn import(world: &World, copy: &[u8]) -> Result<u64, Failure> {
     let factory = world.factory();
     let mut records = Records::new(copy, "copy".to_owned());
-    let taken = take(&factory, None, &mut || {
+    let taken = take(&factory, &world.folder(), None, &mut || {
         records.next().map_err(super::import::broken)
     })?;
     assert_eq!(taken.channel, channel());

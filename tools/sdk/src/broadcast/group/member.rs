@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use protos::status::Condition;
 use protos::wire::common::Status;
 use protos::wire::orderer::BroadcastResponse;
 use tokio::sync::{mpsc, watch};
@@ -26,9 +27,6 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// Time without a response after which sending to an orderer pauses. A stalled orderer that ignores stated
 /// heights could later repeat envelopes that the other orderers have committed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Suffixes of rejections from BFT orderers that already have the envelope in their pool or in a block
-/// (`docs/spec/bft.md` §3.2).
-const HAS_IT: [&str; 2] = ["request already exists", "request already processed"];
 
 /// The state of one envelope at one orderer.
 #[derive(Debug)]
@@ -138,6 +136,13 @@ impl Member {
                 }
             }
         };
+        if let Some(reason) = end.as_ref().and_then(BroadcastError::message_too_large)
+            && let Some((index, _)) = in_flight.pop_front()
+        {
+            return self
+                .refused(index, Status::RequestEntityTooLarge as i32, reason)
+                .await;
+        }
         match end {
             Some(BroadcastError::Refused { status, info, .. }) if !info.starts_with(OUTCOME_UNKNOWN) => {
                 if let Some((index, _)) = in_flight.pop_front() {
@@ -159,10 +164,11 @@ impl Member {
     /// Handles a rejected envelope. The orderer has not read the subsequent ones.
     async fn refused(&mut self, index: u64, status: i32, info: String) {
         self.next = index + 1;
-        if HAS_IT.iter().any(|end| info.ends_with(end)) {
+        let is_passing = status == Status::ServiceUnavailable as i32;
+        // Other rejections can quote any text from the envelope.
+        if is_passing && Condition::from_info(&info) == Condition::AlreadySubmitted {
             return self.vote(index, DeliveryState::Accepted).await;
         }
-        let is_passing = status == Status::ServiceUnavailable as i32;
         let response = BroadcastResponse { status, info };
         self.vote(index, DeliveryState::Failed(NonAcceptance::Refused(response)))
             .await;

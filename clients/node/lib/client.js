@@ -1,0 +1,160 @@
+'use strict';
+// A channel client that fails over between orderers.
+
+const { randomBytes } = require('node:crypto');
+const { inspect, types } = require('node:util');
+const { Chain, retry } = require('./chain.js');
+const { readConnectionFile } = require('./connection-file.js');
+const { Cursor } = require('./cursor.js');
+const { UntrustedError } = require('./errors.js');
+const { Message } = require('./messages.js');
+const { Submitter } = require('./submission.js');
+const { transactions } = require('./transaction.js');
+
+/** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
+
+/** How many transaction IDs `dropRepeats` remembers. */
+const REPEATS_WINDOW = 200_000;
+
+class Client {
+  #chain;
+  #submitter;
+  #patience;
+
+  /**
+   * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
+   * @param {string} connectionFile
+   * @param {{ patience?: number }} [options]
+   */
+  constructor(connectionFile, options = {}) {
+    if (typeof connectionFile !== 'string') throw wrongType('connectionFile', 'a path', connectionFile);
+    checkOptions(options, { patience: 'number' });
+    this.#patience = options.patience ?? 180_000;
+    if (!(this.#patience >= 0)) throw new RangeError(`patience must be at least 0 milliseconds, not ${this.#patience}`);
+    this.#chain = new Chain(readConnectionFile(connectionFile));
+    this.#submitter = new Submitter(this.#chain);
+  }
+
+  /** Closes the connections, which ends `follow`. Safe to call twice. */
+  close() {
+    for (const orderer of this.#chain.orderers) orderer.close();
+  }
+
+  /** For `using client = new Client(file)`. */
+  [Symbol.dispose]() {
+    this.close();
+  }
+
+  /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
+  async height() {
+    return (await retry(() => this.#chain.newest(), this.#patience)).newest.number + 1;
+  }
+
+  /**
+   * Signs a transaction without sending it. Save its ID to find it if your program exits before the response.
+   * @param {string | Uint8Array} data
+   * @returns {SignedTransaction}
+   */
+  sign(data) {
+    if (!isData(data)) throw wrongType('data', 'a string or a Uint8Array', data);
+    const [bytes, nonce, { type }, { signer }] = [Buffer.from(data), randomBytes(24), this.#submitter, this.#chain];
+    const [txId, envelope] = [signer.txId(nonce), signer.envelope(type, bytes, nonce)];
+    return { txId, data: bytes, nonce, type, envelope, pendingUntil: 0, doubt: '', isOrdered: false, holders: [] };
+  }
+
+  /**
+   * Submits a transaction and resolves to its ID once it is in a block. It is ordered only once.
+   * @param {string | Uint8Array | SignedTransaction} data
+   */
+  async submit(data) {
+    return (await this.submitWithReceipt(data)).txId;
+  }
+
+  /**
+   * Like `submit`, but also returns the block and the index of the transaction.
+   * @param {string | Uint8Array | SignedTransaction} data
+   */
+  async submitWithReceipt(data) {
+    const transaction = isData(data) ? this.sign(data) : data;
+    if (!types.isUint8Array(transaction?.envelope) || !Array.isArray(transaction.holders)) {
+      throw wrongType('data', 'a string, a Uint8Array or the result of sign()', data);
+    }
+    const channel = new Message(Buffer.from(transaction.envelope))
+      .message(1)
+      .embedded(1)
+      .message(1)
+      .bytes(4)
+      .toString();
+    if (channel !== this.#chain.signer.channel) {
+      throw new RangeError(`the transaction is signed for channel ${channel}, not ${this.#chain.signer.channel}`);
+    }
+    return this.#submitter.submit(transaction, this.#patience);
+  }
+
+  /**
+   * Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
+   *
+   * Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel is
+   * not ordering. After an error, follow again from the cursor.
+   *
+   * `dropRepeats` skips a transaction whose ID is among the last 200,000 that this call has read.
+   * @param {number | Cursor} [start]
+   * @param {{ dropRepeats?: boolean }} [options]
+   * @returns {AsyncGenerator<import('./transaction.js').Transaction, void>}
+   */
+  async *follow(start = 0, options = {}) {
+    checkOptions(options, { dropRepeats: 'boolean' });
+    const place = start instanceof Cursor ? start.place : undefined;
+    const [{ channel }, isNew] = [this.#chain.signer, options.dropRepeats ? repeatFilter() : () => true];
+    if (place && place.channel !== channel) throw new UntrustedError(`the cursor belongs to channel ${place.channel}`);
+    for await (const block of this.#chain.follow(firstBlock(start), this.#patience)) {
+      const isResumed = place?.block === block.number;
+      if (isResumed && block.hash().toString('hex') !== place.hash) {
+        throw new UntrustedError(`block ${block.number} does not match the cursor's block hash`);
+      }
+      for (const transaction of transactions(channel, block)) {
+        if (isNew(transaction.txId) && (!isResumed || transaction.place.index > place.index)) yield transaction;
+      }
+    }
+  }
+}
+
+/** @returns {(txId: string) => boolean} */
+function repeatFilter() {
+  const seen = new Set();
+  const oldest = seen.values();
+  return (txId) => {
+    const isNew = !seen.has(txId);
+    if (seen.add(txId).size > REPEATS_WINDOW) seen.delete(oldest.next().value);
+    return isNew;
+  };
+}
+
+/** @param {number | Cursor} start */
+function firstBlock(start) {
+  if (start instanceof Cursor) return start.place?.block ?? 0;
+  if (typeof start !== 'number') throw wrongType('start', 'a block number or a Cursor', start);
+  if (Number.isSafeInteger(start) && start >= 0) return start;
+  throw new RangeError(`start must be a block number from 0, not ${start}; height() returns the next one`);
+}
+
+/** @param {unknown} data @returns {data is string | Uint8Array} */
+function isData(data) {
+  return typeof data === 'string' || types.isUint8Array(data);
+}
+
+/** @param {object} options @param {Record<string, string>} known The type of each option. */
+function checkOptions(options, known) {
+  if (typeof options !== 'object' || !options) throw wrongType('options', 'an object', options);
+  for (const [name, value] of Object.entries(options)) {
+    if (!known[name]) throw new TypeError(`unknown option ${name}; expected ${Object.keys(known).join(', ')}`);
+    if (value !== undefined && typeof value !== known[name]) throw wrongType(name, `a ${known[name]}`, value);
+  }
+}
+
+/** @param {string} name @param {string} expected @param {unknown} value */
+function wrongType(name, expected, value) {
+  return new TypeError(`${name} must be ${expected}, not ${inspect(value, { depth: -1 })}`);
+}
+
+module.exports = { Client };

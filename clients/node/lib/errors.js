@@ -1,0 +1,59 @@
+'use strict';
+// Error types, grouped by how an application can respond.
+
+/** Base class of all errors in this package. */
+class ClientError extends Error {
+  /** @param {string} message @param {ErrorOptions} [options] */
+  constructor(message, options) {
+    super(message, options);
+    this.name = new.target.name;
+  }
+}
+
+/** The connection file, a file that it names, or the cursor is unusable. Correct the file. */
+class FileError extends ClientError {}
+
+/** No orderer is currently available. A submitted transaction was not ordered. Retry. */
+class UnavailableError extends ClientError {}
+
+/** The orderers rejected the request permanently. A submitted transaction was not ordered. Fix the cause. */
+class RefusedError extends ClientError {
+  /** @param {string} message @param {ErrorOptions & { status?: number }} [options] */
+  constructor(message, options) {
+    super(message, options);
+    /** The `common.Status` of the rejection, if there was a single one. */
+    this.status = options?.status;
+  }
+}
+
+/** The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel. */
+class UntrustedError extends ClientError {}
+
+/** The client was closed. Create a new one. */
+class ClosedError extends ClientError {
+  constructor() {
+    super('the client is closed');
+  }
+}
+
+/** The transaction may have been ordered, or may still be. Resubmitting the same signed transaction is safe. */
+class UnknownOutcomeError extends ClientError {
+  /** @param {string} txId @param {string} reason */
+  constructor(txId, reason) {
+    super(
+      `it is not known whether transaction ${txId} is or will be in a block: ${reason}; ` +
+        'submit the same signed transaction again, or look for its id among the transactions',
+    );
+    this.txId = txId;
+  }
+}
+
+module.exports = {
+  ClientError,
+  ClosedError,
+  FileError,
+  RefusedError,
+  UnavailableError,
+  UnknownOutcomeError,
+  UntrustedError,
+};

@@ -1,0 +1,31 @@
+/**
+ * A position in a chain. The block header's hash identifies the chain, and the index in the block starts at 0.
+ */
+export type Place = {
+    channel: string;
+    block: number;
+    hash: string;
+    index: number;
+};
+/**
+ * A position in a chain. The block header's hash identifies the chain, and the index in the block starts at 0.
+ * @typedef {{ channel: string, block: number, hash: string, index: number }} Place
+ */
+/** A file that stores the last transaction that an application processed. Compatible with the `sdk` crate. */
+export class Cursor {
+    /**
+     * Reads the file. If it does not exist, the cursor starts at the channel's first transaction.
+     * @param {string} path
+     */
+    constructor(path: string);
+    /** @type {Place | undefined} */
+    place: Place | undefined;
+    /**
+     * Marks this transaction as processed. Blocks until the file is synced to disk.
+     * @param {{ place: Place }} transaction
+     */
+    save(transaction: {
+        place: Place;
+    }): void;
+    #private;
+}

@@ -1,0 +1,16 @@
+export type Receipt = import("./transaction.js").Receipt;
+export type SignedTransaction = import("./transaction.js").SignedTransaction;
+export type Transaction = import("./transaction.js").Transaction;
+export type Proven = import("./proof.js").Proven;
+import { Client } from "./client.js";
+import { ClientError } from "./errors.js";
+import { ClosedError } from "./errors.js";
+import { Cursor } from "./cursor.js";
+import { FileError } from "./errors.js";
+import { InvalidProofError } from "./proof.js";
+import { RefusedError } from "./errors.js";
+import { UnavailableError } from "./errors.js";
+import { UnknownOutcomeError } from "./errors.js";
+import { UntrustedError } from "./errors.js";
+import { verifyProof } from "./proof.js";
+export { Client, ClientError, ClosedError, Cursor, FileError, InvalidProofError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError, verifyProof };

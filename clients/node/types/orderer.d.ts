@@ -1,0 +1,45 @@
+/** Timeout for connecting, and for requests that need no consensus. */
+export const CONNECT: 5000;
+/** No new block arrived within the timeout. */
+export class IdleError extends UnavailableError {
+}
+/** One orderer of the connection file. */
+export class Orderer {
+    /** @param {string} address @param {import('./connection-file.js').Connection} file */
+    constructor(address: string, file: import("./connection-file.js").Connection);
+    /** Whether the orderer has failed to respond, and has not responded since. */
+    isSuspect: boolean;
+    pingedAt: number;
+    address: string;
+    /** Closes the connection and cancels its calls. */
+    close(): void;
+    /** Rejects unless the orderer responds. Without this, a message that was never sent looks like a lost one. */
+    ping(unlessHeardWithin?: number): Promise<void>;
+    /**
+     * Sends a request, and waits until its envelope is in a durable block.
+     * @param {Buffer} request
+     * @param {boolean} isIdempotent
+     */
+    submit(request: Buffer, isIdempotent: boolean): Promise<Answer>;
+    /**
+     * Requests blocks.
+     * @param {Buffer} request
+     * @param {number} timeMax
+     * @returns {AsyncGenerator<Block, void>}
+     */
+    deliver(request: Buffer, timeMax: number, mayIdle?: boolean): AsyncGenerator<Block, void>;
+    /**
+     * Requests one block.
+     * @param {Buffer} request
+     * @param {number} timeMax
+     */
+    block(request: Buffer, timeMax: number): Promise<Block>;
+    #private;
+}
+/** Response timeout. */
+export const SILENCE: 10000;
+/** An orderer that takes longer to respond is not waited for if others have responded. */
+export const SLOW: 500;
+import { UnavailableError } from "./errors.js";
+import { Answer } from "./statuses.js";
+import { Block } from "./messages.js";

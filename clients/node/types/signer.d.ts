@@ -1,0 +1,50 @@
+/**
+ * A signer: MSP id and certificate as in headers, the key, and for ECDSA the order of its curve.
+ */
+export type Identity = {
+    creator: Buffer;
+    key: import("node:crypto").KeyObject;
+    order?: bigint;
+};
+/** The group orders of the ECDSA curves that orderers accept. */
+export const CURVE_ORDERS: Map<string, bigint>;
+/** Signs envelopes of one identity for one channel. */
+export class Signer {
+    /**
+     * @param {string} channel
+     * @param {Identity} identity
+     * @param {Buffer} tlsCertificateHash
+     */
+    constructor(channel: string, identity: Identity, tlsCertificateHash: Buffer);
+    channel: string;
+    /**
+     * The id of the transaction with this nonce.
+     * @param {Buffer} nonce
+     */
+    txId(nonce: Buffer): string;
+    /**
+     * A signed `common.Envelope`.
+     * @param {number} type
+     * @param {Uint8Array} data
+     * @param {Buffer} nonce
+     */
+    envelope(type: number, data: Uint8Array, nonce: Buffer): Buffer<ArrayBuffer>;
+    #private;
+}
+/**
+ * A signer: MSP id and certificate as in headers, the key, and for ECDSA the order of its curve.
+ * @typedef {{ creator: Buffer, key: import('node:crypto').KeyObject, order?: bigint }} Identity
+ */
+/**
+ * Reads an MSP folder: the first certificate that has a key in the keystore, and that key.
+ * @param {string} mspId
+ * @param {string} folder
+ * @returns {Identity}
+ */
+export function readIdentity(mspId: string, folder: string): Identity;
+/**
+ * Returns the SHA-256 of the nonce and the creator, in hex.
+ * @param {Uint8Array} nonce
+ * @param {Uint8Array} creator
+ */
+export function transactionId(nonce: Uint8Array, creator: Uint8Array): string;

@@ -1,0 +1,47 @@
+"""Client library for submitting transactions to a channel and following committed transactions.
+
+with Client("connection.json") as client:
+    transaction = client.sign("hello")
+    print(transaction.tx_id)
+    client.submit(transaction)
+
+    cursor = Cursor("seen.cursor")
+    for committed in client.follow(cursor):
+        print(committed.msp_id, committed.data)
+        cursor.save(committed)
+"""
+
+from .async_client import AsyncClient
+from .client import Client
+from .cursor import Cursor
+from .errors import (
+    ClientError,
+    ClosedError,
+    FileError,
+    RefusedError,
+    UnavailableError,
+    UnknownOutcomeError,
+    UntrustedError,
+)
+from .proof import InvalidProofError, ProofSigner, Proven, verify_proof
+from .transaction import Receipt, SignedTransaction, Transaction
+
+__all__ = [
+    "AsyncClient",
+    "Client",
+    "ClientError",
+    "ClosedError",
+    "Cursor",
+    "FileError",
+    "InvalidProofError",
+    "ProofSigner",
+    "Proven",
+    "Receipt",
+    "RefusedError",
+    "SignedTransaction",
+    "Transaction",
+    "UnavailableError",
+    "UnknownOutcomeError",
+    "UntrustedError",
+    "verify_proof",
+]

@@ -1,0 +1,241 @@
+"""The messages of Fabric's protocol, as far as a client needs them.
+
+Protobuf is read and written here, since generated code would impose its version of the library on applications.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import IntEnum
+
+VARINT, FIXED64, LENGTH_DELIMITED, START_GROUP, END_GROUP, FIXED32 = range(6)
+
+
+class Status(IntEnum):
+    """`common.Status`."""
+
+    SUCCESS = 200
+    BAD_REQUEST = 400
+    FORBIDDEN = 403
+    NOT_FOUND = 404
+    REQUEST_ENTITY_TOO_LARGE = 413
+    INTERNAL_SERVER_ERROR = 500
+    NOT_IMPLEMENTED = 501
+    SERVICE_UNAVAILABLE = 503
+
+
+def status_name(status: int) -> str:
+    """The name of a status, or its number."""
+    return Status(status).name if status in Status.__members__.values() else f"status {status}"
+
+
+class HeaderType(IntEnum):
+    """`common.HeaderType`."""
+
+    MESSAGE = 0
+    CONFIG = 1
+    ENDORSER_TRANSACTION = 3
+    DELIVER_SEEK_INFO = 5
+
+
+def encode(fields: Mapping[int, int | str | bytes]) -> bytes:
+    """Encodes a message from a map of field numbers to values."""
+    parts = []
+    for number, value in fields.items():
+        if isinstance(value, int):
+            parts += [_varint(number << 3 | VARINT), _varint(value)]
+        else:
+            content = value.encode() if isinstance(value, str) else value
+            parts += [_varint(number << 3 | LENGTH_DELIMITED), _varint(len(content)), content]
+    return b"".join(parts)
+
+
+def height_prefix(height: int) -> bytes:
+    """Returns the bytes which state that the envelope after them is in no block below `height`."""
+    return encode({2: b"x-height" + height.to_bytes(8, "big")}) + encode({2: b""})
+
+
+def _varint(value: int) -> bytes:
+    digits = []
+    while value > 0x7F:
+        digits.append(value & 0x7F | 0x80)
+        value >>= 7
+    return bytes([*digits, value])
+
+
+class Message:
+    """A decoded message. Raises ValueError if the bytes are malformed."""
+
+    def __init__(self, content: bytes) -> None:
+        self._content = content
+        self._at = 0
+        self._fields: dict[int, list[int | bytes]] = {}
+        open_groups = 0
+        while self._at < len(content) or open_groups:
+            field, kind = divmod(self._read_varint(), 8)
+            if kind == START_GROUP:
+                open_groups += 1
+            elif kind == END_GROUP and open_groups:
+                open_groups -= 1
+            else:
+                value = self._read_value(kind)
+                # No known field is a group or has a fixed size.
+                if not open_groups and kind in (VARINT, LENGTH_DELIMITED):
+                    self._fields.setdefault(field, []).append(value)
+
+    def _read_varint(self) -> int:
+        value = shift = 0
+        while True:
+            digit = self._read(1)[0]
+            value |= (digit & 0x7F) << shift
+            shift += 7
+            if digit <= 0x7F:
+                return value
+            if shift > 63:
+                raise ValueError("varint is too long")
+
+    def _read_value(self, kind: int) -> int | bytes:
+        if kind == VARINT:
+            return self._read_varint()
+        sizes = {FIXED64: 8, FIXED32: 4}
+        return self._read(self._read_varint() if kind == LENGTH_DELIMITED else sizes.get(kind, -1))
+
+    def _read(self, size: int) -> bytes:
+        end = self._at + size
+        if size < 0 or end > len(self._content):
+            raise ValueError("truncated or malformed message")
+        start, self._at = self._at, end
+        return self._content[start:end]
+
+    def number(self, field: int) -> int:
+        """The value of a numeric field; 0 if it is missing."""
+        return next((value for value in reversed(self._fields.get(field, [])) if isinstance(value, int)), 0)
+
+    def uint32(self, field: int) -> int:
+        """The value of a 32-bit field. Protobuf ignores higher bits."""
+        return self.number(field) & 0xFFFFFFFF
+
+    def all(self, field: int) -> list[bytes]:
+        """The values of a repeated field."""
+        return [value for value in self._fields.get(field, []) if isinstance(value, bytes)]
+
+    def bytes(self, field: int) -> bytes:
+        """The value of a field; empty if it is missing."""
+        return (self.all(field) or [b""])[-1]
+
+    def text(self, field: int) -> str:
+        """The value of a field as text."""
+        return self.bytes(field).decode(errors="replace")
+
+    def message(self, field: int) -> Message:
+        """The serialized message in the last value of a field."""
+        return Message(self.bytes(field))
+
+    def embedded(self, field: int) -> Message:
+        """The value of a field of a message type. Protobuf merges all its occurrences."""
+        return Message(b"".join(self.all(field)))
+
+
+def _der(tag: int, content: bytes) -> bytes:
+    return bytes([tag, len(content)]) + content
+
+
+@dataclass(frozen=True)
+class Block:
+    """A block. Has no data if only the header was requested."""
+
+    number: int
+    previous_hash: bytes
+    data_hash: bytes
+    entries: list[bytes]
+    last_config: int
+    """Number of the latest config block."""
+    metadata: Message
+    """The first slot of the metadata: a value and its signatures."""
+
+    @classmethod
+    def read(cls, content: bytes) -> Block:
+        """Decodes a block."""
+        block = Message(content)
+        header = block.message(1)
+        slots = [*block.message(3).all(1), b"", b""]
+        signatures = Message(slots[0])
+        # Early versions of Fabric stored the number only in the second slot.
+        last_config = (signatures.message(1) if signatures.bytes(1) else Message(slots[1])).message(1).number(1)
+        entries = block.message(2).all(1)
+        return cls(header.number(1), header.bytes(2), header.bytes(3), entries, last_config, signatures)
+
+    def hash(self) -> bytes:
+        """SHA-256 of the header, to which the next block links."""
+        return hashlib.sha256(self.header_bytes()).digest()
+
+    def header_bytes(self) -> bytes:
+        """The header in DER."""
+        number = self.number.to_bytes(self.number.bit_length() // 8 + 1, "big")
+        content = _der(0x02, number) + _der(0x04, self.previous_hash) + _der(0x04, self.data_hash)
+        return _der(0x30, content)
+
+    def has_its_data(self) -> bool:
+        """Whether the entries match the header's data hash."""
+        return hashlib.sha256(b"".join(self.entries)).digest() == self.data_hash
+
+    def channel(self) -> str:
+        """The channel that the first envelope names."""
+        return Message(b"".join(self.entries[:1])).message(1).embedded(1).message(1).text(4)
+
+    def is_config(self) -> bool:
+        """Whether its only entry is a config."""
+        if len(self.entries) != 1:
+            return False
+        return Message(self.entries[0]).message(1).embedded(1).message(1).uint32(1) == HeaderType.CONFIG
+
+    def is_well_formed(self) -> bool:
+        """Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries."""
+        return self.is_config() or all(map(_is_envelope, self.entries))
+
+
+def _is_envelope(entry: bytes) -> bool:
+    envelope = Message(entry)
+    is_single = len(envelope.all(1)) == len(envelope.all(2)) == 1
+    return is_single and entry.startswith(encode({1: envelope.bytes(1), 2: envelope.bytes(2)}))
+
+
+def bft_consenters(config_block: Block) -> dict[int, bytes]:
+    """The certificates of the consenters by id; empty unless the channel is of type BFT."""
+    if not config_block.is_config() or _orderer_value(config_block, "ConsensusType").text(1) != "BFT":
+        return {}
+    consenters = map(Message, _orderer_value(config_block, "Orderers").all(1))
+    return {consenter.uint32(1): consenter.bytes(5) for consenter in consenters}
+
+
+def orderer_msps(config_block: Block) -> list[Message]:
+    """The `msp.FabricMSPConfig` of each orderer organisation."""
+    group = _orderer_group(config_block)
+    names = {Message(entry).text(1) for entry in group.all(2)}
+    msps = (_entry(_entry(group, 2, name), 3, "MSP").message(2) for name in names)
+    return [msp.message(2) for msp in msps if msp.uint32(1) == 0]
+
+
+def _orderer_group(config_block: Block) -> Message:
+    channel = Message(config_block.entries[0]).message(1).message(2).embedded(1).embedded(2)
+    return _entry(channel, 2, "Orderer")
+
+
+def _orderer_value(config_block: Block, key: str) -> Message:
+    return _entry(_orderer_group(config_block), 3, key).message(2)
+
+
+def batch_timeout(config_block: Block) -> float:
+    """Returns the batch timeout of a config block, in seconds."""
+    value = _orderer_value(config_block, "BatchTimeout").text(1)
+    seconds = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "\u00b5s": 1e-6, "ns": 1e-9}
+    return sum(float(number) * seconds[unit] for number, unit in re.findall(r"([\d.]+)(h|ms|m|s|us|\u00b5s|ns)", value))
+
+
+def _entry(message: Message, field: int, key: str) -> Message:
+    """The value of a key in a map. The last entry for a key replaces the others."""
+    entries = map(Message, reversed(message.all(field)))
+    return next((entry.embedded(2) for entry in entries if entry.text(1) == key), Message(b""))

@@ -1,0 +1,254 @@
+//! Requests, which are envelopes waiting to be ordered, and their identifiers (`docs/spec/bft.md` §1.6).
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+use configtx::outline;
+use prost::Message;
+use protos::TxId;
+use protos::block::Hash;
+use protos::envelope::Opened;
+use protos::hash::Sha256;
+use protos::wire::common::HeaderType;
+
+use crate::chain::{Submission, SubmissionKind};
+
+/// Maximum number of creator hashes per cache.
+const CACHED_CREATORS_MAX: usize = 32;
+/// Larger creators are not cached. An identity with its certificate is about 1 KiB.
+const CACHED_CREATOR_BYTES_MAX: usize = 4096;
+
+/// Identifies a request within this node. Two ids are equal if and only if the requests have the same [`RequestInfo`].
+/// The transaction id is not used, because computing it would require hashing the creator's certificate for every
+/// envelope.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct RequestId {
+    /// SHA-256 of the nonce, or of the config update.
+    pub id: Hash,
+    /// SHA-256 of the creator.
+    pub client: Hash,
+}
+
+/// Displays the request in a block entry as `client:id`, the format that all members log.
+#[derive(Clone, PartialEq, Eq)]
+pub struct RequestInfo(pub Bytes);
+
+/// An envelope that this node has validated.
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub id: RequestId,
+    pub submission: Submission,
+    /// The config has changed since the envelope's signature was verified.
+    pub is_renewed: bool,
+}
+
+/// An envelope without readable headers, or a config envelope without a readable update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot decode the envelope's headers")]
+pub struct UnreadableRequest;
+
+/// The hashes of recent creators.
+#[derive(Debug, Default)]
+pub(crate) struct CreatorCache(BTreeMap<Vec<u8>, Hash>);
+
+impl CreatorCache {
+    fn hash(&mut self, creator: &[u8]) -> Hash {
+        if let Some(hash) = self.0.get(creator) {
+            return *hash;
+        }
+        let hash = Sha256::digest(creator);
+        if creator.len() <= CACHED_CREATOR_BYTES_MAX {
+            if self.0.len() == CACHED_CREATORS_MAX {
+                self.0.clear();
+            }
+            // Copy the creator, because a slice would keep the whole block in memory.
+            self.0.insert(creator.to_vec(), hash);
+        }
+        hash
+    }
+}
+
+/// The fields that identify a request.
+enum Identity {
+    Normal {
+        creator: Bytes,
+        nonce: Bytes,
+    },
+    /// Each member wraps and signs the same config update separately, so only the update identifies the request.
+    Config {
+        creator: Bytes,
+        update: Bytes,
+    },
+}
+
+impl Identity {
+    fn from_entry(entry: &Bytes) -> Option<Self> {
+        Self::from_opened(&Opened::open(entry.clone()).ok()?)
+    }
+
+    fn from_opened(request: &Opened) -> Option<Self> {
+        if request.channel_header.r#type == HeaderType::Config as i32 {
+            let update = outline::last_update(request.data.clone()).ok()??;
+            return Self::from_update(update.encode_to_vec().into());
+        }
+        let signer = request.signature_header().ok()?;
+        Some(Self::Normal {
+            creator: signer.creator,
+            nonce: signer.nonce,
+        })
+    }
+
+    fn from_update(update: Bytes) -> Option<Self> {
+        let creator = Opened::open(update.clone())
+            .ok()?
+            .signature_header()
+            .ok()?
+            .creator;
+        Some(Self::Config { creator, update })
+    }
+
+    fn id(&self, creators: &mut CreatorCache) -> RequestId {
+        // The first byte provides domain separation between nonces and config updates.
+        let (creator, kind, content) = match self {
+            Self::Normal { creator, nonce } => (creator, [0], nonce),
+            Self::Config { creator, update } => (creator, [1], update),
+        };
+        let mut id = Sha256::default();
+        id.update(kind);
+        id.update(content);
+        RequestId {
+            id: id.finalize(),
+            client: creators.hash(creator),
+        }
+    }
+}
+
+impl Request {
+    pub fn new(submission: Submission) -> Result<Self, UnreadableRequest> {
+        Ok(Self {
+            id: RequestId::from_entry(submission.envelope.entry()).ok_or(UnreadableRequest)?,
+            submission,
+            is_renewed: false,
+        })
+    }
+
+    pub(crate) fn info(&self) -> RequestInfo {
+        RequestInfo(self.submission.envelope.entry().clone())
+    }
+
+    /// Whether a leader may propose the request without validating it again. A config may have become invalid, because
+    /// certificate validity periods apply.
+    pub(crate) fn is_checked(&self) -> bool {
+        self.submission.kind == SubmissionKind::Normal && !self.is_renewed
+    }
+}
+
+impl RequestId {
+    /// Returns the id of a block entry, or `None` if its headers cannot be read.
+    pub fn from_entry(entry: &Bytes) -> Option<Self> {
+        Self::with_cache(entry, &mut CreatorCache::default())
+    }
+
+    pub(crate) fn with_cache(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
+        Some(Identity::from_entry(entry)?.id(creators))
+    }
+
+    /// Returns one id per entry. An unreadable entry gets the default id, which no request has.
+    pub(crate) fn from_entries(entries: &[Bytes]) -> Vec<Self> {
+        let mut creators = CreatorCache::default();
+        let ids = entries.iter().map(|entry| Self::with_cache(entry, &mut creators));
+        ids.map(Option::unwrap_or_default).collect()
+    }
+
+    pub(crate) fn from_opened(request: &Opened, creators: &mut CreatorCache) -> Option<Self> {
+        Some(Identity::from_opened(request)?.id(creators))
+    }
+
+    /// Returns the id of an envelope as submitted by a client. A config update has the same id as the config request
+    /// created from it.
+    pub(crate) fn from_submitted(entry: &Bytes, creators: &mut CreatorCache) -> Option<Self> {
+        let opened = Opened::open(entry.clone()).ok()?;
+        if opened.channel_header.r#type == HeaderType::ConfigUpdate as i32 {
+            return Some(Identity::from_update(entry.clone())?.id(creators));
+        }
+        Self::from_opened(&opened, creators)
+    }
+}
+
+impl Ord for RequestId {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // The first word nearly always differs, which avoids a call to `memcmp`.
+        let word = |request: &Self| request.id.first_chunk().copied().map(u64::from_be_bytes);
+        let whole = || (&self.id, &self.client).cmp(&(&other.id, &other.client));
+        word(self).cmp(&word(other)).then_with(whole)
+    }
+}
+
+impl PartialOrd for RequestId {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl fmt::Display for RequestInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (creator, id) = match Identity::from_entry(&self.0) {
+            Some(Identity::Normal { creator, nonce }) => {
+                let id = *TxId::compute(&nonce, &creator).as_bytes();
+                (creator, id)
+            }
+            Some(Identity::Config { creator, update }) => (creator, Sha256::digest(update)),
+            None => return f.write_str(":"),
+        };
+        write!(f, "{}:{}", hex::encode(Sha256::digest(creator)), hex::encode(id))
+    }
+}
+
+impl fmt::Debug for RequestInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_differ_by_creator_by_nonce_and_by_kind() {
+        let normal = |creator: &'static str, nonce: &'static str| Identity::Normal {
+            creator: creator.into(),
+            nonce: nonce.into(),
+        };
+        let config = Identity::Config {
+            creator: "a".into(),
+            update: "1".into(),
+        };
+        // The last two normal requests have the same transaction id.
+        let identities = [
+            normal("a", "1"),
+            normal("a", "2"),
+            normal("b", "1"),
+            normal("1b", ""),
+            config,
+        ];
+        let mut creators = CreatorCache::default();
+        let ids = identities.each_ref().map(|identity| identity.id(&mut creators));
+        assert_eq!(std::collections::BTreeSet::from(ids).len(), identities.len());
+        assert_eq!(ids, identities.map(|one| one.id(&mut CreatorCache::default())));
+    }
+
+    #[test]
+    fn creator_cache_is_bounded() {
+        let mut creators = CreatorCache::default();
+        for creator in (0..3 * CACHED_CREATORS_MAX).map(usize::to_be_bytes) {
+            assert_eq!(creators.hash(&creator), Sha256::digest(creator));
+            assert!(creators.0.len() <= CACHED_CREATORS_MAX);
+        }
+        let large = [7; CACHED_CREATOR_BYTES_MAX + 1];
+        assert_eq!(creators.hash(&large), Sha256::digest(large));
+        assert!(!creators.0.contains_key(&large[..]));
+    }
+}
