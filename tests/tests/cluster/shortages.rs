@@ -135,8 +135,8 @@ async fn loses_nothing_when_memory_runs_out(spec: ClusterSpec) {
     let all = cluster.all();
     let load = Load::start(&cluster, &all, &oracle, LOAD);
     load.wait_for_progress(10).await;
-    let large = cluster.signer().transaction(vec![7; 8 << 20].into()).bytes;
-    oracle.sent(&large);
+    // Larger than one of glibc's 64 MiB heaps, so memory that a node has already mapped cannot hold it.
+    let large = cluster.signer().transaction(vec![7; 80 << 20].into()).bytes;
     for node in cluster.all() {
         set_limit(&cluster.members[node], Resource::Core, 0);
         set_limit(&cluster.members[node], Resource::Data, 1);
