@@ -135,12 +135,14 @@ async fn loses_nothing_when_memory_runs_out(spec: ClusterSpec) {
     let all = cluster.all();
     let load = Load::start(&cluster, &all, &oracle, LOAD);
     load.wait_for_progress(10).await;
-    // Larger than one of glibc's 64 MiB heaps, so memory that a node has already mapped cannot hold it.
-    let large = cluster.signer().transaction(vec![7; 80 << 20].into()).bytes;
     for node in cluster.all() {
         set_limit(&cluster.members[node], Resource::Core, 0);
         set_limit(&cluster.members[node], Resource::Data, 1);
-        cluster.submit(node, large.clone()).await.expect_err("no memory");
+        // A node refuses a large message that it cannot allocate, but each open connection needs more memory.
+        let mut connections = Vec::new();
+        while let Ok(connection) = cluster.connect(node).await {
+            connections.push(connection);
+        }
         assert!(!cluster.members[node].node.wait_for_end(TIMEOUT).success());
     }
     cluster.launch(&all);
