@@ -62,8 +62,8 @@ impl Role {
     pub fn advice(self) -> &'static str {
         match self {
             Self::Authority | Self::ChannelAuthority => {
-                "the organisation that owns the CA must renew, replace or remove it, in its files and in the channel \
-                 configs; see docs/operating/replace-ca.md"
+                "the CA's organisation must renew it (ordain crypto renew --ca), replace it or remove it, in its files and \
+                 in the channel configs; see docs/operating/replace-ca.md"
             }
             Self::Admin | Self::ChannelAdmin => {
                 "the administrator's organisation must renew the certificate (ordain crypto renew), and replace it in \
