@@ -173,3 +173,43 @@ impl BackEnd {
         self.caller.call(request.map(|()| whole(bytes)), is_sent).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Responds with the request line in a header, and redirects `/docs` as file servers do.
+    async fn serve(listener: TcpListener) {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut lines = BufReader::new(&mut stream).lines();
+            let line = lines.next_line().await.unwrap().unwrap();
+            while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+            let status = if line.contains("/docs?") { 301 } else { 200 };
+            let response = format!("HTTP/1.0 {status} X\r\nlocation: /docs/?a\r\nline: {line}\r\n\r\n");
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn root_is_the_exact_url_unless_the_server_redirects() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(serve(listener));
+        for (path, served) in [
+            ("/rpc", "/rpc"),
+            ("/rpc/", "/rpc/"),
+            ("/docs", "/docs/"),
+            ("", "/"),
+        ] {
+            let back_end =
+                BackEnd::new(&BackEndSettings::new(&format!("http://{address}{path}")), &[]).unwrap();
+            let (head, ()) = Request::get("/?a").body(()).unwrap().into_parts();
+            let body = Body::Whole(bytes::Bytes::new());
+            let response = back_end.forward(head, body, &Ct::new()).await.unwrap();
+            assert_eq!(response.headers()["line"], format!("GET {served}?a HTTP/1.1"));
+        }
+    }
+}
