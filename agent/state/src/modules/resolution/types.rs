@@ -24,7 +24,6 @@ impl Types {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::interface::resolution::*;
     use crate::modules::{Rules, setup};
 
