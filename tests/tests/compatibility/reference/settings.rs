@@ -84,10 +84,9 @@ pub(super) fn agent_table(name: &str) -> String {
 }
 
 fn effective_default(key: &Key, effective: &[Effective]) -> String {
-    let setting = effective
-        .iter()
-        .find(|setting| setting.key == key.path)
-        .expect("a value");
+    let Some(setting) = effective.iter().find(|setting| setting.key == key.path) else {
+        return default(key);
+    };
     match (setting.value.trim_matches('"'), &setting.origin) {
         ("" | "[]" | "(secret)", _) => String::new(),
         (value, Origin::Derived(source)) => format!("`{value}`, derived from {source}"),
