@@ -16,6 +16,9 @@ use super::{Plan, Sequence};
 use crate::config::file;
 use crate::{Failure, output};
 
+/// Identifies a plan that is no longer valid JSON, such as a truncated copy.
+const BEGINNING: &[u8] = b"{\n  \"plan\"";
+
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "plan", deny_unknown_fields)]
 enum Stored {
@@ -40,7 +43,8 @@ struct Tag {
 impl Plan {
     /// Parses `content`, which was read from `path`. Returns `None` for another kind of file.
     pub(in crate::config) fn parse(path: &Path, content: &[u8]) -> Result<Option<Self>, Failure> {
-        if !serde_json::from_slice(content).is_ok_and(|tag: Tag| tag.plan.is_some()) {
+        let has_tag = serde_json::from_slice(content).is_ok_and(|tag: Tag| tag.plan.is_some());
+        if !has_tag && !content.starts_with(BEGINNING) {
             return Ok(None);
         }
         Self::decode(content).map(Some).map_err(|cause| {
