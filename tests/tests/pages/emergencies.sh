@@ -15,8 +15,8 @@ on_node() {
 
 # The certificate of a node that was added later can expire after its CA.
 outlive_ca() {
-    openssl x509 -in "$1" -CA "$2"/*.pem -CAkey "$2/priv_sk" -set_serial 1 -days 9000 -out longer
-    mv longer "$1"
+    openssl req -new -key "$1.key" -subj /CN=later -addext subjectAltName=IP:127.0.0.1 |
+        openssl x509 -req -copy_extensions copy -CA "$2"/*.pem -CAkey "$2/priv_sk" -set_serial 1 -days 9000 -out "$1.crt"
 }
 
 # found_consortium CONSENSUS
@@ -27,7 +27,7 @@ found_consortium() {
         ordain network init "$ROOT/org$count" --nodes "$node" --key p256 \
             --orderer-org "Orderer$count:o$count.test" --org "App$count:a$count.test"
         on_node $count
-        [ $count != 2 ] || outlive_ca "$NODE_DIR/tls/server.crt" "$ORG_MSP/../tlsca"
+        [ $count != 2 ] || outlive_ca "$NODE_DIR/tls/server" "$ORG_MSP/../tlsca"
         systemctl start orderer
         until grep -qs 'Beginning to serve' orderer1/orderer.log; do sleep 0.2; done
         members="$members --orderer-org $MSP_ID=$ORG_MSP --org App$count=$PWD/crypto/peerOrganizations/a$count.test/msp"
