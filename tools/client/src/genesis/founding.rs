@@ -26,7 +26,10 @@ pub fn assemble(
         let config = member.validate()?;
         for other in &members[..index] {
             other.check_distinct(&config).map_err(|error| {
-                MemberError::new(format!("{error}; the other member is {}", member.msp_id))
+                MemberError::new(format!(
+                    "{} conflicts with {}: {error}",
+                    other.msp_id, member.msp_id
+                ))
             })?;
         }
     }

@@ -128,12 +128,7 @@ impl Member {
 
     /// Fails if this member claims an MSP id, an address or a key that `config` already has.
     pub fn check_distinct(&self, config: &Bundle) -> Result<(), MemberError> {
-        let conflict = |what: String| {
-            Err(MemberError::new(format!(
-                "{} and another member both have {what}",
-                self.msp_id
-            )))
-        };
+        let conflict = |what: String| Err(MemberError::new(format!("two members cannot both have {what}")));
         if config
             .msps()
             .msp_ids()

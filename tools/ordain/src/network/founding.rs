@@ -159,14 +159,15 @@ fn founders(directory: &Directory, files: &[PathBuf]) -> Result<Vec<Member>, Fai
 }
 
 fn verify_hash(given: &SealedBlock, hash: &Hash, msp_id: &str) -> Result<SealedBlock, Failure> {
+    let advice = "ask another member for its genesis.block";
     if given.number().0 != 0 || given.hash() != hash {
         return Err(Failure::new(format!(
             "the file is not the genesis block with the hash {}",
             hex::encode(hash)
         ))
-        .hint("ask another member for its genesis.block"));
+        .hint(advice));
     }
-    let config = verified_config(given)?;
+    let config = verified_config(given).map_err(|failure| failure.hint(advice))?;
     if config.msps().contains(msp_id) {
         return Err(Failure::new(format!("{msp_id} is a founder of this channel, and must verify its content"))
             .hint("pass the other founders' member files instead of --hash; to join again later, run ordain channel join"));
