@@ -242,12 +242,15 @@ mod tests {
         for org in orderer.groups.values_mut() {
             let value = &mut org.values.get_mut("Endpoints").unwrap().value;
             let mut endpoints = OrdererAddresses::decode(&value[..]).unwrap();
-            endpoints.addresses.insert(0, "extra:1".to_owned());
+            endpoints
+                .addresses
+                .splice(..0, (1..9).map(|port| format!("extra:{port}")));
             *value = endpoints.encode_to_vec().into();
         }
         let padded = Endpoints::from_config(&Bundle::new(genesis.channel_id().clone(), config).unwrap());
-        assert_eq!(padded.members, Endpoints::from_config(&genesis).members);
+        // One of the four consenters had no endpoint.
+        assert_eq!(padded.members[..3], Endpoints::from_config(&genesis).members);
         assert_eq!(padded.members.len(), 4);
-        assert!(padded.at(&"extra:1".parse().unwrap()).cas.is_empty());
+        assert!(padded.at(&"extra:2".parse().unwrap()).cas.is_empty());
     }
 }
