@@ -198,7 +198,7 @@ async fn nodes(
         Some("") => file.orderers.retain(|node| node.admin.is_some()),
         Some(address) => {
             file.orderers = vec![OrdererAddresses {
-                address: session.address()?.to_string(),
+                address: session.address().to_string(),
                 admin: Some(address.to_owned()),
                 operations: None,
             }];

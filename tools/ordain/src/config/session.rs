@@ -134,11 +134,9 @@ impl Session {
         })
     }
 
-    /// The address of the connected node if the connection file lists it, or else of the first listed node.
-    pub(super) fn address(&self) -> Result<Address, Failure> {
-        let node = self.file.orderers.first();
-        let address = node.map_or("", |node| &node.address);
-        address.parse().map_err(Failure::usage)
+    /// The address of the connected node.
+    pub(super) fn address(&self) -> Address {
+        self.targets[0].address.clone()
     }
 
     /// Returns a target for `address` that uses the connection file's TLS settings and the channel's TLS CAs.
