@@ -12,7 +12,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from network import ORDAIN, ORDERER, Network, Process, wait
+from network import ORDAIN, ORDERER, Network, Process, node_ports, wait
 from table import READS, Clients, console
 
 
@@ -21,8 +21,7 @@ class Consortium(Network):
 
     def __init__(self, folder: Path, consensus: str, cleanup: ExitStack) -> None:
         self.folder, self.cleanup, self.nodes = folder / "org0", cleanup, {}
-        finder = ["node", str(Path(__file__).parent / "../free-ports.js"), "4" if consensus == "bft" else "3"]
-        self.ports = [int(port) for port in subprocess.check_output(finder).split()]
+        self.ports = node_ports(consensus)
         folder.mkdir()
         for org, port in enumerate(self.ports):
             init = f"network init-member org{org} --org Org{org}:org{org}.example --nodes 127.0.0.1:{port}"
