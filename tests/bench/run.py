@@ -18,13 +18,13 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from agent import measure_agent
 from etcd import Etcd
 from jetstream import JetStream
 from network import Network
 from report import Results, Runs, markdown, number, plot, replace_section
 from rows import BASELINE, ETCD, FABRIC, NATS, ORDAIN, TABLES, Figures, Load, Row, Table
 from servers import BenchError, Servers, call
+from services import measure_agent
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 PLOT = "performance/latency.svg"
