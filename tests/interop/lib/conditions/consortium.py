@@ -123,7 +123,13 @@ def rejoin(network: Consortium) -> None:
     network.replace_ca(0)
     network.succeed("channel remove mychannel --yes")
     assert "joining with config block" in network.succeed("channel join")
-    network.until("status --once", 0, "all well")
+
+    def is_ready() -> bool:
+        # A BFT member votes again only after further blocks.
+        network.until_ordering()
+        return network.ordain("status --once").status() == 0
+
+    wait(is_ready, lambda: "the node is not ready")
 
 
 def certificates(network: Consortium) -> None:
