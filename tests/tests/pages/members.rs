@@ -1,9 +1,12 @@
 //! Runs `docs/operating/members.md` and `replace-ca.md`. Each organisation uses only its own keys and admin listeners.
 
 use std::sync::mpsc::{self, TryRecvError};
+use std::time::Duration;
 
 use crate::runbook::{Runbook, free_address};
 
+/// Leaves CPU time for the tests that run in parallel.
+const LOAD_INTERVAL: Duration = Duration::from_millis(100);
 const SIGN: &str = "Review and sign a plan";
 const ADMIT: &str = "Admit an organisation";
 const REMOVE: &str = "Remove an organisation";
@@ -34,6 +37,7 @@ fn under_load(book: &mut Runbook, procedure: impl FnOnce(&mut Runbook)) {
             let round = || futures::future::try_join_all(clients.iter().map(|client| client.submit("load")));
             while stopped.try_recv() == Err(TryRecvError::Empty) {
                 round().await.unwrap();
+                tokio::time::sleep(LOAD_INTERVAL).await;
             }
             round().await.unwrap();
         });
