@@ -105,6 +105,17 @@ progress() {
     done
 }
 
+is_waiting_for_view() { for org in 1 2 4; do as $org ordain status --once 2>&1 || true; done | grep 'to start view'; }
+
+# Overlapping restarts can leave a BFT node in a later view until the leader restarts (docs/operating/emergencies.md).
+restart_until_views_agree() {
+    for node; do
+        is_waiting_for_view || break
+        restart $node
+        progress
+    done
+}
+
 # has_everything ORG NODE CHANNEL: the node's verified chain has every acknowledged transaction, and none twice.
 has_everything() {
     as "$1" ordain deliver -c connection.json --channel "$3" --orderer "127.0.0.1:7$1${2}0" --json > chain.json || return 1

@@ -84,6 +84,7 @@ for org in 1 2 4; do
         as $org ordain config set-org-msp Org${org}MSP --org-msp crypto/ordererOrganizations/org$org.test/msp --channel $channel --yes
     done
 done
+restart_until_views_agree '4 1' '2 1' '1 2' '1 1'
 healthy 1 2 4
 progress
 

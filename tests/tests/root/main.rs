@@ -27,7 +27,8 @@ use tests::fixture::cluster::netns;
 const SUITE: Suite = Suite {
     // Host names and overlay mounts are shared by all cases.
     at_a_time: 1,
-    case_timeout: Duration::from_mins(5),
+    // The consortium cases take up to three minutes, and twice as long on a busy machine.
+    case_timeout: Duration::from_mins(10),
 };
 
 fn main() -> ExitCode {
