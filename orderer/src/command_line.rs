@@ -37,7 +37,7 @@ Get started without a config file:
 Run a node:
   orderer --config /etc/my-node/orderer.yaml
 
-Without --config, the node reads orderer.yaml from $FABRIC_CFG_PATH, the current folder, or /etc/hyperledger/fabric, in
+Without --config, the node reads orderer.yaml from $FABRIC_CFG_PATH, the current directory, or /etc/hyperledger/fabric, in
 that order. The file uses the same keys as Hyperledger Fabric's orderer.yaml. Environment variables override them:
 ORDERER_GENERAL_LISTENPORT overrides General.ListenPort. All effective settings are logged at startup.
 
@@ -53,7 +53,7 @@ Logs are written to standard error. FABRIC_LOGGING_SPEC sets the log levels, and
 #[derive(Debug, Parser)]
 #[command(name = "orderer", version, after_help = TEACHING)]
 struct CommandLine {
-    /// Path to the node's orderer.yaml [default: search `FABRIC_CFG_PATH`, the current folder, then
+    /// Path to the node's orderer.yaml [default: search `FABRIC_CFG_PATH`, the current directory, then
     /// /etc/hyperledger/fabric]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -62,7 +62,7 @@ struct CommandLine {
 }
 
 const TEACHING_START: &str = "\
-Reads orderer.yaml, opens the channels in the data folder, and serves them until SIGTERM. The node then stops
+Reads orderer.yaml, opens the channels in the data directory, and serves them until SIGTERM. The node then stops
 accepting envelopes, orders the pending envelopes, and transfers leadership. A second SIGTERM stops the node
 immediately. SIGUSR1 logs a report on its threads and channels.
 
@@ -74,7 +74,7 @@ Examples:
 The node is ready when it logs `Beginning to serve requests`. To generate an orderer.yaml, run orderer quickstart.
 
 Exit status: 0 after SIGTERM; 1 invalid command line or settings, or a listener cannot start; 2 invalid identity, data
-folder, logging spec or logging format; 143 after a second SIGTERM.";
+directory, logging spec or logging format; 143 after a second SIGTERM.";
 
 const TEACHING_CONFIG: &str = "\
 Examples:
@@ -139,7 +139,7 @@ enum Command {
     /// Write a man page for each command
     #[command(hide = true, after_help = TEACHING_MAN_PAGES)]
     ManPages {
-        /// The folder for the pages
+        /// The directory for the pages
         folder: PathBuf,
     },
 }
@@ -181,7 +181,7 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
             return Err(Failure::new(
                 "quickstart does not accept --config, because it generates its own settings",
             )
-            .hint("use --dir to choose the quickstart folder"));
+            .hint("use --dir to choose the quickstart directory"));
         }
         Command::Quickstart(arguments) => return Ok(quickstart::run(&arguments)),
         Command::Ledger(arguments) => return ledger::run(&arguments),
@@ -195,8 +195,8 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
         }
         Command::ManPages { folder } => {
             cli::manual::write_pages(convention::command::<CommandLine>(), &folder).map_err(|error| {
-                let message = format!("cannot write to the folder {}: {error}", folder.display());
-                Failure::new(message).hint("choose a writable folder")
+                let message = format!("cannot write to the directory {}: {error}", folder.display());
+                Failure::new(message).hint("choose a writable directory")
             })?;
         }
     }

@@ -104,7 +104,7 @@ fn man_pages_are_written_or_the_folder_is_named() {
     assert_eq!(output.status.code(), Some(1));
     let printed = stderr(&output);
     assert!(
-        printed.contains("the folder file: ") && printed.contains("next: "),
+        printed.contains("the directory file: ") && printed.contains("next: "),
         "{printed}"
     );
 }

@@ -449,7 +449,7 @@ fn trace_folders_are_created_only_when_configured() {
     node.wait_for("request is saved to a file in traces/", 2);
     let started_at = Instant::now();
     while !node.path("traces/broadcast").exists() || !node.path("traces/deliver").exists() {
-        assert!(started_at.elapsed() < STEP_TIMEOUT, "no folders");
+        assert!(started_at.elapsed() < STEP_TIMEOUT, "no directories");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -87,7 +87,7 @@ const LOGGERS: LoggerNames = LoggerNames(&[
 #[command(
     name = "ordain-agent",
     version,
-    after_help = "Start here, in a folder with the connection.json of a channel:
+    after_help = "Start here, in a directory with the connection.json of a channel:
   ordain-agent account                 create the key of the agent's account
   ordain-agent                         run the agent
   ordain-agent doctor                  check the agent, from another terminal
@@ -159,7 +159,7 @@ enum Command {
   ordain-agent man-pages ~/.local/share/man/man1"
     )]
     ManPages {
-        /// Output folder.
+        /// Output directory.
         folder: PathBuf,
     },
 }

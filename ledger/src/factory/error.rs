@@ -18,8 +18,8 @@ pub enum FactoryError {
     Locked { location: PathBuf },
     /// The folder was written by Fabric.
     #[error(
-        "{location} is a Fabric data folder (it has {file}); nothing was changed. Run `orderer ledger import \
-         --fabric {location}` to copy its channels into another folder"
+        "{location} is a Fabric data directory (it has {file}); nothing was changed. Run `orderer ledger import \
+         --fabric {location}` to copy its channels into another directory"
     )]
     Foreign { location: PathBuf, file: PathBuf },
     #[error("cannot use {location}: {source}")]

@@ -27,7 +27,7 @@ fn remove_tree(parent: &Arc<dyn Directory>, name: &str, depth_left: usize) -> io
         match entry.kind {
             EntryKind::File => folder.remove_file(&entry.name)?,
             EntryKind::Folder if depth_left == 0 => {
-                return Err(io::Error::other("subfolders are nested too deeply"));
+                return Err(io::Error::other("subdirectories are nested too deeply"));
             }
             EntryKind::Folder => remove_tree(&folder, &entry.name, depth_left - 1)?,
         }

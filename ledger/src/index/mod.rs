@@ -35,7 +35,7 @@ pub enum IndexError {
     #[error("block index: {0}")]
     InUse(#[source] sled::Error),
     /// The entries may be stale.
-    #[error("block index: outdated because the data folder was used by an earlier version")]
+    #[error("block index: outdated because the data directory was used by an earlier version")]
     Outdated,
     #[error("block index: {0}")]
     Corrupt(&'static str),

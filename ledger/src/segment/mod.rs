@@ -137,7 +137,7 @@ pub enum FolderFault {
     /// The folder contains Fabric's block files.
     #[error(
         "{file} is a Fabric block file; nothing was changed. Run `orderer ledger import --fabric` to copy \
-         the channels into another folder"
+         the channels into another directory"
     )]
     Foreign { file: PathBuf },
     /// The folder contains segment files of an unknown version.

@@ -50,7 +50,7 @@ pub use retention::{ArchiveLocation, Cloud, Window};
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error(
-        "no orderer.yaml found; searched in {}. Set FABRIC_CFG_PATH to the folder that contains it, or run \
+        "no orderer.yaml found; searched in {}. Set FABRIC_CFG_PATH to the directory that contains it, or run \
          `orderer quickstart` to start a network without a config file",
         joined(.searched)
     )]

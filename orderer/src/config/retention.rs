@@ -105,7 +105,8 @@ impl fmt::Display for ArchiveLocation {
 impl ArchiveLocation {
     /// Resolves a relative path against `base`.
     pub(super) fn parse(text: &str, base: &Path) -> Result<Self, &'static str> {
-        let expected = "the value must be a folder path, or an s3://, gs:// or az:// URL with BUCKET/PREFIX";
+        let expected =
+            "the value must be a directory path, or an s3://, gs:// or az:// URL with BUCKET/PREFIX";
         let Some((scheme, rest)) = text.split_once("://") else {
             return Ok(Self::Folder(base.join(text)));
         };

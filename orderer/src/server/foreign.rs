@@ -25,7 +25,7 @@ pub enum ForeignError {
     /// The Raft log folder or the checkpoint folder contains a Fabric file.
     #[error(
         "{file} is part of a Fabric Raft log; nothing was changed. Set Consensus.WALDir and \
-         Consensus.SnapDir to other folders, and run `orderer ledger import --fabric` to copy the channels"
+         Consensus.SnapDir to other directories, and run `orderer ledger import --fabric` to copy the channels"
     )]
     Log {
         /// The file that identifies the folder as Fabric's.

@@ -78,7 +78,7 @@ async fn until_gone(cluster: &Cluster, node: usize, channel: &str) {
         member.wal_folder().join(channel),
     ] {
         let gone = async || (!folder.exists()).then_some(());
-        cluster.wait_for_some("its folders are gone", gone).await;
+        cluster.wait_for_some("its directories are gone", gone).await;
     }
 }
 

@@ -29,7 +29,7 @@ impl Kind {
         let whole = format!("{prefix}{}", self.name);
         if !folder.has(self.name) {
             return vec![
-                failing(whole, "there is no such folder".to_owned()).with_ignored_flag(may_be_absent),
+                failing(whole, "there is no such directory".to_owned()).with_ignored_flag(may_be_absent),
             ];
         }
         match (self.list)(folder, self.name) {

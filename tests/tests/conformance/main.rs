@@ -117,7 +117,7 @@ fn tests_of(vectors: &Vectors) -> Result<Vec<Trial>, String> {
         tests.extend(kind.tests("", &unkeyed, may_be_absent));
     }
     if tests.iter().all(Trial::has_ignored_flag) {
-        return Err("the folder has no vectors".to_owned());
+        return Err("the directory has no vectors".to_owned());
     }
     Ok(tests)
 }

@@ -64,7 +64,7 @@ impl Anvil {
             .stdin(Stdio::null());
         let log = Log::append(&folder.join("anvil.log")).expect("a log");
         let process = Process::start(command, log).expect(
-            "anvil starts; agent/listeners/contract/check installs it, and its folder must be on the PATH",
+            "anvil starts; agent/listeners/contract/check installs it, and its directory must be on the PATH",
         );
         let http = Client::builder().no_proxy().timeout(TIMEOUT).build();
         let rpc = Rpc {

@@ -374,7 +374,7 @@ fn fabric_data_folders_are_rejected_and_left_unchanged() {
     assert_eq!(network.node.start_expecting_failure(TIMEOUT).code(), Some(2));
     let printed = network.node.stderr();
     assert!(
-        printed.contains("is a Fabric data folder") && printed.contains("orderer ledger import --fabric"),
+        printed.contains("is a Fabric data directory") && printed.contains("orderer ledger import --fabric"),
         "{printed}"
     );
     let folder = network.node.folder().to_owned();
@@ -397,7 +397,7 @@ fn pending_fabric_join_is_reported_for_rejoining() {
     let import = ["import", "--fabric", path(&reference)];
     let printed = ended(&ledger(&folder, &import), 1);
     assert!(
-        printed.contains("is not a Fabric orderer data folder"),
+        printed.contains("is not a Fabric orderer data directory"),
         "{printed}"
     );
     // One of the channels has an empty block file.
@@ -426,12 +426,15 @@ fn invalid_operations_exit_with_code_1() {
     fs::create_dir(&empty).expect("made");
     for (arguments, expected) in [
         (&["verify"][..], "no orderer.yaml found"),
-        (&["verify", "--location", "nowhere"], "is not a folder"),
+        (&["verify", "--location", "nowhere"], "is not a directory"),
         (&["verify", "Wrong", "--location", "empty"], "illegal characters"),
-        (&["verify", "ch1", "--location", "empty"], "is not a data folder"),
+        (
+            &["verify", "ch1", "--location", "empty"],
+            "is not a data directory",
+        ),
         (
             &["export", "ch1", "-o", "x", "--location", "empty"],
-            "is not a data folder",
+            "is not a data directory",
         ),
         (&["export", "ch1", "--location", "empty"], "--output"),
         (
@@ -456,7 +459,7 @@ fn invalid_operations_exit_with_code_1() {
         ),
         (
             &["import", "--fabric", "empty", "--location", "empty"],
-            "is not a Fabric orderer data folder",
+            "is not a Fabric orderer data directory",
         ),
         (
             &["import", "--fabric", "empty", "--all-stopped-at", "ch1"],

@@ -84,7 +84,7 @@ fn page_commands_migrate_a_channel_that_keeps_ordering() {
     for text in ["one", "two", "after the move"] {
         assert!(printed.contains(text), "no {text:?} in:\n{printed}");
     }
-    assert_eq!(listing(&old), before, "the old folder was changed");
+    assert_eq!(listing(&old), before, "the old directory was changed");
 }
 
 /// Returns every file under `folder`, with its content.

@@ -46,7 +46,7 @@ pub(super) struct Args {
     /// Additional host name under which browsers reach the console, such as a reverse proxy's; may be repeated.
     #[arg(long = "name", value_name = "HOST")]
     names: Vec<String>,
-    /// Folder for the transaction index, which is rebuilt if missing [default: ordain in the user's cache folder].
+    /// Directory for the transaction index, which is rebuilt if missing [default: ordain in the user's cache directory].
     #[arg(long, value_name = "DIR")]
     cache: Option<PathBuf>,
     #[command(flatten)]

@@ -38,7 +38,7 @@ pub(super) struct Args {
     /// Print the result as one JSON object.
     #[arg(long)]
     json: bool,
-    /// Folder for the index [default: ordain in the user's cache folder].
+    /// Directory for the index [default: ordain in the user's cache directory].
     #[arg(long, value_name = "DIR")]
     cache: Option<PathBuf>,
     #[command(flatten)]
@@ -112,7 +112,7 @@ async fn confirm(file: &ConnectionFile, location: Location, id: &IdPrefix) -> Re
     Err(Failure::new(format!(
         "a node reported the id in block {block}, but the verified block does not contain it"
     ))
-    .hint("the node is faulty; select another node with --orderer, and pass an empty folder to --cache"))
+    .hint("the node is faulty; select another node with --orderer, and pass an empty directory to --cache"))
 }
 
 /// Updates the index from the first node that delivers all its blocks, and returns it with that node's height.

@@ -114,7 +114,7 @@ enum Command {
   ordain man-pages ~/.local/share/man/man1"
     )]
     ManPages {
-        /// The folder for the pages.
+        /// The directory for the pages.
         folder: PathBuf,
     },
 }
@@ -164,8 +164,8 @@ fn run(command: Command) -> Result<(), Failure> {
         }
         Command::ManPages { folder } => cli::manual::write_pages(convention::command::<Cli>(), &folder)
             .map_err(|error| {
-                let message = format!("cannot write to the folder {}: {error}", folder.display());
-                Failure::new(message).hint("choose a writable folder")
+                let message = format!("cannot write to the directory {}: {error}", folder.display());
+                Failure::new(message).hint("choose a writable directory")
             }),
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct Args {
     /// Output file [default: CHANNEL-BLOCK-INDEX.proof].
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Folder for the search index [default: ordain in the user's cache folder].
+    /// Directory for the search index [default: ordain in the user's cache directory].
     #[arg(long, value_name = "DIR")]
     cache: Option<PathBuf>,
     #[command(flatten)]

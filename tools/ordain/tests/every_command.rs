@@ -202,7 +202,7 @@ fn default_connection_file_comes_from_folder_or_variable() {
             .output()
             .unwrap();
         for (output, why) in [
-            (here, "./connection.json (found in this folder"),
+            (here, "./connection.json (found in this directory"),
             (by_variable, "(set by ORDAIN_CONNECTION"),
         ] {
             let errors = text(&output.stderr);

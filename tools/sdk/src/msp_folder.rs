@@ -24,7 +24,7 @@ pub enum MspFolderError {
         source: io::Error,
     },
     /// There is no certificate authority.
-    #[error("{} contains no CA certificate; is {} an MSP folder?", path.display(), path.parent().unwrap_or(path).display())]
+    #[error("{} contains no CA certificate; is {} an MSP directory?", path.display(), path.parent().unwrap_or(path).display())]
     NoAuthority {
         /// The `cacerts` folder.
         path: PathBuf,

@@ -81,7 +81,7 @@ pub enum IndexError {
         number: u64,
     },
     /// The file is corrupt.
-    #[error("the transaction index is corrupt: delete its folder and try again")]
+    #[error("the transaction index is corrupt: delete its directory and try again")]
     Damaged,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use configtx::duration::GoDuration;
 use jiff::civil::Date;
 
-/// The file or folder that a command creates.
+/// The file or directory that a command creates.
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct OutputPath {

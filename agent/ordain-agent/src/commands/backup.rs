@@ -26,7 +26,7 @@ const BATCH_SIZE: usize = 1000;
 /// An upper bound that sorts after every key, because all keys begin with a letter.
 const END: &[u8] = &[0xff];
 
-/// Back up the account key, the agent's local records and a snapshot of the channel's state to a new folder.
+/// Back up the account key, the agent's local records and a snapshot of the channel's state to a new directory.
 ///
 /// Run this command on the agent's machine. The agent may keep running: it provides a consistent view of its records,
 /// and payments continue. With the snapshot, a restored agent needs only the blocks ordered since the backup. Anyone
@@ -39,7 +39,7 @@ pub(crate) struct Args {
     folder: OutputPath,
 }
 
-/// Restore a backup to the data folder specified in the settings. The folder must not have been used by an agent
+/// Restore a backup to the data directory specified in the settings. The directory must not have been used by an agent
 /// before.
 ///
 /// A restored agent has no record of the states it signed after the backup, so it signs nothing further in its existing
@@ -49,7 +49,8 @@ pub(crate) struct Args {
 #[command(after_long_help = "Example:
   ordain-agent restore /mnt/backup/agent-2026-01-31")]
 pub(crate) struct RestoreArgs {
-    /// Folder that contains the backup.
+    /// Directory that contains the backup.
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
 
@@ -77,7 +78,7 @@ fn refuse_existing(path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!("{} already exists and will not be overwritten", path.display());
-    Err(Failure::new(message).hint("choose another path, or move the existing file or folder"))
+    Err(Failure::new(message).hint("choose another path, or move the existing file or directory"))
 }
 
 async fn copy_all(agent: &AgentArgs, config: &Config, backup: &Path) -> Result<(), Failure> {

@@ -87,7 +87,7 @@ enum Action {
     },
     /// Add a signature to a setup file, leaving the rest of the file unchanged.
     ///
-    /// Signs with the MSP folder in the connection file, or the one given by --msp. Use an administrator's identity: a
+    /// Signs with the MSP directory in the connection file, or the one given by --msp. Use an administrator's identity: a
     /// signature that does not satisfy the policy in the genesis block is added with a warning.
     #[command(after_long_help = "Examples:
   ordain-agent setup sign setup.yaml -c connection.json
@@ -98,7 +98,7 @@ enum Action {
         /// Connection file of the channel. Must specify the genesis block.
         #[arg(short, long, value_name = "FILE", default_value = "connection.json")]
         connection: PathBuf,
-        /// MSP folder of the signer, overriding the one in the connection file.
+        /// MSP directory of the signer, overriding the one in the connection file.
         #[arg(long, value_name = "DIR")]
         msp: Option<PathBuf>,
         /// MSP id of the signer's organisation.

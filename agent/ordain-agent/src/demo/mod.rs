@@ -49,7 +49,7 @@ const ASSET: &str = "eur";
 /// cheats
 #[derive(Debug, clap::Args)]
 #[command(
-    after_long_help = "The demo uses a temporary folder and loopback addresses, and cleans up when it exits.
+    after_long_help = "The demo uses a temporary directory and loopback addresses, and cleans up when it exits.
 
 Examples:
   ordain-agent demo
@@ -126,7 +126,7 @@ fn explain(error: &NodeError) -> Failure {
     let failure = Failure::new(error);
     match (error, error.log()) {
         (NodeError::Start { .. }, _) => failure.hint(
-            "the demo requires the orderer binary in the same folder as ordain-agent or on the PATH; to \
+            "the demo requires the orderer binary in the same directory as ordain-agent or on the PATH; to \
              build it from source, run cargo build --release --bin orderer",
         ),
         (_, Some(log)) => failure.append(&format!(":\n{}", log.lines.join("\n"))),

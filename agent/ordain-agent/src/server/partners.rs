@@ -68,7 +68,8 @@ impl PartnersStatus {
 
 fn other_agent_finding(location: &str, other: &OtherAgent) -> Finding {
     let OtherAgent { partner, address, .. } = other;
-    let next = "one of the two agents is running on a copy or backup of the other's folder: stop that agent";
+    let next =
+        "one of the two agents is running on a copy or backup of the other's directory: stop that agent";
     if other.is_refused {
         let what = format!(
             "another agent with this account's key is connected to {partner} from {address}; this agent will \

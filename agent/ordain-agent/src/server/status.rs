@@ -17,7 +17,7 @@ pub(super) fn findings(channels: &Channels) -> Vec<Finding> {
         let found =
             Snapshot::from_channel(channel).and_then(|snapshot| evaluate(channels, name, channel, &snapshot));
         found.unwrap_or_else(|error| {
-            let next = "check the disk and the agent's data folder";
+            let next = "check the disk and the agent's data directory";
             vec![finding::problem(
                 "state_unreadable",
                 format!("channel {name}"),

@@ -154,8 +154,8 @@ pub(super) fn consensus(assembly: &mut Assembly<'_>, ledger: &FileLedger) -> Con
     if wal_dir == snap_dir {
         // Fabric allows one folder for both, and common deployments use that.
         assembly.warn(format!(
-            "Consensus.WALDir and Consensus.SnapDir are both {}: the raft log is stored in the wal subfolder \
-             and checkpoints in the snapshot subfolder",
+            "Consensus.WALDir and Consensus.SnapDir are both {}: the raft log is stored in the wal subdirectory \
+             and checkpoints in the snapshot subdirectory",
             wal_dir.display()
         ));
         wal_dir.push("wal");

@@ -33,7 +33,7 @@ fn derived(config: &Config) -> Vec<DerivedSetting> {
         (
             "FileLedger.Location",
             path(&config.ledger.location),
-            Origin::Derived("the folder of orderer.yaml"),
+            Origin::Derived("the directory of orderer.yaml"),
         ),
         (
             "Consensus.WALDir",

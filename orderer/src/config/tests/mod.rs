@@ -399,7 +399,7 @@ fn a_folder_in_place_of_the_file_is_an_error() {
     let found = locate(&variables).expect("found");
     assert_eq!(found, default_path);
     let error = Config::read(&found, &variables)
-        .expect_err("a folder")
+        .expect_err("a directory")
         .to_string();
     assert!(error.contains("orderer.yaml: Is a directory"), "{error}");
 }

@@ -256,12 +256,12 @@ impl HostFamilies {
         Self {
             disk_free: registry.gauges(
                 "ordain.disk_free_bytes",
-                "Bytes available to this process on the folder's file system.",
+                "Bytes available to this process on the directory's file system.",
                 &["folder"],
             ),
             disk_size: registry.gauges(
                 "ordain.disk_size_bytes",
-                "Size of the folder's file system, in bytes.",
+                "Size of the directory's file system, in bytes.",
                 &["folder"],
             ),
             intake_paused: registry.gauge(

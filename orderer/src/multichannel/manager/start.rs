@@ -35,7 +35,7 @@ pub enum OpenError {
     /// A ledger folder or the ledger index cannot be opened.
     #[error(transparent)]
     Ledgers(#[from] FactoryError),
-    #[error("cannot use the folder system-channel: {0}")]
+    #[error("cannot use the directory system-channel: {0}")]
     Markers(#[source] Cause),
     #[error(
         "cannot start a system channel from {file}: {source}; correct the file, or set General.BootstrapMethod to none"

@@ -264,7 +264,7 @@ fn first_file(folder: &Path) -> io::Result<PathBuf> {
     let entries = fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>()?;
     let files = entries.into_iter().map(|entry| entry.path());
     let first = files.filter(|path| path.is_file()).min();
-    first.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the folder is empty"))
+    first.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the directory is empty"))
 }
 
 /// Reads the first certificate in `file`.

@@ -54,7 +54,7 @@ fn try_folder(folder: &Path) -> Finding {
         return warning(
             Code::ArchiveUnusable,
             format!(
-                "{KEY}: {folder} does not exist, so blocks cannot be archived or pruned; create the folder \
+                "{KEY}: {folder} does not exist, so blocks cannot be archived or pruned; create the directory \
                  or mount its disk"
             ),
         );

@@ -32,7 +32,7 @@ use report::{Report, problem, warning};
 const AFTER_HELP: &str = "\
 Reads orderer.yaml and the ORDERER_* variables as the node does at startup. Prints each effective setting and its
 origin: file and line, variable, default, or the setting that it is derived from. Then checks the startup
-requirements: files are readable, keys match their certificates, certificates are valid, folders are writable, and
+requirements: files are readable, keys match their certificates, certificates are valid, directories are writable, and
 addresses belong to this machine. Tests signing with the HSM and access to the archive. Prints no secrets and
 changes nothing, so it can run while the node is running.
 

@@ -28,13 +28,13 @@ pub(super) fn folder(key: &str, folder: &Path) -> Finding {
     let Some(there) = existing(folder) else {
         return problem(
             Code::FolderUnusable,
-            format!("{key}: no parent folder of {shown} exists"),
+            format!("{key}: no parent directory of {shown} exists"),
         );
     };
     if !there.is_dir() {
         return problem(
             Code::FolderUnusable,
-            format!("{key}: {} is not a folder", there.display()),
+            format!("{key}: {} is not a directory", there.display()),
         );
     }
     let writable = access(there, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK);

@@ -109,7 +109,7 @@ fn fabric_data_is_reported_with_the_startup_message() {
             "wal/ch1/0000000000000000-0000000000000000.wal",
             "is part of a Fabric Raft log",
         ),
-        ("data/index/CURRENT", "is a Fabric data folder"),
+        ("data/index/CURRENT", "is a Fabric data directory"),
     ] {
         let world = World::good("");
         let wal = world.path().join("wal").display().to_string();
@@ -227,7 +227,7 @@ fn unusable_data_subfolder_is_reported() {
     fs::write(world.path().join("data/chains"), "in the way").expect("written");
     let report = world.check();
     assert_reported(&report, Severity::Ok, "FileLedger.Location: ");
-    assert_reported(&report, Severity::Problem, "data/chains is not a folder");
+    assert_reported(&report, Severity::Problem, "data/chains is not a directory");
 }
 
 #[test]
@@ -268,12 +268,12 @@ fn startup_failures_are_detected_in_advance() {
         (
             "ORDERER_FILELEDGER_LOCATION",
             "/dev/null/data".to_owned(),
-            "FileLedger.Location: /dev/null is not a folder",
+            "FileLedger.Location: /dev/null is not a directory",
         ),
         (
             "ORDERER_CONSENSUS_WALDIR",
             format!("{node}/tls/server.crt/wal"),
-            "server.crt is not a folder",
+            "server.crt is not a directory",
         ),
         (
             "ORDERER_GENERAL_LISTENADDRESS",

@@ -9,12 +9,12 @@ use super::folder::FolderArguments;
 use super::stopped_node::StoppedNode;
 
 pub(super) const AFTER_HELP: &str = "\
-A node votes only when it runs from its original data folder. If the folder is a copy (cp, rsync, tar, a restored backup),
+A node votes only when it runs from its original data directory. If the directory is a copy (cp, rsync, tar, a restored backup),
 voting is disabled: an old copy lacks recent votes and blocks, and could undo committed blocks. This command accepts the copy
 as the original, for all channels of the node. It also starts a new log for each BFT channel whose log is lost or
 incomplete.
 
-DANGER: committed envelopes are lost if the copy is old. Use the command only if the node was stopped when the folder was
+DANGER: committed envelopes are lost if the copy is old. Use the command only if the node was stopped when the directory was
 copied, and has not run since. If all members are restored, their copies must have been taken while all were stopped.
 On a Raft channel, if in doubt or if other members are running, remove this node from the consenters and add it again instead.
 

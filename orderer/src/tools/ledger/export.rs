@@ -19,8 +19,8 @@ use super::{damaged, print_line, progress};
 
 pub(super) const AFTER_HELP: &str = "\
 The output uses Fabric's block file format, so Fabric's tools can read it, and `orderer ledger import` can load it
-into another data folder. The file is written atomically and is readable only by its owner. If a node is running on the
-folder, its durable blocks are exported. Export verifies checksums and hash links; import performs a full verification.
+into another data directory. The file is written atomically and is readable only by its owner. If a node is running on the
+directory, its durable blocks are exported. Export verifies checksums and hash links; import performs a full verification.
 Pruned blocks are read from FileLedger.Archive. If they are unavailable, the command fails and reports the first
 available block, which you can pass to --from.
 

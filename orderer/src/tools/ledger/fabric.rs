@@ -30,8 +30,8 @@ const JOIN_SUFFIX: &str = ".join";
 /// Arguments of `orderer ledger import` that concern Fabric orderers.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct FabricArguments {
-    /// Copy the channels from this Fabric orderer data folder, without modifying it
-    #[arg(long, value_name = "FOLDER")]
+    /// Copy the channels from this Fabric orderer data directory, without modifying it
+    #[arg(long, value_name = "DIR")]
     fabric: Option<PathBuf>,
     /// With --fabric: import only this channel; may be repeated
     #[arg(long, value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text))]
@@ -59,7 +59,7 @@ pub(super) fn run(
         source.channels.append(&mut source.system);
     }
     let config = target.config.as_ref().ok_or_else(|| {
-        Failure::new("--fabric requires the node's orderer.yaml; the data folder alone is not sufficient")
+        Failure::new("--fabric requires the node's orderer.yaml; the data directory alone is not sufficient")
             .hint("pass --config FILE instead of --location")
     })?;
     refuse_same(&source.location, target)?;
@@ -79,7 +79,7 @@ pub(super) fn run(
     Ok(())
 }
 
-/// A Fabric orderer's data folder, and the channels to import.
+/// A Fabric orderer's data directory, and the channels to import.
 struct Source {
     location: PathBuf,
     channels: Vec<ChannelId>,
@@ -104,9 +104,9 @@ impl Source {
         let location = found.location.display();
         let is_reference = ledger::foreign::find(&found.location).is_ok_and(|file| file.is_some());
         if !is_reference || (found.channels.is_empty() && found.joins.is_empty()) {
-            let what = format!("{location} is not a Fabric orderer data folder, or contains no channels");
+            let what = format!("{location} is not a Fabric orderer data directory, or contains no channels");
             return Err(Failure::new(what)
-                .hint("specify the Fabric orderer's FileLedger.Location, which contains the folders `chains` and `index`"));
+                .hint("specify the Fabric orderer's FileLedger.Location, which contains the directories `chains` and `index`"));
         }
         let wanted = &arguments.channel;
         let exists = |channel: &&ChannelId| found.channels.contains(channel) || found.joins.contains(channel);
@@ -248,7 +248,7 @@ fn next(blocks: &mut FabricBlocks, bar: &ProgressBar) -> Result<Option<SealedBlo
     Ok(block)
 }
 
-/// Rejects an import whose source and target are the same folder.
+/// Rejects an import whose source and target are the same directory.
 fn refuse_same(source: &Path, target: &Folder) -> Result<(), Failure> {
     let same = match (source.canonicalize(), target.location.canonicalize()) {
         (Ok(source), Ok(target)) => source == target,
@@ -256,12 +256,12 @@ fn refuse_same(source: &Path, target: &Folder) -> Result<(), Failure> {
     };
     if same {
         let what = format!(
-            "this node's FileLedger.Location is the same as the Fabric orderer's data folder, {}",
+            "this node's FileLedger.Location is the same as the Fabric orderer's data directory, {}",
             source.display()
         );
         return Err(Failure::new(what).hint(
-            "the import never modifies the source folder: set a different FileLedger.Location for this node, \
-             or rename the source folder and pass its new name",
+            "the import never modifies the source directory: set a different FileLedger.Location for this node, \
+             or rename the source directory and pass its new name",
         ));
     }
     Ok(())

@@ -16,31 +16,31 @@ use crate::config::{self, Config, environment};
 
 const CHAINS: &str = "chains";
 
-/// Arguments that select the data folder.
+/// Arguments that select the data directory.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct FolderArguments {
-    /// Read the data folder, raft log and certificate paths from this orderer.yaml [default: the file that the node
+    /// Read the data directory, raft log and certificate paths from this orderer.yaml [default: the file that the node
     /// would use]
     #[arg(long, value_name = "FILE", conflicts_with = "location")]
     config: Option<PathBuf>,
-    /// Use this data folder without reading orderer.yaml
-    #[arg(long, value_name = "FOLDER")]
+    /// Use this data directory without reading orderer.yaml
+    #[arg(long, value_name = "DIR")]
     location: Option<PathBuf>,
 }
 
-/// A data folder and the settings that specify it.
+/// A data directory and the settings that specify it.
 pub(super) struct Folder {
     pub(super) location: PathBuf,
-    /// The node's settings, or `None` if only the folder was specified.
+    /// The node's settings, or `None` if only the directory was specified.
     pub(super) config: Option<Config>,
 }
 
-/// Whether a node uses the folder.
+/// Whether a node uses the directory.
 #[derive(Debug)]
 pub(super) enum FolderLock {
     /// No node is running, and none can start while this lock is held.
     Free { _held: Option<File> },
-    /// A node is running on the folder.
+    /// A node is running on the directory.
     Running,
 }
 
@@ -63,7 +63,7 @@ impl FolderArguments {
         let file = match &self.config {
             Some(file) => std::path::absolute(file).unwrap_or_else(|_| file.clone()),
             None => config::locate(&environment).map_err(|error| {
-                Failure::new(error).hint("specify the file with --config, or the folder with --location")
+                Failure::new(error).hint("specify the file with --config, or the directory with --location")
             })?,
         };
         let config = Config::read(&file, &environment).map_err(Failure::new)?;
@@ -91,21 +91,21 @@ impl Folder {
         })
     }
 
-    /// Refuses a folder that does not exist or belongs to another program.
+    /// Refuses a directory that does not exist or belongs to another program.
     pub(super) fn check(&self) -> Result<(), Failure> {
         let location = &self.location;
         if !location.is_dir() {
-            return Err(Failure::new(format!("{} is not a folder", location.display()))
-                .hint("specify the node's data folder (FileLedger.Location) with --location"));
+            return Err(Failure::new(format!("{} is not a directory", location.display()))
+                .hint("specify the node's data directory (FileLedger.Location) with --location"));
         }
         match ledger::foreign::find(location) {
             Ok(None) if !location.join(CHAINS).is_dir() => {
                 let what = format!(
-                    "{} is not a data folder: it has no `chains` subfolder",
+                    "{} is not a data directory: it has no `chains` subdirectory",
                     location.display()
                 );
                 Err(Failure::new(what)
-                    .hint("specify the node's data folder (FileLedger.Location) with --location"))
+                    .hint("specify the node's data directory (FileLedger.Location) with --location"))
             }
             Ok(None) => Ok(()),
             Ok(Some(file)) => Err(Failure::new(FactoryError::Foreign {
@@ -119,7 +119,7 @@ impl Folder {
         }
     }
 
-    /// Checks whether a node is running on the folder, and prevents one from starting while the lock is held. Writes
+    /// Checks whether a node is running on the directory, and prevents one from starting while the lock is held. Writes
     /// nothing.
     pub(super) fn try_lock(&self) -> Result<FolderLock, Failure> {
         let path = self.location.join(LOCK_FILE);
@@ -139,27 +139,27 @@ impl Folder {
         }
     }
 
-    /// Opens the folder for writing. The node must be stopped.
+    /// Opens the directory for writing. The node must be stopped.
     pub(super) fn open(&self) -> Result<LedgerFactory, Failure> {
         LedgerFactory::open(LedgerOptions::at(&self.location)).map_err(|error| match error {
             FactoryError::Locked { .. } => Failure::new(error)
-                .hint("stop the node that is using this folder, then run the command again"),
+                .hint("stop the node that is using this directory, then run the command again"),
             other => Failure::new(other),
         })
     }
 
-    /// Returns the folder that holds a channel's blocks.
+    /// Returns the directory that holds a channel's blocks.
     pub(super) fn chain(&self, channel: &ChannelId) -> Result<Arc<dyn Directory>, Failure> {
         let path = self.location.join(CHAINS).join(channel.as_str());
         RealDisk::existing(&path).map_err(|error| {
             Failure::new(format!("cannot read {}: {error}", path.display())).hint(format!(
-                "channels in the data folder: {}",
+                "channels in the data directory: {}",
                 names(&self.channels().unwrap_or_default())
             ))
         })
     }
 
-    /// Returns the sorted names of the channels that have a block folder.
+    /// Returns the sorted names of the channels that have a block directory.
     pub(super) fn channels(&self) -> Result<BTreeSet<ChannelId>, Failure> {
         let names = self.entries(CHAINS)?;
         Ok(names
@@ -175,13 +175,13 @@ impl Folder {
         Ok(others.partition(|name| name.starts_with(UNFINISHED_PREFIX)))
     }
 
-    /// Returns the entry names in a subfolder, or an empty list if the subfolder does not exist.
+    /// Returns the entry names in a subdirectory, or an empty list if the subdirectory does not exist.
     pub(super) fn entries(&self, folder: &str) -> Result<Vec<String>, Failure> {
         entries(&self.location.join(folder))
     }
 }
 
-/// Returns the sorted entry names in a folder, or an empty list if the folder does not exist.
+/// Returns the sorted entry names in a directory, or an empty list if the directory does not exist.
 pub(super) fn entries(folder: &Path) -> Result<Vec<String>, Failure> {
     let unreadable = |error| Failure::new(format!("cannot read {}: {error}", folder.display()));
     let listed = match fs::read_dir(folder) {

@@ -28,7 +28,7 @@ before it votes; if it has lost its log, remove it from the consenters and add i
 all members of the channel are stopped and none of them has its log any more: they start a new log together, at the
 same block.
 
---fabric copies all channels, or those named with --channel, from the data folder of a Fabric orderer (its
+--fabric copies all channels, or those named with --channel, from the data directory of a Fabric orderer (its
 FileLedger.Location). The source is not modified. docs/operating/recover.md has examples for all cases.
 
 Examples:

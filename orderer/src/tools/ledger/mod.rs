@@ -60,7 +60,7 @@ const BAR: &str = "{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}"
 
 const AFTER_HELP: &str = "\
 Examples:
-  orderer ledger verify                                 all channels in the folder set in orderer.yaml
+  orderer ledger verify                                 all channels in the directory set in orderer.yaml
   orderer ledger verify --location /var/ordain mychannel --json
   orderer ledger export mychannel -o mychannel.blocks
   orderer ledger import mychannel.blocks
@@ -81,16 +81,16 @@ pub struct Arguments {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
-    /// Verify the blocks, signatures, index and raft log in a data folder
+    /// Verify the blocks, signatures, index and raft log in a data directory
     #[command(after_help = verify::AFTER_HELP)]
     Verify(verify::Arguments),
     /// Export the blocks of a channel to a single file
     #[command(after_help = export::AFTER_HELP)]
     Export(export::Arguments),
-    /// Import a channel from a backup file or from the data folder of a Fabric orderer
+    /// Import a channel from a backup file or from the data directory of a Fabric orderer
     #[command(after_help = import::AFTER_HELP)]
     Import(import::Arguments),
-    /// Let a node vote again after its data folder was moved or restored, or its BFT log was lost
+    /// Let a node vote again after its data directory was moved or restored, or its BFT log was lost
     #[command(after_help = accept_copy::AFTER_HELP)]
     AcceptCopy(accept_copy::Arguments),
     /// Let a Raft member vote without its log, if the channel cannot elect a leader otherwise

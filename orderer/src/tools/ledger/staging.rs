@@ -159,7 +159,7 @@ pub(super) fn refused(error: ImportError) -> Failure {
     let next = match &error {
         ImportError::Exists { .. } => {
             "an import never changes an existing channel: remove it first (`ordain channel remove`), or use another \
-             folder"
+             directory"
         }
         ImportError::RemovalPending { .. } => "start the node once, then stop it and import again",
         _ => "nothing was imported",

@@ -27,7 +27,7 @@ each config against the previous config. Also checks that blocks reference the c
 that the index and raft log match the blocks, and whether joins or removals are pending. Checking the raft log requires
 orderer.yaml (Consensus.WALDir).
 
-The command is read-only. If a node is running on the folder, its durable blocks are checked, but not its
+The command is read-only. If a node is running on the directory, its durable blocks are checked, but not its
 index and raft log. A stopped node cannot start until the check has finished.
 
 Examples:
@@ -35,7 +35,7 @@ Examples:
   orderer ledger verify mychannel --config /etc/ordain/orderer.yaml
   orderer ledger verify --location /var/ordain --json | jq '.channels[].problems[]'
 
-Exit status: 0 no corruption; 1 invalid command line, or a folder cannot be read; 2 corruption was found (each
+Exit status: 0 no corruption; 1 invalid command line, or a directory cannot be read; 2 corruption was found (each
 problem is listed with its location and a suggested fix).";
 
 const CORRUPTION_ADVICE: &str = "start the node to fetch the blocks from other nodes of the channel; if no node has them, restore them from \
@@ -43,19 +43,19 @@ const CORRUPTION_ADVICE: &str = "start the node to fetch the blocks from other n
 const NEXT_FORGED: &str = "do not serve this chain: compare the block with another node's, then remove the channel \
                            from this node and join it again (docs/operating/recover.md)";
 
-const NEXT_FOREIGN: &str = "move the file out of the data folder, or import the channels from a Fabric data folder with `orderer \
+const NEXT_FOREIGN: &str = "move the file out of the data directory, or import the channels from a Fabric data directory with `orderer \
      ledger import --fabric`";
 
 const NEXT_KEPT: &str = "start the node, which restores a corrupt block from its archive or from other nodes; if that fails, remove \
      the channel from this node and join it again";
 
-/// Name prefixes of the files that Ordain creates in a channel's folder.
+/// Name prefixes of the files that Ordain creates in a channel's directory.
 const PREFIXES: [&str; 4] = ["blocks-", "kept-", "config.", "newest.anchor"];
 
 /// Arguments of `orderer ledger verify`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// Channels to check [default: all channels in the folder]
+    /// Channels to check [default: all channels in the directory]
     #[arg(value_name = "CHANNEL", value_parser = |text: &str| ChannelId::parse(text))]
     channels: Vec<ChannelId>,
     /// Channel to check, as an alternative to the positional argument; may be repeated
@@ -89,7 +89,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Checks `channels`, or all channels in the folder if the list is empty. Calls `each` with the report of every
+/// Checks `channels`, or all channels in the directory if the list is empty. Calls `each` with the report of every
 /// channel.
 pub(super) fn check(
     folder: &Folder,

@@ -23,7 +23,7 @@ use super::members::OwnKey;
 use super::problem::{Problem, Report};
 use crate::multichannel::consenters::StoppedLogs;
 
-pub(super) const NEXT_INDEX: &str = "no data is lost: stop the node and delete the folder `index-v2`; the index will be rebuilt from the blocks \
+pub(super) const NEXT_INDEX: &str = "no data is lost: stop the node and delete the directory `index-v2`; the index will be rebuilt from the blocks \
      at the next startup. Then check the disk for other corruption";
 const NEXT_RAFT_LOG: &str = "this member must not vote and runs as a follower: remove it from the channel's consenters and add it again; \
      a sole member starts a new log at startup (docs/operating/recover.md)";
@@ -69,7 +69,7 @@ impl Witnesses {
             return Ok(gathered);
         }
         let copies = tempfile::tempdir().map_err(|error| {
-            Failure::new(format!("cannot create a temporary folder: {error}")).hint("set TMPDIR")
+            Failure::new(format!("cannot create a temporary directory: {error}")).hint("set TMPDIR")
         })?;
         gathered.index = open_index(&folder.location, copies.path(), report)?;
         match &folder.config {
@@ -161,7 +161,7 @@ fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
             from.display(),
             to.display()
         ))
-        .hint("set TMPDIR to a folder on a disk with enough space")
+        .hint("set TMPDIR to a directory on a disk with enough space")
     })
 }
 
@@ -193,7 +193,7 @@ pub(super) fn markers(folder: &Folder, report: &mut Report) -> Result<(), Failur
     let (unfinished, foreign) = folder.non_channel_entries()?;
     for name in unfinished {
         report.notes.push(format!(
-            "chains/{name} is an incomplete import: import the channel again, or delete the folder"
+            "chains/{name} is an incomplete import: import the channel again, or delete the directory"
         ));
     }
     for name in foreign {

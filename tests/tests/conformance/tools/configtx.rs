@@ -115,7 +115,7 @@ fn own_flag(arg: &Value) -> Result<&str, String> {
 }
 
 fn with_output<'a>(args: &[&'a str], file: &'a Path) -> Result<Vec<&'a str>, String> {
-    let file = file.to_str().ok_or("the temporary folder's name is no text")?;
+    let file = file.to_str().ok_or("the temporary directory's name is no text")?;
     Ok([args, &["--output", file]].concat())
 }
 

@@ -17,7 +17,7 @@ pub(crate) struct Context {
 impl Context {
     /// Creates a context for the cases in `folder`.
     pub(crate) fn new(folder: &Path) -> Result<Self, String> {
-        let scratch = tempfile::tempdir().map_err(|error| format!("no temporary folder: {error}"))?;
+        let scratch = tempfile::tempdir().map_err(|error| format!("no temporary directory: {error}"))?;
         Ok(Self {
             folder: folder.to_owned(),
             scratch,

@@ -93,7 +93,7 @@ impl Authority {
             if parsed.public_key().raw != key.public_key_info()? {
                 return Err(unfit(
                     &certificate_path,
-                    "the certificate does not match the key in the same folder",
+                    "the certificate does not match the key in the same directory",
                 ));
             }
             Ok(key)

@@ -50,7 +50,7 @@ pub enum CryptoError {
         name: String,
     },
     /// A file or folder already exists; it is left unchanged.
-    #[error("{} already exists and will not be overwritten; move it or choose another folder", path.display())]
+    #[error("{} already exists and will not be overwritten; move it or choose another directory", path.display())]
     Exists {
         /// The existing path.
         path: PathBuf,

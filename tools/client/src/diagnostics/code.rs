@@ -50,7 +50,7 @@ codes! {
         -in CERT -noout \
          -pubkey and openssl pkey -in KEY -pubout",
     /// The keystore has no key for the enrolment certificate.
-    SigningKeyMissing => "copy the certificate's private key to the keystore folder, or copy the matching \
+    SigningKeyMissing => "copy the certificate's private key to the keystore directory, or copy the matching \
         certificate to signcerts",
     /// The HSM cannot sign, or its token label is ambiguous.
     HsmFailing => "check the token and General.BCCSP.PKCS11; docs/operating/configuration.md explains the keys",
@@ -63,9 +63,9 @@ codes! {
         and orderers connect to \
          (openssl: subjectAltName = DNS:..., IP:...)",
     /// A folder cannot be created or written.
-    FolderUnusable => "make sure that the path is a directory owned by the node's user: chown -R USER FOLDER",
+    FolderUnusable => "make sure that the path is a directory owned by the node's user: chown -R USER DIR",
     /// A data folder holds the files of another implementation.
-    ForeignData => "import the data as the message describes, or use another folder",
+    ForeignData => "import the data as the message describes, or use another directory",
     /// A file system has little free space.
     DiskLow => "free some space or enlarge the file system; docs/operating/operations.md lists what may be deleted",
     /// The block archive is misconfigured, unreachable or incomplete.
@@ -184,5 +184,5 @@ codes! {
     OrganisationLockedOut => "remove the list with ordain config diff. If the organisation can no longer sign, the other \
         organisations must remove it and add it again",
     /// The settings of an MSP invalidate the identities of one of its CAs.
-    CaUnusable => "correct the MSP folder, and run ordain config set-org-msp",
+    CaUnusable => "correct the MSP directory, and run ordain config set-org-msp",
 }

@@ -186,7 +186,7 @@ impl Review {
                 Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => self.add_warning(
                     &format!("no orderer can join the channel with this block: {about}"),
                     format!(
-                        "{error}. Add the TLS CA certificate to the tlscacerts folder of the organisation's MSP"
+                        "{error}. Add the TLS CA certificate to the tlscacerts directory of the organisation's MSP"
                     ),
                 ),
                 problem => self.add_warning(&about, problem),

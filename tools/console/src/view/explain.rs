@@ -63,7 +63,7 @@ fn evaluate(config: &Bundle, update: &UpdateEnvelope) -> Result<Explanation, Ref
                 "Must still be signed by {}.",
                 policy::remaining(explanation.policies.values())
             ),
-            Some("ordain config sign update.pb -c connection.json --sign-as MSP_FOLDER"),
+            Some("ordain config sign update.pb -c connection.json --sign-as MSP_DIR"),
         )
     };
     Ok(Explanation {

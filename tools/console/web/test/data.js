@@ -275,7 +275,7 @@ export const explanation = {
   signed: ['GrowerMSP, CN=Admin@grower.example.com'],
   missing: ['ShipperMSP.admin', 'RetailMSP.admin'],
   sentence: 'Must still be signed by an administrator of ShipperMSP or RetailMSP.',
-  command: 'ordain config sign update.pb --sign-as ShipperMSP=MSP_FOLDER',
+  command: 'ordain config sign update.pb --sign-as ShipperMSP=MSP_DIR',
 };
 
 const health = {

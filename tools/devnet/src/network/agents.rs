@@ -26,7 +26,7 @@ const START: &str = "start";
 const ACCEPT: &str = "eur=5000";
 
 const HEAD: &str = "# Agent settings, created by `ordain network init`. See docs/services/settings.md for all keys. Paths are \
-     relative to this folder.\n\n";
+     relative to this directory.\n\n";
 
 /// The first setup. Administrators of a majority of the members must sign it.
 const SETUP_HEAD: &str = "# The channel's service settings, created by `ordain network init`. Omitted keys have their defaults.\n\n";

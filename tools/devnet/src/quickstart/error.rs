@@ -84,14 +84,14 @@ impl QuickstartError {
             }
             Self::Node(NodeError::Exited(_) | NodeError::NotReady { .. }) => Some(
                 "see the log above for the cause; run the same command again to resume the chain, or use \
-                 --dir ANOTHER-FOLDER to start a new one",
+                 --dir ANOTHER-DIR to start a new one",
             ),
             Self::Verify(_) => Some(
-                "the blocks or genesis block in this folder were modified or mixed with another chain's; use \
-                 --dir ANOTHER-FOLDER to start a new chain",
+                "the blocks or genesis block in this directory were modified or mixed with another chain's; use \
+                 --dir ANOTHER-DIR to start a new chain",
             ),
             Self::Connection(_) | Self::Read { .. } => {
-                Some("fix the file, or start a new chain with --dir ANOTHER-FOLDER")
+                Some("fix the file, or start a new chain with --dir ANOTHER-DIR")
             }
             Self::Failover(FailoverError::TooShort) => Some("order more envelopes with --count NUMBER"),
             Self::Admin(_)
@@ -102,7 +102,7 @@ impl QuickstartError {
             | Self::NoLeader(_)
             | Self::Apart { .. }
             | Self::Failover(_)
-            | Self::Ledgers(_) => Some("see orderer.log in each node's folder for details"),
+            | Self::Ledgers(_) => Some("see orderer.log in each node's directory for details"),
             Self::Node(NodeError::Stop { .. })
             | Self::Runtime(_)
             | Self::Crashed(_)
@@ -114,25 +114,27 @@ impl QuickstartError {
 
 fn layout_advice(error: &LayoutError) -> Option<&'static str> {
     match error {
-        LayoutError::InUse { .. } => Some("stop the other quickstart, or use --dir to choose another folder"),
+        LayoutError::InUse { .. } => {
+            Some("stop the other quickstart, or use --dir to choose another directory")
+        }
         LayoutError::OtherSize { .. } => {
-            Some("omit --nodes to resume this network, or choose another folder with --dir")
+            Some("omit --nodes to resume this network, or choose another directory with --dir")
         }
         LayoutError::OtherConsensus { .. } => {
-            Some("omit --consensus to resume this network, or choose another folder with --dir")
+            Some("omit --consensus to resume this network, or choose another directory with --dir")
         }
         LayoutError::PortTaken { .. } => {
-            Some("stop the program that is using the port, or start a new chain with --dir ANOTHER-FOLDER")
+            Some("stop the program that is using the port, or start a new chain with --dir ANOTHER-DIR")
         }
-        LayoutError::Foreign { .. } => Some("choose another folder with --dir, or remove this one"),
+        LayoutError::Foreign { .. } => Some("choose another directory with --dir, or remove this one"),
         LayoutError::Settings(SettingsError::Ports { .. }) => Some(
             "stop the program that is using the port, or change the port manually; the connection file is \
              updated automatically",
         ),
         LayoutError::Settings(_) | LayoutError::Connection(_) | LayoutError::Genesis { .. } => {
-            Some("fix the file, or start a new chain with --dir ANOTHER-FOLDER")
+            Some("fix the file, or start a new chain with --dir ANOTHER-DIR")
         }
-        LayoutError::Io { .. } | LayoutError::Network(_) => Some("choose another folder with --dir"),
+        LayoutError::Io { .. } | LayoutError::Network(_) => Some("choose another directory with --dir"),
         LayoutError::Ports(_) | LayoutError::Channel(_) | LayoutError::Address(_) => None,
     }
 }

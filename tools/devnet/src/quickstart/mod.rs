@@ -60,11 +60,11 @@ const NODES_WITH_FAILOVER: usize = 3;
 const NODES_WITH_BFT: usize = 4;
 const NO_OTHER_NODE: &str = "--kill-leader requires at least 3 nodes, so that another node can take over";
 
-/// Default folder. The number of nodes is appended for clusters.
+/// Default directory. The number of nodes is appended for clusters.
 const FOLDER: &str = "ordain-quickstart";
 
 const TEACHING: &str = "\
-The quickstart creates identities, a genesis block and settings in a folder, starts the nodes as separate
+The quickstart creates identities, a genesis block and settings in a directory, starts the nodes as separate
 processes, and joins them to the channel `quickstart`. It then orders signed envelopes, verifies every block,
 reports the throughput, and keeps serving until Ctrl-C. Run the same command again to resume the chain.
 
@@ -81,24 +81,24 @@ Examples:
   orderer quickstart --exit                check that everything works, then stop: exit status 0 or 1
   orderer quickstart --count 100000        run a longer load test
   orderer quickstart --count 0             start the nodes without a load test
-  orderer quickstart --dir my-network      store all files in another folder
+  orderer quickstart --dir my-network      store all files in another directory
 
 Exit status: 0 after Ctrl-C while serving, or with --exit if every acknowledged envelope was delivered exactly
 once in a verified block. With several nodes, each ledger must also contain each envelope exactly once, and all
 blocks must have identical headers and data. With --kill-leader, another node must have taken over, and the
 killed node must have caught up. 1 on any failure; 130 if interrupted before the load test finished.
 
-To start over, remove the folder. Its keys are for testing only.";
+To start over, remove the directory. Its keys are for testing only.";
 
 /// Arguments of `orderer quickstart`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = TEACHING)]
 pub struct Arguments {
-    /// Set the number of nodes, each a separate process [default: 1, or the number in the folder; 3 with --kill-leader,
+    /// Set the number of nodes, each a separate process [default: 1, or the number in the directory; 3 with --kill-leader,
     /// 4 with --consensus bft]
     #[arg(long, value_name = "1|3|4|5|7", value_parser = clap::builder::PossibleValuesParser::new(["1", "3", "4", "5", "7"]), hide_possible_values = true)]
     nodes: Option<String>,
-    /// Select the consensus type [default: etcdraft, or the type in the folder]
+    /// Select the consensus type [default: etcdraft, or the type in the directory]
     #[arg(long, value_enum, value_name = "TYPE")]
     consensus: Option<ClusterConsensus>,
     /// Select the key type of new identities [default: p256 for orderers; ed25519 for clients, or p256 with --consensus
@@ -108,9 +108,9 @@ pub struct Arguments {
     /// Kill the leader during the load test, then restart it
     #[arg(long)]
     kill_leader: bool,
-    /// Store all files in this folder, which is created on the first run and reused afterwards [default:
+    /// Store all files in this directory, which is created on the first run and reused afterwards [default:
     /// ordain-quickstart; ordain-quickstart-3 with --nodes 3, ordain-quickstart-bft-4 with --consensus bft]
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Set the number of 1 KiB envelopes to order, or 0 to skip the load test [default: 5000, or 20000 with
     /// --kill-leader]

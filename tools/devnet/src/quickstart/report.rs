@@ -22,7 +22,7 @@ pub(super) fn folder(layout: &Layout) -> String {
     } else {
         "resuming the existing network"
     };
-    format!("folder    {} ({what})", layout.folder().display())
+    format!("directory {} ({what})", layout.folder().display())
 }
 
 pub(super) fn port_change(PortChange { from, to }: PortChange) -> String {

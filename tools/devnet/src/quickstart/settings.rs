@@ -12,7 +12,7 @@ pub const HEAD: &str = "\
 # A node's settings, created by `orderer quickstart`. The keys match Hyperledger Fabric's orderer.yaml;
 # omitted keys have their defaults. Later quickstart runs change only the ports, and only if they are in use.
 #
-# To run the node without quickstart, in this folder (paths of Admin and Operations start from the working directory):
+# To run the node without quickstart, in this directory (paths of Admin and Operations start from the working directory):
 #   FABRIC_CFG_PATH=. orderer
 
 ";

@@ -155,7 +155,7 @@ impl Summary {
         )?;
         writeln!(
             f,
-            "  folder        {} (settings, identities, blocks; remove it to start over)",
+            "  directory     {} (settings, identities, blocks; remove it to start over)",
             self.folder.display()
         )
     }

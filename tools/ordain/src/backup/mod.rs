@@ -33,7 +33,7 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 /// existing backup after its newest block, and removes any incomplete block left by an interrupted run. Each run may
 /// use a different node; a node is rejected if the newest block that it shares with the backup differs. Any identity
 /// with read access to the channel can back it up. If no node is ordering the channel, the existing blocks are copied.
-/// `orderer ledger import` loads the backup into a node's data folder. The file uses Fabric's block file format.
+/// `orderer ledger import` loads the backup into a node's data directory. The file uses Fabric's block file format.
 ///
 /// If a node fails, is missing a block or sends an invalid one, the command continues with the next node. Nodes serve
 /// pruned blocks from their archives. If no node can serve the block, the command fails and reports the first available

@@ -90,6 +90,6 @@ fn no_such_key(key: KeyArg, listed: &[ListedIdentity<'_>]) -> Failure {
     ))
     .hint(
         "specify an identity of that type with --msp and --msp-id, or list it under \"identities\" in the \
-         connection file (orderer quickstart creates both types in a new folder)",
+         connection file (orderer quickstart creates both types in a new directory)",
     )
 }

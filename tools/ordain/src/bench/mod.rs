@@ -325,9 +325,8 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
         report.missing, report.duplicated
     ));
     if report.acknowledge == Acknowledge::Committed.as_str() {
-        return Err(
-            failure.hint("this should never happen; keep the node's data folder and log for investigation")
-        );
+        return Err(failure
+            .hint("this should never happen; keep the node's data directory and log for investigation"));
     }
     Err(failure.hint(
         "the node may have been killed; only --acknowledge committed guarantees that an envelope survives a crash",

@@ -74,7 +74,7 @@ impl Args {
         let channel = self.channel.id()?;
         let file = connection_file(self.connection.as_deref(), &[])?.ok_or_else(|| {
             Failure::usage("no connection file specified")
-                .hint("run the command in the network's folder, or pass -c FILE")
+                .hint("run the command in the network's directory, or pass -c FILE")
         })?;
         if let Some(request) = self.request.plan(&file, self.from.as_ref(), &channel).await? {
             if self.request.write(&request, &file)? {

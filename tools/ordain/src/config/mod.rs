@@ -116,9 +116,9 @@ enum Action {
     RemoveOrg(Task<edits::RemoveOrg>),
     /// Replace an organisation's CAs, administrators or roles.
     ///
-    /// Replaces the whole MSP with the folder's content, except for its revocation lists. To change CAs without
-    /// downtime, first use a folder with both the old and the new CAs, and later one with only the new CAs.
-    /// Delete the Certificate lines in the folder's config.yaml, which bind the roles to one CA, and run the second
+    /// Replaces the whole MSP with the directory's content, except for its revocation lists. To change CAs without
+    /// downtime, first use a directory with both the old and the new CAs, and later one with only the new CAs.
+    /// Delete the Certificate lines in the directory's config.yaml, which bind the roles to one CA, and run the second
     /// step with identities from the new CA.
     #[command(after_long_help = "Example:
   ordain config set-org-msp Org1MSP --org-msp org1/new-msp -c connection.json --sign-as org1/admin/msp")]

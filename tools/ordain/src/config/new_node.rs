@@ -118,7 +118,7 @@ impl NewNode {
                 self.address,
                 self.crypto.display()
             );
-            return Err(Failure::new(text).hint("start the node in the folder that was created for it"));
+            return Err(Failure::new(text).hint("start the node in the directory that was created for it"));
         };
         let enrolment = bft_consenter::Enrolment {
             msp_id: self.organisation.msp_id.clone(),

@@ -23,7 +23,7 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(20);
 ///
 /// The update and its existing signatures are preserved byte for byte, as are the file's permissions. The command
 /// checks the update against the channel's config, and prints a warning if no node is reachable. A node is required only
-/// to look up the MSP id of an MSP folder, or to determine which administrators in the connection file must sign.
+/// to look up the MSP id of an MSP directory, or to determine which administrators in the connection file must sign.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config sign update.pb --sign-as Org2MSP=org2/admin/msp
@@ -31,7 +31,7 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct Args {
     /// The update file, as written by commands such as set-batch with --output.
     file: PathBuf,
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the connection
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the connection
     /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY")]
     sign_as: Vec<SignAs>,

@@ -34,7 +34,7 @@ pub(super) struct Task<E: Edit> {
 /// Options common to all config changes.
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the connection
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the connection
     /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     pub(super) sign_as: Vec<SignAs>,

@@ -31,7 +31,7 @@ impl fmt::Display for DefaultFile {
         if self.by_variable {
             write!(f, "{path} (set by {VARIABLE}; -c FILE overrides it)")
         } else {
-            write!(f, "./{path} (found in this folder; -c FILE overrides it)")
+            write!(f, "./{path} (found in this directory; -c FILE overrides it)")
         }
     }
 }
@@ -120,7 +120,7 @@ mod tests {
             found.map(|found| found.to_string()).unwrap_or_default()
         };
         assert!(find(Some("net/c.json"), true).starts_with("net/c.json (set by ORDAIN_CONNECTION"));
-        assert!(find(Some(""), true).starts_with("./connection.json (found in this folder"));
+        assert!(find(Some(""), true).starts_with("./connection.json (found in this directory"));
         assert_eq!(find(None, false), "");
     }
 }

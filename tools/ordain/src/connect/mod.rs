@@ -105,7 +105,7 @@ pub(super) struct NodeArgs {
     /// Orderer to connect to.
     #[arg(short, long, value_name = "HOST:PORT")]
     orderer: Option<String>,
-    /// MSP folder of the signing user (containing signcerts and keystore).
+    /// MSP directory of the signing user (containing signcerts and keystore).
     #[arg(long, value_name = "DIR")]
     msp: Option<PathBuf>,
     /// MSP id of the signing user's organisation.

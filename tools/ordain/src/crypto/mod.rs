@@ -16,14 +16,14 @@ use flags::OrgFlags;
 
 pub(super) use flags::OrgArg;
 
-/// Default folder for organisations defined in a file, as in cryptogen.
+/// Default directory for organisations defined in a file, as in cryptogen.
 const CONFIG_TREE: &str = "crypto-config";
-/// Default folder for organisations defined with flags.
+/// Default directory for organisations defined with flags.
 const FLAGS_TREE: &str = "crypto";
 
 /// Create identities: organisations with certificate authorities, nodes and users.
 ///
-/// Each organisation gets a folder in cryptogen's layout, with two CAs (signing and TLS), an administrator, and its
+/// Each organisation gets a directory in cryptogen's layout, with two CAs (signing and TLS), an administrator, and its
 /// nodes and users. Keys are PKCS#8 and readable only by their owner. Existing files are never deleted or overwritten,
 /// and a failed run leaves nothing behind.
 ///
@@ -87,10 +87,10 @@ struct Generate {
     config: Option<PathBuf>,
     #[command(flatten)]
     flags: OrgFlags,
-    /// Output folder [default: crypto, or crypto-config when using a file].
+    /// Output directory [default: crypto, or crypto-config when using a file].
     #[arg(long, visible_alias = "out", value_name = "DIR", help_heading = None)]
     output: Option<PathBuf>,
-    /// Replace existing organisations, renaming their folders to DOMAIN.old. The old identities are not valid under the
+    /// Replace existing organisations, renaming their directories to DOMAIN.old. The old identities are not valid under the
     /// new CAs.
     #[arg(long, help_heading = None)]
     replace: bool,
@@ -110,7 +110,7 @@ struct Extend {
     /// Path to a crypto-config.yaml that lists both the existing and the new identities.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Folder with the existing organisations.
+    /// Directory with the existing organisations.
     #[arg(long, value_name = "DIR", default_value = CONFIG_TREE)]
     input: PathBuf,
 }

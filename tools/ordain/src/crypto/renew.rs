@@ -15,7 +15,7 @@ use crate::{files, output};
 /// Mode of a new file; an existing file keeps its mode.
 const FILE_MODE: u32 = 0o644;
 const KEY_MODE: u32 = 0o600;
-/// Paths of the TLS certificates within a node or user folder.
+/// Paths of the TLS certificates within a node or user directory.
 const TLS: [&str; 2] = ["tls/server.crt", "tls/client.crt"];
 const ENROLMENT: &str = "msp/signcerts";
 /// A CA that expires sooner than this should be replaced, which requires updating all channels.
@@ -23,7 +23,7 @@ const CA_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
 
 /// Renew certificates for ten years, keeping their names and optionally replacing the TLS keys.
 ///
-/// The CA that issued the old certificates signs the new ones, so its key must be in the --crypto folder. A node
+/// The CA that issued the old certificates signs the new ones, so its key must be in the --crypto directory. A node
 /// reloads TLS certificates automatically, and uses a new enrolment certificate (signcerts) after a restart. Channel
 /// configs need to be updated only if the key changes: after --new-key, run ordain config rotate.
 #[derive(Debug, clap::Args)]
@@ -33,13 +33,13 @@ const CA_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
   ordain crypto renew --new-key orderer1 orderer2 orderer3 && ordain config rotate
   ordain crypto renew server.crt --crypto crypto-config")]
 pub(super) struct Args {
-    /// Certificate (PEM), or folder of a node or user.
+    /// Certificate (PEM), or directory of a node or user.
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// Folder with the organisations and their CA keys.
+    /// Directory with the organisations and their CA keys.
     #[arg(long, value_name = "DIR", default_value = FLAGS_TREE)]
     crypto: PathBuf,
-    /// Also replace the TLS keys, and keep the old files as NAME.old. Enrolment certificates in a folder are left unchanged.
+    /// Also replace the TLS keys, and keep the old files as NAME.old. Enrolment certificates in a directory are left unchanged.
     #[arg(long)]
     new_key: bool,
 }
@@ -79,7 +79,7 @@ fn is_enrolment(file: &Path) -> bool {
 fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, Failure> {
     if certificates.is_empty() {
         return Err(Failure::new("no TLS certificate was found")
-            .hint("specify the folder of a node, or its tls/server.crt"));
+            .hint("specify the directory of a node, or its tls/server.crt"));
     }
     let mut issued = BTreeMap::new();
     for file in certificates {
@@ -135,7 +135,7 @@ fn save_backup(file: &Path) -> Result<(), Failure> {
     files::replace(&copy, &files::read(file)?, KEY_MODE)
 }
 
-/// Returns `path` if it is a file, or the certificates in it if it is a node or user folder.
+/// Returns `path` if it is a file, or the certificates in it if it is a node or user directory.
 fn certificates(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -148,7 +148,7 @@ fn certificates(path: &Path) -> Result<Vec<PathBuf>, Failure> {
         .collect();
     if found.is_empty() {
         let text = format!("{} has neither tls/server.crt nor {ENROLMENT}", path.display());
-        return Err(Failure::new(text).hint("specify the folder of a node or user, or a certificate"));
+        return Err(Failure::new(text).hint("specify the directory of a node or user, or a certificate"));
     }
     Ok(found)
 }
@@ -187,11 +187,11 @@ fn explain(file: &Path, error: &RenewalError) -> Failure {
     let failure = Failure::new(format!("{}: {error}", file.display()));
     match error {
         RenewalError::NoAuthority { .. } => failure.hint(
-            "use --crypto to specify the folder with that CA and its key, or ask the CA's operator to issue \
+            "use --crypto to specify the directory with that CA and its key, or ask the CA's operator to issue \
              a certificate for the same key",
         ),
         RenewalError::Authority | RenewalError::AuthorityExpires { .. } => failure.hint(
-            "add a new CA before the old one expires: run ordain config set-org-msp with an MSP folder that \
+            "add a new CA before the old one expires: run ordain config set-org-msp with an MSP directory that \
              contains both CAs",
         ),
         RenewalError::NotPem | RenewalError::Crypto(_) => failure,

@@ -35,7 +35,7 @@ const DISTRUST: &str =
 const DAMAGED: &str = "run ordain doctor to identify the corrupt block, and see docs/operating/recover.md#corrupt-blocks to replace it";
 
 const MSP_FOLDER: &str =
-    "an MSP folder must contain the user's certificate in signcerts and the private key in keystore";
+    "an MSP directory must contain the user's certificate in signcerts and the private key in keystore";
 
 const NOT_FOUND: &str = "the block was pruned and is not in a readable archive, or the node has not joined the channel; check the \
      node's channels with ordain channel list, or start at a later block with --from";
@@ -117,7 +117,7 @@ fn connect(error: &ConnectError) -> Failure {
 }
 
 fn manifest(error: &ManifestError) -> Failure {
-    Failure::new(error).hint("specify a folder that ordain crypto created with --orderer-org and --org")
+    Failure::new(error).hint("specify a directory that ordain crypto created with --orderer-org and --org")
 }
 
 fn msp_folder(error: &MspFolderError) -> Failure {
@@ -152,8 +152,8 @@ fn connection_file(error: &ConnectionFileError) -> Failure {
         }
         ConnectionFileError::Io { .. } => {
             "check the path; relative paths are resolved against the working directory, or against the \
-             connection file's folder if they appear in that file. Run orderer quickstart to create \
-             FOLDER/connection.json"
+             connection file's directory if they appear in that file. Run orderer quickstart to create \
+             DIR/connection.json"
         }
         ConnectionFileError::Parse { .. } => {
             "expected JSON with the keys channel, identity, orderers, and optionally genesis, identities, \
@@ -307,7 +307,9 @@ fn json(error: &JsonError) -> Failure {
 fn fill(error: &FillError) -> Failure {
     match error {
         FillError::Deliver(error) => deliver(error),
-        FillError::Index(_) => Failure::new(error).hint("choose another folder for the index with --cache"),
+        FillError::Index(_) => {
+            Failure::new(error).hint("choose another directory for the index with --cache")
+        }
         FillError::Silent | FillError::Emptied => Failure::new(error).hint("run the command again"),
     }
 }
@@ -336,7 +338,7 @@ fn network(error: &NetworkError) -> Failure {
     let failure = Failure::new(error);
     match error {
         NetworkError::NoUser => failure.hint("add a user to the first --org: users=1"),
-        NetworkError::Write { .. } => failure.hint("choose a writable folder"),
+        NetworkError::Write { .. } => failure.hint("choose a writable directory"),
         _ => failure,
     }
 }

@@ -43,16 +43,16 @@ pub(super) const IDS: [&str; 13] = [
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Organisation and consensus options")]
 pub(super) struct FlagArgs {
-    /// Folder created by ordain crypto; all organisations in it are included.
+    /// Directory created by ordain crypto; all organisations in it are included.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["orderer_org", "org", "endpoint", "consenter", "identity"])]
     crypto: Option<PathBuf>,
-    /// Address of a node in the --crypto folder [default: NAME:7050]. May be repeated.
+    /// Address of a node in the --crypto directory [default: NAME:7050]. May be repeated.
     #[arg(long, value_name = "NAME=HOST:PORT", requires = "crypto")]
     node: Vec<KeyValue<String, Address>>,
-    /// Orderer organisation, specified by its MSP folder. May be repeated.
+    /// Orderer organisation, specified by its MSP directory. May be repeated.
     #[arg(long, value_name = "MSPID=DIR")]
     orderer_org: Vec<KeyValue<String, PathBuf>>,
-    /// Application organisation, specified by its MSP folder. May be repeated.
+    /// Application organisation, specified by its MSP directory. May be repeated.
     #[arg(long, value_name = "MSPID=DIR")]
     org: Vec<KeyValue<String, PathBuf>>,
     /// Orderer address for clients, when --crypto is not used. Without MSPID, it belongs to the organisation of the
@@ -228,7 +228,7 @@ impl FlagArgs {
         self.address_of(name)
     }
 
-    /// Warns if the network in the parent folder of `root` does not use the default addresses.
+    /// Warns if the network in the parent directory of `root` does not use the default addresses.
     fn warn_about_default_addresses(&self, root: &Path, nodes: &[&str]) {
         let Ok(file) = ConnectionFile::read(&connection_file(&root.join(".."))) else {
             return;

@@ -40,7 +40,7 @@ pub(super) struct FileArgs {
     /// Path of configtx.yaml.
     #[arg(long, value_name = "FILE", conflicts_with = "config_path")]
     config: Option<PathBuf>,
-    /// Folder that contains configtx.yaml or configtx.yml; overrides the default search path.
+    /// Directory that contains configtx.yaml or configtx.yml; overrides the default search path.
     #[arg(long, value_name = "DIR", alias = "configPath")]
     config_path: Option<PathBuf>,
     /// Print an organisation from configtx.yaml as JSON instead of creating a block.

@@ -23,7 +23,7 @@ use from_file::FileArgs;
 
 /// Create the genesis block of a channel.
 ///
-/// With flags, the organisations come from a folder created by ordain crypto, or from MSP folders. Everything else uses
+/// With flags, the organisations come from a directory created by ordain crypto, or from MSP directories. Everything else uses
 /// defaults: clients of every organisation may write, a majority of the administrators can change the config, and a
 /// block needs the signature of any orderer, or of a quorum with BFT.
 ///
@@ -35,8 +35,8 @@ use from_file::FileArgs;
 /// one, use ordain channel create.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "configtx.yaml:
-  Without --config and --config-path the file is looked up in the folder FABRIC_CFG_PATH, in the current folder, and in
-  /etc/hyperledger/fabric. Paths in it are relative to its folder. Environment variables override keys that are in
+  Without --config and --config-path the file is looked up in the directory FABRIC_CFG_PATH, in the current directory, and in
+  /etc/hyperledger/fabric. Paths in it are relative to its directory. Environment variables override keys that are in
   the file: CONFIGTX_PROFILES_TWOORGS_ORDERER_BATCHTIMEOUT=500ms.
 
 Examples:
@@ -67,7 +67,7 @@ pub(super) struct Args {
     /// dashes.
     #[arg(long, value_name = "NAME", alias = "channelID", required_unless_present_any = ["print_org", "inspect"])]
     channel: Option<String>,
-    /// Output file [default: CHANNEL.block]. Missing folders are created, and an existing file is overwritten.
+    /// Output file [default: CHANNEL.block]. Missing directories are created, and an existing file is overwritten.
     #[arg(long, value_name = "FILE", alias = "outputBlock")]
     output: Option<PathBuf>,
     /// Print a block file as JSON instead of creating a block.
@@ -129,7 +129,9 @@ fn make(read: &ReadProfile, about: &str, channel: &str, path: &Path) -> Result<(
         Ok(config) => refuse_faults(&format!("{about}the config"), &known_good::faults(&config))?,
         // configtxgen writes such a block, so a profile only gets the warning below.
         Err(BundleError::Structure(StructureError::Msp(error))) if is_from_flags => {
-            return Err(Failure::new(error).hint("correct the MSP folder; no node could join this channel"));
+            return Err(
+                Failure::new(error).hint("correct the MSP directory; no node could join this channel")
+            );
         }
         Err(_) => {}
     }
@@ -153,7 +155,7 @@ fn refuse_conflicting_msps(profile: &Profile, about: &str) -> Result<(), Failure
         {
             let cause = format!("{about}MSP id {id} is defined twice, with different CAs or settings");
             return Err(Failure::new(cause).hint(format!(
-                "give each organisation its own MSP id, or use one MSP folder for both: --orderer-org {id}=DIR --org {id}=DIR"
+                "give each organisation its own MSP id, or use one MSP directory for both: --orderer-org {id}=DIR --org {id}=DIR"
             )));
         }
     }

@@ -18,14 +18,14 @@ use crate::{Failure, genesis, output};
 
 /// Add a node to a network: create its files and add it to the channel as a consenter.
 ///
-/// The new folder contains the node's identity, a TLS certificate for its address, and its settings. Start the node in
-/// that folder, or copy the folder to another machine. The command waits for the node, joins it to the channel, adds it
+/// The new directory contains the node's identity, a TLS certificate for its address, and its settings. Start the node in
+/// that directory, or copy the directory to another machine. The command waits for the node, joins it to the channel, adds it
 /// to the consenters once it has caught up, and waits until it is an active member.
 ///
 /// To resume an interrupted run, repeat the command with --address.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain network add-node                                     in the folder of the network; then start the node elsewhere
+  ordain network add-node                                     in the directory of the network; then start the node elsewhere
   ordain network add-node --address o4.example.com:7050
 
 In two steps, as in a script:
@@ -33,8 +33,8 @@ In two steps, as in a script:
   (cd orderer4 && exec orderer 2> orderer.log) &
   ordain network add-node --address 127.0.0.1:7080")]
 pub(super) struct Args {
-    /// Folder created by ordain network init.
-    #[arg(value_name = "FOLDER", default_value = ".")]
+    /// Directory created by ordain network init.
+    #[arg(value_name = "DIR", default_value = ".")]
     folder: PathBuf,
     /// Address of the node for clients and the other nodes [default: a free port on this machine].
     #[arg(long, value_name = "HOST:PORT")]
@@ -42,7 +42,7 @@ pub(super) struct Args {
     /// Create the node's files and exit.
     #[arg(long)]
     only_files: bool,
-    /// Administrator who signs the config update: MSPID=DIR, a connection file, or an MSP folder. May be repeated
+    /// Administrator who signs the config update: MSPID=DIR, a connection file, or an MSP directory. May be repeated
     /// [default: the administrator of the orderer organisation].
     #[arg(long, value_name = "IDENTITY")]
     sign_as: Vec<SignAs>,
@@ -57,8 +57,9 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let crypto = self.folder.join(CRYPTO);
-        let file = ConnectionFile::read(&connection_file(&self.folder))
-            .map_err(|error| Failure::new(error).hint("specify a folder created by ordain network init"))?;
+        let file = ConnectionFile::read(&connection_file(&self.folder)).map_err(|error| {
+            Failure::new(error).hint("specify a directory created by ordain network init")
+        })?;
         let listed = self.address.as_ref().and_then(|address| find(&file, address));
         let addresses = match listed {
             Some(addresses) if self.only_files => {
@@ -114,7 +115,7 @@ impl Args {
         listed.ok_or_else(|| Failure::new(format!("{} is not in the connection file", node.address)))
     }
 
-    /// Returns the first name of the form `ordererN` that no folder or identity uses.
+    /// Returns the first name of the form `ordererN` that no directory or identity uses.
     fn free_name(&self, organisation: &ManifestOrg) -> String {
         let is_taken = |name: &String| {
             let common_name = format!("{name}.{}", organisation.domain);
@@ -124,7 +125,7 @@ impl Args {
         names.find(|name| !is_taken(name)).unwrap_or_default()
     }
 
-    /// Returns the `--sign-as` identities, or else the administrator in the crypto folder.
+    /// Returns the `--sign-as` identities, or else the administrator in the crypto directory.
     fn signers(&self, organisation: &ManifestOrg) -> Vec<SignAs> {
         if !self.sign_as.is_empty() {
             return self.sign_as.clone();
@@ -155,7 +156,7 @@ fn next_steps(folder: &Path, node: &NodeSpec, only_files: bool) -> String {
         format!("Start the node in another terminal:\n  cd {own} && orderer\n")
     } else {
         format!(
-            "Copy {own} to the host for {}, and start the node in that folder with: orderer\n",
+            "Copy {own} to the host for {}, and start the node in that directory with: orderer\n",
             node.address
         )
     };

@@ -51,7 +51,9 @@ pub enum ProfileError {
     )]
     NoTlsCa,
     /// There is no user with a certificate and a key.
-    #[error("client.organization has no user with a certificate and a key; specify an MSP folder with --msp")]
+    #[error(
+        "client.organization has no user with a certificate and a key; specify an MSP directory with --msp"
+    )]
     NoIdentity,
 }
 

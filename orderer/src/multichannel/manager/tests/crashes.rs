@@ -75,7 +75,7 @@ const JOINS: [State; 10] = [
         expected: Some((1, true)),
     },
     State {
-        what: "and an empty folder",
+        what: "and an empty directory",
         make: |folder| {
             folder.put_join_file(0);
             folder.put_empty_chain();
@@ -102,7 +102,7 @@ const JOINS: [State; 10] = [
         expected: Some((1, true)),
     },
     State {
-        what: "a join that was taken back, all but the folder",
+        what: "a join that was taken back, all but the directory",
         make: Folder::put_empty_chain,
         host: MEMBER,
         expected: None,

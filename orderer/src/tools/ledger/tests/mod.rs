@@ -419,7 +419,7 @@ fn every_verified_backup_can_be_imported() {
     assert_eq!(
         world.kinds(),
         [("raft-metadata", Some(1))],
-        "verifying the folder reports it"
+        "verifying the directory reports it"
     );
 }
 

@@ -138,7 +138,7 @@ impl<'a> Converter<'a> {
         if folder.text.is_empty() {
             return Err(section
                 .at
-                .invalid("MSPDir is missing: set it to the folder that contains the organisation's MSP"));
+                .invalid("MSPDir is missing: set it to the directory that contains the organisation's MSP"));
         }
         let path = self.folder.join(&folder.text);
         if is_idemix {

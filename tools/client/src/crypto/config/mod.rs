@@ -200,7 +200,7 @@ fn elements<'a>(cursor: &Cursor<'a>, key: &str) -> Result<Vec<Cursor<'a>>, YamlE
 /// Checks that a domain or common name can be used as a folder or file name.
 fn check_file_name(cursor: &Cursor<'_>, name: &str) -> Result<(), YamlError> {
     if matches!(name, "" | "." | "..") || name.contains(['/', '\0']) {
-        return Err(cursor.wrong(format!("{name:?} is not a valid folder name")));
+        return Err(cursor.wrong(format!("{name:?} is not a valid directory name")));
     }
     Ok(())
 }

@@ -171,7 +171,7 @@ fn errors_name_line_key_and_valid_values() {
         ),
         (
             "Specs: [{CommonName: ../../etc}]",
-            "c.yaml:3: PeerOrgs[0].Specs[0].CommonName: \"../../etc\" is not a valid folder name",
+            "c.yaml:3: PeerOrgs[0].Specs[0].CommonName: \"../../etc\" is not a valid directory name",
         ),
         (
             "Domain: e.test",

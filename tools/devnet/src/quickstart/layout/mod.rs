@@ -34,7 +34,7 @@ const LOCK: &str = "quickstart.lock";
 pub enum LayoutError {
     #[error("another quickstart is running in {}", folder.display())]
     InUse { folder: PathBuf },
-    #[error("{} is not empty, and is not a complete quickstart folder", folder.display())]
+    #[error("{} is not empty, and is not a complete quickstart directory", folder.display())]
     Foreign { folder: PathBuf },
     #[error("the network in {} has {has} node(s), not {requested}", folder.display())]
     OtherSize {

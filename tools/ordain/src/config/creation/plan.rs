@@ -28,7 +28,7 @@ pub(crate) struct RequestArgs {
     /// existing channel, or of the consortium].
     #[arg(long, value_name = "NAME", conflicts_with = "from")]
     org: Vec<String>,
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the
     /// administrator of the connection file's organisation].
     #[arg(long, value_name = "IDENTITY")]
     sign_as: Vec<SignAs>,

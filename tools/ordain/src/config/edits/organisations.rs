@@ -54,13 +54,13 @@ pub(in crate::config) struct AddOrg {
     part: PartArg,
     /// The organisation's name in the config, usually its MSP id.
     name: String,
-    /// The organisation's MSP folder.
+    /// The organisation's MSP directory.
     #[arg(long, value_name = "DIR", required_unless_present = "org_json")]
     org_msp: Option<PathBuf>,
     /// The organisation's MSP id [default: its name].
     #[arg(long, value_name = "ID")]
     org_msp_id: Option<String>,
-    /// The organisation's config group as JSON (from configtxgen -printOrg), instead of an MSP folder and the default
+    /// The organisation's config group as JSON (from configtxgen -printOrg), instead of an MSP directory and the default
     /// policies.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["org_msp", "org_msp_id", "endpoint", "anchor_peer"])]
     org_json: Option<PathBuf>,
@@ -165,7 +165,7 @@ impl Edit for RemoveOrg {
 pub(in crate::config) struct SetOrgMsp {
     /// The organisation's name in the config.
     name: String,
-    /// The new MSP folder.
+    /// The new MSP directory.
     #[arg(long, value_name = "DIR")]
     org_msp: PathBuf,
     /// The MSP id, which cannot change [default: the organisation's name].

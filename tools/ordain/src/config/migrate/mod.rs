@@ -44,7 +44,7 @@ const NOT_ORDERING: &str = "the consensus type is now BFT, so a quorum of nodes 
 
 #[derive(Debug, clap::Args)]
 struct MigrationArgs {
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the connection
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the connection
     /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     sign_as: Vec<SignAs>,

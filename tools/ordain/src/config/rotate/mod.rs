@@ -46,11 +46,11 @@ pub(super) struct Args {
     /// Addresses of the nodes, as listed in the connection file [default: all nodes with an admin listener].
     #[arg(value_name = "HOST:PORT")]
     nodes: Vec<String>,
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the connection
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the connection
     /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     sign_as: Vec<SignAs>,
-    /// Write the updates for the next node to this folder for others to sign, instead of submitting them.
+    /// Write the updates for the next node to this directory for others to sign, instead of submitting them.
     #[arg(long, value_name = "DIR", help_heading = "Signing")]
     output: Option<PathBuf>,
     /// Show the steps and exit.
@@ -130,7 +130,7 @@ fn require_signatures(is_signed: bool) -> Result<(), Failure> {
     }
     Err(
         Failure::new("signatures are missing, so nothing was submitted").hint(
-            "add the signatures with --sign-as, or write the updates to a folder with --output DIR and have \
+            "add the signatures with --sign-as, or write the updates to a directory with --output DIR and have \
              others sign them",
         ),
     )
