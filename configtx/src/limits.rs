@@ -22,6 +22,9 @@ pub const GROUPS_FLOOR: usize = 50_000;
 /// The config size in bytes required for each group beyond `GROUPS_FLOOR`. An organisation's certificate alone is
 /// larger.
 const GROUP_BYTES_MIN: usize = 256;
+/// A decoded group takes up to 4 KiB, and a value or policy about 300 bytes, however few bytes encode them.
+const GROUPS_MAX: usize = 100_000;
+const LEAVES_MAX: usize = 1_000_000;
 
 /// Fields of a `common.ConfigUpdateEnvelope`.
 pub(crate) const UPDATE: u32 = 1;
@@ -64,8 +67,13 @@ pub(crate) fn check_config_envelope(envelope: &[u8]) -> Result<(), LimitError> {
 fn check_trees<'a>(mut roots: impl Iterator<Item = &'a [u8]>, bytes: usize) -> Result<(), LimitError> {
     let mut size = TreeSize::default();
     roots.try_for_each(|root| size.add(root, 0))?;
-    LimitError::check(size.groups, GROUPS_FLOOR.max(bytes / GROUP_BYTES_MIN), "groups")?;
-    LimitError::check(size.leaves, list_limit(bytes), "values and policies")
+    let groups_max = (bytes / GROUP_BYTES_MIN).clamp(GROUPS_FLOOR, GROUPS_MAX);
+    LimitError::check(size.groups, groups_max, "groups")?;
+    LimitError::check(
+        size.leaves,
+        list_limit(bytes).min(LEAVES_MAX),
+        "values and policies",
+    )
 }
 
 #[derive(Default)]
@@ -104,6 +112,15 @@ mod tests {
         check_config(&config.encode_to_vec())
             .err()
             .map(|error| error.unit)
+    }
+
+    #[test]
+    fn limits_stop_growing_with_the_config_size() {
+        for (empty_entry, limit) in [([0x12_u8, 0], GROUPS_MAX), ([0x1a, 0], LEAVES_MAX)] {
+            let check = |count| check_trees([&empty_entry.repeat(count)[..]].into_iter(), usize::MAX);
+            assert_eq!(check(limit), Ok(()));
+            assert_eq!(check(limit + 1).unwrap_err().limit, limit);
+        }
     }
 
     #[test]

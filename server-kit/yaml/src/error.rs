@@ -41,7 +41,12 @@ pub enum YamlFault {
     AliasOfItself,
     #[error("the merge key << requires a map, an alias to a map, or a list of maps")]
     Merge,
-    #[error("the file exceeds {BYTES_MAX} bytes after expanding its aliases")]
+    #[error(
+        "the file is too large or has too many items: the limit is {BYTES_MAX} bytes after expanding its aliases, \
+         and each key, value and list item counts as {} bytes plus its text, so at most {} of them fit",
+        crate::NODE_BYTES,
+        BYTES_MAX / crate::NODE_BYTES
+    )]
     TooLarge,
     #[error("nested more than {DEPTH_MAX} levels deep")]
     TooDeep,

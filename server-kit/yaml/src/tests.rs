@@ -122,6 +122,11 @@ fn an_alias_bomb_is_refused() {
 }
 
 #[test]
+fn long_list_is_refused_with_the_item_limit() {
+    assert!(refused(&"- 0\n".repeat(262_144)).contains("at most 262144"));
+}
+
+#[test]
 fn size_and_depth_are_accepted_up_to_their_limits() {
     let largest = "x".repeat(BYTES_MAX - NODE_BYTES);
     parsed(&largest);
