@@ -251,7 +251,10 @@ impl Eq for SealedBlock {}
 
 impl SealedBlock {
     pub fn seal(block: &Block) -> Result<Self, SealError> {
-        let header = block.header.clone().ok_or(SealError::NoHeader)?;
+        let mut header = block.header.clone().ok_or(SealError::NoHeader)?;
+        // Shared hashes would keep the whole buffer from which `block` was decoded in memory.
+        header.previous_hash = Bytes::copy_from_slice(&header.previous_hash);
+        header.data_hash = Bytes::copy_from_slice(&header.data_hash);
         let hash = header_hash(&header);
         Ok(Self {
             bytes: Bytes::from(block.encode_to_vec()),
@@ -379,6 +382,14 @@ mod tests {
             panic!("not a block: {decoded:?}");
         };
         assert_eq!(block, sealed.decode().unwrap());
+    }
+
+    #[test]
+    fn a_sealed_block_releases_its_source_buffer() {
+        let source = Bytes::from(next(BlockNumber(1), &[1; 32], Vec::new()).encode_to_vec());
+        let sealed = SealedBlock::seal(&Block::decode(source.clone()).unwrap()).unwrap();
+        assert!(source.is_unique());
+        assert_eq!(sealed.bytes(), &source);
     }
 
     #[test]

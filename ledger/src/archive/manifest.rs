@@ -183,9 +183,7 @@ impl Part {
 fn next_block(bytes: &mut Bytes) -> Option<SealedBlock> {
     let len = usize::try_from(block_file::number(bytes)?).ok()?;
     let record = (len <= bytes.len()).then(|| bytes.split_to(len))?;
-    let sealed = SealedBlock::seal(&block_file::read(record)?).ok()?;
-    // The header of `sealed` points into the part, and would keep all of it in memory while the block is cached.
-    SealedBlock::from_bytes(sealed.bytes().clone()).ok()
+    SealedBlock::seal(&block_file::read(record)?).ok()
 }
 
 fn sha256(bytes: &[u8]) -> String {
