@@ -5,13 +5,18 @@ Each round creates a channel and removes an older one, writes to the new channel
 archived and pruned, and kills readers in the middle of their streams. Each row of the table has the peak values of its
 period on any node. Caches take about 200 rounds to fill, so a run needs at least twice as many.
 
-Exit status: 0 if the use levels off, 1 if it grows or an operation fails.
+An overloaded machine causes elections and timeouts. A failed round is always printed, but it ends the run only if the
+machine is not overloaded, or if it is the third in a row. At most 2% of the rounds may fail.
+
+Exit status: 0 if the use levels off, 1 if it grows, a node exits or too many rounds fail.
 """
 
 import argparse
 import json
 import os
 import random
+import re
+import select
 import socket
 import subprocess
 import sys
@@ -26,6 +31,13 @@ PERMANENT = "mychannel"
 TEMPORARY_CHANNELS = 3
 PERIODS = 12
 TIMEOUT_SECONDS = 180
+OVERLOAD_PER_CORE = 2
+CONSECUTIVE_FAILURES_MAX = 2
+FAILED_SHARE_MAX = 0.02
+
+
+class OperationError(Exception):
+    pass
 
 
 class Usage(NamedTuple):
@@ -76,9 +88,18 @@ def killing(process: subprocess.Popen[bytes]) -> Iterator[subprocess.Popen[bytes
             process.kill()
 
 
+def expect_block(reader: subprocess.Popen[bytes]) -> None:
+    assert reader.stdout and reader.stderr
+    readable, _, _ = select.select([reader.stdout], [], [], TIMEOUT_SECONDS)
+    if not readable or not reader.stdout.read(1):
+        reader.kill()
+        raise OperationError(f"{reader.args!r} received no block: {reader.stderr.read().decode()}")
+
+
 class Cluster:
     def __init__(self, binaries: Path, consensus: str, cleanup: ExitStack) -> None:
         self.binaries = binaries
+        self.failed_rounds: list[int] = []
         self.folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ordain-soak-")))
         addresses = free_addresses(4 if consensus == "bft" else 3)
         self.ordain("network", "init", ".", "--consensus", consensus, "--nodes", ",".join(addresses))
@@ -105,14 +126,14 @@ class Cluster:
             command, cwd=self.folder, input=stdin, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False
         )
         if result.returncode != 0:
-            sys.exit(f"FAILED: ordain {' '.join(arguments)}: {result.stderr}")
+            raise OperationError(f"ordain {' '.join(arguments)}: {result.stderr}")
         return result.stdout
 
     def reader(self, channel: str, start: str) -> subprocess.Popen[bytes]:
         """Start a reader that stalls once the pipe of its output is full."""
         command = [str(self.binaries / "ordain"), "deliver", "--follow", "--no-verify", "--channel", channel]
         command += ["--from", start, "--orderer", random.choice(self.orderers)["address"]]
-        return subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE)
+        return subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 
     def churn(self, number: int) -> None:
         channel = f"soak{number}"
@@ -124,11 +145,29 @@ class Cluster:
             for name, envelopes in (channel, 10), (PERMANENT, 30):
                 lines = ("x" * 10_000 + "\n") * envelopes
                 self.ordain("broadcast", "--channel", name, "--acknowledge", "committed", stdin=lines)
-            if not all(reader.stdout and reader.stdout.read(1) for reader in readers):
-                sys.exit("FAILED: a reader received no block")
-        if number >= TEMPORARY_CHANNELS:
-            for node in self.orderers:
-                self.ordain("channel", "remove", f"soak{number - TEMPORARY_CHANNELS}", "-y", "--admin", node["admin"])
+            for reader in readers:
+                expect_block(reader)
+        self.remove_channels(up_to=number - TEMPORARY_CHANNELS)
+
+    def remove_channels(self, up_to: int) -> None:
+        """Also remove the channels that failed rounds have left behind."""
+        for node in self.orderers:
+            listing = self.ordain("channel", "list", "--json", "--admin", node["admin"])
+            for number in set(re.findall(r'"soak(\d+)"', listing)):
+                if int(number) <= up_to:
+                    self.ordain("channel", "remove", f"soak{number}", "-y", "--admin", node["admin"])
+
+    def run_round(self, number: int) -> None:
+        try:
+            self.churn(number)
+        except (OperationError, subprocess.TimeoutExpired) as error:
+            load = os.getloadavg()[0]
+            print(f"round {number} failed at load {load:.0f}: {error}", flush=True)
+            if load < OVERLOAD_PER_CORE * (os.cpu_count() or 1):
+                sys.exit("FAILED: a round failed although the machine is not overloaded")
+            if all(earlier in self.failed_rounds for earlier in range(number - CONSECUTIVE_FAILURES_MAX, number)):
+                sys.exit("FAILED: the cluster did not recover")
+            self.failed_rounds.append(number)
 
     def usage(self) -> Usage:
         for home, node in self.nodes.items():
@@ -146,12 +185,15 @@ def soak(cluster: Cluster, minutes: float, interval: float) -> list[Usage]:
         samples: list[Usage] = []
         while not samples or time.monotonic() < started + end * 60:
             next_round = time.monotonic() + interval
-            cluster.churn(rounds)
+            cluster.run_round(rounds)
             rounds += 1
             samples.append(cluster.usage())
             time.sleep(max(0, next_round - time.monotonic()))
         periods.append(peak(samples))
         print(*(f"{value:12.0f}" for value in (end, rounds, *periods[-1])), flush=True)
+    print(f"{len(cluster.failed_rounds)} of {rounds} rounds failed")
+    if len(cluster.failed_rounds) > FAILED_SHARE_MAX * rounds:
+        sys.exit("FAILED: too many rounds failed; repeat the run on an idle machine")
     return periods
 
 
