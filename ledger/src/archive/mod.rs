@@ -179,14 +179,17 @@ impl ChannelArchive {
             .map(|(_, span)| *span);
         let span = before.filter(|span| first < span.segment.end);
         let span = span.ok_or(ArchiveError::Missing(first))?;
-        let cached = self.archive.cache.get(&self.channel, &span, first);
-        let part = cached.map_or_else(|| self.fetch(&span, first), Ok);
+        let count_max = count_max.max(1);
+        if let Some(blocks) = self.archive.cache.get(&self.channel, &span, first, count_max) {
+            return Ok(blocks);
+        }
+        let part = self.fetch(&span, first);
         let part = part.inspect_err(|error| self.note_fault(&span, error))?;
         let rest = &part[part.partition_point(|block| block.number() < first)..];
         if rest.is_empty() {
             return Err(ArchiveError::Missing(first));
         }
-        Ok(rest.iter().take(count_max.max(1)).cloned().collect())
+        Ok(rest.iter().take(count_max).cloned().collect())
     }
 
     fn note_fault(&self, span: &Span, error: &ArchiveError) {
@@ -237,12 +240,12 @@ impl ChannelArchive {
         self.manifest(span).map(drop)
     }
 
-    fn fetch(&self, span: &Span, number: BlockNumber) -> Result<Arc<[SealedBlock]>, ArchiveError> {
+    fn fetch(&self, span: &Span, number: BlockNumber) -> Result<Vec<SealedBlock>, ArchiveError> {
         let manifest = self.manifest(span)?;
         let part = manifest
             .part_containing(number)
             .ok_or(ArchiveError::Missing(number))?;
-        let blocks: Arc<[SealedBlock]> = self.part(&manifest, part)?.into();
+        let blocks = self.part(&manifest, part)?;
         self.archive.cache.insert(&self.channel, span, &blocks);
         Ok(blocks)
     }
