@@ -62,9 +62,9 @@ codes! {
     CertificateWithoutNames => "reissue the certificate for the same key, with the host names that clients \
         and orderers connect to \
          (openssl: subjectAltName = DNS:..., IP:...)",
-    /// A folder cannot be created or written.
+    /// A directory cannot be created or written.
     FolderUnusable => "make sure that the path is a directory owned by the node's user: chown -R USER DIR",
-    /// A data folder holds the files of another implementation.
+    /// A data directory holds the files of another implementation.
     ForeignData => "import the data as the message describes, or use another directory",
     /// A file system has little free space.
     DiskLow => "free some space or enlarge the file system; docs/operating/operations.md lists what may be deleted",
@@ -89,7 +89,7 @@ codes! {
     /// The operations listener of a node does not respond.
     OperationsUnreachable => "specify the node's operations listener: the admin listener does not report \
         disk, certificate or clock status",
-    /// Clocks differ.
+    /// The clocks of the machines are out of sync.
     ClockSkew => "check time synchronisation on both hosts: timedatectl, chronyc tracking",
     /// Nodes run different versions.
     VersionSkew => "finish the upgrade, one node at a time",
@@ -170,7 +170,7 @@ codes! {
          CA (Channel.TLS.RootCAs). A running agent also trusts the channel's CAs, which this check does not use",
     /// The agent does not respond.
     AgentUnreachable => "start the agent with ordain-agent, and check its log",
-    /// The running agent reports a warning or problem in its status.
+    /// A running agent of version 0.2.0 or older reports a warning or problem.
     AgentStatus,
     /// An organisation given with `--leaving` is not a voter.
     UnknownVoter => "run ordain-agent resolutions voters to list the voters",

@@ -13,7 +13,7 @@ pub const KEYS_PATH: &str = "/participation/v1/keys";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct KeyStatus {
-    /// The certificates in the node's files if they have a new key, otherwise the certificates in use. `None` without
+    /// The certificates in the node's files if they have a new key, otherwise the certificates in use. Unset without
     /// TLS.
     pub tls: Option<TlsCertificates>,
     /// The server certificate in use, in PEM.
@@ -22,7 +22,7 @@ pub struct KeyStatus {
     pub has_new_tls_key: bool,
     /// MSP id of the node's organisation.
     pub msp_id: String,
-    /// The node's enrolment certificate in PEM, selected like [`tls`](Self::tls).
+    /// The node's enrolment certificate in PEM, selected like `tls`.
     pub enrolment: String,
     /// Whether a channel identifies the node by its enrolment key and the files contain a new key. The new key takes
     /// effect on the next start.
@@ -51,7 +51,7 @@ pub struct ChannelKeys {
     /// The consenter has none of the node's keys; only its host and port match the node's certificate. It may be a
     /// different node.
     pub is_matched_by_address: bool,
-    /// The certificates whose keys differ from those in the config.
+    /// The certificates whose keys differ from those in the config: `server`, `client` or `enrolment`.
     pub outdated: Vec<CertificateKind>,
 }
 
