@@ -1,8 +1,8 @@
 //! Runs the commands of `docs/operating/install.md` verbatim as root, on private temporary overlays of `/etc`, `/usr`
 //! and `/var`. Then tests the package in isolation.
 //!
-//! systemd cannot run inside a test. The programs in the adjacent `bin` folder replace it: they read the unit file that
-//! the page installs and execute the unit's directives.
+//! systemd cannot run inside a test. The script in the adjacent `bin` folder replaces it: it reads the unit file that
+//! the page installs and executes the unit's directives.
 
 pub(crate) mod package;
 
@@ -30,15 +30,23 @@ pub(crate) async fn page_commands_install_run_and_stop_a_node() {
     let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let mut shell = Shell::start(folder.path(), &variables);
     // The stand-ins must shadow any other programs with the same names.
-    shell.step(&page::Step {
-        command: format!("PATH={stand_ins}:$PATH"),
-        output: None,
-    });
-    let steps = page::read("operating/install.md");
-    let printed: String = steps.iter().map(|step| shell.step(step)).collect();
-    assert!(
-        printed.contains("installed"),
-        "the channel is not read back:\n{printed}"
+    run(&mut shell, &format!("PATH={stand_ins}:$PATH"));
+    run(&mut shell, r#""$SOURCE/packaging/package" --out "$PWD""#);
+    for step in page::read("operating/install.md") {
+        if step.command.contains("--purge") {
+            run(&mut shell, "dpkg --install ordain_*.deb");
+            run(&mut shell, "grep LISTENADDRESS=0.0.0.0 /etc/default/orderer");
+        }
+        shell.step(&step);
+    }
+    let key = run(
+        &mut shell,
+        "stat -c '%a %U' /etc/hyperledger/fabric/tls/server.key",
+    );
+    assert_eq!(key.trim(), "600 orderer");
+    run(
+        &mut shell,
+        "grep -rq installed /var/hyperledger/production/orderer/chains/mychannel",
     );
     let log = std::fs::read_to_string("/run/journal-of-orderer").expect("the node's log should be readable");
     assert_eq!(log.matches("Beginning to serve requests").count(), 2, "{log}");
@@ -47,7 +55,15 @@ pub(crate) async fn page_commands_install_run_and_stop_a_node() {
         2,
         "{log}"
     );
+    assert!(log.contains("Received signal: 1 (hangup)"), "{log}");
     assert!(!log.contains("ERRO"), "{log}");
+}
+
+fn run(shell: &mut Shell, command: &str) -> String {
+    shell.step(&page::Step {
+        command: command.to_owned(),
+        output: None,
+    })
 }
 
 /// Mounts an empty overlay over a system folder. All writes go to the overlay.
