@@ -395,6 +395,22 @@ fn unavailable_key_type_error_lists_available_types() {
 }
 
 #[test]
+fn bench_with_all_identities_reports_a_missing_one() {
+    let folder = folder();
+    write_connection(folder.path());
+    let path = folder.path().join("connection.json");
+    let mut file = ConnectionFile::read(&path).unwrap();
+    file.identities.push(IdentityFiles {
+        msp_id: "A".into(),
+        msp: folder.path().join("second-user"),
+    });
+    file.write(&path).unwrap();
+    let output = ordain(folder.path(), &words("bench -c connection.json --all-identities"));
+    let errors = text(&output.stderr);
+    assert!(errors.contains("second-user"), "{errors}");
+}
+
+#[test]
 fn load_exceeding_memory_limit_is_rejected() {
     let folder = folder();
     write_connection(folder.path());

@@ -1,4 +1,4 @@
-//! Selects the signers: either the default identity or the identities with the requested key types.
+//! Selects the signers: the default identity, all identities, or the identities with the requested key types.
 
 use std::sync::Arc;
 
@@ -39,13 +39,11 @@ impl ListedIdentity<'_> {
     }
 }
 
-/// Returns a signer for each channel and key type, in round-robin order.
+/// Returns a signer for each channel and identity, in round-robin order.
 pub(super) fn signers(
-    connection: &ConnectionFile,
-    keys: &[KeyArg],
+    identities: &[Arc<SigningIdentity>],
     channels: &[String],
 ) -> Result<Vec<EnvelopeSigner>, Failure> {
-    let identities = chosen(connection, keys)?;
     let mut signers = Vec::new();
     for identity in identities {
         for channel in channels {
@@ -60,22 +58,34 @@ fn parse(channel: &str) -> Result<ChannelId, Failure> {
 }
 
 /// Returns the identities with the requested key types, or the connection file's default identity if `keys` is empty.
-fn chosen(connection: &ConnectionFile, keys: &[KeyArg]) -> Result<Vec<Arc<SigningIdentity>>, Failure> {
+pub(super) fn chosen(
+    connection: &ConnectionFile,
+    keys: &[KeyArg],
+) -> Result<Vec<Arc<SigningIdentity>>, Failure> {
     if keys.is_empty() {
         return Ok(vec![Arc::new(connection.signing_identity()?)]);
     }
-    let files = std::iter::once(&connection.identity).chain(&connection.identities);
-    let listed = files.map(|files| {
-        let identity = Arc::new(files.load()?);
-        Ok(ListedIdentity { files, identity })
-    });
-    let listed = listed.collect::<Result<Vec<_>, ConnectionFileError>>()?;
+    let listed = load(connection)?;
     let with_key = |key: &KeyArg| {
         let fits = listed.iter().find(|listed| listed.algorithm() == key.algorithm());
         fits.map(|listed| listed.identity.clone())
             .ok_or_else(|| no_such_key(*key, &listed))
     };
     keys.iter().map(with_key).collect()
+}
+
+pub(super) fn all(connection: &ConnectionFile) -> Result<Vec<Arc<SigningIdentity>>, Failure> {
+    let listed = load(connection)?;
+    Ok(listed.into_iter().map(|listed| listed.identity).collect())
+}
+
+fn load(connection: &ConnectionFile) -> Result<Vec<ListedIdentity<'_>>, ConnectionFileError> {
+    let files = std::iter::once(&connection.identity).chain(&connection.identities);
+    let listed = files.map(|files| {
+        let identity = Arc::new(files.load()?);
+        Ok(ListedIdentity { files, identity })
+    });
+    listed.collect()
 }
 
 fn no_such_key(key: KeyArg, listed: &[ListedIdentity<'_>]) -> Failure {

@@ -103,6 +103,9 @@ pub(super) struct Args {
     /// specified, they are used in turn.
     #[arg(long, value_enum, value_delimiter = ',')]
     key: Vec<KeyArg>,
+    /// Sign with all identities of the connection file in turn.
+    #[arg(long, conflicts_with = "key")]
+    all_identities: bool,
     /// Channel to benchmark [default: the connection file's channel]. May be repeated to distribute envelopes across
     /// several channels.
     #[arg(long, value_name = "NAME")]
@@ -153,7 +156,12 @@ impl Args {
         } else {
             channels
         };
-        let signers = identities::signers(&connection, &self.key, &channels)?;
+        let identities = if self.all_identities {
+            identities::all(&connection)?
+        } else {
+            identities::chosen(&connection, &self.key)?
+        };
+        let signers = identities::signers(&identities, &channels)?;
         let progress = Arc::new(Progress::default());
         if self.read {
             let read = Box::pin(self.read(&connection, &signers, &progress));
