@@ -9,7 +9,7 @@ use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// The shutdown bound (`docs/performance.md`), plus slack for CPU scheduling delays.
+/// The shutdown bound, plus slack for CPU scheduling delays.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// How long clients are observed after the leader stops.
@@ -149,7 +149,7 @@ async fn longest_gap(cluster: &Cluster, node: usize, oracle: &Oracle) -> Duratio
     longest
 }
 
-/// Prints both durations, which `docs/performance.md` quotes.
+/// Prints both durations.
 pub(crate) async fn graceful_leader_shutdown_disrupts_less_than_killed_leader() {
     let mut spec = ClusterSpec::with_members(3);
     // Make timeout-driven elections slow enough to distinguish them from a leadership transfer.

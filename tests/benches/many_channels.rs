@@ -1,4 +1,5 @@
-//! Measures startup with many blocks and many channels, and the resource use of idle nodes.
+//! Measures startup with many blocks and many channels, and the resource use of idle nodes:
+//! `cargo bench -p tests --bench many_channels`. `ORDAIN_BENCH_CHANNELS` sets the number of channels.
 
 use std::time::{Duration, Instant};
 
@@ -12,13 +13,24 @@ use tests::fixture::cpu::CpuTimes;
 use tests::fixture::memory;
 use tests::fixture::variables::number;
 
-use super::row;
-
 const BLOCKS: usize = 10_000;
 /// Settling time before idle nodes are measured.
 const REST: Duration = Duration::from_secs(20);
 /// Duration of the measurement.
 const WATCHED: Duration = Duration::from_secs(20);
+
+/// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped.
+fn main() {
+    if std::env::args().any(|argument| argument == "--bench") {
+        let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
+        runtime.block_on(start());
+        runtime.block_on(idle());
+    }
+}
+
+fn row(what: &str, value: &str) {
+    println!("{what}: {value}");
+}
 
 fn channels() -> usize {
     number("ORDAIN_BENCH_CHANNELS", 500)
@@ -35,7 +47,7 @@ fn spec(members: usize) -> ClusterSpec {
 }
 
 /// Measures the time from process start to the first accepted envelope.
-pub(crate) async fn start() {
+async fn start() {
     let mut spec = spec(1);
     spec.batch = BatchSpec {
         max_message_count: 1,
@@ -87,7 +99,7 @@ async fn joined(members: usize, channels: usize) -> Cluster {
 }
 
 /// Measures the resource use of idle nodes.
-pub(crate) async fn idle() {
+async fn idle() {
     for members in [1, 3] {
         for channels in [1, channels()] {
             let cluster = joined(members, channels).await;

@@ -1,0 +1,85 @@
+"""Turns runs into Markdown tables and the plot."""
+
+import math
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from statistics import median
+
+from rows import ORDAIN, Figures, Row, Table
+from servers import BenchError
+
+# The runs of each system. Runs with the same index form a pair.
+Runs = dict[str, list[Figures]]
+Results = dict[Row, Runs]
+
+
+def number(value: float) -> str:
+    rounded = float(f"{value:.3g}")
+    return f"{rounded:,.0f}" if rounded >= 100 else f"{rounded:g}"
+
+
+def spread(values: list[float]) -> str:
+    return f"{number(median(values))} ({number(min(values))} to {number(max(values))})"
+
+
+def ratios(ours: Figures, theirs: Figures) -> Figures:
+    return {name: ours[name] / value if value else math.nan for name, value in theirs.items()}
+
+
+def with_ratios(runs: Runs) -> Iterator[tuple[str, list[Figures]]]:
+    for system, figures in runs.items():
+        yield system, figures
+        if system != ORDAIN:
+            yield f"*Ordain / {system}*", list(map(ratios, runs[ORDAIN], figures))
+
+
+def comparison(table: Table, results: Results) -> Iterator[list[str]]:
+    yield ["Load", "System", *table.columns.values()]
+    yield ["---", "---", *("--:" for _ in table.columns)]
+    for row in filter(results.__contains__, table.rows):
+        for system, runs in with_ratios(results[row]):
+            cells = (spread([run[column] for run in runs]) for column in table.columns)
+            yield [row.title if system == ORDAIN else "", system, *cells]
+
+
+def listing(runs: list[Figures]) -> Iterator[list[str]]:
+    yield ["Measurement", "Result"]
+    yield ["---", "--:"]
+    for title in runs[0]:
+        yield [title, spread([run[title] for run in runs])]
+
+
+def markdown(table: Table, results: Results) -> str:
+    lines = comparison(table, results) if table.columns else listing(results[table.rows[0]][ORDAIN])
+    return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
+
+
+def plot(table: Table, results: Results, path: Path) -> None:
+    curves, points = [], []
+    for colour, system in enumerate(results[table.rows[0]], 1):
+        for dashes, (column, title) in enumerate((("p50", "median"), ("p99", "99th percentile")), 1):
+            curves.append(f"'-' with yerrorlines linecolor {colour} dashtype {dashes} title '{system}, {title}'")
+            for row in table.rows:
+                values = [run[column] for run in results[row][system]]
+                points.append(f"{row.load.rate} {median(values)} {min(values)} {max(values)}")
+            points.append("e")
+    script = [
+        "set terminal svg size 800,480 background 'white'",
+        "set logscale xy; set autoscale xfix; set grid; set key below",
+        f"set xtics ({', '.join(str(row.load.rate) for row in table.rows)})",
+        "set xlabel 'Offered envelopes per second'; set ylabel 'Latency, ms'",
+        f"plot {', '.join(curves)}",
+    ]
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(subprocess.check_output(["gnuplot"], input="\n".join(script + points), text=True))
+
+
+def replace_section(page: Path, name: str, content: str) -> None:
+    marker = f"<!-- bench: {name} -->"
+    section = re.compile(f"{marker}.*?(?=<!-- /bench -->)", re.DOTALL)
+    text, count = section.subn(lambda _: f"{marker}\n\n{content}\n\n", page.read_text())
+    if count != 1:
+        raise BenchError(f"{page} needs exactly one section between {marker} and <!-- /bench -->")
+    page.write_text(text)

@@ -1,0 +1,101 @@
+"""The loads, and the tables that show them."""
+
+from dataclasses import dataclass, replace
+from typing import Literal, NamedTuple
+
+Figures = dict[str, float]
+ORDAIN, BASELINE, FABRIC, NATS, ETCD = "Ordain", "Baseline", "Fabric", "NATS JetStream", "etcd"
+
+
+@dataclass(frozen=True)
+class Load:
+    kind: Literal["order", "read", "catch-up", "stop", "kill", "agent"] = "order"
+    others: tuple[str, ...] = (BASELINE, FABRIC)
+    consensus: Literal["etcdraft", "BFT"] = "etcdraft"
+    nodes: int = 1
+    round_trip_ms: int = 0
+    channels: int = 1
+    block_envelopes: int = 500
+    cut_when_idle: bool = False
+    key: Literal["p256", "ed25519"] = "p256"
+    signers: int = 1
+    payload: int = 1024
+    connections: int = 16
+    in_flight: int = 64
+    one_by_one: bool = False
+    to_follower: bool = False
+    acknowledge: Literal["accepted", "committed", "idempotent"] = "accepted"
+    rate: int | None = None
+
+
+class Row(NamedTuple):
+    name: str
+    title: str
+    load: Load
+
+
+class Table(NamedTuple):
+    name: str
+    columns: dict[str, str]
+    rows: list[Row]
+
+
+RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
+BFT = replace(RAFT, consensus="BFT", nodes=4, in_flight=250)
+STEADY = replace(RAFT, rate=500, round_trip_ms=50)
+LOG = Load(others=(NATS, ETCD), nodes=3, cut_when_idle=True, connections=4, in_flight=1000, acknowledge="idempotent")
+FAILOVER = replace(LOG, others=(), connections=1, rate=100, to_follower=True)
+
+ONE_NODE = [
+    Row("p256", "One node, P-256", Load()),
+    Row("ed25519", "One node, Ed25519", Load(key="ed25519")),
+    Row("large", "One node, 16 KiB", Load(payload=16384)),
+    Row("gateway", "One node, a stream per envelope", Load(one_by_one=True, connections=4, in_flight=32)),
+    Row("signers", "One node, 2,000 signers in turn", Load(signers=2000)),
+    Row("small-blocks", "One node, blocks of 10", Load(block_envelopes=10)),
+    Row("channels", "One node, 100 busy channels", Load(channels=100)),
+]
+CLUSTERS = [
+    Row(f"{name.lower()}-{ms}", f"{name}, {load.nodes} nodes, {ms} ms round trip", replace(load, round_trip_ms=ms))
+    for name, load in (("Raft", RAFT), ("BFT", BFT))
+    for ms in (0, 50, 150)
+]
+MODERATE = [
+    Row("steady", "50 ms round trip", STEADY),
+    Row("cut-when-idle", "50 ms round trip, `CutWhenIdle`", replace(STEADY, cut_when_idle=True)),
+    Row("block-cost", "No delay, one envelope per block", replace(STEADY, round_trip_ms=0, block_envelopes=1)),
+]
+LOGS = [
+    Row("log-latency", "One in flight", replace(LOG, connections=1, in_flight=1)),
+    Row("log-throughput", "4,000 in flight", LOG),
+    Row("log-plain", "The same without idempotence", replace(LOG, others=(BASELINE,), acknowledge="committed")),
+]
+TRANSFERS = [
+    Row("read", "Deliver, 50 ms round trip", replace(RAFT, kind="read", round_trip_ms=50)),
+    Row("catch-up", "Catch-up of a new node, 50 ms round trip", replace(RAFT, kind="catch-up", round_trip_ms=50)),
+]
+PAUSES = [
+    Row("leader-stop", "The leader is stopped with SIGTERM", replace(FAILOVER, kind="stop")),
+    Row("leader-kill", "The leader is killed", replace(FAILOVER, kind="kill")),
+]
+OFFERED = [
+    Row(f"rate-{rate}", f"{rate:,} per second", replace(RAFT, payload=1024, cut_when_idle=True, rate=rate))
+    for rate in (100, 500, 2000, 5000, 10_000, 20_000)
+]
+SUMMARY = [row for row in ONE_NODE + CLUSTERS if row.name in ("p256", "gateway", "raft-50", "bft-0")]
+
+RATE = {"rate": "Per second"}
+MEDIAN = {"p50": "Median, ms"}
+LATENCY = MEDIAN | {"p99": "99th percentile, ms"}
+CPU = {"cpu": "CPU time, µs"}
+TABLES = [
+    Table("one-node", RATE | MEDIAN | CPU, ONE_NODE),
+    Table("clusters", RATE | MEDIAN | CPU, CLUSTERS),
+    Table("moderate", LATENCY | CPU, MODERATE),
+    Table("logs", RATE | LATENCY | CPU | {"client_cpu": "Client's CPU time, µs"}, LOGS),
+    Table("transfers", {"megabytes": "MB per second"}, TRANSFERS),
+    Table("pauses", {"max": "Longest wait, ms"}, PAUSES),
+    Table("plot", RATE | LATENCY, OFFERED),
+    Table("agent", {}, [Row("agent", "Agent", Load(kind="agent", others=()))]),
+    Table("summary", RATE | MEDIAN, SUMMARY),
+]

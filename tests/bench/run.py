@@ -1,0 +1,155 @@
+#!/usr/bin/env python3
+"""Measure the tables and the plot of docs/performance.md and the README.
+
+The systems of a row take turns, each run on a new cluster. A system is compared only if its binary is given. Tables go
+to standard output and single runs to standard error. TMPDIR selects the disk. The plot needs gnuplot. The agent's row
+needs Cargo and nginx, measures the source tree, and ignores --seconds.
+
+Exit status: 0 if all rows were measured, 1 if a row failed.
+"""
+
+import argparse
+import os
+import re
+import shutil
+import signal
+import sys
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from etcd import Etcd
+from jetstream import JetStream
+from network import Network
+from report import Results, Runs, markdown, number, plot, replace_section
+from rows import BASELINE, ETCD, FABRIC, NATS, ORDAIN, TABLES, Figures, Load, Row, Table
+from servers import BenchError, Servers, call
+from services import measure_agent
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+PLOT = "performance/latency.svg"
+PAIRS = 5
+# The timeout of the last batch is 2% of such a run.
+SECONDS = 10
+
+
+class Benchmark:
+    def __init__(self, options: argparse.Namespace) -> None:
+        self.options = options
+        given = {BASELINE: options.baseline, FABRIC: options.fabric, NATS: options.nats, ETCD: options.etcd}
+        self.programs = {ORDAIN: options.binaries / "orderer"} | {name: path for name, path in given.items() if path}
+        self.results: Results = {}
+
+    def run_once(self, system: str, load: Load) -> Figures:
+        if load.kind == "agent":
+            return measure_agent(REPOSITORY)
+        program, seconds = self.programs[system], self.options.seconds
+        with ExitStack() as cleanup:
+            servers = Servers(cleanup)
+            try:
+                if system in (NATS, ETCD):
+                    log = (JetStream if system == NATS else Etcd)(servers, load, program)
+                    return servers.measure(log.send, load, seconds)
+                client = self.options.binaries / "ordain"
+                return Network(servers, load, program, client, is_fabric=system == FABRIC).measure(seconds)
+            except (BenchError, OSError) as error:
+                raise BenchError(f"{system}: {error}\n{servers.last_log_lines()}") from error
+
+    def run_pairs(self, row: Row) -> Runs:
+        runs: Runs = {system: [] for system in (ORDAIN, *row.load.others) if system in self.programs}
+        for pair in range(self.options.pairs):
+            for system in reversed(runs) if pair % 2 else runs:
+                figures = self.run_once(system, row.load)
+                runs[system].append(figures)
+                print(
+                    row.name, system, *(f"{name}={number(value)}" for name, value in figures.items()), file=sys.stderr
+                )
+        return runs
+
+    def version(self, system: str) -> str:
+        output = call(self.programs[system], "--version" if system in (NATS, ETCD) else "version")
+        return " ".join([system, *re.findall(r"\d+\.\d+\.\d+", output)[:1]])
+
+    def caption(self, table: Table) -> str:
+        systems = dict.fromkeys(system for row in table.rows for system in self.results[row])
+        model = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
+        return (
+            f"`{table.name}`: median and range of {self.options.pairs} runs; {', '.join(map(self.version, systems))}; "
+            f"{len(os.sched_getaffinity(0))} cores of {model[0]}; {time.strftime('%B %Y')}."
+        )
+
+    def report(self, table: Table) -> None:
+        content = markdown(table, self.results)
+        print(content, end="\n\n", flush=True)
+        if not all(row in self.results for row in table.rows):
+            return
+        if table.name == "plot":
+            path = REPOSITORY / ("docs" if self.options.publish else "target") / PLOT
+            plot(table, self.results, path)
+            print(f"wrote {path}", file=sys.stderr)
+            content = f"![Median and 99th-percentile latency against offered load]({PLOT})"
+        if self.options.publish:
+            page = REPOSITORY / ("README.md" if table.name == "summary" else "docs/performance.md")
+            replace_section(page, table.name, f"{content}\n\n{self.caption(table)}")
+            print(f"published {table.name} in {page}", file=sys.stderr)
+
+    def run(self, chosen: set[Row]) -> set[Row]:
+        """Return the rows that failed."""
+        failed: set[Row] = set()
+        for table in TABLES:
+            for row in table.rows:
+                if row in chosen - failed and row not in self.results:
+                    try:
+                        self.results[row] = self.run_pairs(row)
+                    except BenchError as error:
+                        print(f"{row.name} failed: {error}", file=sys.stderr)
+                        failed.add(row)
+            if any(row in self.results for row in table.rows):
+                self.report(table)
+        return failed
+
+
+def existing(text: str) -> Path:
+    if not Path(text).exists():
+        raise argparse.ArgumentTypeError(f"{text} does not exist")
+    return Path(text).absolute()
+
+
+def command_line() -> argparse.ArgumentParser:
+    names = "\n".join(f"  {table.name}: {' '.join(row.name for row in table.rows)}" for table in TABLES)
+    parser = argparse.ArgumentParser(
+        description=__doc__, epilog=f"tables and rows:\n{names}", formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("binaries", type=existing, help="directory that contains orderer and ordain")
+    parser.add_argument("names", nargs="*", default=[], help="tables or rows (default: all)")
+    parser.add_argument("--fabric", type=existing, help="Fabric's orderer")
+    parser.add_argument("--baseline", type=existing, help="the orderer of another Ordain build")
+    parser.add_argument("--nats", type=existing, help="nats-server, 2.10 or newer")
+    parser.add_argument("--etcd", type=existing, help="etcd, 3.4 or newer")
+    parser.add_argument("--pairs", type=int, default=PAIRS, help="runs of each system (default: %(default)s)")
+    parser.add_argument("--seconds", type=float, default=SECONDS, help="length of a run (default: %(default)s)")
+    parser.add_argument("--publish", action="store_true", help="write each complete table into its page")
+    return parser
+
+
+def main() -> None:
+    parser = command_line()
+    options = parser.parse_intermixed_args()
+    tables = {table.name: table.rows for table in TABLES}
+    known = {row.name: [row] for table in TABLES for row in table.rows} | tables
+    if unknown := set(options.names) - set(known):
+        parser.error(f"unknown names: {', '.join(unknown)}; --help lists the tables and rows")
+    if options.pairs < 1 or options.seconds <= 0:
+        parser.error("--pairs and --seconds must be positive")
+    if options.publish and (options.pairs < PAIRS or options.seconds < SECONDS):
+        parser.error(f"--publish needs at least {PAIRS} pairs of {SECONDS} seconds")
+    chosen = {row for name in options.names or tables for row in known[name]}
+    if chosen.issuperset(tables["plot"]) and not shutil.which("gnuplot"):
+        parser.error("the plot needs gnuplot; install it, or select other tables")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if failed := Benchmark(options).run(chosen):
+        sys.exit(f"FAILED: {' '.join(row.name for row in failed)}")
+
+
+if __name__ == "__main__":
+    main()

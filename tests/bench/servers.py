@@ -1,0 +1,102 @@
+"""The processes of one run, and the measurement that all systems share."""
+
+import os
+import random
+import resource
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import TypeVar
+from urllib.request import ProxyHandler, build_opener
+
+from rows import Figures, Load
+
+T = TypeVar("T")
+HOST = "127.0.0.1"
+TIMEOUT_SECONDS = 180
+# `ordain bench` keeps all envelopes of a run in memory.
+RUN_BYTES_MAX = 2 << 30
+ENVELOPE_OVERHEAD_BYTES = 1200
+
+
+class BenchError(Exception):
+    pass
+
+
+def wait_for(what: str, condition: Callable[[], T | None]) -> T:
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while time.monotonic() < deadline:
+        with suppress(OSError):
+            if value := condition():
+                return value
+        time.sleep(0.1)
+    raise BenchError(f"timed out waiting for {what}")
+
+
+def http(port: int, path: str, body: bytes | None = None) -> str:
+    with build_opener(ProxyHandler({})).open(f"http://{HOST}:{port}{path}", body, TIMEOUT_SECONDS) as response:
+        return str(response.read().decode())
+
+
+def call(*command: object, cwd: Path | None = None) -> str:
+    words = [str(word) for word in command]
+    result = subprocess.run(words, cwd=cwd, capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise BenchError(f"{' '.join(words)} failed: {result.stderr}")
+    return result.stdout
+
+
+def client_cpu_seconds() -> float:
+    usages = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+    return sum(usage.ru_utime + usage.ru_stime for usage in usages)
+
+
+class Servers:
+    def __init__(self, cleanup: ExitStack) -> None:
+        self.cleanup = cleanup
+        self.folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ordain-bench-")))
+        self.processes: list[subprocess.Popen[bytes]] = []
+        # Below the ephemeral range, so that no outgoing connection takes a chosen port.
+        self.ports = iter(random.sample(range(10_000, 20_000), 1000))
+
+    def free_port(self) -> int:
+        for port in self.ports:
+            with suppress(OSError), socket.create_server((HOST, port)):
+                return port
+        raise BenchError("no free port between 10000 and 20000")
+
+    def start(self, *command: object, **variables: str) -> subprocess.Popen[bytes]:
+        with (self.folder / f"{len(self.processes)}.log").open("w") as log:
+            process = subprocess.Popen(list(map(str, command)), cwd=self.folder, env=variables, stdout=log, stderr=log)
+        self.cleanup.enter_context(process)
+        self.cleanup.callback(process.kill)
+        self.processes.append(process)
+        return process
+
+    def last_log_lines(self) -> str:
+        logs = sorted(self.folder.glob("*.log"))
+        return "\n".join(f"{log.name}: {line}" for log in logs for line in log.read_text().splitlines()[-5:])
+
+    def cpu_seconds(self) -> float:
+        stats = (Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split() for process in self.processes)
+        return sum(int(ticks) for stat in stats for ticks in stat[11:13]) / os.sysconf("SC_CLK_TCK")
+
+    def measure(self, send: Callable[[int], Figures], load: Load, seconds: float) -> Figures:
+        """Warm up with growing counts, and then send enough messages to last about `seconds`."""
+        count = max(100, 2 * load.signers)
+        while count / (rate := send(count)["rate"]) < seconds / 8:
+            count *= 4
+        # Above its capacity, a system needs a few seconds to show the queue, but not minutes to drain it.
+        rate = min(load.rate, 2 * rate) if load.rate else rate
+        count = min(max(count, int(rate * seconds)), RUN_BYTES_MAX // (load.payload + ENVELOPE_OVERHEAD_BYTES))
+        servers, client = self.cpu_seconds(), client_cpu_seconds()
+        figures = send(count)
+        return figures | {
+            "seconds": count / figures["rate"],
+            "cpu": (self.cpu_seconds() - servers) * 1e6 / count,
+            "client_cpu": (client_cpu_seconds() - client) * 1e6 / count,
+        }
