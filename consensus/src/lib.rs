@@ -8,7 +8,7 @@
 //!                                   └── ConsenterSupport::write_block ──> ledger (through orderer)
 //! ```
 //!
-//! | module | contents |
+//! | interface | contents |
 //! |---|---|
 //! | [`chain`] | [`Chain`], [`Submission`], the errors and states a caller sees |
 //! | [`ticket`] | [`Tickets`], [`Ticket`]: the outcome of submissions; [`Completion`], the sending side |
@@ -16,20 +16,17 @@
 //! | [`meter`] | chain metrics and queue sizes |
 //! | [`support`] | [`ConsenterSupport`], [`Revalidate`], [`Keys`]: services that the orderer provides to a chain |
 //! | [`transport`], [`block_source`] | the other orderers: messages to and from them, and their blocks |
-//! | `mailbox`, `open_tickets`, `backlog` | the byte-bounded submission queue, and unresolved tickets |
-//! | `backlog_limit` | limits the backlog by the time needed to order it |
-//! | `stopwatch` | latency measurements of a driver |
 //! | `lifecycle` | [`Lifecycle`]: the observable phase of a chain |
-//! | `shell` | the [`Chain`] of solo, Raft and BFT: start, halt and status |
-//! | `cluster_driver` | the event loop and the shutdown of Raft and BFT |
-//! | `builds` | [`BuildJob`]: hashes and encodes blocks outside the driver's task |
-//! | `batch_timer`, `block_log_limiter` | the batch timer; the rate limit for log lines about blocks |
 //! | [`consenter`] | [`Consenter`], [`MetadataValidator`]: the interface of consensus types |
 //! | [`table`] | [`ConsenterTable`]: the consensus types by name; [`register_consenter`] adds one |
 //! | [`member`] | [`Member`], [`MemberIdentity`], [`Membership`]: the consenters of a channel, for all types |
 //! | [`requirements`] | [`Requirements`]: the rules that a consensus type requires of the node |
-//! | [`wal`] | the write-ahead log of all channels, for Raft and BFT |
 //! | [`stopped`] | access to consenter logs for tools that run on a stopped node |
+//!
+//! | implementation | contents |
+//! |---|---|
+//! | `driver` | the parts that the drivers of solo, Raft and BFT share |
+//! | [`wal`] | the write-ahead log of all channels, for Raft and BFT |
 //! | [`solo`] | single-node ordering |
 //! | [`raft`] | crash fault tolerant ordering with Raft |
 //! | [`bft`] | Byzantine fault tolerant ordering |
@@ -44,30 +41,21 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_types, reason = "tests build configs"))]
 
-mod backlog;
-mod backlog_limit;
-mod batch_timer;
 pub mod bft;
-mod block_log_limiter;
 pub mod block_source;
-mod builds;
 pub mod chain;
-mod cluster_driver;
 pub mod consenter;
+mod driver;
 pub mod history;
 mod lifecycle;
-mod mailbox;
 pub mod member;
 pub mod meter;
-mod open_tickets;
 pub mod raft;
 pub mod request;
 mod request_map;
 pub mod requirements;
-mod shell;
 pub mod solo;
 pub mod stopped;
-mod stopwatch;
 pub mod support;
 pub mod table;
 #[cfg(test)]
@@ -77,13 +65,13 @@ pub mod transport;
 pub mod wal;
 
 pub use block_source::BlockSource;
-pub use builds::BuildJob;
 pub use chain::{Chain, ChainFailure, ChainStatus, ClusterStatus, Ended, EnqueueError, Phase, ReceiveError};
 pub use chain::{Submission, SubmissionKind};
 pub use consenter::{
     ConfigChange, Consenter, ConsenterMetadata, HandleChainError, Members, MetadataError, MetadataValidator,
     NotAvailable, RemovedChain,
 };
+pub use driver::builds::BuildJob;
 pub use lifecycle::Lifecycle;
 pub use member::{Member, MemberIdentity, Membership};
 pub use requirements::Requirements;

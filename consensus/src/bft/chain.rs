@@ -13,11 +13,11 @@ use super::inbox::Inbox;
 use super::opening::InitialState;
 use super::ordered::{OrderedRequests, TOO_OLD};
 use crate::chain::ReceiveError;
-use crate::cluster_driver;
 use crate::consenter::HandleChainError;
+use crate::driver::cluster;
+use crate::driver::shell::{ChainShell, Protocol, lock, open_core};
 use crate::lifecycle::Lifecycle;
 use crate::meter::BftState;
-use crate::shell::{ChainShell, Protocol, lock, open_core};
 use crate::support::ConsenterSupport;
 use crate::transport::ClusterMessage;
 use crate::wal::SharedWal;
@@ -48,7 +48,7 @@ pub(super) fn open(
     Ok(ChainShell::new(protocol, |link| {
         link.shared.publish(core.status(), core.members(), core.load());
         let driver = Driver::new(support, core, first, new_log, wal, link);
-        move || tokio::spawn(cluster_driver::run(driver))
+        move || tokio::spawn(cluster::run(driver))
     }))
 }
 

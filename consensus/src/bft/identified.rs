@@ -7,7 +7,7 @@ use protos::Envelope;
 
 use super::request::{CreatorCache, Request, RequestId, UnreadableRequest};
 use crate::chain::Submission;
-use crate::mailbox::MailboxItem;
+use crate::driver::mailbox::MailboxItem;
 
 thread_local! {
     static CREATORS: RefCell<CreatorCache> = RefCell::default();

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::fields::first_field;
 use super::identified::IdentifiedSubmission;
 use crate::chain::{ReceiveError, Submission};
-use crate::shell::lock;
+use crate::driver::shell::lock;
 use crate::transport::ClusterMessage;
 
 /// Maximum queued bytes of consensus messages per member. One oversized message is accepted in addition.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use self::messages::describe;
 use super::core::Notice;
-use crate::block_log_limiter::BlockLogLimiter;
+use crate::driver::block_log_limiter::BlockLogLimiter;
 
 mod messages;
 #[cfg(test)]

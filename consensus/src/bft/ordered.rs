@@ -8,8 +8,8 @@ use std::sync::{LazyLock, Mutex};
 use protos::status::OUTCOME_UNKNOWN;
 
 use super::request::RequestId;
+use crate::driver::shell::lock;
 use crate::request_map::RequestMap;
-use crate::shell::lock;
 
 /// The response to a copy that may be in a forgotten block.
 pub(super) static TOO_OLD: LazyLock<String> = LazyLock::new(|| {

@@ -13,10 +13,10 @@ use super::driver::Driver;
 use super::inbox::Inbox;
 use super::timing::Timing;
 use crate::chain::{EnqueueError, ReceiveError, Submission};
-use crate::cluster_driver;
 use crate::consenter::HandleChainError;
+use crate::driver::cluster;
+use crate::driver::shell::{ChainShell, Protocol, open_core};
 use crate::lifecycle::Lifecycle;
-use crate::shell::{ChainShell, Protocol, open_core};
 use crate::support::ConsenterSupport;
 use crate::ticket::Tickets;
 use crate::transport::ClusterMessage;
@@ -55,7 +55,7 @@ pub(super) fn open(
     Ok(ChainShell::new(protocol, |link| {
         link.shared.publish(core.status(), core.members(), core.load());
         let driver = Driver::new(support, core, first, timing, wal, link);
-        move || tokio::spawn(cluster_driver::run(driver))
+        move || tokio::spawn(cluster::run(driver))
     }))
 }
 

@@ -9,8 +9,8 @@ use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use super::core::Notice;
-use crate::block_log_limiter::BlockLogLimiter;
 use crate::consenter::ConsenterMetadata;
+use crate::driver::block_log_limiter::BlockLogLimiter;
 
 /// Writes log messages for the Raft events of one channel.
 #[derive(Clone, Debug)]

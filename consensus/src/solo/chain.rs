@@ -13,10 +13,10 @@ use crate::chain::{Chain, ReceiveError, Submission};
 use crate::consenter::{
     ConfigChange, Consenter, ConsenterMetadata, HandleChainError, MetadataError, MetadataValidator,
 };
+use crate::driver::shell::{ChainShell, Protocol};
 use crate::lifecycle::Lifecycle;
 use crate::member::{Member, Membership};
 use crate::raft::RaftValidator;
-use crate::shell::{ChainShell, Protocol};
 use crate::support::ConsenterSupport;
 use crate::transport::ClusterMessage;
 

@@ -11,13 +11,13 @@ use tokio::task::{JoinHandle, yield_now};
 use super::chain::SoloProtocol;
 use super::core::{Action, Event, SoloCore};
 use super::writer::{Job, Writer};
-use crate::backlog::{Backlog, SUBMIT_BATCH_MAX};
-use crate::batch_timer::{BatchTimer, halt_requested};
 use crate::chain::{ChainFailure, Ended};
+use crate::driver::backlog::{Backlog, SUBMIT_BATCH_MAX};
+use crate::driver::batch_timer::{BatchTimer, halt_requested};
+use crate::driver::shell::{DriverLink, SharedState};
+use crate::driver::stopwatch::Stopwatch;
 use crate::history::OlderBlocks;
 use crate::lifecycle::{DriverExit, panic, panicked};
-use crate::shell::{DriverLink, SharedState};
-use crate::stopwatch::Stopwatch;
 use crate::support::ConsenterSupport;
 use crate::ticket::TicketError;
 

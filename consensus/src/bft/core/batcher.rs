@@ -13,7 +13,7 @@ use super::{Action, Event};
 use crate::bft::options::BftConfig;
 use crate::bft::proposal::{self, ExpectedBlock, ProposalSummary};
 use crate::bft::request::{Request, RequestId};
-use crate::builds::BuildJob;
+use crate::driver::builds::BuildJob;
 use crate::ticket::TimerToken;
 
 /// A job that builds a proposal from a batch of requests.

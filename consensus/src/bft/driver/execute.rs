@@ -8,10 +8,10 @@ use protos::{BlockNumber, ConsenterId};
 use tokio::time::Instant;
 
 use super::Driver;
-use crate::batch_timer::BatchTimer;
 use crate::bft::core::{Action, Event, Notice};
 use crate::bft::opening::{OpenError, claim_log, current_config};
 use crate::chain::ChainFailure;
+use crate::driver::batch_timer::BatchTimer;
 use crate::lifecycle::DriverExit;
 use crate::meter::BftStep;
 use crate::support::{ConsenterSupport, WriteError};

@@ -10,8 +10,8 @@ use protos::{BlockNumber, Envelope};
 
 use super::Event;
 use super::apply::Link;
-use crate::builds::BuildJob;
 use crate::chain::SubmissionKind;
+use crate::driver::builds::BuildJob;
 
 /// A job that builds a block from a batch.
 #[derive(Debug, PartialEq)]

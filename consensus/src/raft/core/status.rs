@@ -6,9 +6,9 @@ use super::RaftCore;
 use super::context::view;
 use super::shutdown::RunState;
 use super::voting::VotingStatus;
-use crate::backlog_limit::BacklogState;
 use crate::chain::ClusterStatus;
 use crate::consenter::Members;
+use crate::driver::backlog_limit::BacklogState;
 use crate::meter::ChainLoad;
 
 /// Whether the chain accepts submissions.

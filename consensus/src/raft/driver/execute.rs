@@ -9,8 +9,8 @@ use protos::block::Hash;
 use tokio::time::Instant;
 
 use super::Driver;
-use crate::batch_timer::BatchTimer;
 use crate::chain::ChainFailure;
+use crate::driver::batch_timer::BatchTimer;
 use crate::lifecycle::DriverExit;
 use crate::raft::block_metadata::wrap;
 use crate::raft::core::{Action, Event, Notice};

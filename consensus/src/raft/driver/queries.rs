@@ -9,11 +9,11 @@ use protos::{BlockNumber, Height};
 use tokio::time::sleep;
 
 use crate::block_source::{BlockSource, Fork, read_pulled};
+use crate::driver::shell::lock;
 use crate::history::{HistoryRead, OlderBlocks};
 use crate::member::Member;
 use crate::raft::notices::Notices;
 use crate::raft::responses::{ChannelQuery, ChannelStatus};
-use crate::shell::lock;
 use crate::support::{BlockReadError, ConsenterSupport, WriteError};
 
 /// Backoff between rounds of the channel query; it doubles from the minimum to the maximum.

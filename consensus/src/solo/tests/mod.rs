@@ -16,7 +16,7 @@ use super::chain::validate;
 use super::{SOLO, SoloConsenter};
 use crate::chain::{Chain, ChainFailure, Ended, EnqueueError, Phase, ReceiveError, Submission};
 use crate::consenter::{Consenter, ConsenterMetadata};
-use crate::mailbox::MAILBOX_BYTES_MAX;
+use crate::driver::mailbox::MAILBOX_BYTES_MAX;
 use crate::support::WriteError;
 use crate::table::consenters;
 use crate::testing::{config, normal};

@@ -14,8 +14,8 @@ use crate::chain::{
     Chain, ChainFailure, ChainStatus, ClusterStatus, Ended, EnqueueError, Phase, ReceiveError, Submission,
 };
 use crate::consenter::{HandleChainError, Members};
+use crate::driver::mailbox::{Closed, Mailbox, MailboxItem, MailboxReceiver, mailbox};
 use crate::lifecycle::{DriverExit, Lifecycle, panic_text, panicked};
-use crate::mailbox::{Closed, Mailbox, MailboxItem, MailboxReceiver, mailbox};
 use crate::meter::{BftState, ChainLoad};
 use crate::ticket::Tickets;
 use crate::transport::ClusterMessage;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use crate::chain::Submission;
-use crate::mailbox::{MailboxItem, MailboxReceiver, Offer};
+use crate::driver::mailbox::{MailboxItem, MailboxReceiver, Offer};
+use crate::driver::open_tickets::OpenTickets;
+use crate::driver::stopwatch::Stopwatch;
 use crate::meter::ChainMeter;
-use crate::open_tickets::OpenTickets;
-use crate::stopwatch::Stopwatch;
 use crate::ticket::{TicketError, TicketId};
 
 /// Maximum number of offers received from the mailbox in one batch.
