@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`fold`] | the pure function from blocks to state, and the [`Module`] trait for rules |
 //! | [`modules`] | the built-in rules |
+//! | `interface` | the types that the fold passes to modules; `modules` depends on it, and not on `fold` |
 //! | [`receipt`] | the transaction ID and block of a message that took effect |
 //! | [`replica`] | a channel's state, kept up to date with its blocks |
 //! | [`submit`], [`ticker`] | reliable submission of this agent's messages, and clock ticks |
@@ -22,6 +23,7 @@ pub mod account;
 #[cfg(any(test, feature = "testing"))]
 pub mod crash;
 pub mod fold;
+mod interface;
 pub mod life;
 pub mod modules;
 pub mod receipt;

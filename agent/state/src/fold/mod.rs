@@ -7,9 +7,6 @@
 //! This module does not access a clock, a disk or the network. The caller provides the state as a [`Source`] and stores
 //! the result in one atomic write. Source: `docs/spec/services.md` §1 and §7.
 
-mod message;
-mod module;
-pub mod state;
 #[cfg(test)]
 mod tests;
 
@@ -23,28 +20,17 @@ use configtx::Bundle;
 use sha2::{Digest as _, Sha256};
 
 use crate::account::{ChannelTag, Claim};
+use crate::interface::state::{MessageEffects, due_until, module_of, read_due, scan};
 use crate::modules::{Clock, Rules, RulesVersion, asset, clock, rejections, setup};
 use crate::wire::clock::Digest;
 use crate::wire::setup::Setup;
 
-pub(crate) use message::try_sign;
-pub use message::{Message, sign};
-pub use module::{BlockCtx, Code, Module, beats};
-use state::{MessageEffects, due_until, module_of, read_due, scan};
-pub use state::{Source, SourceError, StateTx, Writes, key, record_key};
+pub(crate) use crate::interface::try_sign;
+pub use crate::interface::{BlockCtx, Code, Event, Message, Module, beats, sign};
+pub use crate::interface::{Source, SourceError, StateTx, Writes, key, record_key, state};
 
 /// Maximum number of due entries that run at the end of one block. The rest run in later blocks.
 const DUE_MAX: usize = 1000;
-
-/// An event that a module emits to the channel's subscribers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
-    pub module: String,
-    /// Name of the message in `data`, in the module's package.
-    pub kind: String,
-    /// The encoded message.
-    pub data: Bytes,
-}
 
 /// A parsed block, the input of the fold.
 #[derive(Debug)]

@@ -22,7 +22,7 @@ use super::quota::Quota;
 use super::sums::{each_record, last_part};
 use super::{OrgPrincipal, RulesVersion, custody, rejections, resolution, setup};
 use crate::account::{Account, ChannelTag, Claim, Purpose};
-use crate::fold::{BlockCtx, Code, Message, Module, Source, SourceError, StateTx, key, record_key};
+use crate::interface::{BlockCtx, Code, Message, Module, Source, SourceError, StateTx, key, record_key};
 use crate::wire::asset::asset_message::Kind;
 use crate::wire::asset::{AssetMessage, Booked, Issue, Order, Redeemed, Redemption, Total, Transfer};
 use crate::wire::setup::asset::Source as Backing;

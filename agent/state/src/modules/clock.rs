@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use super::setup::tickers;
 use super::{OrgPrincipal, RulesVersion};
-use crate::fold::{BlockCtx, Code, Message, Module, StateTx, key};
+use crate::interface::{BlockCtx, Code, Message, Module, StateTx, key};
 use crate::wire::clock::clock_message::Kind;
 use crate::wire::clock::{ClockMessage, Tick, Ticked, Wake};
 

@@ -9,7 +9,7 @@ use std::fmt;
 
 use super::resolution::voters;
 use super::setup::smallest_redemption_in;
-use crate::fold::StateTx;
+use crate::interface::StateTx;
 use crate::wire::resolution::VoterRecord;
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Setup, Voter};

@@ -36,7 +36,7 @@ pub mod voter_delay;
 
 use std::sync::Arc;
 
-use crate::fold::Module;
+use crate::interface::Module;
 use resolution::{RegisterError, ResolutionConfig, Types};
 use version::ALL_MODULES;
 

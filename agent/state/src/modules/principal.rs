@@ -11,7 +11,7 @@ use protos::wire::common::msp_role::MspRoleType;
 use protos::wire::common::{MspPrincipal, MspRole};
 
 use super::RulesVersion;
-use crate::fold::{BlockCtx, Message};
+use crate::interface::{BlockCtx, Message};
 
 const ROLES: [(&str, MspRoleType); 4] = [
     ("admin", MspRoleType::Admin),

@@ -7,7 +7,7 @@
 //! Source: `docs/spec/services.md` §1.5.
 
 use super::RulesVersion;
-use crate::fold::{BlockCtx, Code, Message, StateTx, key};
+use crate::interface::{BlockCtx, Code, Message, StateTx, key};
 
 /// Maximum number of records of one kind that an organisation may create.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ impl Quota {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fold::Module;
+    use crate::interface::Module;
     use crate::modules::Rules;
     use crate::testing::{Chain, list};
 

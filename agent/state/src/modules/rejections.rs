@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::{RulesVersion, asset, relay};
 use crate::account::{Account, Purpose};
-use crate::fold::{BlockCtx, Message, StateTx};
+use crate::interface::{BlockCtx, Message, StateTx};
 use crate::wire::asset::asset_message::Kind;
 use crate::wire::asset::{AssetMessage, Order};
 

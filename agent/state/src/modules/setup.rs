@@ -21,7 +21,7 @@ use protos::wire::common::SignatureHeader;
 
 use super::{OrgPrincipal, RulesVersion, clock, custody, escrow, voter_delay};
 use crate::account::{ChannelTag, Purpose};
-use crate::fold::{BlockCtx, Code, Message, Module, StateTx, key};
+use crate::interface::{BlockCtx, Code, Message, Module, StateTx, key};
 use crate::wire::setup::Module as ModuleEntry;
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::setup_message::Kind;

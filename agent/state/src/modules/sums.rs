@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message as _;
 
 use super::{asset, relay, settlement, swap_channel};
-use crate::fold::state::{self, after_prefix};
-use crate::fold::{Source, SourceError, record_key};
+use crate::interface::state::{self, after_prefix};
+use crate::interface::{Source, SourceError, record_key};
 use crate::wire::relay::Staked;
 use crate::wire::settlement::PaymentChannel;
 use crate::wire::swap_channel::SwapChannel;
@@ -126,7 +126,7 @@ pub(super) fn each_record(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fold::key;
+    use crate::interface::key;
     use crate::modules::Rules;
     use crate::testing::{Chain, EURO};
 

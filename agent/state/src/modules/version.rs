@@ -10,26 +10,10 @@ use prost::Message;
 use super::{setup, voter_delay};
 use crate::wire::setup::{Module, Setup};
 
+pub use crate::interface::RulesVersion;
+
 /// Name of the rules version entry among a setup's modules. Real module names contain no spaces.
 pub const ALL_MODULES: &str = "all modules";
-
-/// A rules version.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum RulesVersion {
-    /// The default for a setup that does not specify a version.
-    #[default]
-    V1 = 1,
-    /// Messages must have no unknown fields and are bound to one channel. The setup specifies the apps of payment
-    /// channels, the roles that act for an organisation, and the minimum redemptions. External contracts belong to one
-    /// asset of one channel. Metered services: bonds scale with the claim, sessions can reserve part of a stake, and
-    /// offers require a stake. A `Wake` lasts an hour. Signatures for paid redemptions are deleted.
-    V2 = 2,
-    /// Rejected orders and issuances are final. Ticks carry a hash of the whole state. Changes to an escrow's voters
-    /// are delayed. Records that cost nothing to create are limited. For metered services, sessions can be sampled, a
-    /// bond exceeds its claim, and an unanswered challenge forfeits the bond.
-    V3 = 3,
-}
 
 /// Weaknesses of older rules, each with the version that fixes it.
 const CLOSED: [(RulesVersion, &str); 12] = [

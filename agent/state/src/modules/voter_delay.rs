@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::resolution::{self, release};
 use super::{RulesVersion, asset, setup};
-use crate::fold::{StateTx, beats};
+use crate::interface::{StateTx, beats};
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Module, Setup};
 

@@ -8,7 +8,7 @@
 //! | 3 | records may contain fields added in version 3, and the state has a hash that must be updated with each write |
 
 use super::{Store, StoreError};
-use crate::fold::Writes;
+use crate::interface::Writes;
 use crate::modules::RulesVersion;
 
 /// The latest format that this program reads.
@@ -68,7 +68,7 @@ mod tests {
     use redb::backends::InMemoryBackend;
 
     use super::*;
-    use crate::fold::Source as _;
+    use crate::interface::Source as _;
     use crate::wire::settlement::Params;
 
     fn store() -> Store {

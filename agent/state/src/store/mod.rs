@@ -32,8 +32,8 @@ use redb::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use crate::fold::state::Record;
-use crate::fold::{Source, SourceError, Writes};
+use crate::interface::state::Record;
+use crate::interface::{Source, SourceError, Writes};
 use corruption::{contain, explain};
 use writer::{Job, Writer};
 
@@ -198,7 +198,7 @@ impl Store {
 
     /// Returns all records whose keys start with `prefix`.
     pub fn scan_prefix(&self, prefix: &[u8]) -> Result<Vec<Record>, StoreError> {
-        self.scan(prefix, &crate::fold::state::after_prefix(prefix), usize::MAX)
+        self.scan(prefix, &crate::interface::state::after_prefix(prefix), usize::MAX)
     }
 
     /// Returns the error that is blocking writes, if any.

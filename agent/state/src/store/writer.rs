@@ -11,7 +11,7 @@ use supervisor::Task;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Open, RECORDS, Shared, contain, explain};
-use crate::fold::Writes;
+use crate::interface::Writes;
 
 /// Maximum size of the writes that share a sync, in bytes.
 const SHARED_BYTES_MAX: usize = 16 << 20;

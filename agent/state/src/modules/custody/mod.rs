@@ -12,7 +12,7 @@ mod tests;
 use std::fmt;
 
 use super::{RulesVersion, asset, relay, resolution, settlement, setup, swap_channel};
-use crate::fold::{Code, StateTx};
+use crate::interface::{Code, StateTx};
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Setup};
 

@@ -9,7 +9,7 @@ use super::{
     sample, sampling, session, stakes, terms,
 };
 use crate::account::{self, Account, ChannelTag, Purpose};
-use crate::fold::{BlockCtx, Code, StateTx, key};
+use crate::interface::{BlockCtx, Code, StateTx, key};
 use crate::modules::RulesVersion;
 use crate::wire::relay::relay_event::Kind;
 use crate::wire::relay::{

@@ -60,7 +60,7 @@ use bytes::Bytes;
 
 use super::RulesVersion;
 use crate::account::{Account, ChannelTag, Claim, Purpose};
-use crate::fold::{BlockCtx, Code, Message, Module, StateTx};
+use crate::interface::{BlockCtx, Code, Message, Module, StateTx};
 use crate::wire::asset::Order;
 use crate::wire::relay::relay_message::Kind;
 use crate::wire::relay::{CommitMessage, RelayEvent, RelayMessage, Signed, relay_event};

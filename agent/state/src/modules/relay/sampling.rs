@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 use super::claims::{again, check_signature};
 use super::{COMMIT, NAME, decode_signed, session, terms};
 use crate::account::{Account, AccountKey, ChannelTag, Purpose};
-use crate::fold::{BlockCtx, Code, StateTx, key};
+use crate::interface::{BlockCtx, Code, StateTx, key};
 use crate::wire::relay::{Commit, Relay, Sample, SessionHeader, Signed};
 
 /// The signature for this purpose is never published. A supplier's secret is derived from it.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{NAME, OFFER, SET_SERVICE, decode_signed, decode_signed_extended, staked};
 use crate::account::Account;
-use crate::fold::{BlockCtx, Code, Message, StateTx, key};
+use crate::interface::{BlockCtx, Code, Message, StateTx, key};
 use crate::modules::quota::Quota;
 use crate::modules::{RulesVersion, asset};
 use crate::wire::asset::Order;

@@ -15,7 +15,7 @@ use super::{
     terms,
 };
 use crate::account::Account;
-use crate::fold::{BlockCtx, Code, StateTx, key};
+use crate::interface::{BlockCtx, Code, StateTx, key};
 use crate::modules::{RulesVersion, asset, setup};
 use crate::wire::asset::Order;
 use crate::wire::relay::relay_event::Kind;

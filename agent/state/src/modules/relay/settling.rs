@@ -4,7 +4,7 @@ use super::claims::reserved;
 use super::sampling::{sample_key, uncommitted_key};
 use super::{NAME, claimed, emit_event, sessions, stakes, terms};
 use crate::account::Account;
-use crate::fold::{BlockCtx, Code, StateTx, key};
+use crate::interface::{BlockCtx, Code, StateTx, key};
 use crate::modules::asset;
 use crate::wire::relay::relay_event::Kind;
 use crate::wire::relay::{Claimed, Outcome, SessionHeader, Settled};

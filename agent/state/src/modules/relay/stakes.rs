@@ -2,7 +2,7 @@
 
 use super::{NAME, STAKE, UNSTAKE, decode_signed};
 use crate::account::Account;
-use crate::fold::{BlockCtx, Code, StateTx, key};
+use crate::interface::{BlockCtx, Code, StateTx, key};
 use crate::modules::asset;
 use crate::wire::asset::Order;
 use crate::wire::relay::{Stake, Staked, Unstake};

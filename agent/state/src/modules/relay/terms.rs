@@ -2,7 +2,7 @@
 //! raises the bond for relays that were already served.
 
 use super::{NAME, bond};
-use crate::fold::{StateTx, key};
+use crate::interface::{StateTx, key};
 use crate::modules::RulesVersion;
 use crate::wire::relay::{SessionHeader, SessionTerms};
 

@@ -12,7 +12,7 @@ use super::{
     CHALLENGE, CLAIM, COMMIT, NAME, OFFER, OPEN_SESSION, PROOF, REQUEST, SET_SERVICE, STAKE, Sampler, UNSTAKE,
 };
 use crate::account::{Account, AccountKey, ChannelTag, Purpose};
-use crate::fold::Code;
+use crate::interface::Code;
 use crate::modules::{Rules, asset};
 use crate::testing::{Chain, EURO, envelope, key};
 use crate::wire::asset::Order;

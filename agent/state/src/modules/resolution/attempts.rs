@@ -9,7 +9,7 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use super::{NAME, OPEN_MAX, tally, votes};
-use crate::fold::{BlockCtx, Code, StateTx, key};
+use crate::interface::{BlockCtx, Code, StateTx, key};
 use crate::modules::setup::windows;
 use crate::wire::resolution::{Attempt, Item, Outcome, Resolution, ResolutionEvent};
 

@@ -13,10 +13,10 @@
 
 use prost::Message;
 
-use super::types::{ResolutionConfig, ResolveError};
 use super::{NAME, delayed, release, voters};
 use crate::account::Account;
-use crate::fold::{BlockCtx, StateTx, key};
+use crate::interface::resolution::{ResolutionConfig, ResolveError};
+use crate::interface::{BlockCtx, StateTx, key};
 use crate::modules::{OrgPrincipal, RulesVersion, asset, escrow};
 use crate::wire::resolution::{
     CreditAccount, Deposit, KvRecord, KvSet, RedemptionsPaid, Resolution, ValidatorJoin, ValidatorRemove,

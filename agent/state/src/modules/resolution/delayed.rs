@@ -1,8 +1,8 @@
 //! Approved voter changes that are waiting for the [voter delay](crate::modules::voter_delay).
 
-use super::types::ResolveError;
 use super::{NAME, builtin};
-use crate::fold::{BlockCtx, StateTx, key};
+use crate::interface::resolution::ResolveError;
+use crate::interface::{BlockCtx, StateTx, key};
 use crate::modules::voter_delay;
 use crate::wire::resolution::Resolution;
 

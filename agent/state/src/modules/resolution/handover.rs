@@ -3,7 +3,7 @@
 use super::contract::{Digest, OutsideContract};
 use super::release::{first_list, has_signed, key_of, list, listed, newest_list, voter_lists};
 use super::voters::voters;
-use crate::fold::StateTx;
+use crate::interface::StateTx;
 
 /// A voter list that too few of the previous voters have signed.
 #[derive(Clone, Debug, PartialEq, Eq)]

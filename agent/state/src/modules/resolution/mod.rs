@@ -46,17 +46,19 @@ mod voters;
 mod votes;
 
 use super::{OrgPrincipal, RulesVersion};
-use crate::fold::{BlockCtx, Code, Message, Module, StateTx};
+use crate::interface::{BlockCtx, Code, Message, Module, StateTx};
 use crate::wire::resolution::ResolutionMessage;
 use crate::wire::resolution::resolution_message::Kind;
 
+pub use crate::interface::resolution::{
+    EXPIRY, Ratio, RegisterError, ResolutionConfig, ResolveError, ResolveFunc,
+};
+pub use crate::interface::resolution::{Types, check_name};
 pub use attempts::{ID_BYTES, all_open, open_with, opened_by};
 pub use attempts::{attempt, done_in, id_of};
 pub(super) use builtin::paid;
 pub use builtin::{CREDIT_ACCOUNT, KV_SET, REDEMPTIONS_PAID, VALIDATOR_JOIN, VALIDATOR_REMOVE, kv};
 pub(super) use delayed::delayed_until;
-pub use types::{EXPIRY, Ratio, RegisterError, ResolutionConfig, ResolveError, ResolveFunc};
-pub use types::{Types, check_name};
 pub use view::OpenResolution;
 pub use view::{Now, open};
 pub(super) use voters::changes_voters;

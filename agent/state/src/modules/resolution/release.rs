@@ -19,7 +19,7 @@ use bytes::Bytes;
 use super::NAME;
 use super::voters::{self, voters};
 use crate::account::ChannelTag;
-use crate::fold::{BlockCtx, Code, StateTx, key};
+use crate::interface::{BlockCtx, Code, StateTx, key};
 use crate::modules::{RulesVersion, asset, setup};
 use crate::wire::resolution::{ListedVoter, SignRelease, SignVoters, Signatures, VoterList, VoterRecord};
 use crate::wire::setup::asset::Source;

@@ -5,10 +5,10 @@
 //! opening many resolutions cannot starve others.
 
 use super::attempts::{self, all_open, attempt, resolution};
-use super::types::Type;
 use super::voters::{self, Voters, seats};
 use super::{delayed, release, votes};
-use crate::fold::{BlockCtx, StateTx, key};
+use crate::interface::resolution::Type;
+use crate::interface::{BlockCtx, StateTx, key};
 use crate::wire::resolution::{Attempt, Resolution};
 
 /// Maximum number of resolutions tallied per block.

@@ -11,7 +11,7 @@ use protos::ChannelId;
 use super::release::{Address, Digest, signer};
 use super::{NAME, attempt, id_of};
 use crate::account::AccountKey;
-use crate::fold::Code;
+use crate::interface::Code;
 use crate::modules::{Rules, asset, voter_delay};
 use crate::testing::{Chain, MATERIAL, ORGS, envelope};
 use crate::wire::asset::{AssetMessage, Order, Redemption, asset_message};

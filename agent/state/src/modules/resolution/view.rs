@@ -5,10 +5,10 @@ use std::time::Duration;
 use configtx::Bundle;
 
 use super::attempts::{all_open, attempt, resolution};
-use super::types::Types;
 use super::voters::{Voters, seats, standing, voters};
 use super::votes::casts;
-use crate::fold::{StateTx, beats};
+use crate::interface::resolution::Types;
+use crate::interface::{StateTx, beats};
 use crate::modules::{clock, setup};
 use crate::wire::resolution::Resolution;
 use crate::wire::setup::Setup;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use configtx::Bundle;
 
 use super::{NAME, delayed};
-use crate::fold::{BlockCtx, StateTx, key};
+use crate::interface::{BlockCtx, StateTx, key};
 use crate::modules::setup::has_module;
 use crate::modules::{OrgPrincipal, RulesVersion};
 use crate::wire::resolution::{Seen, VoterRecord};

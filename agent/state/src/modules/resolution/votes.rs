@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::attempts::{self, ID_BYTES, done_in, id_of};
 use super::voters::{self, VOTERS_MAX};
 use super::{BODY_BYTES_MAX, ITEMS_MAX, NAME, tally};
-use crate::fold::{BlockCtx, Code, StateTx, key};
+use crate::interface::{BlockCtx, Code, StateTx, key};
 use crate::modules::RulesVersion;
 use crate::wire::resolution::{Cast, Item, TakeBack, Vote, VoterRecord};
 

@@ -4,7 +4,7 @@
 use super::states::{MOVE, canonical};
 use super::{Settlement, dispute, emit_event, payment_channel};
 use crate::account::Claim;
-use crate::fold::{BlockCtx, Code, StateTx};
+use crate::interface::{BlockCtx, Code, StateTx};
 use crate::wire::settlement::adjudicator_event::Kind;
 use crate::wire::settlement::{LedgerState, Move, Params, Part, PaymentChannel, Progressed};
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::app::is_forced;
 use super::states::{other, sub_id};
 use super::{asset, emit_event, expire_events, payment_channel, revealed_at};
-use crate::fold::{BlockCtx, Code, StateTx, key};
+use crate::interface::{BlockCtx, Code, StateTx, key};
 use crate::modules::clock::WAKE_MAX;
 use crate::wire::settlement::adjudicator_event::Kind;
 use crate::wire::settlement::{

@@ -36,7 +36,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{RulesVersion, asset, setup};
 use crate::account::{Account, ChannelTag, Claim};
-use crate::fold::{BlockCtx, Code, Message, Module, StateTx, Writes, key, record_key};
+use crate::interface::{BlockCtx, Code, Message, Module, StateTx, Writes, key, record_key};
 use crate::wire::settlement::adjudicator_event;
 use crate::wire::settlement::settlement_message::Kind;
 use crate::wire::settlement::{

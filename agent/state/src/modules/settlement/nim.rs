@@ -72,7 +72,7 @@ pub fn take(from: &LedgerState, count: u8) -> Option<LedgerState> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fold::Code;
+    use crate::interface::Code;
     use crate::modules::settlement::states::MOVE;
     use crate::modules::settlement::testing::{Pair, W, alice, bob, each, say};
     use crate::modules::{Rules, RulesVersion};

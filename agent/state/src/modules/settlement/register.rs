@@ -4,7 +4,7 @@
 use super::states::{CLOSE, LEDGER_STATE, SUB_STATE, canonical, sub_id};
 use super::{dispute, emit_event, expire_events, payment_channel};
 use crate::account::{ChannelTag, Claim};
-use crate::fold::{BlockCtx, Code, StateTx};
+use crate::interface::{BlockCtx, Code, StateTx};
 use crate::wire::settlement::adjudicator_event::Kind;
 use crate::wire::settlement::{
     Close, Dispute, LedgerState, Params, Part, PaymentChannel, Register, Registered, ShownSub, SubState,

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::NAME;
 use super::states::{CLOSE, LEDGER_STATE, OPEN, SUB_STATE, channel_id, sub_id};
 use crate::account::{AccountKey, ChannelTag, Purpose};
-use crate::fold::Code;
+use crate::interface::Code;
 use crate::testing::{Chain, EURO, key as account_key};
 use crate::wire::settlement::settlement_message::Kind;
 use crate::wire::settlement::{

@@ -31,7 +31,7 @@ use super::quota::Quota;
 use super::settlement::states::Id;
 use super::{RulesVersion, asset, setup};
 use crate::account::Account;
-use crate::fold::{BlockCtx, Code, Message, Module, StateTx, key};
+use crate::interface::{BlockCtx, Code, Message, Module, StateTx, key};
 use crate::wire::settlement::{Closer, Part, Signed};
 use crate::wire::setup::Setup;
 use crate::wire::swap_channel::swap_channel_message::Kind;

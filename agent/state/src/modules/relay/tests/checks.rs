@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{FIRST, Market, application, other, supplier};
 use crate::account::{Account, AccountKey, Claim};
-use crate::fold::{Code, Message, Module as _};
+use crate::interface::{Code, Message, Module as _};
 use crate::modules::relay::random_challenge_by;
 use crate::modules::relay::testing::{
     BOND, PRICE, SERVICE, STAKED, SUPPLIERS, Tree, challenge, claim, friend, market, offer, open_session,

@@ -19,7 +19,7 @@ use super::testing::{
 };
 use super::{NUMBERS, outcome, sessions_of, staked};
 use crate::account::{AccountKey, ChannelTag};
-use crate::fold::Code;
+use crate::interface::Code;
 use crate::modules::Rules;
 use crate::testing::{Chain, EURO, key};
 use crate::wire::relay::{LeafProof, Outcome, SessionHeader};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{FIRST, Market, application, other, supplier};
-use crate::fold::Code;
+use crate::interface::Code;
 use crate::modules::relay::testing::{
     BOND, PRICE, Tree, friend, market, open_session_of, owner, request, send, served, set_service,
     short_windows,

@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{FIRST, Market, application, other, supplier};
 use crate::account::AccountKey;
-use crate::fold::Code;
+use crate::interface::Code;
 use crate::modules::relay::testing::{
     BOND, PRICE, Tree, commit, counts, friend, market, open_sampled_session, owner, sampled_challenge,
     sampled_claim, send, set_sampled_service, set_service, short_windows, stake,

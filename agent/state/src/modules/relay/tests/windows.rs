@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{FIRST, Market, application, other, supplier};
-use crate::fold::{BlockCtx, Code, Message, Module, StateTx, record_key};
+use crate::interface::{BlockCtx, Code, Message, Module, StateTx, record_key};
 use crate::modules::relay::testing::{
     BOND, Tree, challenge, market, open_session, owner, set_service, short_windows,
 };

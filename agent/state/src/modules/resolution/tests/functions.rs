@@ -1,7 +1,7 @@
 //! Resolution types of custom modules, and their failures.
 
 use super::{THREE, both};
-use crate::fold::{BlockCtx, Code, Message, Module, StateTx};
+use crate::interface::{BlockCtx, Code, Message, Module, StateTx};
 use crate::modules::Rules;
 use crate::modules::resolution::testing::{channel, is_open, outcomes, set_voters, setup, short, vote};
 use crate::modules::resolution::{ResolutionConfig, attempt};

@@ -7,7 +7,7 @@ mod voters;
 mod votes;
 
 use super::testing::vote;
-use crate::fold::Code;
+use crate::interface::Code;
 use crate::testing::Chain;
 use crate::wire::resolution::Item;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::both;
-use crate::fold::Code;
+use crate::interface::Code;
 use crate::modules::resolution::CREDIT_ACCOUNT;
 use crate::modules::resolution::testing::{ETHER, channel, deposit, full, outcomes, redeem, vote};
 use crate::modules::{Rules, asset};

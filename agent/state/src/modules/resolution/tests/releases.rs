@@ -5,7 +5,7 @@ use k256::ecdsa::{Signature, SigningKey};
 use sha3::{Digest as _, Keccak256};
 
 use crate::account::ChannelTag;
-use crate::fold::Code;
+use crate::interface::Code;
 use crate::modules::resolution::release::{
     Digest, OutsideContract, address, contract_of, first_list, gone, hand_overs, has_signed, listed,
     lists_to_sign, newest_list, release_digest, releases, signer, voter_lists, voters_digest,

@@ -1,6 +1,6 @@
 //! Organisations that join and leave during a vote.
 
-use crate::fold::Code;
+use crate::interface::Code;
 use crate::modules::resolution::testing::{
     channel, config_without, full, kv_set, outcomes, set_voters, short, vote,
 };

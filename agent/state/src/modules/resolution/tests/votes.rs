@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{THREE, both};
-use crate::fold::{Code, key};
+use crate::interface::{Code, key};
 use crate::modules::resolution::testing::{
     EXPIRY, PAUSE, channel, full, is_open, kv_set, outcomes, short, take_back, vote,
 };
@@ -258,7 +258,7 @@ fn completed_resolution_leaves_one_record() {
     both(&mut chain, &price("7"));
     let added = chain.state.len() - before;
     let id = short(&price("7")).id;
-    let done = crate::fold::record_key(NAME, &key(&[b"done/", &id]));
+    let done = crate::interface::record_key(NAME, &key(&[b"done/", &id]));
     assert!(chain.state.contains_key(&done));
     assert_eq!(added, 2, "that it is done, and the value");
 }

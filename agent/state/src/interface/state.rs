@@ -74,9 +74,9 @@ pub struct StateTx<'a> {
 
 /// The changes made by a message, which are kept or discarded as a whole.
 #[derive(Debug, Default)]
-pub(super) struct MessageEffects {
-    pub(super) writes: Writes,
-    pub(super) events: Vec<Event>,
+pub(crate) struct MessageEffects {
+    pub(crate) writes: Writes,
+    pub(crate) events: Vec<Event>,
 }
 
 /// The state beneath a message's writes, used by nested transactions.
@@ -115,7 +115,7 @@ impl<'a> StateTx<'a> {
         }
     }
 
-    pub(super) fn done(self) -> MessageEffects {
+    pub(crate) fn done(self) -> MessageEffects {
         MessageEffects {
             writes: self.writes,
             events: self.events,
@@ -319,7 +319,7 @@ pub fn record_key(module: &str, key: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the name of the module that owns a store key.
-pub(super) fn module_of(key: &[u8]) -> Option<&str> {
+pub(crate) fn module_of(key: &[u8]) -> Option<&str> {
     let rest = key.strip_prefix(&[RECORDS])?;
     let end = rest.iter().position(|byte| *byte == 0)?;
     std::str::from_utf8(&rest[..end]).ok()
@@ -330,7 +330,7 @@ fn due_key(beat: u64, module: &str, key: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the key range of all entries that are due by `beat`.
-pub(super) fn due_until(beat: u64) -> (Vec<u8>, Vec<u8>) {
+pub(crate) fn due_until(beat: u64) -> (Vec<u8>, Vec<u8>) {
     let end = match beat.checked_add(1) {
         Some(next) => [&[DUE], &next.to_be_bytes()[..]].concat(),
         None => vec![DUE + 1],
@@ -339,7 +339,7 @@ pub(super) fn due_until(beat: u64) -> (Vec<u8>, Vec<u8>) {
 }
 
 /// Decodes the beat, module and key of a due entry.
-pub(super) fn read_due(entry: &[u8]) -> Option<(u64, &str, &[u8])> {
+pub(crate) fn read_due(entry: &[u8]) -> Option<(u64, &str, &[u8])> {
     let (beat, rest) = entry.strip_prefix(&[DUE])?.split_first_chunk()?;
     let end = rest.iter().position(|byte| *byte == 0)?;
     let module = std::str::from_utf8(&rest[..end]).ok()?;

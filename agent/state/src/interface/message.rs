@@ -11,8 +11,8 @@ use protos::wire::msp::SerializedIdentity;
 use sdk::SignError;
 use sdk::envelope::{EnvelopeSigner, SignedEnvelope};
 
+use super::RulesVersion;
 use crate::account::ChannelTag;
-use crate::modules::RulesVersion;
 
 /// The data of a message that specifies its channel. Fabric peers parse the data as a transaction. A transaction has no
 /// field with this number, so the peers' event streams keep working.
@@ -69,7 +69,7 @@ pub struct Message {
     signature: Bytes,
     header: SignatureHeader,
     /// Whether the account signatures in the message have already been verified.
-    pub(super) is_checked: bool,
+    pub(crate) is_checked: bool,
     /// Computed on first use.
     organisation: OnceCell<Option<String>>,
 }
@@ -133,7 +133,7 @@ impl Message {
 
     /// Treats the message as sent by no organisation, because it may be meant for another channel. Account signatures
     /// in it remain valid.
-    pub(super) fn forget_organisation(&self) {
+    pub(crate) fn forget_organisation(&self) {
         let _ = self.organisation.set(None); // already set if the block is being applied again
     }
 

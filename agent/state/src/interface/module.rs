@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use configtx::Bundle;
 
-use super::Message;
+use super::resolution::Types;
 use super::state::StateTx;
+use super::{Message, RulesVersion};
 use crate::account::{Account, ChannelTag, Claim, Purpose};
-use crate::modules::RulesVersion;
-use crate::modules::resolution::Types;
 use crate::wire::setup::Setup;
 
 /// The rules for one kind of message.
