@@ -24,7 +24,7 @@ use super::node::window::block_number;
 use super::opening::tip_of;
 use crate::stopped::{LedgerEnd, LogCheck, RepairError, StoppedLog, open_log};
 use crate::wal::{
-    Checkpoint, EntryKind, HardState, Identity, LogState, LogWrite, MembersAt, StoppedWal, Wal,
+    Checkpoint, EntryKind, HardState, Identity, LogState, LogWrite, Loss, MembersAt, StoppedWal, Wal,
 };
 
 /// Offset of a new log's first index from the newest block's raft index.
@@ -222,7 +222,8 @@ pub fn detect_loss(log: &LogState, newest: Block, metadata: BlockMetadata) -> Op
 /// Like `detect_loss`, for a known tip.
 pub(super) fn loss(log: &LogState, tip: &Tip) -> Option<String> {
     let identity = log.identity.as_ref()?;
-    identity.lost.clone().or_else(|| find_loss(log, identity, tip))
+    let recorded = identity.lost.as_ref().map(Loss::to_string);
+    recorded.or_else(|| find_loss(log, identity, tip))
 }
 
 #[cfg(test)]
@@ -276,7 +277,7 @@ mod tests {
         assert!(detect_loss(&log, block(), metadata(20)).is_some());
         assert_eq!(detect_loss(&LogState::default(), block(), metadata(20)), None);
         let mut log = started_log();
-        log.identity.as_mut().unwrap().lost = Some("deleted".to_owned());
+        log.identity.as_mut().unwrap().lost = Some(Loss::Incomplete("deleted".to_owned()));
         assert_eq!(
             detect_loss(&log, block(), metadata(20)).as_deref(),
             Some("deleted")

@@ -21,7 +21,7 @@ use super::membership::needs_removed_member;
 use crate::consenter::{ConsenterMetadata, HandleChainError};
 use crate::member::Member;
 use crate::support::BlockReadError;
-use crate::wal::{Identity, LogError, LogState, LogWrite, Wal};
+use crate::wal::{Identity, LogError, LogState, LogWrite, Loss, Wal};
 
 /// Timeout for ordering accepted envelopes during a halt, when other members can continue.
 const HALT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -222,7 +222,7 @@ pub fn note_pulls(channel: &ChannelId, newest: Option<&Block>, log: &dyn Wal) ->
     if identity.is_copied() && !is_intact {
         return Ok(()); // a loss must remain detectable after `accept-copy`
     }
-    let lost = identity.lost.or(detected);
+    let lost = identity.lost.or(detected.map(Loss::Incomplete));
     let followed = Identity { lost, ..identity }.followed();
     followed.map_or(Ok(()), |identity| write_identity(channel, log, identity))
 }
@@ -385,6 +385,7 @@ mod tests {
                 .lost
                 .as_ref()
                 .unwrap()
+                .to_string()
                 .contains("orderer ledger accept-copy")
         );
         let found = emptied(unproven.clone(), &[]);

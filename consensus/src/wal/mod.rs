@@ -24,7 +24,7 @@ pub(crate) mod writer;
 pub use retire::retire;
 pub(crate) use state::VoterChange;
 pub use state::{
-    Checkpoint, EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt,
+    Checkpoint, EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogState, LogWrite, Loss, MembersAt,
     Participants, RetiredLogOrigin, SavedEnvelope, SavedEnvelopes,
 };
 pub use storage::{BrokenLog, EngineLog};

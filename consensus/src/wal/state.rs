@@ -96,7 +96,7 @@ impl LogState {
 pub struct Identity {
     pub id: ConsenterId,
     /// Why the node must no longer vote under this id.
-    pub lost: Option<String>,
+    pub lost: Option<Loss>,
     /// The entry that the log must contain before the member votes or campaigns. This is the leader's commit index at
     /// the time this node started without a log. 0 means that there is no such requirement, and `u64::MAX` means that
     /// no leader has reported the index yet.
@@ -106,10 +106,25 @@ pub struct Identity {
     pub pulled: u64,
 }
 
-/// Prefix of [`Identity::lost`] for a copied log. It is the tag of this state in the disk format, and must never change.
-const COPIED: &str = "the raft log is a copy, and may lack votes and blocks of the original:";
-/// Like [`COPIED`], for a channel's only member that has blocks and no log.
-const UNPROVEN: &str = "the raft log is missing, which would show whether these blocks are the newest;";
+/// Why a log may lack votes that its node has cast.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Loss {
+    #[error(
+        "the raft log is a copy, and may lack votes and blocks of the original: remove this node from the consenters \
+         and add it again; if all members were moved or restored, use `orderer ledger accept-copy`"
+    )]
+    Copied,
+    /// A channel's only member has blocks but no log.
+    #[error(
+        "the raft log is missing, which would show whether these blocks are the newest; next: if they are, stop this \
+         node, run `orderer ledger accept-copy`, and start it again"
+    )]
+    Unproven,
+    /// Records are known to be missing. The text is only shown to the operator.
+    #[error("{0}")]
+    Incomplete(String),
+}
 
 impl Identity {
     /// Placeholder id used after the logs of all channels were lost. No member has this id.
@@ -137,14 +152,14 @@ impl Identity {
 
     /// Creates the identity for a channel's only member that has blocks but no log. The blocks may be an old backup.
     pub fn unproven(id: ConsenterId) -> Self {
-        let reason = format!(
-            "{UNPROVEN} next: if they are, stop this node, run `orderer ledger accept-copy`, and start it again"
-        );
-        Self::without_log(id, reason)
+        Self {
+            lost: Some(Loss::Unproven),
+            ..Self::new(id)
+        }
     }
 
     pub(crate) fn without_log(id: ConsenterId, reason: String) -> Self {
-        let lost = Some(reason);
+        let lost = Some(Loss::Incomplete(reason));
         Self {
             lost,
             ..Self::new(id)
@@ -153,17 +168,12 @@ impl Identity {
 
     /// Marks the log as a copy, which may lack votes and entries. Returns `None` if the log is already marked as lost.
     pub fn copied(mut self) -> Option<Self> {
-        let reason = format!(
-            "{COPIED} remove this node from the consenters and add it again; if all members were moved or restored, \
-             use `orderer ledger accept-copy`"
-        );
-        self.lost.replace(reason).is_none().then_some(self)
+        self.lost.replace(Loss::Copied).is_none().then_some(self)
     }
 
     /// Whether the log is marked as a copy, or as [unproven](Self::unproven).
     pub fn is_copied(&self) -> bool {
-        let lost = self.lost.as_ref();
-        lost.is_some_and(|reason| [COPIED, UNPROVEN].iter().any(|begin| reason.starts_with(begin)))
+        matches!(self.lost, Some(Loss::Copied | Loss::Unproven))
     }
 
     /// Clears the mark after an operator has confirmed that nothing is missing. Returns `None` if the log is not marked

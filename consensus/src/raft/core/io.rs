@@ -16,7 +16,7 @@ use crate::chain::Submission;
 use crate::raft::node::Ready;
 use crate::raft::wire::{self, Incoming, MessageClass, Refusal, VoteMetadata};
 use crate::transport::{ClusterMessage, VectoredMessage};
-use crate::wal::{LogWrite, MembersAt};
+use crate::wal::{LogWrite, Loss, MembersAt};
 
 impl RaftCore {
     pub(super) fn received(&mut self, from: ConsenterId, message: ClusterMessage, ctx: &mut StepContext<'_>) {
@@ -95,7 +95,8 @@ impl RaftCore {
                 }
             }
             Err(Refusal::Lost { commit, last }) => {
-                self.record_loss(with_remedy(&LogLoss::BehindLeader { commit, last }), ctx);
+                let reason = with_remedy(&LogLoss::BehindLeader { commit, last });
+                self.record_loss(Loss::Incomplete(reason), ctx);
             }
             // Ids are never reused, so a higher id is newer than this member's id.
             Err(Refusal::WrongAddressee { to, own }) if to > own => {

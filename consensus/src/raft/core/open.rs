@@ -38,8 +38,8 @@ use crate::raft::error::StateError;
 use crate::raft::node::window::{LogPosition, Window};
 use crate::raft::node::{Node, Settings};
 use crate::wal::{
-    EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt, SavedEnvelope,
-    SavedEnvelopes, VoterChange,
+    EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogState, LogWrite, Loss, MembersAt,
+    SavedEnvelope, SavedEnvelopes, VoterChange,
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -97,7 +97,7 @@ fn fresh_state(start: &Start, settings: &Settings) -> Result<InitialState, OpenE
     let log = &start.log;
     match &log.identity {
         Some(identity) if identity.id == start.id => {
-            if let Some(reason) = identity.lost.clone() {
+            if let Some(reason) = identity.lost.as_ref().map(Loss::to_string) {
                 return Err(OpenError::LostLog { reason });
             }
             resume(start, identity, settings)
@@ -223,7 +223,7 @@ impl RaftCore {
         let voters = self.node.voters().to_vec();
         self.node.window_mut().set_voters(&voters);
         if let Some(reason) = lost {
-            return self.record_loss(reason, ctx);
+            return self.record_loss(Loss::Incomplete(reason), ctx);
         }
         match self.voting.status() {
             VotingStatus::CheckingIfNew => ctx.push(Action::CheckIfNew),
@@ -314,12 +314,12 @@ impl RaftCore {
         };
         self.voting
             .resume(VotingStatus::CheckingIfRemoved, identity.clone());
-        if let Some(reason) = identity.lost.clone() {
-            return self.record_loss(reason, ctx);
+        if let Some(loss) = identity.lost.clone() {
+            return self.record_loss(loss, ctx);
         }
         match resume(&start, &identity, &self.settings) {
             Ok(initial) => self.resume_log(initial, &start, ctx),
-            Err(error) => self.record_loss(with_remedy(&error), ctx),
+            Err(error) => self.record_loss(Loss::Incomplete(with_remedy(&error)), ctx),
         }
     }
 
@@ -336,7 +336,7 @@ impl RaftCore {
 
     fn resume_log(&mut self, initial: InitialState, start: &super::Start, ctx: &mut StepContext<'_>) {
         if let Some(reason) = initial.lost {
-            return self.record_loss(reason, ctx);
+            return self.record_loss(Loss::Incomplete(reason), ctx);
         }
         let voters = initial.node.voters().to_vec();
         self.node = initial.node;

@@ -5,7 +5,7 @@ use super::event::ActiveConfig;
 use super::{Action, Notice, RaftCore};
 use crate::chain::{Ended, Submission};
 use crate::support::WriteError;
-use crate::wal::LogWrite;
+use crate::wal::{LogWrite, Loss};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RunState {
@@ -93,9 +93,10 @@ impl RaftCore {
     }
 
     /// Records the loss of the log, since earlier votes may be forgotten. The core stops once the record is durable.
-    pub(super) fn record_loss(&mut self, reason: String, ctx: &mut StepContext<'_>) {
+    pub(super) fn record_loss(&mut self, loss: Loss, ctx: &mut StepContext<'_>) {
+        let reason = loss.to_string();
         let mut identity = self.voting.identity().clone();
-        identity.lost = Some(reason.clone());
+        identity.lost = Some(loss);
         let write = LogWrite {
             identity: Some(identity),
             ..LogWrite::default()

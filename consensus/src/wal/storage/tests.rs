@@ -377,7 +377,7 @@ fn corrupt_entry_or_checkpoint_loses_only_its_channel() {
         for _ in 0..2 {
             let left = world.load("ch1");
             let identity = left.identity.unwrap();
-            let reason = identity.lost.unwrap();
+            let reason = identity.lost.unwrap().to_string();
             assert!(
                 reason.starts_with("the raft log cannot be read: ") && reason.contains(what),
                 "{reason}"
@@ -463,7 +463,7 @@ fn unreadable_files_are_moved_aside_and_all_logs_lost() {
         );
         let identity = log.load(&channel("ch1")).unwrap().identity.unwrap();
         assert_eq!(identity.id, Identity::UNKNOWN_ID);
-        let reason = identity.lost.unwrap();
+        let reason = identity.lost.unwrap().to_string();
         assert!(reason.contains(".raft-engine: Corruption"), "{reason}");
         assert_eq!(log.load(&channel("new")).unwrap(), LogState::default());
         log.remove(&channel("new")).unwrap();

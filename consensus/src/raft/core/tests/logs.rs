@@ -1,7 +1,7 @@
 //! Tests of checkpoints, snapshot transfer, log loss and shutdown.
 
 use crate::support::WriteError;
-use crate::wal::Identity;
+use crate::wal::{Identity, Loss};
 
 use super::*;
 
@@ -402,7 +402,7 @@ fn leader_commit_beyond_log_reveals_log_loss() {
     assert!(reason.starts_with("the leader's commit index is 5"), "{reason}");
     assert!(reason.ends_with("add it again"), "{reason}");
     let identity = world.nodes[&lost].log.identity.as_ref().unwrap();
-    assert_eq!(identity.lost.as_ref(), Some(reason));
+    assert_eq!(identity.lost, Some(Loss::Incomplete(reason.clone())));
 }
 
 #[test]

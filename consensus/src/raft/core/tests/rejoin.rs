@@ -1,6 +1,7 @@
 //! Tests in which a channel is removed from one or all nodes and then rejoined with the same genesis block.
 
 use super::*;
+use crate::wal::Loss;
 
 /// Returns three members that have ordered a few blocks and created checkpoints.
 fn ordered() -> World {
@@ -235,7 +236,7 @@ fn lost_log_stays_lost_after_rejoin() {
     let node = world.follower();
     world.remove(node);
     let identity = &mut world.nodes.get_mut(&node).unwrap().log.identity;
-    identity.as_mut().unwrap().lost = Some("deleted".to_owned());
+    identity.as_mut().unwrap().lost = Some(Loss::Incomplete("deleted".to_owned()));
     world.start(node).unwrap();
     world.run();
     let reason = "deleted".to_owned();

@@ -3,7 +3,7 @@ use tempfile::TempDir;
 
 use super::super::{FILE_SIZE, FOLDER, PURGE_THRESHOLD};
 use super::*;
-use crate::wal::{HardState, Wal as _};
+use crate::wal::{HardState, Loss, Wal as _};
 
 /// A node's directory, containing a Raft log.
 struct World {
@@ -16,7 +16,11 @@ impl World {
         let root = tempfile::tempdir().unwrap();
         let world = Self { root };
         let log = world.open("node");
-        for (name, lost) in [("ch1", None), ("ch2", None), ("lost", Some("deleted".to_owned()))] {
+        for (name, lost) in [
+            ("ch1", None),
+            ("ch2", None),
+            ("lost", Some(Loss::Incomplete("deleted".to_owned()))),
+        ] {
             let identity = Identity {
                 id: ConsenterId(3),
                 lost,
@@ -43,20 +47,22 @@ impl World {
     }
 
     /// Returns the loss reason of each channel in the log in `folder`.
-    fn losses(&self, folder: &str) -> [Option<String>; 3] {
+    fn losses(&self, folder: &str) -> [Option<Loss>; 3] {
         let log = self.open(folder);
         ["ch1", "ch2", "lost"].map(|name| log.load(&channel(name)).unwrap().identity.unwrap().lost)
     }
 
     fn assert_original(&self, folder: &str) {
-        assert_eq!(self.losses(folder), [None, None, Some("deleted".to_owned())]);
+        assert_eq!(
+            self.losses(folder),
+            [None, None, Some(Loss::Incomplete("deleted".to_owned()))]
+        );
     }
 
     fn assert_copied(&self, folder: &str) {
         let [one, two, lost] = self.losses(folder);
-        assert!(one.unwrap().starts_with(COPIED_BEGIN));
-        assert!(two.unwrap().starts_with(COPIED_BEGIN));
-        assert_eq!(lost.as_deref(), Some("deleted"));
+        assert_eq!([one, two], [Some(Loss::Copied), Some(Loss::Copied)]);
+        assert_eq!(lost, Some(Loss::Incomplete("deleted".to_owned())));
     }
 
     /// Copies all files, overwriting existing ones.
@@ -87,9 +93,6 @@ impl World {
         while before.is_some() && now() == before {}
     }
 }
-
-/// The prefix stored by released versions.
-const COPIED_BEGIN: &str = "the raft log is a copy";
 
 fn channel(name: &str) -> ChannelId {
     ChannelId::parse(name).unwrap()

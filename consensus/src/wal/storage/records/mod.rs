@@ -21,7 +21,7 @@ use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
 use super::marker::Marker;
 use crate::chain::SubmissionKind;
 use crate::wal::{
-    Checkpoint, EnvelopeState, HardState, Identity, LogState, LogWrite, MembersAt, Participants,
+    Checkpoint, EnvelopeState, HardState, Identity, LogState, LogWrite, Loss, MembersAt, Participants,
     RetiredLogOrigin, SavedEnvelope, SavedEnvelopes,
 };
 
@@ -145,12 +145,34 @@ fn identity_bytes(identity: &Identity) -> Vec<u8> {
     let mut bytes = record([identity.id.0, identity.votes_from, identity.pulled]);
     match &identity.lost {
         None => bytes.push(NOT_LOST),
-        Some(reason) => {
+        Some(loss) => {
             bytes.push(LOST);
-            bytes.extend_from_slice(reason.as_bytes());
+            bytes.extend_from_slice(loss_text(loss).as_bytes());
         }
     }
     bytes
+}
+
+/// These prefixes are tags of the disk format, and must never change.
+const COPIED: &str = "the raft log is a copy, and may lack votes and blocks of the original:";
+const UNPROVEN: &str = "the raft log is missing, which would show whether these blocks are the newest;";
+
+/// Older versions show the stored text, so a next step follows the tag.
+fn loss_text(loss: &Loss) -> String {
+    let tag = match loss {
+        Loss::Copied => COPIED,
+        Loss::Unproven => UNPROVEN,
+        Loss::Incomplete(reason) => return reason.clone(),
+    };
+    format!("{tag} see `orderer ledger accept-copy --help`")
+}
+
+fn read_loss(bytes: &[u8]) -> Loss {
+    match String::from_utf8_lossy(bytes) {
+        text if text.starts_with(COPIED) => Loss::Copied,
+        text if text.starts_with(UNPROVEN) => Loss::Unproven,
+        text => Loss::Incomplete(text.into_owned()),
+    }
 }
 
 fn read_identity(bytes: &[u8]) -> Result<Identity, InvalidRecord> {
@@ -159,7 +181,7 @@ fn read_identity(bytes: &[u8]) -> Result<Identity, InvalidRecord> {
     let (votes_from, pulled) = (reader.number()?, reader.number()?);
     let lost = match reader.rest {
         [NOT_LOST] => None,
-        [LOST, reason @ ..] => Some(String::from_utf8_lossy(reason).into_owned()),
+        [LOST, reason @ ..] => Some(read_loss(reason)),
         _ => return Err(reader.error()),
     };
     Ok(Identity {

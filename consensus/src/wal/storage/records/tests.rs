@@ -60,7 +60,7 @@ fn identity_record_includes_loss_reason() {
     for (lost, tail) in [(None, &b"\0"[..]), (Some("log deleted"), b"\x01log deleted")] {
         let identity = Identity {
             id: ConsenterId(3),
-            lost: lost.map(str::to_owned),
+            lost: lost.map(|reason| Loss::Incomplete(reason.to_owned())),
             votes_from: 5,
             pulled: u64::MAX,
         };
@@ -68,6 +68,16 @@ fn identity_record_includes_loss_reason() {
         assert_eq!((bytes[9], bytes[17]), (5, 255));
         assert_eq!(&bytes[25..], tail);
         assert_eq!(read_identity(&bytes), Ok(identity));
+    }
+}
+
+#[test]
+fn losses_keep_their_released_tags() {
+    let copied = "the raft log is a copy, and may lack votes and blocks of the original:";
+    let unproven = "the raft log is missing, which would show whether these blocks are the newest;";
+    for (loss, tag) in [(Loss::Copied, copied), (Loss::Unproven, unproven)] {
+        assert!(loss_text(&loss).starts_with(tag));
+        assert_eq!(read_loss(format!("{tag} any advice").as_bytes()), loss);
     }
 }
 
