@@ -278,7 +278,7 @@ impl Certificate {
 
     /// Returns true if `issuer` may issue certificates and its key produced the signature. Does not check names or
     /// validity periods.
-    pub(crate) fn is_signed_by(&self, issuer: &Self) -> bool {
+    pub fn is_signed_by(&self, issuer: &Self) -> bool {
         issuer.may_issue()
             && self
                 .signature_algorithm
