@@ -1,7 +1,16 @@
 'use strict';
 // The position of an application in the chain, in a file that survives a crash.
 
-const { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeFileSync } = require('node:fs');
+const {
+  closeSync,
+  fchownSync,
+  fsyncSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  statSync,
+  writeFileSync,
+} = require('node:fs');
 const { dirname } = require('node:path');
 const { FileError } = require('./errors.js');
 
@@ -42,7 +51,10 @@ class Cursor {
   save(transaction) {
     if (!transaction?.place?.hash) throw new TypeError('a cursor saves a transaction from follow()');
     const aside = `${this.#path}.new`;
-    synced(aside, 'w', (file) => writeFileSync(file, JSON.stringify(transaction.place)));
+    synced(aside, 'w', (file) => {
+      writeFileSync(file, JSON.stringify(transaction.place));
+      copyOwner(this.#path, file);
+    });
     renameSync(aside, this.#path);
     // The rename is durable once the directory is synced.
     synced(dirname(this.#path), 'r', () => {});
@@ -52,6 +64,16 @@ class Cursor {
   /** @param {unknown} reason */
   #wrong(reason) {
     return new FileError(`cursor ${this.#path}: ${reason}; to begin with the first transaction, delete it`);
+  }
+}
+
+/** @param {string} original @param {number} file */
+function copyOwner(original, file) {
+  try {
+    const { uid, gid } = statSync(original);
+    fchownSync(file, uid, gid);
+  } catch {
+    // The cursor may be new, and only root may give a file away.
   }
 }
 

@@ -1,9 +1,10 @@
-//! Replaces a file so that a crash leaves either its old content or the complete new content.
+//! Replaces a file so that a crash leaves either its old content or the complete new content. The file keeps its
+//! owner, so that a service can still read a file that root has replaced.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::ErrorKind::{InvalidInput, PermissionDenied};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 /// A temporary file next to its target. The file is deleted if this value is dropped without a
@@ -53,6 +54,7 @@ impl AtomicFile {
 
     /// Durably replaces the target.
     pub fn commit(self) -> io::Result<()> {
+        copy_owner(&self.target, &self.file);
         self.file.sync_all()?;
         fs::rename(&self.temporary, &self.target)?;
         sync_parent(&self.target).or_else(|error| match error.kind() {
@@ -68,8 +70,18 @@ impl Drop for AtomicFile {
     }
 }
 
+/// Gives `file` the owner and group of `original`, if that exists, as far as this user is permitted to.
+pub fn copy_owner(original: &Path, file: &File) {
+    if let Ok(original) = fs::metadata(original) {
+        // Only root may give a file away, but its owner may be able to set the group.
+        let _ = fchown(file, Some(original.uid()), Some(original.gid()))
+            .or_else(|_| fchown(file, None, Some(original.gid())));
+    }
+}
+
 /// Durably renames a file that is already synced.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    copy_owner(to, &File::open(from)?);
     fs::rename(from, to)?;
     sync_parent(to)
 }
