@@ -2,10 +2,9 @@
 //! texts that tools compare (`docs/spec/dropin.md` §3).
 
 use std::collections::BTreeSet;
-use std::time::SystemTime;
 
 use configtx::consensus_metadata::{BFT, ConsensusMetadataError, ETCDRAFT, RaftMetadata};
-use configtx::identity::{Certificate, ChainError, TlsAuthorities, TlsCertificateError};
+use configtx::identity::{Certificate, ChainError, LinkFault, TlsAuthorities, TlsCertificateError};
 use configtx::{Bundle, Severity};
 use protos::status::INVALID_CERTIFICATE;
 use protos::wire::etcdraft::Consenter;
@@ -97,7 +96,7 @@ fn validate(change: &ConfigChange<'_>) -> Result<(), RaftMetadataError> {
     // If too many members change, the new members cannot be identified, so all certificates are checked as if they
     // belonged to existing members.
     let newcomer = members.as_ref().ok().and_then(|change| change.newcomer());
-    check_certificates(change.new, &new, newcomer, change.now).map_err(with_context)?;
+    check_certificates(change, &new, newcomer).map_err(with_context)?;
     check_distinct(&new).map_err(with_context)?;
     members?.check_quorum(new.len(), &change.members.active)?;
     Ok(())
@@ -118,23 +117,41 @@ fn current_consenters(bundle: &Bundle) -> Vec<Consenter> {
     read.map(|metadata| metadata.consenters).unwrap_or_default()
 }
 
-fn check_certificates(
-    bundle: &Bundle,
-    consenters: &[Consenter],
-    newcomer: Option<usize>,
-    now: SystemTime,
-) -> Result<(), RaftMetadataError> {
+fn tls_authorities(bundle: &Bundle) -> TlsAuthorities {
     let msps = bundle.msps().orgs();
     let orderer_orgs = msps.filter(|(path, _)| path.starts_with(ORDERER_ORGS));
-    let cas = TlsAuthorities::new(orderer_orgs.map(|(_, msp)| msp));
+    TlsAuthorities::new(orderer_orgs.map(|(_, msp)| msp))
+}
+
+/// Whether the certificate's CA has expired, before and after the update. Refusing such updates would prevent two
+/// organisations with expired CAs from renewing them one after the other.
+fn ca_remains_expired(change: &ConfigChange<'_>, pem: &[u8]) -> bool {
+    let has_expired = |config: &Bundle| {
+        matches!(
+            tls_authorities(config).check(pem, change.now),
+            Err(TlsCertificateError::Chain(ChainError::UnknownAuthority {
+                fault: Some(LinkFault::OutsideValidity),
+                ..
+            }))
+        )
+    };
+    change.old.is_some_and(has_expired) && has_expired(change.new)
+}
+
+fn check_certificates(
+    change: &ConfigChange<'_>,
+    consenters: &[Consenter],
+    newcomer: Option<usize>,
+) -> Result<(), RaftMetadataError> {
+    let cas = tls_authorities(change.new);
     for (index, consenter) in consenters.iter().enumerate() {
         let is_new = newcomer == Some(index);
         for (side, pem) in [
             ("client", &consenter.client_tls_cert),
             ("server", &consenter.server_tls_cert),
         ] {
-            match cas.check(pem, now) {
-                Err(error) if is_new || !error.is_validity() => {
+            match cas.check(pem, change.now) {
+                Err(error) if is_new || !(error.is_validity() || ca_remains_expired(change, pem)) => {
                     return Err(RaftMetadataError::Certificate {
                         consenter: address(consenter),
                         side,

@@ -114,7 +114,8 @@ impl Authority {
             name: parsed.subject().as_raw().to_vec(),
             identifier,
             key,
-            validity: Validity::starting(now),
+            // An MSP validates a chain at the start of the certificate's validity, so the CA must be valid by then.
+            validity: Validity::starting(now).since(to_system_time(parsed.validity().not_before)),
             expires_at: to_system_time(parsed.validity().not_after),
             certificate,
         })
@@ -170,6 +171,16 @@ impl Authority {
         old: &X509Certificate<'_>,
         new_key: Option<&PrivateKey>,
     ) -> Result<(String, SystemTime), CryptoError> {
+        self.reissue(old, new_key, self.validity.until(self.expires_at))
+    }
+
+    /// Like [`renew`](Self::renew), with the given validity period.
+    pub(super) fn reissue(
+        &self,
+        old: &X509Certificate<'_>,
+        new_key: Option<&PrivateKey>,
+        validity: Validity,
+    ) -> Result<(String, SystemTime), CryptoError> {
         let extension = |extension: &X509Extension<'_>| {
             let mut parts = vec![der::element(OBJECT_IDENTIFIER, extension.oid.as_bytes())];
             if extension.critical {
@@ -190,7 +201,6 @@ impl Authority {
             public_key_info: new_key_info.as_deref().unwrap_or(old.public_key().raw),
             extensions: &extensions(&all),
         };
-        let validity = self.validity.until(self.expires_at);
         Ok((certify(&self.issuer(), &subject, validity)?, validity.not_after))
     }
 

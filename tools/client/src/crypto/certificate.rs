@@ -72,7 +72,7 @@ impl Name {
 
 #[derive(Clone, Copy)]
 pub(super) struct Validity {
-    not_before: SystemTime,
+    pub(super) not_before: SystemTime,
     pub(super) not_after: SystemTime,
 }
 
@@ -86,6 +86,14 @@ impl Validity {
         Self {
             not_before,
             not_after: not_before + LIFETIME,
+        }
+    }
+
+    /// Shortens the validity period so that it starts no earlier than `start`.
+    pub(super) fn since(self, start: SystemTime) -> Self {
+        Self {
+            not_before: self.not_before.max(start),
+            ..self
         }
     }
 

@@ -12,6 +12,7 @@
 //! always have a low S, and existing files are never replaced or deleted.
 
 mod authority;
+mod ca_renewal;
 mod certificate;
 pub mod config;
 mod der;
@@ -27,6 +28,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+pub use ca_renewal::CaRenewal;
 pub use existing::LOCAL_NAMES;
 pub use key::KeyType;
 pub use manifest::{Manifest, ManifestError, ManifestOrg};

@@ -14,7 +14,7 @@ use super::key::PrivateKey;
 use super::{CryptoError, SubjectSpec};
 
 /// Last line of a certificate in PEM form.
-const END: &str = "-----END CERTIFICATE-----";
+pub(super) const END: &str = "-----END CERTIFICATE-----";
 
 /// A certificate file with a later expiry date.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ fn reissue(
 }
 
 /// Returns the CAs below `root` whose keys are available.
-fn cas(root: &Path, now: SystemTime) -> impl Iterator<Item = Authority> {
+pub(super) fn cas(root: &Path, now: SystemTime) -> impl Iterator<Item = Authority> {
     let families = ["ordererOrganizations", "peerOrganizations"].map(|family| root.join(family));
     let organisations = families.into_iter().flat_map(fs::read_dir).flatten().flatten();
     let folders =

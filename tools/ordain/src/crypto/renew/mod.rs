@@ -1,5 +1,7 @@
 //! `ordain crypto renew`
 
+mod ca;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,6 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use client::crypto::{self, RenewalError};
 use jiff::Timestamp;
+use sdk::atomic_file::{AtomicFile, copy_owner};
 use serde::Serialize;
 
 use super::{FLAGS_TREE, Failure};
@@ -31,6 +34,7 @@ const CA_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
   ordain crypto renew orderer1                        all certificates of this node
   ordain crypto renew orderer1/tls/server.crt
   ordain crypto renew --new-key orderer1 orderer2 orderer3 && ordain config rotate
+  ordain crypto renew --ca .                          the CAs, and all their certificates below this directory
   ordain crypto renew server.crt --crypto crypto-config")]
 pub(super) struct Args {
     /// Certificate (PEM), or directory of a node or user.
@@ -42,6 +46,10 @@ pub(super) struct Args {
     /// Also replace the TLS keys, and keep the old files as NAME.old. Enrolment certificates in a directory are left unchanged.
     #[arg(long)]
     new_key: bool,
+    /// Renew the root CAs for their existing keys, even if they have expired, and every certificate that they issued in
+    /// the .pem and .crt files below PATH and --crypto. Then restart the nodes, and run ordain config set-org-msp.
+    #[arg(long, conflicts_with = "new_key")]
+    ca: bool,
 }
 
 /// The state of one certificate file after the command.
@@ -56,6 +64,10 @@ struct Renewal {
 
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
+        if self.ca {
+            let renewals = ca::renew(&self.crypto, &self.paths)?;
+            return output::summary(&serde_json::json!({"certificates": renewals}));
+        }
         let mut files = Vec::new();
         for path in &self.paths {
             files.extend(certificates(path)?);
@@ -132,7 +144,10 @@ fn save_backup(file: &Path) -> Result<(), Failure> {
         }
         copy = file.with_added_extension(format!("old{number}"));
     }
-    files::replace(&copy, &files::read(file)?, KEY_MODE)
+    let failed = |error| Failure::file(&copy, &error);
+    let part = AtomicFile::create_output(&copy, ".part", KEY_MODE).map_err(failed)?;
+    copy_owner(file, part.file());
+    part.write(&files::read(file)?).map_err(failed)
 }
 
 /// Returns `path` if it is a file, or the certificates in it if it is a node or user directory.
@@ -191,8 +206,8 @@ fn explain(file: &Path, error: &RenewalError) -> Failure {
              a certificate for the same key",
         ),
         RenewalError::Authority | RenewalError::AuthorityExpires { .. } => failure.hint(
-            "add a new CA before the old one expires: run ordain config set-org-msp with an MSP directory that \
-             contains both CAs",
+            "renew the CAs together with their certificates: run ordain crypto renew --ca DIR with the \
+             organisation's directory (docs/operating/emergencies.md)",
         ),
         RenewalError::NotPem | RenewalError::Crypto(_) => failure,
     }
@@ -234,6 +249,17 @@ mod tests {
     }
 
     #[test]
+    fn certificate_never_starts_before_its_ca() {
+        let (root, now) = (tempfile::tempdir().unwrap(), SystemTime::now());
+        let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::P256).with_node("o1", &[]);
+        let made = make(root.path(), &[org], now + Duration::from_mins(4)).unwrap();
+        let old = fs::read_to_string(made[0].enrolment_certificate("o1.a.test")).unwrap();
+        let (new, _) = crypto::renew_with_new_key(root.path(), &old, now).unwrap();
+        let start = |pem: &str| Certificate::from_pem(pem.as_bytes()).unwrap().valid_from();
+        assert_eq!(start(&new.pem), start(&old));
+    }
+
+    #[test]
     fn renewal_fails_if_ca_expires_soon() {
         let root = tempfile::tempdir().unwrap();
         let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::Ed25519).with_node("o1", &[]);
@@ -257,6 +283,7 @@ mod tests {
                 paths,
                 crypto,
                 new_key: true,
+                ca: false,
             }
             .run()
         };
@@ -284,6 +311,7 @@ mod tests {
             paths: vec![node.to_owned()],
             crypto: crypto.to_owned(),
             new_key: false,
+            ca: false,
         };
         renew.run()
     }

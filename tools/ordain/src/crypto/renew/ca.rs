@@ -1,0 +1,96 @@
+//! `ordain crypto renew --ca`
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use client::crypto::CaRenewal;
+use jiff::Timestamp;
+
+use super::{FILE_MODE, Renewal};
+use crate::{Failure, files, output};
+
+/// Issues all certificates before it replaces the first file. An interrupted run can be repeated.
+pub(super) fn renew(crypto: &Path, paths: &[PathBuf]) -> Result<Vec<Renewal>, Failure> {
+    let mut renewal = CaRenewal::open(crypto, SystemTime::now()).ok_or_else(|| {
+        Failure::new(format!("{} contains no root CA with its key", crypto.display())).hint(
+            "use --crypto to specify that directory, or ask the CA's operator to reissue the certificates with \
+             the same keys and start dates",
+        )
+    })?;
+    let mut issued = Vec::new();
+    for file in certificate_files([paths, &[crypto.to_owned()]].concat())? {
+        if let Ok(text) = files::text(&files::read(&file)?) {
+            issued.extend(renewal.renew_file(text)?.map(|renewed| (file, renewed)));
+        }
+    }
+    let mut renewals = Vec::new();
+    for (file, renewed) in issued {
+        files::replace(&file, renewed.pem.as_bytes(), FILE_MODE)?;
+        let end = Timestamp::try_from(renewed.expires_at).map_err(Failure::new)?;
+        output::step(format_args!("{}: valid until {end}", file.display()))?;
+        renewals.push(Renewal {
+            certificate: file.display().to_string(),
+            key: None,
+            renewed: true,
+            expires: end.to_string(),
+        });
+    }
+    eprintln!("restart the nodes, then run on each channel: ordain config set-org-msp MSPID --org-msp DIR");
+    Ok(renewals)
+}
+
+/// Follows symbolic links, with which a crypto directory refers to its nodes, and returns each file once.
+fn certificate_files(mut pending: Vec<PathBuf>) -> Result<Vec<PathBuf>, Failure> {
+    let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
+    while let Some(path) = pending.pop() {
+        let unreadable = |error| Failure::unreadable(&path, &error);
+        if !seen.insert(path.canonicalize().map_err(unreadable)?) {
+            continue;
+        }
+        if !path.is_dir() {
+            found.push(path);
+            continue;
+        }
+        for entry in fs::read_dir(&path).map_err(unreadable)? {
+            let entry = entry.map_err(unreadable)?.path();
+            let is_pem = entry
+                .extension()
+                .is_some_and(|ending| ending == "pem" || ending == "crt");
+            if entry.is_dir() || (is_pem && entry.is_file()) {
+                pending.push(entry);
+            }
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use client::crypto::{KeyType, OrgKind, OrgSpec, make};
+
+    use super::*;
+
+    #[test]
+    fn copies_converge_and_foreign_certificates_are_kept() {
+        let root = tempfile::tempdir().unwrap();
+        let long_ago = SystemTime::now() - Duration::from_hours(4000 * 24);
+        let [own, namesake] = ["own", "namesake"].map(|folder| {
+            let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::P256);
+            make(&root.path().join(folder), &[org], long_ago).unwrap()[0].tls_ca()
+        });
+        let read = |file: &Path| fs::read_to_string(file).unwrap();
+        let (bundle, old, foreign) = (root.path().join("all.pem"), read(&own), read(&namesake));
+        // The second round finds an old copy among renewed ones, as after an interruption.
+        for _ in 0..2 {
+            fs::write(&bundle, format!("{foreign}# own\n{old}")).unwrap();
+            renew(&root.path().join("own"), &[root.path().to_owned()]).unwrap();
+            assert_ne!(read(&own), old);
+            assert_eq!(read(&bundle), format!("{foreign}# own\n{}", read(&own)));
+        }
+    }
+}
