@@ -163,15 +163,16 @@ class Chain {
   }
 
   /**
-   * Verifies the block that follows `previous`. After a fault, other orderers are tried.
+   * Verifies the block that follows `previous`. After a fault, other orderers are tried. A fork is final.
    * @param {Block | undefined} previous
    * @param {Block} block
    * @param {number} number
    * @param {Orderer} source
    */
   async #check(previous, block, number, source) {
+    const diverges = previous && !block.previousHash.equals(previous.hash());
     try {
-      if (block.number !== number || (previous && !block.previousHash.equals(previous.hash()))) {
+      if (block.number !== number || (diverges && this.trust.isBft)) {
         throw new UntrustedError(`block ${number} does not continue the chain that was followed`);
       }
       await this.trust.check(block, source);
@@ -180,6 +181,12 @@ class Chain {
       this.#avoidedUntil.set(source, performance.now() + STREAM);
       if (this.orderers.every((orderer) => this.#isAvoided(orderer))) throw error;
       throw new UnavailableError(`${source.address}: ${message}`, { cause: error });
+    }
+    if (diverges) {
+      throw new UntrustedError(
+        `the channel has two histories (a fork): block ${number} from ${source.address} ` +
+          'does not continue the chain that was followed',
+      );
     }
   }
 

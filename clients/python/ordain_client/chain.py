@@ -133,9 +133,10 @@ class Chain:
         raise kind(f"no orderer delivers block {first}{pruned}: {'; '.join(map(str, errors.values()))}")
 
     def _check(self, previous: Block | None, block: Block, number: int, source: Orderer) -> None:
-        """Verifies the block that follows `previous`. After a fault, other orderers are tried."""
+        """Verifies the block that follows `previous`. After a fault, other orderers are tried. A fork is final."""
+        diverges = previous is not None and block.previous_hash != previous.hash()
         try:
-            if block.number != number or (previous and block.previous_hash != previous.hash()):
+            if block.number != number or (diverges and self.trust.is_bft):
                 raise UntrustedError(f"block {number} does not continue the chain that was followed")
             self.trust.check(block, source)
         except (RefusedError, UnavailableError, UntrustedError) as error:
@@ -143,6 +144,11 @@ class Chain:
             if all(map(self._is_avoided, self.orderers)):
                 raise
             raise UnavailableError(f"{source.address}: {error}") from error
+        if diverges:
+            raise UntrustedError(
+                f"the channel has two histories (a fork): block {number} from {source.address} "
+                "does not continue the chain that was followed"
+            )
 
     def _is_avoided(self, orderer: Orderer) -> bool:
         return time.monotonic() < self._avoided_until.get(orderer, -math.inf)

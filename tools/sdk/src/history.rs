@@ -114,7 +114,7 @@ fn verify_bft_signatures(block: &SealedBlock, config: &Bundle) -> Result<(), Cha
 }
 
 /// Returns the channel ID in the first envelope of `block`.
-fn channel_of(block: &SealedBlock) -> Option<String> {
+pub(crate) fn channel_of(block: &SealedBlock) -> Option<String> {
     let first = block.decode().ok()?.data?.data.into_iter().next()?;
     Some(Opened::open(first).ok()?.channel_header.channel_id)
 }

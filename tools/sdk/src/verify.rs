@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use configtx::Bundle;
-use configtx::block_verify::verify_content;
+use configtx::block_verify::{verify_content, verify_signatures};
 use configtx::chain_verify;
 use protos::{BlockNumber, SealedBlock};
 
@@ -18,6 +18,24 @@ pub use configtx::chain_verify::ChainError as VerifyError;
 pub fn check_after_gap(chain: &mut chain_verify::ChainVerifier, block: &SealedBlock) -> Result<(), String> {
     crate::history::jump(chain, block).map_err(|fault| fault.to_string())?;
     chain.check(block).map(drop).map_err(|fault| fault.to_string())
+}
+
+/// Whether `block`, which contradicts an earlier block, proves a fork of a Raft or solo channel with this config. Any
+/// other contradicting block only shows that its source is faulty.
+pub(crate) fn proves_fork(block: &SealedBlock, config: &Bundle) -> bool {
+    let is_signed = |block| verify_content(&block).is_ok() && verify_signatures(&block, config).is_ok();
+    !config.orderer().has_signature_quorum()
+        && crate::history::channel_of(block).is_some_and(|name| name == config.channel_id().as_str())
+        && block.decode().is_ok_and(is_signed)
+}
+
+pub(crate) fn fork_error(number: BlockNumber) -> crate::Error {
+    crate::Error::Untrusted {
+        reason: format!(
+            "the channel has two histories (a fork): block {number} contradicts the blocks that were read \
+             before (docs/operating/emergencies.md)"
+        ),
+    }
 }
 
 /// Verifies the blocks of a chain in order.
@@ -57,6 +75,19 @@ impl ChainVerifier {
     pub fn check(&mut self, block: &SealedBlock) -> Result<(), VerifyError> {
         if let Some(config) = self.chain.check(block)? {
             self.config = config;
+        }
+        Ok(())
+    }
+
+    /// Fails if `block` is a validly signed next block of another history of the channel. The caller should then stop,
+    /// instead of trying another orderer.
+    pub fn refuse_fork(&self, block: &SealedBlock) -> Result<(), crate::Error> {
+        let diverges = self
+            .chain
+            .tip()
+            .is_some_and(|(_, hash)| block.previous_hash() != hash);
+        if diverges && block.number() == self.next() && proves_fork(block, &self.config) {
+            return Err(fork_error(block.number()));
         }
         Ok(())
     }

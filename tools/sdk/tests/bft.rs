@@ -608,3 +608,31 @@ async fn invalid_raft_block_is_read_from_another_node() {
         assert_eq!(blocks.next().await.unwrap().unwrap(), real[first]);
     }
 }
+
+#[tokio::test]
+async fn raft_reader_stops_at_a_fork_instead_of_failing_over() {
+    let (mut orderers, mut addresses) = (Vec::new(), Vec::new());
+    for _ in 0..4 {
+        let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+        orderers.push(orderer);
+        addresses.push(address);
+    }
+    let common = SignedChain::raft(&addresses);
+    let [old, new] = ["old", "new"].map(|data| common.clone().with_data(2, data).blocks);
+    for orderer in &orderers {
+        orderer.set_blocks(CHANNEL, &old);
+    }
+    orderers[0].set_blocks(CHANNEL, &[&old[..2], &new[2..]].concat());
+    for genesis in [Some(&old[0]), None] {
+        let folder = tempfile::tempdir().unwrap();
+        let mut blocks = client(folder.path(), &addresses, genesis)
+            .blocks(1)
+            .await
+            .unwrap();
+        assert_eq!(blocks.next().await.unwrap().unwrap(), old[1]);
+        for _ in 0..2 {
+            let error = blocks.next().await.unwrap_err().to_string();
+            assert!(error.contains("(a fork): block 2"), "{error}");
+        }
+    }
+}

@@ -155,6 +155,13 @@ impl Check {
         }
     }
 
+    pub(super) fn refuse_fork(&self, block: &SealedBlock) -> Result<(), Failure> {
+        match &self.state {
+            State::Running(verifier) => Ok(verifier.refuse_fork(block)?),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn summary(&self, first: BlockNumber, count: u64) -> String {
         let Some(more) = count.checked_sub(1) else {
             return "no blocks".to_owned();

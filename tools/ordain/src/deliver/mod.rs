@@ -185,6 +185,7 @@ impl Args {
         while last.is_none_or(|last| due <= last) {
             let mut block = source.next(due).await?;
             if let Err(failure) = check.next(&block) {
+                check.refuse_fork(&block)?;
                 block = valid_copy(&nodes, due, failure, |copy| check.next(copy)).await?;
             }
             printer.print(&block, check.is_on())?;

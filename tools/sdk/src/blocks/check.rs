@@ -40,6 +40,12 @@ impl BlockVerifier {
         Ok(ancestry.map(|ancestry| Self { ancestry, chain }))
     }
 
+    pub(super) fn proves_fork(&self, block: &SealedBlock) -> bool {
+        self.chain
+            .bundle()
+            .is_some_and(|config| crate::verify::proves_fork(block, config))
+    }
+
     /// Verifies the next block. After an error, the same block number is expected again.
     pub(super) async fn next(
         &mut self,

@@ -187,6 +187,8 @@ enum StreamEvent {
     Silence,
     /// No block yet, but another orderer has the next one.
     OtherSource,
+    /// The next block belongs to another history of the channel.
+    Fork,
 }
 
 struct Reader {
@@ -215,6 +217,18 @@ impl Reader {
             let next = match self.receive().await {
                 Ok(StreamEvent::Block(block)) => Ok(block),
                 Ok(StreamEvent::OtherSource) => continue,
+                // Another orderer could continue the stream, but only the operators know which history is kept.
+                Ok(StreamEvent::Fork) => {
+                    self.leave();
+                    while blocks
+                        .send(Err(crate::verify::fork_error(self.next)))
+                        .await
+                        .is_ok()
+                    {
+                        sleep(RETRY_DELAY).await;
+                    }
+                    return;
+                }
                 Ok(StreamEvent::Silence) => {
                     self.try_other_orderer().await;
                     match self.overdue() {
@@ -271,19 +285,19 @@ impl Reader {
         let Some(block) = block else {
             return Ok(StreamEvent::Silence);
         };
-        let channel = self.channel.signer.channel();
-        if self
-            .position
-            .as_ref()
-            .is_some_and(|position| !position.is_in(channel, &block))
-        {
+        let connection = self.connection(self.rotation.node()).await?;
+        self.renew_trust(&connection).await?;
+        if self.is_fork(&block) {
+            return Ok(StreamEvent::Fork);
+        }
+        if self.contradicts_cursor(&block) {
             let reason = format!(
                 "block {} does not match the block recorded in the cursor",
                 block.number()
             );
             return Err(NodeError::Untrusted(reason));
         }
-        self.verify(&block).await?;
+        self.verify(&block, &connection).await?;
         self.previous = Some(*block.hash());
         self.position = None;
         self.next = block.number().next();
@@ -291,9 +305,25 @@ impl Reader {
         Ok(StreamEvent::Block(block))
     }
 
-    async fn verify(&mut self, block: &SealedBlock) -> Result<(), NodeError> {
-        let connection = self.connection(self.rotation.node()).await?;
-        self.renew_trust(&connection).await?;
+    fn contradicts_cursor(&self, block: &SealedBlock) -> bool {
+        let channel = self.channel.signer.channel();
+        self.position
+            .as_ref()
+            .is_some_and(|position| !position.is_in(channel, block))
+    }
+
+    fn is_fork(&self, block: &SealedBlock) -> bool {
+        let diverges = self
+            .previous
+            .is_some_and(|previous| block.previous_hash() != previous);
+        // A single BFT member must not be able to stop a client.
+        let is_bft = self.trust_expires.is_none();
+        (diverges || self.contradicts_cursor(block))
+            && !is_bft
+            && self.check.as_ref().is_none_or(|check| check.proves_fork(block))
+    }
+
+    async fn verify(&mut self, block: &SealedBlock, connection: &Connection) -> Result<(), NodeError> {
         let Some(check) = &mut self.check else {
             // A config block may migrate the channel, which a stream without a verifier would not otherwise detect.
             if self.previous.is_some() && block.decode().is_ok_and(|block| is_config_block(&block)) {
@@ -310,7 +340,7 @@ impl Reader {
             let number = block.number();
             return Err(ChainError::from(BlockVerifyError::PreviousHash { number }).into());
         }
-        check.next(block, &self.channel, &connection).await
+        check.next(block, &self.channel, connection).await
     }
 
     /// Switches to BFT verification if the channel has migrated. The orderer serving this stream could otherwise hide
