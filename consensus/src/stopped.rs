@@ -32,6 +32,17 @@ pub trait StoppedLog {
     fn allow_vote(&self, _end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
         Ok(false)
     }
+
+    /// Returns the unsigned blocks in the log, in order, whether or not they are known to be committed.
+    fn blocks(&self, _channel: &ChannelId) -> Result<Vec<Block>, RepairError> {
+        Ok(Vec::new())
+    }
+
+    /// Like [`reset`](Self::reset), for a member that has a new id. Returns false, and changes nothing, if the member has
+    /// already started a log under that id.
+    fn start_under_new_id(&self, _end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
+        Ok(false)
+    }
 }
 
 /// Why the log of a stopped node was not changed.

@@ -13,15 +13,18 @@
 
 use std::sync::Arc;
 
+use prost::Message as _;
 use protos::wire::common::Block;
 use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
+use super::block_metadata::wrap;
 use super::core::{Tip, find_loss};
 use super::error::StateError;
 use super::members::block_metadata;
 use super::node::window::block_number;
 use super::opening::tip_of;
+use crate::ConsenterMetadata;
 use crate::stopped::{LedgerEnd, LogCheck, RepairError, StoppedLog, open_log};
 use crate::wal::{
     Checkpoint, EntryKind, HardState, Identity, LogState, LogWrite, Loss, MembersAt, StoppedWal, Wal,
@@ -101,6 +104,41 @@ impl StoppedLog for StoppedRaft {
         log.write(&[(end.channel.clone(), write)])?;
         Ok(true)
     }
+
+    fn blocks(&self, channel: &ChannelId) -> Result<Vec<Block>, RepairError> {
+        let entries = open_log(&self.0, LOG_NAME)?.load(channel)?.entries.into_iter();
+        let blocks = entries.filter(|entry| entry.kind == EntryKind::Normal && !entry.data.is_empty());
+        Ok(blocks
+            .filter_map(|entry| Block::decode(entry.data).ok())
+            .collect())
+    }
+
+    fn start_under_new_id(&self, end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
+        let own = end.own.ok_or(RepairError::NotMember)?;
+        let log = open_log(&self.0, LOG_NAME)?.load(end.channel)?;
+        let has_started = log.checkpoint.is_some() || !log.entries.is_empty();
+        if has_started && log.identity.is_some_and(|identity| identity.id == own.id) {
+            return Ok(false);
+        }
+        self.reset(end).map(|_| true)
+    }
+}
+
+/// Returns the metadata for a config block that replaces all `old` consenters with `new` consenters. All get unused
+/// ids, so that no node resumes its old log.
+pub fn with_new_ids(
+    before: &ConsenterMetadata,
+    old: usize,
+    new: usize,
+) -> Result<ConsenterMetadata, StateError> {
+    let before = block_metadata(before, old)?;
+    let next_consenter_id = before.next_consenter_id.saturating_add(new as u64);
+    let metadata = BlockMetadata {
+        consenter_ids: (before.next_consenter_id..next_consenter_id).collect(),
+        next_consenter_id,
+        raft_index: before.raft_index.saturating_add(1),
+    };
+    Ok(wrap(ConsenterMetadata(metadata.encode_to_vec().into())))
 }
 
 /// Returns the write that lets member `id` vote until a leader sends it entries, or `None` if the member needs no

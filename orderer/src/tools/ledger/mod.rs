@@ -23,7 +23,8 @@
 //! | `fabric` | `import --fabric`: channels of a Fabric orderer |
 //! | `accept_copy` | accepts a data folder that was moved or restored, or has lost BFT logs |
 //! | `allow_vote` | lets a Raft member vote without its log |
-//! | `stopped_node` | the ledgers and logs that these two commands change |
+//! | `force_recovery` | replaces the consenters of a Raft channel that has lost its majority |
+//! | `stopped_node` | the ledgers and logs that these three commands change |
 //!
 //! Invariants: verify and export never write to the data folder. A channel is imported completely, with every block
 //! verified, or not at all.
@@ -35,6 +36,7 @@ mod durable_reader;
 mod export;
 mod fabric;
 mod folder;
+mod force_recovery;
 mod import;
 mod members;
 mod overlap;
@@ -71,7 +73,7 @@ Exit status: 0 success; 1 invalid command line or I/O error; 2 corruption was fo
 /// Verify, copy and restore the blocks on this machine's disk
 ///
 /// verify and export are read-only and can be used while the node is running. Stop the node before running import,
-/// accept-copy or allow-vote.
+/// accept-copy, allow-vote or force-recovery.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct Arguments {
@@ -96,6 +98,9 @@ enum Action {
     /// Let a Raft member vote without its log, if the channel cannot elect a leader otherwise
     #[command(after_help = allow_vote::AFTER_HELP)]
     AllowVote(allow_vote::Arguments),
+    /// Replace the consenters of a Raft channel whose majority is permanently lost
+    #[command(after_help = force_recovery::AFTER_HELP)]
+    ForceRecovery(force_recovery::Arguments),
 }
 
 /// Runs an `orderer ledger` subcommand.
@@ -105,6 +110,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         Action::Export(arguments) => export::run(arguments).map(|()| ExitCode::SUCCESS),
         Action::Import(arguments) => import::run(arguments).map(|()| ExitCode::SUCCESS),
         Action::AllowVote(arguments) => allow_vote::run(arguments).map(|()| ExitCode::SUCCESS),
+        Action::ForceRecovery(arguments) => force_recovery::run(arguments).map(|()| ExitCode::SUCCESS),
         Action::AcceptCopy(arguments) => accept_copy::run(arguments).map(|()| ExitCode::SUCCESS),
     }
 }

@@ -15,9 +15,9 @@ use crate::multichannel::consenters::StoppedLogs;
 use crate::server::foreign;
 
 pub(super) struct StoppedNode {
-    ledgers: LedgerFactory,
+    pub(super) ledgers: LedgerFactory,
     pub(super) logs: StoppedLogs,
-    own: OwnKey,
+    pub(super) own: OwnKey,
 }
 
 impl StoppedNode {

@@ -81,6 +81,19 @@ pub fn add_node(
     add_endpoint(config, &enrolment.msp_id, address)
 }
 
+/// Replaces all consenters of a Raft channel. Only a forced recovery accepts such an update.
+pub fn set_consenters(
+    config: Config,
+    consenters: &[(Address, TlsCertificates)],
+) -> Result<Config, EditError> {
+    change(config, |members| {
+        members.list.clear();
+        consenters
+            .iter()
+            .try_for_each(|(address, certificates)| members.add(address, certificates))
+    })
+}
+
 /// Removes a consenter.
 pub fn remove_consenter(mut config: Config, address: &Address) -> Result<Config, EditError> {
     if is_bft(&mut config)? {
