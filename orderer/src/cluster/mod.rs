@@ -60,7 +60,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use configtx::identity::SigningIdentity;
 use consensus::transport::MessageKind;
@@ -69,13 +69,14 @@ use logging::limiter::LogLimiter;
 use parking_lot::Mutex;
 use protos::{ChannelId, ConsenterId};
 use rustls::pki_types::CertificateDer;
+use sdk::tls::expiry::{ExpiringCertificate, Role};
 use sdk::tls::holds_for;
 use tokio::sync::watch;
 
 use crate::config::General;
 use crate::metrics::Metrics;
 use crate::tls::roots::{self, Roots};
-use crate::tls::{OwnPair, OwnPairs, TlsError, certificate_expiry};
+use crate::tls::{OwnPair, OwnPairs, TlsError};
 use client_tls::ClientTls;
 use dial::Target;
 use directory::Directory;
@@ -321,9 +322,14 @@ impl Cluster {
         self.tls.send_replace(Some(Arc::new(tls)));
     }
 
-    /// Returns the expiry time of the certificate for outgoing calls, or `None` if there is no such certificate.
-    pub fn certificate_expiry(&self) -> Option<SystemTime> {
-        certificate_expiry(self.tls.borrow().as_ref()?.certificate())
+    /// Lists the certificate for outgoing calls and the CAs from the settings, as loaded.
+    pub fn certificates(&self) -> Vec<ExpiringCertificate> {
+        let own = self
+            .client_pair
+            .iter()
+            .flat_map(|pair| pair.certificates(Role::Client));
+        own.chain(self.roots.lock().certificates(&self.root_cas))
+            .collect()
     }
 
     pub fn counters(&self) -> &Counters {

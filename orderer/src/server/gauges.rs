@@ -8,7 +8,9 @@ use consensus::meter::ChainLoad;
 use consensus::wal::EngineLog;
 use consensus::{ClusterStatus, Members};
 use logging::entries::LevelCounts;
+use sdk::tls::expiry::{absent_roles, days_by_role};
 
+use super::expiry::LoadedCertificates;
 use super::key_rotation::{KeyRotation, new_key_files};
 use crate::api::admin::{ChannelInfo, Participation, Registrar as _, Relation, Status};
 use crate::cluster::onboarding::FollowerStatus;
@@ -20,10 +22,6 @@ use crate::multichannel::{ChainSupport, ChannelRole, Health, Manager};
 
 /// Name of the folder with the consenters' log.
 const RAFT_LOG: &str = "raft_log";
-const DAY_SECONDS: f64 = 24.0 * 3600.0;
-
-/// Returns the expiry time of a certificate in use, if any. Called on each collection, because files are reloaded.
-pub(super) type CertificateExpiry = Box<dyn Fn() -> Option<SystemTime> + Send + Sync>;
 
 /// The data sources of the gauges.
 pub(super) struct GaugeSources {
@@ -32,7 +30,7 @@ pub(super) struct GaugeSources {
     pub(super) keys: Weak<KeyRotation>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) folders: Vec<(&'static str, PathBuf)>,
-    pub(super) certificates: Vec<(&'static str, CertificateExpiry)>,
+    pub(super) certificates: Arc<LoadedCertificates>,
 }
 
 pub(super) fn folders(config: &Config) -> Vec<(&'static str, PathBuf)> {
@@ -69,8 +67,16 @@ impl GaugeSources {
         }
         self.sample_cluster(families);
         self.sample_disks(families);
-        for (role, end) in &self.certificates {
-            sample_certificate(metrics, role, end());
+        self.sample_certificates(families);
+    }
+
+    fn sample_certificates(&self, families: &Families) {
+        let (all, host) = (self.certificates.list(), &families.ordain.host);
+        for (role, days) in days_by_role(&all, SystemTime::now()) {
+            host.certificate_days.with(&[role]).set(days);
+        }
+        for role in absent_roles(&all) {
+            host.certificate_days.forget("role", role);
         }
     }
 
@@ -98,19 +104,6 @@ impl GaugeSources {
             }
         }
     }
-}
-
-/// A role without a certificate has no gauge.
-pub(super) fn sample_certificate(metrics: &Metrics, role: &str, end: Option<SystemTime>) {
-    let Some(end) = end else {
-        return;
-    };
-    let left = match end.duration_since(SystemTime::now()) {
-        Ok(left) => left.as_secs_f64(),
-        Err(over) => -over.duration().as_secs_f64(),
-    };
-    let days = &metrics.families().ordain.host.certificate_days;
-    days.with(&[role]).set(left / DAY_SECONDS);
 }
 
 /// Copies the counts of checked and written log entries into the metrics.

@@ -81,16 +81,21 @@ impl KeyRotation {
         })
     }
 
-    /// Warns about a new enrolment key, because a reload does not activate it.
+    /// Warns about a new enrolment certificate, because a reload does not activate it.
     pub(super) fn warn_about_new_enrolment_key(&self) {
-        let manager = self.manager.upgrade();
-        if let Some(file) = manager.and_then(|manager| new_enrolment_key(&self.general, &manager)) {
+        let Some(manager) = self.manager.upgrade() else {
+            return;
+        };
+        let in_use = manager.node().identity.certificate();
+        if let Some(file) = new_enrolment_key(&self.general, &manager) {
             tracing::warn!(
                 target: LOGGER,
                 "{} has a certificate with a different key, which takes effect on the next start: BFT \
                  channels identify this node by the old key; next: ordain config rotate",
                 file.display()
             );
+        } else if local_msp::own_certificate(&self.general).is_ok_and(|found| found.der() != in_use.der()) {
+            tracing::warn!(target: LOGGER, "The enrolment certificate was replaced; restart the node to use it");
         }
     }
 }

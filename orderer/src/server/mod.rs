@@ -153,10 +153,6 @@ pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
         let operations = Operations::start(config, Arc::clone(&loggers)).await?;
         let metrics = Arc::<Metrics>::default();
         metrics.sample_with(move |metrics| gauges::sample_log(metrics, &loggers.counted()));
-        let acceptor = operations.acceptor().clone();
-        metrics.sample_with(move |metrics| {
-            gauges::sample_certificate(metrics, "operations_tls", acceptor.certificate_end());
-        });
         if config.metrics == MetricsProvider::Prometheus {
             let metrics = Arc::clone(&metrics);
             operations.expose(Arc::new(move || metrics.render()));

@@ -1,7 +1,6 @@
 //! The components of a node, and the order in which they start and stop.
 
 use std::sync::{Arc, OnceLock};
-use std::time::SystemTime;
 
 use configtx::identity::SigningIdentity;
 use consensus::ConsenterTable;
@@ -13,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use super::gauges::{self, CertificateExpiry, GaugeSources};
+use super::gauges::{self, GaugeSources};
 use super::key_rotation::KeyRotation;
 use super::listeners::{
     ListenerContext, RunningListener, own_pairs, start_admin, start_cluster, start_grpc, trace,
@@ -35,7 +34,7 @@ use crate::multichannel::refused::Reports;
 use crate::multichannel::repair;
 use crate::multichannel::retention::{self, Retention};
 use crate::server::disk_guard;
-use crate::server::expiry;
+use crate::server::expiry::{self, LoadedCertificates};
 use crate::server::foreign;
 use crate::server::local_msp;
 use crate::server::operations::Operations;
@@ -51,6 +50,7 @@ pub struct Node {
     cluster: Arc<Cluster>,
     puller: Arc<Puller>,
     own: OwnPairs,
+    pub(super) certificates: Arc<LoadedCertificates>,
     keys: Arc<KeyRotation>,
     metrics: Arc<Metrics>,
     /// Sends metrics to a statsd server, if that is enabled.
@@ -93,7 +93,6 @@ impl Node {
         let sign_time = metrics.families().ordain.host.hsm_sign_time.clone();
         let identity = local_msp::load_observed(&config.general, move |time| sign_time.observe_time(time));
         let identity = Arc::new(identity?);
-        let enrolment_end = identity.certificate().expires_at();
         let puller = Puller::load(&config.general, &own, Arc::clone(&identity)).map_err(cluster_error)?;
         let serving = watch::Sender::new(false);
         foreign::refuse(config)?;
@@ -153,21 +152,29 @@ impl Node {
         });
         let admin = start_admin(config, &manager, Arc::clone(&keys), stop.clone()).await?;
         let listeners = [Some(&grpc), orderers.as_ref(), Some(&admin)];
+        let listeners = listeners
+            .into_iter()
+            .flatten()
+            .map(|one| (one.name, one.acceptor.clone()))
+            .collect();
+        let certificates = Arc::new(LoadedCertificates::new(config, &manager, &cluster, listeners));
+        expiry::start(Arc::clone(&certificates), own.client.clone());
         let sources = GaugeSources {
             manager: Arc::downgrade(&manager),
             keys: Arc::downgrade(&keys),
             cluster: Arc::clone(&cluster),
             folders: gauges::folders(config),
-            certificates: certificates(enrolment_end, &cluster, listeners),
+            certificates: Arc::clone(&certificates),
         };
         metrics.sample_with(move |metrics| sources.sample(metrics));
         let statsd = start_statsd(config, &metrics, &stop);
-        start_maintenance(config, &manager, own.clone());
+        start_maintenance(config, &manager);
         Ok(Self {
             manager,
             cluster,
             puller,
             own,
+            certificates,
             keys,
             metrics,
             statsd,
@@ -280,12 +287,11 @@ struct Common {
     consenters: Arc<ConsenterTable>,
 }
 
-/// Starts the background tasks for certificates, disks, the HSM and old blocks.
-fn start_maintenance(config: &Config, manager: &Arc<Manager>, own: OwnPairs) {
+/// Starts the background tasks for disks, the HSM and old blocks.
+fn start_maintenance(config: &Config, manager: &Arc<Manager>) {
     for warning in tls_files::warnings(config) {
         tracing::warn!(target: LOGGER, "{warning}");
     }
-    expiry::start(config, manager, own);
     disk_guard::start(config, manager);
     write_monitor::start(manager);
     manager.start_reopening();
@@ -330,31 +336,4 @@ fn start_statsd(config: &Config, metrics: &Arc<Metrics>, stop: &CancellationToke
     let metrics = Arc::clone(metrics);
     let writing = statsd::run(move || metrics.collect(), settings.clone(), stop.clone());
     Some(Task::permanent("statsd").spawn(writing))
-}
-
-/// Returns an expiry time source for each of the node's certificates.
-fn certificates(
-    enrolment_end: SystemTime,
-    cluster: &Arc<Cluster>,
-    listeners: [Option<&RunningListener>; 3],
-) -> Vec<(&'static str, CertificateExpiry)> {
-    let cluster = Arc::clone(cluster);
-    let own: [(_, CertificateExpiry); 2] = [
-        ("enrolment", Box::new(move || Some(enrolment_end))),
-        (
-            "cluster_client_tls",
-            Box::new(move || cluster.certificate_expiry()),
-        ),
-    ];
-    let listeners = listeners.into_iter().flatten().map(|listening| {
-        let role = match listening.name {
-            "general" => "server_tls",
-            "cluster" => "cluster_server_tls",
-            _ => "admin_tls",
-        };
-        let acceptor = listening.acceptor.clone();
-        let end: CertificateExpiry = Box::new(move || acceptor.certificate_end());
-        (role, end)
-    });
-    own.into_iter().chain(listeners).collect()
 }

@@ -36,6 +36,7 @@ pub struct Authorities {
     /// The verifier for client certificates, or `None` if no trusted certificate is a CA.
     clients: Option<Arc<dyn ClientCertVerifier>>,
     as_in_go: Arc<TlsAuthorities>,
+    pub(crate) trusted: Arc<[CertificateDer<'static>]>,
     subjects: Arc<[DistinguishedName]>,
     signatures: SignatureVerifier,
     inspector: Option<Arc<dyn ServerInspector>>,
@@ -60,6 +61,7 @@ impl Authorities {
             servers: servers.build().ok(),
             clients: clients.build().ok(),
             as_in_go: Arc::new(TlsAuthorities::from_roots(trusted.iter().map(AsRef::as_ref))),
+            trusted: trusted.iter().map(|der| der.clone().into_owned()).collect(),
             subjects: subjects.into(),
             signatures: SignatureVerifier::default(),
             inspector: None,

@@ -10,12 +10,15 @@
 //! | [`session`] | keys derived from the session of a connection, for clients and servers |
 
 pub mod authorities;
+#[doc(hidden)]
+pub mod expiry;
 pub mod fault;
 pub mod names;
 pub mod session;
 pub mod signature;
 pub mod stream;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -45,6 +48,9 @@ use fault::certificate_fault;
 #[derive(Clone, Debug)]
 pub struct ClientTls {
     config: Arc<ClientConfig>,
+    /// The CAs that this value was created with.
+    cas: Arc<[CertificateDer<'static>]>,
+    certificate: Option<CertificateDer<'static>>,
     certificate_hash: Option<Bytes>,
     server_name: Option<ServerName<'static>>,
 }
@@ -108,8 +114,9 @@ impl ClientTls {
         client: Option<ClientCertificate<'_>>,
     ) -> Result<Self, TlsError> {
         let Some(client) = client else {
-            let config = trusting(Authorities::new(trusted))?.with_no_client_auth();
-            return Ok(Self::from_config(config, None));
+            let cas = Authorities::new(trusted);
+            let config = trusting(cas.clone())?.with_no_client_auth();
+            return Ok(Self::from_config(config, cas, None));
         };
         let chain = certificates(client.certificate).map_err(TlsError::Certificate)?;
         let key =
@@ -120,13 +127,10 @@ impl ClientTls {
 
     /// Uses this client certificate.
     pub fn showing(shown: Arc<CertifiedKey>, cas: Authorities) -> Result<Self, TlsError> {
-        let hash = shown
-            .cert
-            .first()
-            .map(|leaf| Bytes::copy_from_slice(&Sha256::digest(leaf)));
+        let certificate = shown.cert.first().cloned();
         let resolver = Arc::new(SingleCertAndKey::from(shown));
-        let config = trusting(cas)?.with_client_cert_resolver(resolver);
-        Ok(Self::from_config(config, hash))
+        let config = trusting(cas.clone())?.with_client_cert_resolver(resolver);
+        Ok(Self::from_config(config, cas, certificate))
     }
 
     /// Accepts certificates that expired at most `shift` ago.
@@ -139,10 +143,51 @@ impl ClientTls {
         self
     }
 
-    fn from_config(config: ClientConfig, certificate_hash: Option<Bytes>) -> Self {
+    /// Trusts these DER certificates in addition to the original CAs, and instead of those from an earlier call.
+    #[must_use]
+    pub fn also_trusting<'a>(mut self, cas: impl IntoIterator<Item = &'a Bytes>) -> Self {
+        let mut trusted = self.cas.to_vec();
+        trusted.extend(cas.into_iter().map(|der| CertificateDer::from(der.to_vec())));
+        let verifier = Arc::new(Authorities::new(&trusted));
+        Arc::make_mut(&mut self.config)
+            .dangerous()
+            .set_certificate_verifier(verifier);
+        self
+    }
+
+    /// Expects the dialled host in the server's certificate.
+    #[must_use]
+    pub fn without_server_name(mut self) -> Self {
+        self.server_name = None;
+        self
+    }
+
+    /// Lists the client certificate and the original CAs, which were loaded from these files.
+    #[doc(hidden)]
+    pub fn certificates(&self, ca_file: &Path, own_file: &Path) -> Vec<expiry::ExpiringCertificate> {
+        let mut all = expiry::authorities(&ca_file.display().to_string(), &self.cas);
+        if let Some(der) = &self.certificate {
+            all.extend(expiry::ExpiringCertificate::from_der(
+                expiry::Role::Caller,
+                own_file.display().to_string(),
+                der,
+            ));
+        }
+        all
+    }
+
+    fn from_config(
+        config: ClientConfig,
+        cas: Authorities,
+        certificate: Option<CertificateDer<'static>>,
+    ) -> Self {
         Self {
             config: Arc::new(config),
-            certificate_hash,
+            cas: cas.trusted,
+            certificate_hash: certificate
+                .as_ref()
+                .map(|leaf| Bytes::copy_from_slice(&Sha256::digest(leaf))),
+            certificate,
             server_name: None,
         }
     }

@@ -119,7 +119,13 @@ impl Msp {
             .is_some_and(|list| self.all_cas().any(|ca| list.is_signed_by(ca, Dialect::Fabric)))
     }
 
-    pub(crate) fn all_cas(&self) -> impl Iterator<Item = &Arc<Certificate>> {
+    /// The listed administrators' certificates, in DER.
+    pub fn admins(&self) -> &[Bytes] {
+        &self.0.admins
+    }
+
+    /// The root and intermediate CAs, for identities and for TLS.
+    pub fn all_cas(&self) -> impl Iterator<Item = &Arc<Certificate>> {
         [&self.0.cas, &self.0.tls_cas]
             .into_iter()
             .flat_map(|pool| pool.roots().iter().chain(pool.intermediates()))

@@ -270,7 +270,7 @@ impl HostFamilies {
             ),
             certificate_days: registry.gauges(
                 "ordain.certificate_days_left",
-                "Days until this node's certificate expires, by role; negative after expiry.",
+                "Days until the first loaded certificate of a role expires; negative after expiry.",
                 &["role"],
             ),
             hsm_sign_time: registry.histogram(

@@ -1,12 +1,13 @@
-//! Certificates named in the settings, and replaced ones that are still in use. Unreadable files are skipped: the code
+//! Certificates named in the settings. Unreadable files are skipped: the code
 //! that uses them reports the error.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use super::certificate::{ExpiringCertificate, Role};
+use sdk::tls::expiry::{self, ExpiringCertificate, Role};
+
 use crate::config::{Config, ServerTls};
-use crate::tls::OwnPairs;
+use crate::server::local_msp;
 use crate::tls::files::certificates;
 
 /// MSP folders that contain CA certificates.
@@ -19,7 +20,12 @@ const CA_FOLDERS: [&str; 4] = [
 
 /// Enrollment, server and client certificates of this node.
 pub fn own(config: &Config) -> Vec<ExpiringCertificate> {
-    let mut own = first_in_folder(Role::Enrollment, &config.general.local_msp_dir.join("signcerts"));
+    let enrolment = local_msp::certificate(&config.general.local_msp_dir.join("signcerts"));
+    let mut own = Vec::from_iter(
+        enrolment
+            .ok()
+            .and_then(|(file, _)| first(Role::Enrollment, &file)),
+    );
     for (listener, tls) in listeners(config) {
         own.extend(first(Role::Server(listener), &tls.certificate));
     }
@@ -32,42 +38,31 @@ pub fn own(config: &Config) -> Vec<ExpiringCertificate> {
 /// Returns this node's own, CA and administrator certificates, without duplicates.
 pub fn all(config: &Config) -> Vec<ExpiringCertificate> {
     let mut all = own(config);
-    let msp = &config.general.local_msp_dir;
     let mut cas: Vec<PathBuf> = config.general.cluster.root_cas.clone();
     for (_, tls) in listeners(config) {
         cas.extend(tls.root_cas.iter().chain(&tls.client_root_cas).cloned());
     }
-    for folder in CA_FOLDERS {
-        cas.extend(files_in(&msp.join(folder)));
-    }
     let cas: BTreeSet<PathBuf> = cas.into_iter().collect();
     for file in cas {
+        all.extend(expiry::authorities(
+            &file.display().to_string(),
+            &certificates(&file).unwrap_or_default(),
+        ));
+    }
+    all.extend(in_local_msp(config));
+    all
+}
+
+/// Returns the CAs and administrators in the MSP folder. The node keeps no copy of them.
+pub(super) fn in_local_msp(config: &Config) -> Vec<ExpiringCertificate> {
+    let (msp, mut all) = (&config.general.local_msp_dir, Vec::new());
+    for file in CA_FOLDERS.iter().flat_map(|folder| files_in(&msp.join(folder))) {
         all.extend(all_in_file(Role::Authority, &file));
     }
     for file in files_in(&msp.join("admincerts")) {
         all.extend(all_in_file(Role::Admin, &file));
     }
     all
-}
-
-/// Returns certificates that remain in use until the next restart although their file was replaced.
-pub(super) fn replaced_but_in_use(shown: &OwnPairs) -> Vec<ExpiringCertificate> {
-    let listener = if shown.cluster.is_some() {
-        "cluster"
-    } else {
-        "general"
-    };
-    let server = shown.for_orderers().map(|pair| (Role::Server(listener), pair));
-    let client = shown.client.as_ref().map(|pair| (Role::Client, pair));
-    let waiting = server.into_iter().chain(client);
-    waiting
-        .filter(|(_, pair)| pair.is_replaced_at_next_start())
-        .filter_map(|(role, pair)| {
-            let file = pair.files().certificate.display();
-            let location = format!("in use until the next restart instead of {file}");
-            ExpiringCertificate::from_der(role, location, &pair.certificate())
-        })
-        .collect()
 }
 
 /// All listeners with TLS.
@@ -87,14 +82,6 @@ pub(crate) fn listeners(config: &Config) -> Vec<(&'static str, &ServerTls)> {
 
 fn first(role: Role, file: &Path) -> Option<ExpiringCertificate> {
     all_in_file(role, file).into_iter().next()
-}
-
-fn first_in_folder(role: Role, folder: &Path) -> Vec<ExpiringCertificate> {
-    files_in(folder)
-        .first()
-        .and_then(|file| first(role, file))
-        .into_iter()
-        .collect()
 }
 
 fn all_in_file(role: Role, file: &Path) -> Vec<ExpiringCertificate> {

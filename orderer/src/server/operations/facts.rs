@@ -1,26 +1,25 @@
 //! Gathers the inputs of the readiness check: folders, certificates and channels.
 //!
-//! Files are read on each request, to see them as the next reload or restart will. If the node still uses a certificate
-//! whose file was replaced, the certificate in use is reported.
+//! Certificates are reported as loaded. Their files are read on each request too, because the next start needs them.
 
-use std::collections::HashSet;
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::collections::{BTreeSet, HashSet};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
-use rustls::pki_types::CertificateDer;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+use sdk::tls::expiry::{ExpiringCertificate, Role};
 
 use super::lags::Lags;
 use super::readiness::{Certificate, ChannelFacts, Disk, Facts, Stage};
 use crate::api::admin::Participation;
 use crate::api::admin::Registrar as _;
-use crate::config::{Config, DiskGuard, General, ServerTls};
+use crate::config::{Config, DiskGuard, General};
 use crate::multichannel::{ChannelRole, Manager};
+use crate::server::expiry::LoadedCertificates;
+use crate::server::expiry::files::listeners;
 use crate::server::key_rotation::new_key_files;
-use crate::tls::{OwnPair, OwnPairs, TlsError, files};
+use crate::server::local_msp;
+use crate::tls::{OwnPairs, files};
 
 const DAY_SECONDS: i64 = 24 * 3600;
 /// Free space below this threshold causes a warning.
@@ -37,22 +36,14 @@ pub(super) enum NodeState {
     Stopping,
 }
 
-/// A certificate in the settings.
-#[derive(Debug)]
-struct NamedCertificate {
-    setting: &'static str,
-    file: PathBuf,
-    /// Selects the matching key pair in use, if it is presented to other orderers.
-    select_pair: fn(&OwnPairs) -> Option<&Arc<OwnPair>>,
-}
-
 /// The data sources of the readiness check.
 #[derive(Debug)]
 pub(super) struct FactsSource {
     folders: Vec<(&'static str, PathBuf)>,
-    certificates: Vec<NamedCertificate>,
+    tls_files: Vec<(Role, PathBuf)>,
     /// Certificates in use. Unset until the node serves.
     own_pairs: OnceLock<OwnPairs>,
+    loaded: OnceLock<Arc<LoadedCertificates>>,
     general: General,
     free_bytes_min: u64,
     certificate_warning_time: Duration,
@@ -63,39 +54,20 @@ impl FactsSource {
     pub(super) fn from_config(config: &Config) -> Self {
         let general = &config.general;
         let cluster = &general.cluster;
-        let listener = cluster.listener.as_ref().map(|listener| &listener.tls);
-        let file = |tls: Option<&ServerTls>| tls.map(|tls| tls.certificate.clone());
-        let client = cluster.client.as_ref().map(|pair| pair.certificate.clone());
-        let named = |setting, file: Option<PathBuf>, select_pair| {
-            file.map(|file| NamedCertificate {
-                setting,
-                file,
-                select_pair,
-            })
-        };
-        let certificates = [
-            named("General.TLS.Certificate", file(general.tls.as_ref()), |own| {
-                own.general.as_ref()
-            }),
-            named("General.Cluster.ServerCertificate", file(listener), |own| {
-                own.cluster.as_ref()
-            }),
-            named("Admin.TLS.Certificate", file(config.admin.tls.as_ref()), |_| None),
-            named(
-                "Operations.TLS.Certificate",
-                file(config.operations.tls.as_ref()),
-                |_| None,
-            ),
-            named("General.Cluster.ClientCertificate", client, |own| {
-                own.client.as_ref()
-            }),
-        ];
+        let servers = listeners(config)
+            .into_iter()
+            .map(|(name, tls)| (Role::Server(name), tls.certificate.clone()));
+        let client = cluster
+            .client
+            .iter()
+            .map(|pair| (Role::Client, pair.certificate.clone()));
         Self {
             folders: vec![
                 ("blocks", config.ledger.location.clone()),
                 ("raft log", config.consensus.wal_dir.clone()),
             ],
-            certificates: certificates.into_iter().flatten().collect(),
+            tls_files: servers.chain(client).collect(),
+            loaded: OnceLock::new(),
             own_pairs: OnceLock::new(),
             general: general.clone(),
             free_bytes_min: free_bytes_min(general.disk_guard.as_ref()),
@@ -105,13 +77,15 @@ impl FactsSource {
     }
 
     /// Sets the certificates in use. Only the first call has an effect.
-    pub(super) fn set_own_pairs(&self, own: OwnPairs) {
+    pub(super) fn set_loaded(&self, own: OwnPairs, all: Arc<LoadedCertificates>) {
+        let _ = self.loaded.set(all);
         let _ = self.own_pairs.set(own);
     }
 
     /// Gathers the facts. Performs blocking I/O.
     pub(super) fn facts(&self, node: &NodeState) -> Facts {
-        let mut unreadable = Vec::new();
+        let mut unreadable = self.unreadable_certificates();
+        let loaded = self.loaded.get().map_or_else(Vec::new, |loaded| loaded.list());
         let manager = match node {
             NodeState::Serving(manager) => manager.upgrade(),
             NodeState::Starting | NodeState::Stopping => None,
@@ -140,7 +114,11 @@ impl FactsSource {
                 .as_ref()
                 .and_then(|manager| manager.node().identity.fault()),
             free_bytes_min: self.free_bytes_min,
-            certificates: self.certificates(&mut unreadable),
+            certificates: loaded
+                .iter()
+                .map(|one| certificate(one, SystemTime::now()))
+                .collect(),
+            awaiting_restart: self.awaiting_restart(&loaded),
             certificate_warning_time: self.certificate_warning_time,
             new_keys: manager.as_ref().map_or_else(Vec::new, |manager| {
                 new_key_files(&self.general, self.own_pairs.get(), manager)
@@ -184,32 +162,30 @@ impl FactsSource {
         disks
     }
 
-    fn certificates(&self, unreadable: &mut Vec<String>) -> Vec<Certificate> {
-        let folder = self.general.local_msp_dir.join("signcerts");
-        let signing = match first_file(&folder) {
-            Ok(file) => Some(("General.LocalMSPDir", file)),
-            Err(error) => {
-                let folder = folder.display();
-                unreadable.push(format!("General.LocalMSPDir: {folder}: {error}"));
-                None
-            }
-        };
-        let signing = signing.iter().map(|(setting, file)| (*setting, file, None));
-        let named = self.certificates.iter().map(|named| {
-            let shown = self.own_pairs.get().and_then(named.select_pair);
-            (named.setting, &named.file, shown)
+    fn unreadable_certificates(&self) -> Vec<String> {
+        let enrolment = local_msp::own_certificate(&self.general).err();
+        let enrolment = enrolment.map(|error| format!("{}: {error}", error.setting()));
+        let tls = self.tls_files.iter().filter_map(|(role, file)| {
+            Some(format!(
+                "{}: {}",
+                purpose(*role),
+                files::certificates(file).err()?
+            ))
         });
-        let now = SystemTime::now();
-        let mut found = Vec::new();
-        for (setting, file, shown) in signing.chain(named) {
-            // Always read the file, because the next start needs it.
-            let leaf = first_certificate(file).map(|leaf| shown.map_or(leaf, |pair| pair.certificate()));
-            match leaf.and_then(|leaf| certificate(setting, file, &leaf, now)) {
-                Ok(certificate) => found.push(certificate),
-                Err(reason) => unreadable.push(format!("{setting}: {reason}")),
-            }
-        }
-        found
+        enrolment.into_iter().chain(tls).collect()
+    }
+
+    /// Returns the replaced certificate files that the node does not reload automatically.
+    fn awaiting_restart(&self, loaded: &[ExpiringCertificate]) -> BTreeSet<PathBuf> {
+        let unused = self
+            .loaded
+            .get()
+            .into_iter()
+            .flat_map(|source| source.unused_files(loaded));
+        unused
+            .filter(|file| file.role == Role::Enrollment || self.general.cert_reload_interval.is_none())
+            .map(|file| PathBuf::from(file.location))
+            .collect()
     }
 }
 
@@ -259,48 +235,30 @@ fn behind(role: &ChannelRole) -> u64 {
     }
 }
 
-/// Selects the same file as [`local_msp`](crate::server::local_msp).
-fn first_file(folder: &Path) -> io::Result<PathBuf> {
-    let entries = fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>()?;
-    let files = entries.into_iter().map(|entry| entry.path());
-    let first = files.filter(|path| path.is_file()).min();
-    first.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the directory is empty"))
-}
-
-/// Reads the first certificate in `file`.
-fn first_certificate(file: &Path) -> Result<CertificateDer<'static>, TlsError> {
-    let chain = files::certificates(file)?;
-    chain.into_iter().next().ok_or_else(|| unusable(file))
-}
-
-fn unusable(file: &Path) -> TlsError {
-    TlsError::Broken {
-        file: file.to_owned(),
-        what: "the file contains no X.509 certificate".to_owned(),
+/// Returns the setting of the node's own certificates, and the metric label of the others.
+fn purpose(role: Role) -> &'static str {
+    match role {
+        Role::Enrollment => "General.LocalMSPDir",
+        Role::Server("general") => "General.TLS.Certificate",
+        Role::Server("cluster") => "General.Cluster.ServerCertificate",
+        Role::Server("admin") => "Admin.TLS.Certificate",
+        Role::Server("operations") => "Operations.TLS.Certificate",
+        Role::Client => "General.Cluster.ClientCertificate",
+        other => other.label(),
     }
 }
 
-/// Describes `leaf`, which was loaded from `file`.
-fn certificate(
-    purpose: &'static str,
-    file: &Path,
-    leaf: &CertificateDer<'_>,
-    now: SystemTime,
-) -> Result<Certificate, TlsError> {
-    let (_, leaf) = X509Certificate::from_der(leaf).map_err(|_| unusable(file))?;
-    let end = leaf.validity().not_after.timestamp();
-    let now = now
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| i64::try_from(since.as_secs()).unwrap_or(i64::MAX));
-    let seconds_left = end.saturating_sub(now);
-    Ok(Certificate {
-        purpose,
-        file: file.to_owned(),
-        subject: leaf.subject().to_string(),
-        not_after: jiff::Timestamp::from_second(end).map_or_else(|_| end.to_string(), |end| end.to_string()),
+fn certificate(loaded: &ExpiringCertificate, now: SystemTime) -> Certificate {
+    let seconds_left = loaded.seconds_left(now);
+    Certificate {
+        role: loaded.role,
+        purpose: purpose(loaded.role),
+        file: PathBuf::from(&loaded.location),
+        subject: loaded.subject.clone(),
+        not_after: loaded.end(),
         days_left: seconds_left.div_euclid(DAY_SECONDS),
         seconds_left,
-    })
+    }
 }
 
 #[cfg(test)]
@@ -311,57 +269,28 @@ mod tests {
     use crate::tls::testing::{Authority, Files};
 
     #[test]
-    fn certificate_file_is_read_with_its_expiry() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("server.crt");
-        let pair = Authority::new("ca").issue_between("o1", 2020, 2030);
-        fs::write(&file, pair.certificate).unwrap();
-        let end = UNIX_EPOCH + Duration::from_hours(525_960);
-        for (before_end, days_left) in [(Duration::from_hours(36), 1), (Duration::ZERO, 0)] {
-            let leaf = first_certificate(&file).unwrap();
-            let found = certificate("General.TLS.Certificate", &file, &leaf, end - before_end).unwrap();
-            assert_eq!(found.not_after, "2030-01-01T00:00:00Z");
-            assert_eq!(found.days_left, days_left);
-            assert!(found.subject.contains("CN=o1"), "{}", found.subject);
-        }
-        let leaf = first_certificate(&file).unwrap();
-        let found = certificate("x", &file, &leaf, end + Duration::from_secs(1)).unwrap();
-        assert_eq!((found.days_left, found.seconds_left), (-1, -1));
-    }
-
-    #[test]
-    fn certificate_in_use_takes_precedence_over_pending_file() {
-        let ca = Authority::new("ca");
-        let files = Files::new(&ca.issue_between("old", 2020, 2050));
+    fn loaded_certificate_is_reported_and_its_broken_file_named() {
+        let files = Files::new(&Authority::new("ca").issue_between("o1", 2020, 2030));
         let text = format!(
             "General: {{TLS: {{Enabled: true, Certificate: {0}/server.crt, PrivateKey: {0}/server.key}}}}",
             files.path().display()
         );
         let config = Config::parse(&files.path().join("orderer.yaml"), &text, &BTreeMap::new()).unwrap();
-        let source = FactsSource::from_config(&config);
-        source.set_own_pairs(OwnPairs::read(&config.general).unwrap());
-        files.replace(&ca.issue("new"));
-        let reported = source.certificates(&mut Vec::new());
-        let ends: Vec<_> = reported
-            .iter()
-            .map(|reported| (reported.purpose, &reported.not_after[..]))
-            .collect();
-        let end = "2050-01-01T00:00:00Z";
-        assert_eq!(
-            ends,
-            [
-                ("General.TLS.Certificate", end),
-                ("General.Cluster.ClientCertificate", end)
-            ]
-        );
-    }
-
-    #[test]
-    fn invalid_certificate_file_is_named() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("server.crt");
-        let error = first_certificate(&file).unwrap_err().to_string();
-        assert!(error.contains("server.crt"), "{error}");
-        assert!(first_file(folder.path()).is_err());
+        let pair = OwnPairs::read(&config.general).unwrap().client.unwrap();
+        files.write("server.crt", "");
+        let end = SystemTime::UNIX_EPOCH + Duration::from_hours(525_960);
+        for (now, days_left) in [
+            (end - Duration::from_hours(36), 1),
+            (end, 0),
+            (end + Duration::from_secs(1), -1),
+        ] {
+            let found = certificate(&pair.certificates(Role::Client)[0], now);
+            assert_eq!(
+                (&found.not_after[..], found.days_left),
+                ("2030-01-01T00:00:00Z", days_left)
+            );
+        }
+        let unreadable = FactsSource::from_config(&config).unreadable_certificates();
+        assert!(unreadable[1].contains("server.crt"), "{unreadable:?}");
     }
 }

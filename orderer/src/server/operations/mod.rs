@@ -80,7 +80,10 @@ impl Operations {
     pub fn serving(&self, node: &Node) {
         let health = self.listener.health();
         health.watch_component("raft log", node.raft_log_needs_restart());
-        self.node.source.set_own_pairs(node.own_pairs().clone());
+        let _ = node.certificates.operations.set(self.acceptor().clone());
+        self.node
+            .source
+            .set_loaded(node.own_pairs().clone(), Arc::clone(&node.certificates));
         *self.node.state.write() = NodeState::Serving(Arc::downgrade(node.manager()));
         Task::permanent("lag monitor").spawn(watch_lags(Arc::downgrade(&self.node)));
     }

@@ -10,6 +10,7 @@ use configtx::identity::SigningIdentity;
 use ledger::factory::INDEX;
 use logging::format::Format;
 use logging::spec::Spec;
+use sdk::tls::expiry::ExpiryWarnings;
 
 use super::archive;
 use super::names;
@@ -19,7 +20,7 @@ use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
 use crate::config::{Config, Environment, Listen, ServerTls};
 use crate::multichannel::manager::system::bootstrap;
-use crate::server::expiry::{files, warnings::ExpiryWarnings};
+use crate::server::expiry::files;
 use crate::server::foreign;
 use crate::server::local_msp::{self, LocalMspError};
 use crate::server::tls_files;
@@ -267,8 +268,11 @@ fn expiry_findings(config: &Config) -> Vec<Finding> {
     let (now, mut all) = (SystemTime::now(), files::all(config));
     let mut seen = BTreeSet::new();
     all.retain(|one| seen.insert((one.subject.clone(), one.serial.clone())));
-    let mut watch = ExpiryWarnings::new(config.general.cluster.certificate_warning_time);
-    let due = watch.due(&all, now);
+    let watch = ExpiryWarnings::new(config.general.cluster.certificate_warning_time);
+    let due: Vec<_> = all
+        .iter()
+        .filter_map(|one| Some((watch.warning(one, now)?, one.role)))
+        .collect();
     let first = all.iter().min_by_key(|dated| dated.not_after);
     match first {
         Some(first) if due.is_empty() => vec![ok(format!(
@@ -278,7 +282,7 @@ fn expiry_findings(config: &Config) -> Vec<Finding> {
         ))],
         _ => due
             .into_iter()
-            .map(|text| warning(Code::CertificateValidity, text))
+            .map(|(text, role)| warning(Code::CertificateValidity, text).with_next(role.advice()))
             .collect(),
     }
 }

@@ -1,11 +1,12 @@
 //! Accepts TLS connections, with a configuration that can be replaced at runtime.
 
 use std::fmt;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ordain_tls::ShiftedClock;
+use ordain_tls::expiry::{ExpiringCertificate, Role};
 use ordain_tls::fault::connection_fault;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
@@ -14,13 +15,15 @@ use rustls::{ConfigBuilder, ServerConfig, Side, WantsVerifier};
 use settings::ServerTls;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::TlsError;
 use super::clients::{ClientCertificates, Verifier};
 use super::connection::Connection;
 use super::own_pair::OwnPair;
 use super::roots::{self, Roots};
+
+/// The name, TLS state and handshake timeout of each [registered](Acceptor::register) acceptor.
+static REGISTERED: Mutex<Vec<(&str, Weak<Tls>, Duration)>> = Mutex::new(Vec::new());
 
 /// Turns TCP connections into [`Connection`]s, with or without TLS. Clones share the configuration.
 #[derive(Clone)]
@@ -125,13 +128,45 @@ impl Acceptor {
         }
     }
 
+    /// Lets a program whose libraries open their own listeners reload this acceptor and list its certificates.
+    pub fn register(&self, listener: &'static str) {
+        let mut all = REGISTERED.lock();
+        all.retain(|(_, tls, _)| tls.strong_count() > 0);
+        all.extend(
+            self.tls
+                .iter()
+                .map(|tls| (listener, Arc::downgrade(tls), self.handshake_timeout)),
+        );
+    }
+
+    /// Returns the registered TLS acceptors that are still in use, with their names.
+    pub fn registered() -> Vec<(&'static str, Self)> {
+        let all = REGISTERED.lock().clone().into_iter();
+        all.filter_map(|(name, tls, handshake_timeout)| {
+            let tls = Some(tls.upgrade()?);
+            Some((
+                name,
+                Self {
+                    tls,
+                    handshake_timeout,
+                },
+            ))
+        })
+        .collect()
+    }
+
     pub fn is_tls(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// Returns the expiry time of the certificate for new connections, or `None` without TLS.
-    pub fn certificate_end(&self) -> Option<SystemTime> {
-        certificate_expiry(&self.tls.as_ref()?.pair.certificate())
+    /// Lists the certificate, its chain and the client CAs from the settings, as new connections use them.
+    pub fn certificates(&self, listener: &'static str) -> Vec<ExpiringCertificate> {
+        let Some(tls) = &self.tls else {
+            return Vec::new();
+        };
+        let mut all = tls.pair.certificates(Role::Server(listener));
+        all.extend(tls.roots.lock().certificates(&tls.settings.client_root_cas));
+        all
     }
 
     pub async fn accept(&self, stream: TcpStream) -> Result<Connection, HandshakeError> {
@@ -216,11 +251,4 @@ fn config(
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     config
-}
-
-/// Returns the expiry time of a DER certificate.
-pub fn certificate_expiry(certificate: &[u8]) -> Option<SystemTime> {
-    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    let seconds = u64::try_from(certificate.validity().not_after.timestamp()).ok()?;
-    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }

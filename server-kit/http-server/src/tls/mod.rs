@@ -38,7 +38,7 @@ use std::path::PathBuf;
 
 use ordain_tls::pair_fault;
 
-pub use acceptor::{Acceptor, certificate_expiry};
+pub use acceptor::Acceptor;
 pub use clients::ClientCertificates;
 pub use connection::{Connection, Peer};
 pub use incoming::{Bounds, Incoming, bind};

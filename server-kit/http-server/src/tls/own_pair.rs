@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use ordain_tls::expiry::{ExpiringCertificate, Role};
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -65,13 +66,18 @@ impl OwnPair {
         shown.cert.first().cloned().unwrap_or_else(|| Vec::new().into())
     }
 
-    pub fn files(&self) -> &CertificatePair {
-        &self.files
+    /// Lists the certificate in use, and the CAs that are presented with it.
+    pub fn certificates(&self, role: Role) -> Vec<ExpiringCertificate> {
+        let (shown, file) = (self.shown(), self.files.certificate.display());
+        let roles = std::iter::once(role).chain(std::iter::repeat(Role::Authority));
+        roles
+            .zip(&shown.cert)
+            .filter_map(|(role, der)| ExpiringCertificate::from_der(role, file.to_string(), der))
+            .collect()
     }
 
-    /// Whether the certificate on disk takes effect only after a restart.
-    pub fn is_replaced_at_next_start(&self) -> bool {
-        self.waiting.lock().is_some()
+    pub fn files(&self) -> &CertificatePair {
+        &self.files
     }
 
     /// Returns the pair on disk if it has a new key that [`renew`](Self::renew) would not use.
@@ -169,7 +175,7 @@ mod tests {
             known.renew().unwrap();
             other.renew().unwrap();
             assert_eq!(known.certificate(), shown.der());
-            assert_eq!(known.is_replaced_at_next_start(), waits);
+            assert_eq!(known.waiting.lock().is_some(), waits);
             assert_eq!(other.certificate(), found.der());
         }
         files.write("server.key", &second.key);

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use ordain_tls::Authorities;
 use ordain_tls::authorities::check_authority;
+use ordain_tls::expiry::{self, ExpiringCertificate};
 use ordain_tls::fault::certificate_fault;
 use rustls::pki_types::CertificateDer;
 
@@ -24,6 +25,12 @@ impl Roots {
             from_settings: read(files)?,
             from_channels: Vec::new(),
         })
+    }
+
+    /// Lists the CAs that were loaded from `files`.
+    pub fn certificates(&self, files: &[PathBuf]) -> Vec<ExpiringCertificate> {
+        let names: Vec<_> = files.iter().map(|file| file.display().to_string()).collect();
+        expiry::authorities(&names.join(" or "), &self.from_settings)
     }
 
     pub fn authorities(&self) -> Authorities {

@@ -3,12 +3,14 @@
 //! A pure function of [`Facts`]. A *blocking* reason makes the node, or the channel, not ready; the others are warnings
 //! to act on before they block.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use consensus::{ClusterStatus, Requirements};
 use protos::block::Hash;
 use sdk::participation::stalled;
+use sdk::tls::expiry::Role;
 use serde::Serialize;
 
 use crate::api::admin::{ChannelInfo, ConsensusInfo, Relation, Status as ChannelStatus};
@@ -38,6 +40,8 @@ pub struct Facts {
     pub certificate_warning_time: Duration,
     /// Certificate files with a key that is not in use yet.
     pub new_keys: Vec<PathBuf>,
+    /// Replaced certificate files that the node does not reload automatically.
+    pub awaiting_restart: BTreeSet<PathBuf>,
     /// Files and folders that cannot be read, with the reason.
     pub unreadable: Vec<String>,
     pub channels: Vec<ChannelFacts>,
@@ -64,10 +68,12 @@ pub struct Disk {
     pub total_bytes: u64,
 }
 
-/// One of the node's certificates.
+/// A certificate that the node depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Certificate {
-    /// The setting that configures the certificate.
+    #[serde(skip)]
+    pub role: Role,
+    /// The setting that configures the certificate, or its role.
     #[serde(rename = "use")]
     pub purpose: &'static str,
     pub file: PathBuf,
@@ -151,6 +157,8 @@ pub enum Code {
     CertificateExpires,
     /// A certificate was renewed with a new key, which is not in use yet.
     NewKey,
+    /// A certificate file was replaced, but the node uses the old certificate until it restarts.
+    RestartRequired,
     /// A file or folder that the next start needs cannot be read.
     Unreadable,
     /// The disk is unresponsive.
@@ -225,6 +233,11 @@ pub fn evaluate(facts: Facts) -> Report {
     let certificates = expiries(&facts.certificates, facts.certificate_warning_time);
     let unreadable = facts.unreadable.into_iter();
     let unreadable = unreadable.map(|text| Reason::warning(Code::Unreadable, text));
+    // A restart before the configs have a new key would exclude the node.
+    let replaced = facts
+        .awaiting_restart
+        .iter()
+        .filter(|_| facts.new_keys.is_empty());
     let reasons = stage(facts.stage)
         .into_iter()
         .chain(
@@ -256,6 +269,7 @@ pub fn evaluate(facts: Facts) -> Report {
         )
         .chain(certificates)
         .chain(facts.new_keys.iter().map(PathBuf::as_path).map(new_key))
+        .chain(replaced.map(PathBuf::as_path).map(restart_required))
         .chain(unreadable)
         .collect();
     Report {
@@ -284,6 +298,14 @@ fn low(disk: &Disk, free_bytes_min: u64) -> Option<Reason> {
         );
         Reason::warning(Code::DiskLow, text)
     })
+}
+
+fn restart_required(file: &Path) -> Reason {
+    let text = format!(
+        "{} was replaced, but the node still uses the old certificate; next: restart the node",
+        file.display()
+    );
+    Reason::warning(Code::RestartRequired, text)
 }
 
 fn new_key(file: &Path) -> Reason {
@@ -323,20 +345,34 @@ fn is_same(one: &Certificate, other: &Certificate) -> bool {
 /// `settings` lists the settings that refer to the certificate.
 fn expiry(certificate: &Certificate, settings: &str, warning_time: Duration) -> Option<Reason> {
     let Certificate {
-        file,
+        role,
+        subject,
         not_after,
         seconds_left,
         ..
     } = certificate;
-    let file = file.display();
+    let file = certificate.file.display();
+    let (name, next) = if role.is_own() {
+        (format!("{settings}: {file}"), String::new())
+    } else {
+        (
+            format!("the {role} {file} ({subject})"),
+            format!("; next: {}", role.advice()),
+        )
+    };
     if *seconds_left <= 0 {
-        let text = format!("{settings}: {file} expired on {not_after}");
-        return Some(Reason::blocking(Code::CertificateExpired, text));
+        return Some(Reason {
+            blocking: role.is_own(),
+            ..Reason::warning(
+                Code::CertificateExpired,
+                format!("{name} expired on {not_after}{next}"),
+            )
+        });
     }
     let is_near = u64::try_from(*seconds_left).is_ok_and(|left| left <= warning_time.as_secs());
     is_near.then(|| {
         let text = format!(
-            "{settings}: {file} expires on {not_after}, in {} days",
+            "{name} expires on {not_after}, in {} days{next}",
             seconds_left / DAY_SECONDS
         );
         Reason::warning(Code::CertificateExpires, text)

@@ -228,6 +228,7 @@ fn disk(free_bytes: u64, total_bytes: u64) -> Disk {
 
 fn certificate(seconds_left: i64) -> Certificate {
     Certificate {
+        role: Role::Server("general"),
         purpose: "General.TLS.Certificate",
         file: "/tls/server.crt".into(),
         subject: "CN=o1".to_owned(),
@@ -249,6 +250,7 @@ fn node(stage: Stage) -> Facts {
         certificates: vec![certificate(100 * DAY_SECONDS)],
         certificate_warning_time: Duration::from_hours(7 * 24),
         new_keys: Vec::new(),
+        awaiting_restart: BTreeSet::new(),
         unreadable: Vec::new(),
         channels: Vec::new(),
     }
@@ -297,6 +299,20 @@ fn low_disk_space_warns_and_full_disk_blocks() {
         ..node(Stage::Serving)
     };
     assert!(!evaluate(facts).node_is_ready());
+}
+
+#[test]
+fn expired_ca_of_another_member_does_not_block() {
+    let facts = Facts {
+        certificates: vec![Certificate {
+            role: Role::ChannelAuthority,
+            ..certificate(-5)
+        }],
+        ..node(Stage::Serving)
+    };
+    let report = evaluate(facts);
+    assert!(report.node_is_ready());
+    assert_eq!(report.reasons[0].code, Code::CertificateExpired);
 }
 
 #[test]

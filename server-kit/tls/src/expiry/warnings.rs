@@ -53,7 +53,8 @@ impl ExpiryWarnings {
         warned.is_none_or(|since| since.is_ok_and(|since| since >= REPEAT_INTERVAL))
     }
 
-    fn warning(&self, certificate: &ExpiringCertificate, now: SystemTime) -> Option<String> {
+    /// Describes the problem with a certificate, if there is one at `now`.
+    pub fn warning(&self, certificate: &ExpiringCertificate, now: SystemTime) -> Option<String> {
         if certificate.is_early(now) {
             return Some(format!("The {certificate} is not valid yet"));
         }
