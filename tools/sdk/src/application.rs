@@ -1,8 +1,8 @@
 //! The high-level channel client.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use protos::envelope::Opened;
@@ -13,19 +13,24 @@ use crate::blocks::{Blocks, FirstBlock};
 use crate::broadcast::{Acknowledge, BroadcastAnswers, BroadcastGroup, BroadcastOptions, BroadcastSender};
 use crate::channel::{Channel, NodeError, Rotation, StaleReads};
 use crate::connection_file::ConnectionFileError;
-use crate::consensus::{ChannelCache, Consensus};
+use crate::consensus::Consensus;
+use crate::discovery::Discovery;
 use crate::envelope::{EnvelopeSigner, SignedEnvelope};
 use crate::submit::{Submissions, confirmed};
-use crate::{ConnectionFile, Error, Options, Orderer, Receipt, Start, Transactions};
+use crate::tls::expiry::ExpiringCertificate;
+use crate::{ConnectionFile, Error, Options, Orderer, Receipt, Start, Target, Transactions};
 
 /// A client for one channel, with failover between its orderers.
+///
+/// If the connection file has a genesis block, the client learns further orderers and their TLS CAs from the verified
+/// config. It also switches to renewed certificate files once the orderers accept them.
 ///
 /// Cheap to clone; clones share connections. Use it on one tokio runtime, from any number of tasks.
 #[derive(Clone, Debug)]
 pub struct Client {
-    channel: Arc<Channel>,
+    signer: EnvelopeSigner,
     stale_reads: StaleReads,
-    submissions: Arc<Submissions>,
+    submissions: Arc<Mutex<Arc<Submissions>>>,
 }
 
 impl Client {
@@ -37,6 +42,8 @@ impl Client {
 
     /// Creates a client from a parsed connection file, with custom limits.
     pub fn new(file: &ConnectionFile, options: Options) -> Result<Self, Error> {
+        let discovery = Arc::new(Discovery::new(file.clone()));
+        let certificate_files = discovery.read_certificates();
         let (targets, signer) = (file.targets()?, file.signer()?);
         let channel = Arc::new(Channel {
             group: BroadcastGroup::new(targets.clone()).stating_heights([signer.clone()]),
@@ -44,16 +51,89 @@ impl Client {
             signer,
             genesis: file.genesis.as_deref().map(read_genesis).transpose()?,
             options,
-            learned: ChannelCache::default(),
+            learned: Arc::default(),
             acknowledged: watch::Sender::default(),
             preferred: AtomicUsize::new(0),
-            last_error: std::sync::Mutex::default(),
+            last_error: Mutex::default(),
+            discovery,
+            certificate_files,
+            successor: watch::Sender::default(),
         });
         Ok(Self {
-            submissions: Arc::new(Submissions::new(channel.clone())),
-            channel,
+            signer: channel.signer.clone(),
+            submissions: Arc::new(Mutex::new(Arc::new(Submissions::new(channel)))),
             stale_reads: StaleReads::Allowed,
         })
+    }
+
+    /// Makes this client and its clones use only the orderers in the connection file. Call it before the first request.
+    #[must_use]
+    pub fn listed_orderers_only(self) -> Self {
+        self.current()
+            .channel
+            .discovery
+            .is_pinned
+            .store(true, Ordering::Relaxed);
+        self
+    }
+
+    fn current(&self) -> Arc<Submissions> {
+        let mut current = self.submissions.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(next) = current.channel.replacement() {
+            *current = Arc::new(Submissions::new(next));
+        }
+        Arc::clone(&current)
+    }
+
+    async fn discovered(&self) -> Arc<Submissions> {
+        self.current().channel.discover().await;
+        self.current()
+    }
+
+    async fn channel(&self) -> Arc<Channel> {
+        Arc::clone(&self.discovered().await.channel)
+    }
+
+    /// Returns the listed and the learned orderers with their TLS settings, for use with the lower-level modules.
+    pub async fn targets(&self) -> Vec<Target> {
+        self.channel().await.targets.clone()
+    }
+
+    /// Returns the number of the newest config block, or `None` if it cannot be verified. Not part of the API.
+    #[doc(hidden)]
+    pub async fn verified_config(&self) -> Result<Option<u64>, Error> {
+        Ok(self
+            .channel()
+            .await
+            .verified_config()
+            .await?
+            .map(|number| number.0))
+    }
+
+    /// Like [`blocks`](Self::blocks), but verifies only BFT blocks. Not part of the API.
+    #[doc(hidden)]
+    pub async fn unverified_blocks(&self, first: u64) -> Result<Blocks, Error> {
+        let first = FirstBlock::Unverified(BlockNumber(first));
+        Blocks::open(self.channel().await, first, self.stale_reads).await
+    }
+
+    /// Lists the certificate of [`signer`](Self::signer), and the TLS certificates in use. Not part of the API.
+    #[doc(hidden)]
+    pub fn certificates(&self) -> Vec<ExpiringCertificate> {
+        let current = self.current();
+        let file = &current.channel.discovery.file;
+        let mut all = Vec::from_iter(file.identity.describe(self.signer.certificate()));
+        if let Some(tls) = &current.channel.targets[0].tls {
+            all.extend(file.tls.iter().flat_map(|files| files.describe(tls)));
+        }
+        all
+    }
+
+    /// Whether the MSP folder has a different certificate than [`signer`](Self::signer). Not part of the API.
+    #[doc(hidden)]
+    pub fn is_signer_outdated(&self) -> bool {
+        let on_disk = self.current().channel.discovery.file.identity.certificate();
+        on_disk.is_some_and(|on_disk| on_disk.der() != self.signer.certificate().der())
     }
 
     /// Reads only from orderers that are currently ordering the channel, and waits while there are none. Use this if
@@ -75,7 +155,13 @@ impl Client {
     ///
     /// Concurrent calls share a stream. Dropping the future does not cancel the transaction, which may still be committed.
     pub async fn submit(&self, data: impl Into<Bytes>) -> Result<Receipt, Error> {
-        self.submissions.submit(data.into()).await
+        let (data, submissions) = (data.into(), self.discovered().await);
+        match submissions.submit(data.clone()).await {
+            Err(Error::Refused { .. }) if Box::pin(submissions.channel.await_renewal()).await => {
+                Box::pin(self.current().submit(data)).await
+            }
+            outcome => outcome,
+        }
     }
 
     /// Like [`submit`](Self::submit) for a signed envelope, without the fallback: returns false if the orderers lack
@@ -90,7 +176,8 @@ impl Client {
             TxId::compute(&header.nonce, &header.creator)
         };
         let position = self
-            .submissions
+            .discovered()
+            .await
             .submit_idempotent(tx_id, |_| Ok(envelope.clone()))
             .await?;
         Ok(position.is_some())
@@ -99,13 +186,16 @@ impl Client {
     /// Submits a transaction, and returns as soon as an orderer has accepted it. The transaction may be lost if that
     /// orderer crashes. It is sent only once; returns [`Error::Unknown`] if the outcome is unknown.
     pub async fn send(&self, data: impl Into<Bytes>) -> Result<TxId, Error> {
-        self.submissions.send(data.into()).await
+        self.discovered().await.send(data.into()).await
     }
 
     /// Submits a prebuilt envelope. The caller must check whether the envelope was committed, and resend it if
     /// necessary.
     pub async fn send_envelope(&self, envelope: &SignedEnvelope) -> Result<(), Error> {
-        self.submissions.send_envelope(envelope, Arc::default()).await
+        self.discovered()
+            .await
+            .send_envelope(envelope, Arc::default())
+            .await
     }
 
     /// Like [`send_envelope`](Self::send_envelope), for callers that may cancel the call. `may_be_ordered` indicates at
@@ -116,14 +206,14 @@ impl Client {
         may_be_ordered: &Arc<AtomicBool>,
     ) -> Result<(), Error> {
         let noted = Arc::clone(may_be_ordered);
-        self.submissions.send_envelope(envelope, noted).await
+        self.discovered().await.send_envelope(envelope, noted).await
     }
 
     /// Returns the number of consenters of a BFT channel. On such a channel, each envelope should be sent to all
     /// orderers through a [`BroadcastGroup`], as this client does. Returns `None` for other channels, or if no orderer
     /// responds.
     pub async fn bft_consenters(&self) -> Option<usize> {
-        match self.channel.consensus().await {
+        match self.channel().await.consensus().await {
             Some(Consensus::Bft { consenters }) => Some(consenters),
             Some(Consensus::CrashTolerant) | None => None,
         }
@@ -137,7 +227,7 @@ impl Client {
         &self,
         options: BroadcastOptions,
     ) -> Result<Option<(BroadcastSender, BroadcastAnswers)>, Error> {
-        let channel = &self.channel;
+        let channel = &self.channel().await;
         let is_committed = options.acknowledge == Some(Acknowledge::Committed);
         let consenters = match channel.certain_consensus().await {
             Ok(Consensus::Bft { consenters }) => consenters,
@@ -156,52 +246,53 @@ impl Client {
     /// Returns the channel height reported by one orderer. On a BFT channel, returns a height that a correct orderer
     /// has reached.
     pub async fn height(&self) -> Result<u64, Error> {
+        let channel = self.channel().await;
         let mut trust = None;
         if let Some(consenters) = self.bft_consenters().await {
-            let trust = trust.insert(self.channel.trust().await?);
-            if let Some(height) = self.channel.honest_height(consenters, trust).await {
+            let trust = trust.insert(channel.trust().await?);
+            if let Some(height) = channel.honest_height(consenters, trust).await {
                 return Ok(height);
             }
         }
-        let mut rotation = Rotation::new(&self.channel, self.stale_reads);
+        let mut rotation = Rotation::new(&channel, self.stale_reads);
         loop {
             let (node, best_effort) = (rotation.node(), rotation.best_effort());
-            match self.channel.height(node, best_effort, trust.as_ref()).await {
+            match channel.height(node, best_effort, trust.as_ref()).await {
                 Ok(height) => return Ok(height),
-                Err(error) => rotation.failed(&self.channel, error).await?,
+                Err(error) => rotation.failed(&channel, error).await?,
             }
         }
     }
 
-    /// Returns the orderers listed in the connection file.
+    /// Returns the orderers that the client currently uses. Before its first request, these are the listed ones.
     pub fn orderers(&self) -> Vec<Orderer> {
-        Orderer::all(&self.channel)
+        Orderer::all(&self.current().channel)
     }
 
     /// Switches [`send`](Self::send) and [`send_envelope`](Self::send_envelope) to the next orderer. Use this if
     /// envelopes were accepted but do not appear in a block. Has no effect on a BFT channel, where all orderers receive
     /// them.
     pub fn change_orderer(&self) {
-        self.submissions.change_orderer();
+        self.current().change_orderer();
     }
 
-    /// Returns the signer for the connection file's identity.
+    /// Returns the signer for the connection file's identity, as loaded when the client was created.
     pub fn signer(&self) -> &EnvelopeSigner {
-        &self.channel.signer
+        &self.signer
     }
 
     /// Follows the channel's transactions, beginning at `start`. Switches to another orderer when the current orderer
     /// fails or stalls. If the current orderer is not ordering the channel, switches to an active orderer as soon as
     /// one is available.
     pub async fn follow(&self, start: Start) -> Result<Transactions, Error> {
-        Transactions::open(self.channel.clone(), start, self.stale_reads).await
+        Transactions::open(self.channel().await, start, self.stale_reads).await
     }
 
     /// Like [`follow`](Self::follow), but yields whole blocks, including config blocks, starting at block `first`. The
     /// preceding block must exist.
     pub async fn blocks(&self, first: u64) -> Result<Blocks, Error> {
         let first = FirstBlock::Number(BlockNumber(first));
-        Blocks::open(self.channel.clone(), first, self.stale_reads).await
+        Blocks::open(self.channel().await, first, self.stale_reads).await
     }
 
     /// Fetches a proof of the transaction at a position, which anyone can [verify](crate::proof::verify) offline. Check
@@ -209,14 +300,14 @@ impl Client {
     ///
     /// Tries each orderer once. On a BFT channel, more than f members must respond.
     pub async fn proof(&self, block: u64, index: usize) -> Result<crate::proof::Proof, Error> {
-        Ok(Box::pin(self.channel.proof(block, index)).await?)
+        Ok(Box::pin(self.channel().await.proof(block, index)).await?)
     }
 
     /// Like [`blocks`](Self::blocks) on a BFT channel, where no single orderer can forge the result; returns `None` for
     /// other consensus types. Intended for programs that otherwise read from a single orderer, which cannot be trusted
     /// under BFT.
     pub async fn bft_blocks(&self, first: u64) -> Result<Option<Blocks>, Error> {
-        match self.channel.certain_consensus().await? {
+        match self.channel().await.certain_consensus().await? {
             Consensus::Bft { .. } => self.blocks(first).await.map(Some),
             Consensus::CrashTolerant => Ok(None),
         }

@@ -1,7 +1,7 @@
 //! The orderers of a channel, and how requests choose among them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use configtx::chain_verify::ChainError;
@@ -16,6 +16,7 @@ use crate::consensus::{ChannelCache, Trust};
 use crate::deliver::{
     BlockReader, DeliverError, DeliverService, DeliverStream, Position, Resume, Seek, explanation,
 };
+use crate::discovery::Discovery;
 use crate::envelope::EnvelopeSigner;
 use crate::history::HistoryError;
 use crate::{Backoff, Error, Options};
@@ -26,7 +27,7 @@ const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration
 /// The addresses, identity and options used to access a channel.
 #[derive(Debug)]
 pub(crate) struct Channel {
-    /// The orderers, in the order in which the connection file lists them. Never empty.
+    /// The orderers, beginning with those of the connection file. Never empty.
     pub(crate) targets: Vec<Target>,
     /// The same orderers, for broadcast streams to all of them.
     pub(crate) group: BroadcastGroup,
@@ -34,13 +35,17 @@ pub(crate) struct Channel {
     /// The genesis block specified in the connection file.
     pub(crate) genesis: Option<SealedBlock>,
     pub(crate) options: Options,
-    pub(crate) learned: ChannelCache,
+    pub(crate) learned: Arc<ChannelCache>,
     /// Changes when a quorum of a BFT channel has acknowledged an envelope.
     pub(crate) acknowledged: watch::Sender<()>,
     /// The orderer that most recently succeeded.
     pub(crate) preferred: AtomicUsize,
     /// The most recent error from any orderer.
     pub(crate) last_error: Mutex<String>,
+    pub(crate) discovery: Arc<Discovery>,
+    /// The contents of the certificate files when `signer` and `targets` were loaded.
+    pub(crate) certificate_files: Vec<Vec<u8>>,
+    pub(crate) successor: watch::Sender<Option<Arc<Self>>>,
 }
 
 /// An error from a request to one orderer.

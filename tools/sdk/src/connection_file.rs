@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use configtx::identity::SigningIdentity;
+use configtx::identity::{Certificate, SigningIdentity};
 use protos::ChannelId;
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,7 @@ use crate::envelope::EnvelopeSigner;
 use crate::msp_folder::{self, MspFolderError};
 #[cfg(feature = "admin")]
 use crate::participation::{AdminClient, AdminError};
+use crate::tls::expiry::{ExpiringCertificate, Role};
 use crate::tls::{ClientCertificate, ClientTls, TlsError};
 
 /// Addresses, identities and TLS files for a channel.
@@ -270,6 +271,18 @@ impl ConnectionFile {
         self.orderers.iter().map(target).collect()
     }
 
+    /// Lists the readable certificates that the file refers to. Not part of the API.
+    #[doc(hidden)]
+    pub fn certificates(&self) -> Vec<ExpiringCertificate> {
+        let identities = std::iter::once(&self.identity).chain(&self.identities);
+        let identities = identities.filter_map(|files| files.describe(&files.certificate()?));
+        let tls = [&self.tls, &self.admin_tls, &self.operations_tls]
+            .into_iter()
+            .flatten();
+        let tls = tls.filter_map(|files| Some(files.describe(&files.load().ok()?)));
+        identities.chain(tls.flatten()).collect()
+    }
+
     /// Returns a client for each orderer with an admin address. Fails if there are none.
     #[cfg(feature = "admin")]
     pub fn admins(&self) -> Result<Vec<AdminClient>, ConnectionFileError> {
@@ -290,6 +303,20 @@ fn load_tls(files: Option<&TlsFiles>) -> Result<Option<ClientTls>, ConnectionFil
 }
 
 impl IdentityFiles {
+    /// Reads only the certificate, which needs no HSM.
+    pub(crate) fn certificate(&self) -> Option<Certificate> {
+        let pem = msp_folder::first_certificate(&self.msp.join("signcerts")).ok()?;
+        Certificate::from_pem(pem.as_bytes()).ok()
+    }
+
+    pub(crate) fn describe(&self, loaded: &Certificate) -> Option<ExpiringCertificate> {
+        ExpiringCertificate::from_der(
+            Role::Enrollment,
+            format!("in {}", self.msp.display()),
+            loaded.der(),
+        )
+    }
+
     /// Reads the identity.
     pub fn load(&self) -> Result<SigningIdentity, ConnectionFileError> {
         match ConnectionProfile::read(&self.msp) {
@@ -300,6 +327,10 @@ impl IdentityFiles {
 }
 
 impl TlsFiles {
+    pub(crate) fn describe(&self, loaded: &ClientTls) -> Vec<ExpiringCertificate> {
+        loaded.certificates(&self.ca, self.certificate.as_ref().unwrap_or(&self.ca))
+    }
+
     /// Reads the certificates and keys.
     pub fn load(&self) -> Result<ClientTls, ConnectionFileError> {
         let read = |path: &Path| fs::read(path).map_err(io_error(path));

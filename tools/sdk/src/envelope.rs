@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::{KeyAlgorithm, SignError, SigningIdentity};
+use configtx::identity::{Certificate, KeyAlgorithm, SignError, SigningIdentity};
 use prost::Message as _;
 use protos::wire::common::{ChannelHeader, Envelope, Header, HeaderType, Payload, SignatureHeader};
 use protos::{ChannelId, TxId};
@@ -57,6 +57,10 @@ impl EnvelopeSigner {
     /// Returns the serialized identity, as used in signature headers.
     pub fn creator(&self) -> &Bytes {
         self.identity.serialized()
+    }
+
+    pub(crate) fn certificate(&self) -> &Certificate {
+        self.identity.certificate()
     }
 
     /// Algorithm of the signing key.

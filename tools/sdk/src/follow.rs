@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::msp::SerializedIdentity;
-use protos::{BlockNumber, SealedBlock, TxId, block};
+use protos::{BlockNumber, ChannelId, SealedBlock, TxId, block};
 
 use crate::Error;
 use crate::blocks::{Blocks, FirstBlock};
@@ -56,7 +56,7 @@ pub struct Transaction {
 /// A stream that yields each of a channel's transactions exactly once, in order.
 #[derive(Debug)]
 pub struct Transactions {
-    channel: Arc<Channel>,
+    channel: ChannelId,
     blocks: Blocks,
     cursor: Option<Cursor>,
     /// The current block; `entries` holds its remaining entries.
@@ -88,7 +88,7 @@ impl Transactions {
         };
         Ok(Self {
             blocks: Blocks::open(channel.clone(), first, stale_reads).await?,
-            channel,
+            channel: channel.signer.channel().clone(),
             cursor,
             block: None,
             entries: Vec::new().into_iter(),
@@ -139,9 +139,7 @@ impl Transactions {
             });
         };
         match (&self.block, self.last) {
-            (Some(block), Some(index)) => {
-                cursor.save(CursorPosition::new(self.channel.signer.channel(), block, index))
-            }
+            (Some(block), Some(index)) => cursor.save(CursorPosition::new(&self.channel, block, index)),
             _ => Ok(()),
         }
     }

@@ -17,8 +17,9 @@
 //! # }
 //! ```
 //!
-//! [`Client`] fails over between all orderers in the connection file, submits each transaction once, and follows
-//! without gaps. The underlying modules can also be used directly, against a single orderer:
+//! [`Client`] fails over between the orderers in the connection file and in the verified config, submits each
+//! transaction once, and follows without gaps.
+//! The underlying modules can also be used directly, against a single orderer:
 //!
 //! | module | contents |
 //! |---|---|
@@ -56,6 +57,7 @@ pub mod connection_profile;
 mod consensus;
 mod cursor;
 pub mod deliver;
+mod discovery;
 pub mod envelope;
 mod error;
 #[cfg(test)]

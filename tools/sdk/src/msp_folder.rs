@@ -109,7 +109,7 @@ fn in_token(_: &Path, _: &str, _: Certificate) -> io::Result<SigningIdentity> {
 }
 
 /// Reads the first certificate in `folder`, ignoring other files.
-fn first_certificate(folder: &Path) -> Result<String, MspFolderError> {
+pub(crate) fn first_certificate(folder: &Path) -> Result<String, MspFolderError> {
     for path in files(folder)? {
         let file = fs::read(&path).map_err(|source| MspFolderError::Read { path, source })?;
         if let Some(text) = Certificate::pem_text(&file) {

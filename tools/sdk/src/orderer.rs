@@ -7,7 +7,7 @@ use crate::Error;
 use crate::channel::Channel;
 use crate::connection::{Address, Connection};
 
-/// An orderer listed in a [`Client`](crate::Client)'s connection file.
+/// An orderer that a [`Client`](crate::Client) uses.
 #[derive(Clone, Debug)]
 pub struct Orderer {
     channel: Arc<Channel>,
@@ -16,7 +16,7 @@ pub struct Orderer {
 }
 
 impl Orderer {
-    /// Returns the orderers in the order in which the connection file lists them, skipping duplicate addresses.
+    /// Returns the orderers, skipping duplicate addresses.
     pub(crate) fn all(channel: &Arc<Channel>) -> Vec<Self> {
         let orderer = |node| Self {
             channel: Arc::clone(channel),
@@ -26,7 +26,7 @@ impl Orderer {
         channel.distinct_nodes().map(orderer).collect()
     }
 
-    /// Returns the orderer's address in the connection file.
+    /// Returns the orderer's address.
     pub fn address(&self) -> &Address {
         &self.channel.targets[self.node].address
     }
@@ -34,6 +34,10 @@ impl Orderer {
     /// Returns the unverified height that this orderer reports. Fails while the orderer is not ordering the channel.
     /// The connection is reused until a call fails.
     pub async fn height(&mut self) -> Result<u64, Error> {
+        self.channel.discover().await;
+        if let Some(current) = self.replacement() {
+            *self = current;
+        }
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.channel.connect(self.node).await?,
@@ -45,6 +49,14 @@ impl Orderer {
 
     /// Makes the client's next requests and streams start with this orderer.
     pub fn prefer(&self) {
-        self.channel.preferred.store(self.node, Ordering::Relaxed);
+        let current = self.replacement();
+        let Self { channel, node, .. } = current.as_ref().unwrap_or(self);
+        channel.preferred.store(*node, Ordering::Relaxed);
+    }
+
+    /// Returns this orderer with the client's newer certificates, if it has any.
+    fn replacement(&self) -> Option<Self> {
+        let mut all = Self::all(&self.channel.replacement()?).into_iter();
+        all.find(|other| other.address() == self.address())
     }
 }

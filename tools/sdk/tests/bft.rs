@@ -276,7 +276,9 @@ async fn member_that_hides_the_migration_cannot_forge_blocks() {
     members.serve(&members.raft.clone().with_data(9, "forged").blocks, &real);
     for (listed, has_genesis) in [(4, true), (4, false), (3, true), (2, true)] {
         for first in [0, 2, 5, 7] {
-            let client = members.client(listed, has_genesis, LONG_TIMEOUT);
+            let client = members
+                .client(listed, has_genesis, LONG_TIMEOUT)
+                .listed_orderers_only();
             assert_delivers(&client, &real[first..]).await;
             assert_eq!(client.bft_consenters().await, Some(4));
         }
@@ -299,7 +301,12 @@ async fn member_that_shows_the_migration_cannot_forge_earlier_blocks() {
         }
     }
     members.serve(&[&forged[..], &real[forged.len()..]].concat(), &real);
-    let mut blocks = members.client(1, true, LONG_TIMEOUT).blocks(1).await.unwrap();
+    let mut blocks = members
+        .client(1, true, LONG_TIMEOUT)
+        .listed_orderers_only()
+        .blocks(1)
+        .await
+        .unwrap();
     assert!(matches!(blocks.next().await, Err(Error::Untrusted { .. })));
 }
 
@@ -335,7 +342,11 @@ async fn raft_is_read_with_a_minority_down_or_one_node_listed() {
     let raft = members.raft.clone().with_data(3, "real").blocks;
     members.serve(&raft, &raft);
     for listed in 1..=4 {
-        assert_delivers(&members.client(listed, true, LONG_TIMEOUT), &raft).await;
+        assert_delivers(
+            &members.client(listed, true, LONG_TIMEOUT).listed_orderers_only(),
+            &raft,
+        )
+        .await;
     }
 }
 
@@ -351,7 +362,7 @@ async fn client_never_reverts_from_bft_to_raft() {
     let members = Members::start(&[Faults::default(); 4]).await;
     let real = members.migrated().blocks;
     members.serve(&real, &real);
-    let client = members.client(1, true, LONG_TIMEOUT);
+    let client = members.client(1, true, LONG_TIMEOUT).listed_orderers_only();
     assert_eq!(client.bft_consenters().await, Some(4));
     members.serve(&members.raft.clone().with_data(9, "forged").blocks, &real);
     outlive_cached_config().await;
@@ -395,7 +406,7 @@ async fn commit_with_one_listed_member_waits_for_block() {
     let members = Members::start(&[losing(); 4]).await;
     let mut chain = members.migrated();
     members.serve(&chain.blocks, &chain.blocks);
-    let client = members.client(1, true, LONG_TIMEOUT);
+    let client = members.client(1, true, LONG_TIMEOUT).listed_orderers_only();
     let (sender, mut responses) = client.bft_broadcast(COMMITTED).await.unwrap().unwrap();
     let envelope = client.signer().transaction("an order".into()).bytes;
     sender.send(envelope.clone()).await.unwrap();
@@ -463,7 +474,7 @@ async fn height_is_verified_when_too_few_members_respond() {
         let members = Members::start(&[Faults::default(), Faults::default(), last, last]).await;
         let real = members.migrated().blocks;
         members.serve(&real, &real);
-        let client = members.client(listed, true, LONG_TIMEOUT);
+        let client = members.client(listed, true, LONG_TIMEOUT).listed_orderers_only();
         assert_eq!(client.bft_consenters().await, Some(4));
         let mut forged = members.migrated().with_data(1, "forged").blocks;
         forged[real.len()] = with_two_signatures(&forged[real.len()]);
@@ -512,7 +523,11 @@ async fn blocks_of_a_raft_channel_are_not_delivered() {
     let members = Members::start(&[Faults::default(); 4]).await;
     let real = members.serve_foreign(&members.foreign().with_merged_raft_signatures());
     assert_delivers(&members.client(4, true, LONG_TIMEOUT), &real[8..]).await;
-    let alone = members.client(1, true, LONG_TIMEOUT).blocks(8).await;
+    let alone = members
+        .client(1, true, LONG_TIMEOUT)
+        .listed_orderers_only()
+        .blocks(8)
+        .await;
     assert!(matches!(alone, Err(Error::Untrusted { .. })), "{alone:?}");
 }
 
@@ -521,9 +536,18 @@ async fn content_and_signatures_do_not_prove_a_block_after_a_gap() {
     let members = Members::start(&[Faults::default(); 4]).await;
     let real = members.serve_foreign(&members.foreign().blocks);
     for listed in 2..=4 {
-        assert_delivers(&members.client(listed, true, LONG_TIMEOUT), &real[8..]).await;
+        assert_delivers(
+            &members.client(listed, true, LONG_TIMEOUT).listed_orderers_only(),
+            &real[8..],
+        )
+        .await;
         assert_eq!(
-            members.client(listed, true, LONG_TIMEOUT).height().await.unwrap(),
+            members
+                .client(listed, true, LONG_TIMEOUT)
+                .listed_orderers_only()
+                .height()
+                .await
+                .unwrap(),
             10
         );
     }
@@ -542,7 +566,7 @@ async fn foreign_block_is_no_receipt() {
     let members = Members::start(&[losing(); 4]).await;
     let mut foreign = members.foreign();
     members.serve_foreign(&foreign.blocks);
-    let client = members.client(2, true, LONG_TIMEOUT);
+    let client = members.client(2, true, LONG_TIMEOUT).listed_orderers_only();
     let (sender, mut responses) = client.bft_broadcast(COMMITTED).await.unwrap().unwrap();
     let envelope = client.signer().transaction("an order".into()).bytes;
     sender.send(envelope.clone()).await.unwrap();
@@ -602,6 +626,7 @@ async fn invalid_raft_block_is_read_from_another_node() {
     for first in [2, 3] {
         let mut blocks = members
             .client(3, true, LONG_TIMEOUT)
+            .listed_orderers_only()
             .blocks(first as u64)
             .await
             .unwrap();
@@ -635,4 +660,20 @@ async fn raft_reader_stops_at_a_fork_instead_of_failing_over() {
             assert!(error.contains("(a fork): block 2"), "{error}");
         }
     }
+}
+
+#[tokio::test]
+async fn client_with_one_listed_member_learns_the_others() {
+    let members = Members::start(&[Faults::default(); 4]).await;
+    let real = members.migrated().blocks;
+    members.serve(&real, &real);
+    let client = members.client(1, true, LONG_TIMEOUT);
+    let learned = async {
+        while client.targets().await.len() < 4 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(Duration::from_mins(1), learned).await.unwrap();
+    members.serve(&members.raft.clone().with_data(9, "forged").blocks, &real);
+    assert_delivers(&client, &real).await;
 }

@@ -38,6 +38,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) enum FirstBlock {
     /// The given block. The preceding block must exist.
     Number(BlockNumber),
+    /// The same, but the caller verifies the blocks unless the channel uses BFT.
+    Unverified(BlockNumber),
     /// The block that contains this cursor position.
     Cursor(CursorPosition),
     /// The next new block.
@@ -56,12 +58,15 @@ pub struct Blocks {
 impl Blocks {
     /// Finds an orderer that has the first block, and prepares the verification.
     pub(crate) async fn open(
-        channel: Arc<Channel>,
+        mut channel: Arc<Channel>,
         first: FirstBlock,
         stale_reads: StaleReads,
     ) -> Result<Self, Error> {
         let mut rotation = Rotation::new(&channel, stale_reads);
         let (connection, next, trust, check) = loop {
+            if let Some(next) = channel.replacement() {
+                (rotation, channel) = (Rotation::new(&next, stale_reads), next);
+            }
             match begin(&channel, &rotation, &first).await {
                 Ok(started) => break started,
                 Err(error) => rotation.failed(&channel, error).await?,
@@ -74,7 +79,7 @@ impl Blocks {
         let reader = Reader {
             position: match first {
                 FirstBlock::Cursor(position) => Some(position),
-                FirstBlock::Number(_) | FirstBlock::Next => None,
+                FirstBlock::Number(_) | FirstBlock::Unverified(_) | FirstBlock::Next => None,
             },
             channel: channel.clone(),
             rotation,
@@ -90,7 +95,7 @@ impl Blocks {
         };
         let (sender, ahead) = mpsc::channel(AHEAD_MAX);
         let mut task = JoinSet::new();
-        task.spawn(reader.run(sender));
+        task.spawn(reader.run(sender, stale_reads));
         Ok(Self {
             ahead,
             channel,
@@ -105,7 +110,11 @@ impl Blocks {
     /// While no orderer is ordering the channel, returns the existing blocks first, and then [`Error::Unavailable`]
     /// each time [`Options::patience`](crate::Options::patience) elapses.
     pub async fn next(&mut self) -> Result<Option<SealedBlock>, Error> {
-        self.ahead.recv().await.transpose()
+        let next = self.ahead.recv().await;
+        if let Some(channel) = self.channel.replacement() {
+            self.channel = channel;
+        }
+        next.transpose()
     }
 
     /// The orderer that the client used last.
@@ -127,7 +136,7 @@ async fn begin(
 ) -> Result<(Connection, BlockNumber, Trust, Option<BlockVerifier>), NodeError> {
     let connection = channel.connect(rotation.node()).await?;
     let number = match first {
-        FirstBlock::Number(number) => *number,
+        FirstBlock::Number(number) | FirstBlock::Unverified(number) => *number,
         FirstBlock::Cursor(position) => BlockNumber(position.block),
         FirstBlock::Next => {
             let newest = channel.newest(&connection, rotation.best_effort()).await?;
@@ -135,6 +144,9 @@ async fn begin(
         }
     };
     let trust = channel.trust().await?;
+    if matches!(first, FirstBlock::Unverified(_)) && !trust.is_bft() {
+        return Ok((connection, number, trust, None));
+    }
     // Apply a timeout, because a Byzantine orderer can claim any height and a config in every block. A correct orderer
     // has only a few config blocks after the latest known config.
     let is_claimed = *first == FirstBlock::Next && trust.is_bft();
@@ -212,8 +224,13 @@ struct Reader {
 }
 
 impl Reader {
-    async fn run(mut self, blocks: mpsc::Sender<Result<SealedBlock, Error>>) {
+    async fn run(mut self, blocks: mpsc::Sender<Result<SealedBlock, Error>>, stale_reads: StaleReads) {
         loop {
+            if let Some(next) = self.channel.replacement() {
+                self.leave();
+                self.connections = vec![None; next.targets.len()];
+                (self.rotation, self.channel) = (Rotation::new(&next, stale_reads), next);
+            }
             let next = match self.receive().await {
                 Ok(StreamEvent::Block(block)) => Ok(block),
                 Ok(StreamEvent::OtherSource) => continue,
@@ -241,6 +258,7 @@ impl Reader {
                     self.leave();
                     match self.rotation.failed(&self.channel, error).await {
                         Ok(()) => continue,
+                        Err(_) if self.channel.await_renewal().await => continue,
                         Err(error) => Err(error),
                     }
                 }

@@ -90,6 +90,27 @@ impl BlockSource {
         }
     }
 
+    /// Returns a source for other targets, which keeps the connections and the preference of the remaining addresses.
+    #[must_use]
+    pub fn with_targets(&self, targets: &[Target]) -> Self {
+        let mut next = Self::new(targets, self.signer.clone(), self.service);
+        if targets.len() == self.nodes.len() {
+            next.preferred = Arc::clone(&self.preferred);
+        }
+        for (node, target) in targets.iter().enumerate() {
+            if let Some(old) = self
+                .nodes_from(0)
+                .find(|old| *self.address(*old) == target.address)
+            {
+                next.cached(node).clone_from(&self.cached(old));
+                if old == self.preferred() {
+                    next.prefer(node);
+                }
+            }
+        }
+        next
+    }
+
     /// The channel.
     pub fn channel(&self) -> &ChannelId {
         self.signer.channel()

@@ -87,6 +87,14 @@ impl Address {
         }
     }
 
+    /// Compares addresses, ignoring the case of the host and treating `localhost` as 127.0.0.1.
+    pub fn is_same(&self, other: &Self) -> bool {
+        let is_local = |host: &str| host == "127.0.0.1" || host.eq_ignore_ascii_case("localhost");
+        self.port == other.port
+            && (self.host.eq_ignore_ascii_case(&other.host)
+                || (is_local(&self.host) && is_local(&other.host)))
+    }
+
     /// The TCP port.
     pub fn port(&self) -> u16 {
         self.port

@@ -51,6 +51,8 @@ pub(super) struct ChannelConfig {
     pub(super) consensus: Consensus,
     pub(super) batch_timeout: Duration,
     pub(super) trust: Trust,
+    /// `None` unless the config was verified.
+    pub(super) verified: Option<Arc<Bundle>>,
     /// Header hash of the block that migrates the channel to BFT, if a single signature is its only proof.
     pub(super) unlinked_migration: Option<Hash>,
 }
@@ -71,6 +73,7 @@ impl ChannelConfig {
             consensus,
             batch_timeout: orderer.map_or(Duration::ZERO, |orderer| orderer.batch_timeout),
             trust,
+            verified: None,
             unlinked_migration: None,
         }
     }
@@ -151,10 +154,13 @@ impl Channel {
         // `number` came from an unverified header, so use the number of the last verified config block instead.
         let number = passed.last_config.as_ref().and_then(ChainVerifier::tip);
         let number = number.map_or(BlockNumber::GENESIS, |(number, _)| number);
-        Ok(ChannelConfig::verified(number, genesis, &chain, passed))
+        Ok(ChannelConfig {
+            verified: chain.bundle().cloned(),
+            ..ChannelConfig::verified(number, genesis, &chain, passed)
+        })
     }
 
-    pub(super) fn verifier_after(&self, genesis: &SealedBlock) -> Result<ChainVerifier, NodeError> {
+    pub(crate) fn verifier_after(&self, genesis: &SealedBlock) -> Result<ChainVerifier, NodeError> {
         let mut chain = ChainVerifier::for_channel(Some(self.signer.channel().clone()));
         chain.check(genesis)?;
         Ok(chain)

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use configtx::bft;
+use configtx::{Bundle, bft};
 use protos::wire::common::HeaderType;
 use protos::{BlockNumber, SealedBlock};
 use tokio::sync::OnceCell;
@@ -79,6 +79,22 @@ impl Channel {
         if let Some(known) = known.as_ref().filter(|known| Instant::now() < known.expires) {
             return Ok(known.config.clone());
         }
+        self.fetch_config(known).await
+    }
+
+    /// Queries the orderers, and returns the latest config if it is verified. Other calls use the cache meanwhile.
+    pub(crate) async fn refresh_config(self: &Arc<Self>) -> Option<Arc<Bundle>> {
+        let known = self.cached().clone();
+        self.fetch_config(known).await.ok()?.verified
+    }
+
+    /// Returns the number of the latest config block, if the config is verified.
+    pub(crate) async fn verified_config(self: &Arc<Self>) -> Result<Option<BlockNumber>, NodeError> {
+        let config = self.config().await?;
+        Ok(config.verified.map(|_| config.number))
+    }
+
+    async fn fetch_config(self: &Arc<Self>, known: Option<CachedConfig>) -> Result<ChannelConfig, NodeError> {
         let surveyed = self.survey(known.as_ref().map(|known| &known.config)).await;
         let mut cached = self.cached();
         let bft = cached.as_ref().map(|cached| cached.config.clone());

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -43,6 +43,8 @@ pub(super) struct IdempotentSubmissions {
     /// Locked by the submission that requests the config or the height, so that others can use its results.
     query: AsyncMutex<()>,
     recent: Mutex<Recent>,
+    /// Continues stalled submissions with the channel's successor.
+    next: OnceLock<Box<Self>>,
 }
 
 #[derive(Debug)]
@@ -86,6 +88,7 @@ impl IdempotentSubmissions {
             window: Semaphore::new(channel.options.window()),
             query: AsyncMutex::default(),
             recent: Mutex::default(),
+            next: OnceLock::new(),
             channel,
         }
     }
@@ -101,7 +104,7 @@ impl IdempotentSubmissions {
         // One task may run thousands of submissions, and would poll them all again after each exhausted budget.
         let concluded = timeout(
             self.channel.options.patience,
-            unconstrained(self.conclude(&mut attempt, sign)),
+            unconstrained(self.conclude_or_move(&mut attempt, sign)),
         )
         .await;
         let reason = match concluded {
@@ -135,6 +138,30 @@ impl IdempotentSubmissions {
             });
         }
         Err(Error::Unavailable { reason })
+    }
+
+    /// Runs the attempt, and moves it to the channel's new orderers if it stalls.
+    async fn conclude_or_move(
+        &self,
+        attempt: &mut Option<Attempt>,
+        sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
+    ) -> Result<Conclusion, Error> {
+        let mut current = self;
+        loop {
+            let stalled = async move {
+                sleep(current.channel.options.connect).await;
+                current.channel.replaced().await
+            };
+            let channel = tokio::select! {
+                biased;
+                concluded = current.conclude(attempt, &sign) => return concluded,
+                channel = stalled => channel,
+            };
+            current = current.next.get_or_init(|| Box::new(Self::new(channel)));
+            if let Some(attempt) = attempt.as_mut() {
+                attempt.replace_orderers(current.orderers.len());
+            }
+        }
     }
 
     /// Runs the attempt, and once more with another header type if the channel turns out to use BFT.

@@ -51,7 +51,7 @@ pub struct Receipt {
 /// The streams and the block watcher that submissions share.
 #[derive(Debug)]
 pub(crate) struct Submissions {
-    channel: Arc<Channel>,
+    pub(crate) channel: Arc<Channel>,
     /// Created on first use, because its tasks need a runtime.
     idempotent: OnceLock<IdempotentSubmissions>,
     committed: Links,

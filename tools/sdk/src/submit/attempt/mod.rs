@@ -119,6 +119,16 @@ impl Attempt {
         }
     }
 
+    /// Prepares a [`restart`](Self::restart) with other orderers. Any of them may have an earlier copy.
+    pub(super) fn replace_orderers(&mut self, orderers: usize) {
+        self.is_disclosed |= self.count(|one| one.is_in_flight) > 0;
+        let state = OrdererState {
+            may_have_copy: self.has_live_copy(),
+            ..OrdererState::default()
+        };
+        self.orderers = vec![state; orderers];
+    }
+
     /// The response for a copy that was not sent.
     pub fn unreachable(reason: String) -> IdempotentResponse {
         IdempotentResponse::new(Disposition::Retry, Status::Unknown, reason)

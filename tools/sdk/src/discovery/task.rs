@@ -1,0 +1,240 @@
+//! The task that checks the config and the certificate files, and creates a channel's successors.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use configtx::Bundle;
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::endpoints::{Endpoint, Endpoints, Selection};
+use crate::broadcast::BroadcastGroup;
+use crate::channel::Channel;
+use crate::connection::{Address, Target};
+use crate::consensus::CONFIG_TTL;
+use crate::deliver::{BlockReader, DeliverService, Position, Seek};
+use crate::envelope::EnvelopeSigner;
+use crate::history::last_config;
+
+/// How often a client that is in use checks for changes. An idle client checks once in [`CONFIG_TTL`].
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest delay that a silent endpoint adds to the first call. Later rounds wait longer for it.
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs the task until the newest successor of `channel` is dropped. The result becomes true after the first round.
+pub(super) fn start(channel: &Arc<Channel>) -> watch::Receiver<bool> {
+    let (ready, is_ready) = watch::channel(channel.genesis.is_none());
+    let addresses: Vec<_> = channel
+        .targets
+        .iter()
+        .map(|target| target.address.clone())
+        .collect();
+    let task = Task {
+        newest: Arc::downgrade(channel),
+        listed: channel.targets.clone(),
+        config: channel.genesis_config(),
+        config_block: 0,
+        endpoints: addresses
+            .iter()
+            .map(|address| Endpoints::default().at(address))
+            .collect(),
+        selection: Selection::new(addresses),
+    };
+    tokio::spawn(task.run(ready));
+    is_ready
+}
+
+struct Task {
+    newest: Weak<Channel>,
+    /// The orderers of the connection file, with only its CAs.
+    listed: Vec<Target>,
+    /// The newest verified config, or `None` without a genesis block.
+    config: Option<Arc<Bundle>>,
+    config_block: u64,
+    selection: Selection,
+    /// The orderers of `newest`.
+    endpoints: Vec<Endpoint>,
+}
+
+impl Task {
+    async fn run(mut self, ready: watch::Sender<bool>) -> Option<()> {
+        if let Some(genesis) = &self.config {
+            self.selection.observe(&Endpoints::from_config(genesis));
+        }
+        let is_current = self.learn(FIRST_PROBE_TIMEOUT).await?;
+        if !is_current {
+            self.learn(FIRST_PROBE_TIMEOUT).await?;
+        }
+        ready.send_replace(true);
+        let mut learned_at = Instant::now();
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let channel = self.newest.upgrade()?;
+            let is_due = learned_at.elapsed() >= CONFIG_TTL;
+            if !channel.discovery.is_active.swap(false, Ordering::Relaxed) && !is_due {
+                continue;
+            }
+            let is_reloaded = self.reload(&channel).await.is_some();
+            if is_due
+                || is_reloaded
+                || (self.config.is_some() && has_new_config(&channel, self.config_block).await)
+            {
+                self.learn(channel.options.connect).await?;
+                learned_at = Instant::now();
+            }
+        }
+    }
+
+    /// Applies the newest config. Returns false if only an earlier config was available and has led to other orderers,
+    /// and `None` if the client was dropped.
+    async fn learn(&mut self, probe_timeout: Duration) -> Option<bool> {
+        let channel = self.newest.upgrade()?;
+        let Some(known) = &mut self.config else {
+            return Some(true);
+        };
+        let fetched = channel.refresh_config().await;
+        let is_current = fetched.is_some();
+        self.config_block = channel.known_config_block();
+        if let Some(fetched) = fetched.filter(|fetched| fetched.sequence() > known.sequence()) {
+            *known = fetched;
+        }
+        let config = Endpoints::from_config(known);
+        if !channel.discovery.is_pinned.load(Ordering::Relaxed) {
+            let time_limit = if is_current {
+                probe_timeout
+            } else {
+                channel.options.connect
+            };
+            self.select(&config, &channel.signer, time_limit).await;
+        }
+        let endpoints: Vec<_> = self
+            .selection
+            .used
+            .iter()
+            .map(|address| self.endpoint(&config, address))
+            .collect();
+        if endpoints == self.endpoints {
+            return Some(true);
+        }
+        self.endpoints = endpoints;
+        self.replace(
+            &channel,
+            channel.signer.clone(),
+            channel.certificate_files.clone(),
+        );
+        Some(is_current)
+    }
+
+    /// Omits the CAs for a plaintext client, so that they cause no successor.
+    fn endpoint(&self, config: &Endpoints, address: &Address) -> Endpoint {
+        let mut endpoint = config.at(address);
+        if self.listed[0].tls.is_none() {
+            endpoint.cas.clear();
+        }
+        endpoint
+    }
+
+    async fn select(&mut self, config: &Endpoints, signer: &EnvelopeSigner, time_limit: Duration) {
+        self.selection.observe(config);
+        let mut probes = Vec::new();
+        for address in self.selection.candidates(config) {
+            probes.push(probe(
+                target(&self.listed, &config.at(&address)),
+                signer.clone(),
+                time_limit,
+            ));
+        }
+        let responding: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
+        self.selection.update(config, &responding);
+    }
+
+    /// Switches to changed files once more than f orderers accept them. The files may be incomplete, or come from a CA
+    /// that the channel does not have yet.
+    async fn reload(&mut self, channel: &Channel) -> Option<()> {
+        let (file, contents) = (&channel.discovery.file, channel.discovery.read_certificates());
+        if contents == channel.certificate_files {
+            return None;
+        }
+        let (listed, signer) = (file.targets().ok()?, file.signer().ok()?);
+        let (mut probes, mut accepted) = (FuturesUnordered::new(), 0);
+        for endpoint in &self.endpoints {
+            probes.push(probe(
+                target(&listed, endpoint),
+                signer.clone(),
+                channel.options.connect,
+            ));
+        }
+        while accepted <= channel.faulty_max() {
+            accepted += usize::from(probes.next().await?.is_some());
+        }
+        self.listed = listed;
+        self.replace(channel, signer, contents);
+        Some(())
+    }
+
+    fn replace(&mut self, old: &Channel, signer: EnvelopeSigner, certificate_files: Vec<Vec<u8>>) {
+        let targets: Vec<_> = self
+            .endpoints
+            .iter()
+            .map(|endpoint| target(&self.listed, endpoint))
+            .collect();
+        let preferred = &old.targets[old.preferred.load(Ordering::Relaxed)].address;
+        let preferred = targets.iter().position(|target| target.address == *preferred);
+        let next = Arc::new(Channel {
+            group: BroadcastGroup::new(targets.clone()).stating_heights([signer.clone()]),
+            targets,
+            signer,
+            genesis: old.genesis.clone(),
+            options: old.options,
+            learned: Arc::clone(&old.learned),
+            acknowledged: old.acknowledged.clone(),
+            preferred: AtomicUsize::new(preferred.unwrap_or(0)),
+            last_error: Mutex::new(old.last_error()),
+            discovery: Arc::clone(&old.discovery),
+            certificate_files,
+            successor: watch::Sender::default(),
+        });
+        self.newest = Arc::downgrade(&next);
+        old.successor.send_replace(Some(next));
+    }
+}
+
+fn target(listed: &[Target], endpoint: &Endpoint) -> Target {
+    let tls = match listed.iter().find(|target| target.address == endpoint.address) {
+        Some(target) => target.tls.clone(),
+        None => listed[0]
+            .tls
+            .clone()
+            .map(crate::tls::ClientTls::without_server_name),
+    };
+    Target {
+        address: endpoint.address.clone(),
+        tls: tls.map(|tls| tls.also_trusting(&endpoint.cas)),
+    }
+}
+
+/// Returns the orderer's address if it serves the channel to `signer`.
+async fn probe(target: Target, signer: EnvelopeSigner, time_limit: Duration) -> Option<Address> {
+    let seek = Seek {
+        headers_only: true,
+        best_effort: true,
+        ..Seek::one(Position::Newest)
+    };
+    let connection = timeout(time_limit, target.connect()).await.ok()?.ok()?;
+    let reader = BlockReader::new(connection, signer, DeliverService::Orderer);
+    reader.one(seek, time_limit).await.ok().map(|_| target.address)
+}
+
+/// Asks one orderer, over a connection that stays open. The periodic survey finds a config that this orderer hides.
+async fn has_new_config(channel: &Channel, known: u64) -> bool {
+    let number = async {
+        let node = channel.preferred.load(Ordering::Relaxed);
+        let connection = channel.group.connection(node).await.ok()?;
+        last_config(&channel.newest(&connection, true).await.ok()?).ok()
+    };
+    matches!(timeout(POLL_INTERVAL, number).await, Ok(Some(number)) if number.0 > known)
+}
