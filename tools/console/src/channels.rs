@@ -97,7 +97,8 @@ impl Channels {
             orderer_tls,
             ..
         } = &*self.default;
-        let source = Source::new(&connection, source.service).map_err(|error| failed(&error))?;
+        let source =
+            Source::new(&connection, source.service, source.is_pinned).map_err(|error| failed(&error))?;
         source.choose(true).await.map_err(|error| failed(&error))?;
         Ok(App::new(source, nodes.clone(), orderer_tls.clone()))
     }

@@ -70,6 +70,8 @@ pub struct Options {
     pub connection: ConnectionFile,
     /// Whether to use the orderer or the peer Deliver service on these nodes.
     pub service: DeliverService,
+    /// Whether to ignore the orderers that only the channel config lists.
+    pub is_pinned: bool,
     /// The known operations and admin listeners of the orderers.
     pub nodes: Vec<NodeAccess>,
     /// TLS settings for inspecting the consenters' certificates.
@@ -124,6 +126,7 @@ impl Console {
         let Options {
             connection,
             service,
+            is_pinned,
             nodes,
             orderer_tls,
             listen,
@@ -134,7 +137,7 @@ impl Console {
         if tls.is_none() && !listen.is_loopback() {
             return Err(Error::NeedsTls { listen });
         }
-        let source = Source::new(&connection, service)?;
+        let source = Source::new(&connection, service, is_pinned)?;
         let acceptor = Acceptor::for_http(tls.as_ref(), HANDSHAKE_TIMEOUT)?;
         let bounds = Bounds {
             connections: CONNECTIONS_MAX,

@@ -14,6 +14,7 @@ use sdk::blocks::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, 
 use sdk::connection::ConnectError;
 use sdk::deliver::{BlockReader, DeliverService, Position, Seek};
 use sdk::proof::Proof;
+use sdk::tls::expiry::ExpiringCertificate;
 use sdk::{Client, ConnectionFile, Options};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
@@ -30,10 +31,15 @@ const FETCHES_MAX: usize = 3;
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for all nodes to report their newest block.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a page waits for the first verified config.
+const LEARN_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct Source {
-    nodes: BlockSource,
+    nodes: Mutex<BlockSource>,
+    channel: ChannelId,
+    /// Whether only the listed nodes may be used.
+    pub(crate) is_pinned: bool,
     pub(crate) service: DeliverService,
     /// The MSP id of the console's identity.
     pub(crate) msp_id: String,
@@ -84,15 +90,21 @@ impl From<SourceError> for Refusal {
 }
 
 impl Source {
-    pub(crate) fn new(file: &ConnectionFile, service: DeliverService) -> Result<Self, ConnectionFileError> {
+    pub(crate) fn new(
+        file: &ConnectionFile,
+        service: DeliverService,
+        is_pinned: bool,
+    ) -> Result<Self, ConnectionFileError> {
         let (targets, signer) = (file.targets()?, file.signer()?);
         Ok(Self {
-            client: Mutex::new(verifying_client(file, service)),
+            client: Mutex::new(verifying_client(file, service, is_pinned)),
             file: file.clone(),
             msp_id: Signer::from_serialized(signer.creator())
                 .msp_id
                 .unwrap_or_default(),
-            nodes: BlockSource::new(&targets, signer, service),
+            channel: signer.channel().clone(),
+            is_pinned,
+            nodes: Mutex::new(BlockSource::new(&targets, signer, service)),
             service,
             cache: Mutex::default(),
             fetches: Semaphore::new(FETCHES_MAX),
@@ -102,21 +114,41 @@ impl Source {
     /// Forgets the cached blocks and verified configs.
     pub(crate) fn reset(&self) {
         *self.cache.lock() = BlockCache::default();
-        *self.client.lock() = verifying_client(&self.file, self.service);
+        *self.client.lock() = verifying_client(&self.file, self.service, self.is_pinned);
     }
 
     pub(crate) fn channel(&self) -> &ChannelId {
-        self.nodes.channel()
+        &self.channel
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
-        let address = |node| self.nodes.address(node).to_string();
-        self.nodes.nodes_from(0).map(address).collect()
+        addresses(&self.nodes())
+    }
+
+    fn nodes(&self) -> BlockSource {
+        self.nodes.lock().clone()
+    }
+
+    /// Switches to the orderers and TLS CAs that the client has learned from the verified config.
+    async fn learn(&self) -> Option<BlockSource> {
+        let client = self.client.lock().clone()?;
+        let targets = timeout(LEARN_TIMEOUT, client.targets()).await.ok()?;
+        let mut nodes = self.nodes.lock();
+        *nodes = nodes.with_targets(&targets);
+        Some(nodes.clone())
+    }
+
+    pub(crate) fn certificates(&self) -> Vec<ExpiringCertificate> {
+        self.client
+            .lock()
+            .as_ref()
+            .map_or_else(|| self.file.certificates(), Client::certificates)
     }
 
     /// Reads from the node that was [chosen](Self::choose).
     pub(crate) async fn reader(&self) -> Result<BlockReader, ConnectError> {
-        self.nodes.reader(self.nodes.preferred()).await
+        let nodes = self.nodes();
+        nodes.reader(nodes.preferred()).await
     }
 
     pub(crate) async fn block(&self, number: u64) -> Result<SealedBlock, SourceError> {
@@ -221,14 +253,17 @@ impl Source {
             block: BLOCK_TIMEOUT,
             retry: Duration::ZERO,
         };
-        self.nodes.stream(seek, timeouts)
+        self.nodes().stream(seek, timeouts)
     }
 
     fn error(&self, number: u64, errors: &ReadErrors) -> SourceError {
+        let names = self.addresses();
+        // The list may have changed since the request.
+        let name = |node: usize| names.get(node).cloned().unwrap_or_default();
         let texts = errors.iter().map(|(node, error)| match error {
             ReadError::Connect(error) => error.to_string(),
-            ReadError::Deliver(_) if error.is_not_found() => self.nodes.address(*node).to_string(),
-            ReadError::Deliver(error) => format!("{}: {error}", self.nodes.address(*node)),
+            ReadError::Deliver(_) if error.is_not_found() => name(*node),
+            ReadError::Deliver(error) => format!("{}: {error}", name(*node)),
         });
         let nodes = texts.collect::<Vec<_>>().join("; ");
         if errors.iter().any(|(_, error)| error.is_not_found()) {
@@ -238,31 +273,47 @@ impl Source {
         }
     }
 
-    /// Returns the heights of all nodes, in the configured order.
-    pub(crate) async fn survey(&self) -> Vec<Result<Tip, String>> {
+    /// Returns the addresses and heights of all nodes.
+    pub(crate) async fn survey(&self) -> (Vec<String>, Vec<Result<Tip, String>>) {
+        let nodes = &self.learn().await.unwrap_or_else(|| self.nodes());
         let ask = |node| async move {
-            let tip = timeout(SURVEY_TIMEOUT, self.nodes.tip(node)).await;
+            let tip = timeout(SURVEY_TIMEOUT, nodes.tip(node)).await;
             let tip = tip.map_err(|_| format!("no response within {} s", SURVEY_TIMEOUT.as_secs()))?;
             tip.map_err(|error| error.to_string())
         };
-        join_all(self.nodes.nodes_from(0).map(ask)).await
+        (addresses(nodes), join_all(nodes.nodes_from(0).map(ask)).await)
     }
 
     /// Prefers the node with the most blocks among those that are ordering the channel. On the first call, prefers the
     /// fastest to respond.
     pub(crate) async fn choose(&self, is_first: bool) -> Result<Tip, SourceError> {
         let grace = if is_first { Duration::ZERO } else { SURVEY_TIMEOUT };
-        let best = self.nodes.best_tip(SURVEY_TIMEOUT, grace).await;
+        let mut nodes = self.nodes();
+        let mut best = nodes.best_tip(SURVEY_TIMEOUT, grace).await;
+        if !matches!(best, Ok((tip, _)) if tip.is_fresh)
+            && let Some(learned) = self.learn().await
+            && addresses(&learned) != addresses(&nodes)
+        {
+            nodes = learned;
+            best = nodes.best_tip(SURVEY_TIMEOUT, grace).await;
+        }
         let (tip, node) = best.map_err(|errors| {
             let texts: Vec<_> = errors.iter().map(|(_, error)| error.to_string()).collect();
             SourceError::Unavailable(texts.join("; "))
         })?;
-        self.nodes.prefer(node);
+        nodes.prefer(node);
         Ok(tip)
     }
 }
 
-fn verifying_client(file: &ConnectionFile, service: DeliverService) -> Option<Client> {
+fn addresses(nodes: &BlockSource) -> Vec<String> {
+    nodes
+        .nodes_from(0)
+        .map(|node| nodes.address(node).to_string())
+        .collect()
+}
+
+fn verifying_client(file: &ConnectionFile, service: DeliverService, is_pinned: bool) -> Option<Client> {
     // If the genesis block file is unreadable, use the genesis block that the nodes agree on.
     let without_genesis = ConnectionFile {
         genesis: None,
@@ -270,6 +321,13 @@ fn verifying_client(file: &ConnectionFile, service: DeliverService) -> Option<Cl
     };
     let client = |file| Client::new(file, Options::default()).ok();
     let client = client(file).or_else(|| client(&without_genesis));
+    let client = client.map(|client| {
+        if is_pinned {
+            client.listed_orderers_only()
+        } else {
+            client
+        }
+    });
     client.filter(|_| service == DeliverService::Orderer)
 }
 

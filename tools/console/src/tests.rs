@@ -52,6 +52,7 @@ fn options(folder: &TempDir, channel: &str, address: &str) -> Options {
                 ..OrdererAddresses::default()
             }],
         },
+        is_pinned: false,
         service: DeliverService::Orderer,
         nodes: Vec::new(),
         orderer_tls: None,

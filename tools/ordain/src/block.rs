@@ -53,7 +53,11 @@ impl Args {
 
 async fn fetch(connection: ConnectionArgs, number: u64) -> Result<Vec<u8>, Failure> {
     let file = connection.resolve()?;
-    let nodes = BlockSource::new(&file.targets()?, file.signer()?, DeliverService::Orderer);
+    let nodes = BlockSource::new(
+        &crate::connect::targets(&file).await?,
+        file.signer()?,
+        DeliverService::Orderer,
+    );
     choose(&nodes).await?;
     let seek = Seek {
         best_effort: true,

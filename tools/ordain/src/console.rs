@@ -88,6 +88,7 @@ impl Args {
         let console = Console::open(Options {
             connection,
             service,
+            is_pinned: crate::connect::is_pinned(),
             nodes,
             orderer_tls,
             listen: self.listen.unwrap_or(loopback),

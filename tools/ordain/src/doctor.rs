@@ -7,11 +7,12 @@ use std::time::{Duration, SystemTime};
 use client::ConnectionFile;
 use client::config_update;
 use client::consenters::RunningNodes;
-use client::diagnostics::{Code, Diagnosis, Finding, channel, config, nodes};
+use client::diagnostics::{Code, Diagnosis, Finding, certificates, channel, config, nodes};
 use client::envelope::EnvelopeSigner;
 use client::participation::BlockChoice;
-use client::status::{ClusterStatus, NodeAccess};
+use client::status::{ClusterStatus, EXTERNAL, NodeAccess};
 use client::tls::ClientTls;
+use client::tls::expiry::in_configs;
 use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
 use protos::ChannelId;
@@ -97,9 +98,15 @@ async fn check_channels(
     let reachable: Vec<_> = reachable.map(|(access, _)| access.clone()).collect();
     let running = RunningNodes::ask(&reachable).await;
     let (expiring, mut solo, mut findings) = (nodes::expiring(status), Vec::new(), Vec::new());
-    for (name, nodes) in by_channel(&nodes.access, status) {
+    let mut relied_on = file.map(ConnectionFile::certificates).unwrap_or_default();
+    let mut channels = by_channel(&nodes.access, status);
+    if let Some(file) = file.filter(|_| status.nodes.iter().any(|node| node.state == EXTERNAL)) {
+        channels.entry(file.channel.clone()).or_default();
+    }
+    for (name, nodes) in channels {
         match newest_config(&name, &nodes, file).await {
             Ok(config) => {
+                relied_on.extend(in_configs([&config]));
                 solo.extend(check_solo(&config, &nodes));
                 findings
                     .extend(channel::findings(&config, tls, SystemTime::now(), &expiring, &running).await);
@@ -112,6 +119,7 @@ async fn check_channels(
             )),
         }
     }
+    findings.extend(certificates::findings(&relied_on, &expiring, SystemTime::now()));
     Ok((solo, findings))
 }
 
@@ -179,7 +187,9 @@ async fn newest_config(
 async fn delivered_config(file: &ConnectionFile, channel: ChannelId) -> Result<Bundle, String> {
     let identity = file.signing_identity().map_err(|error| error.to_string())?;
     let signer = EnvelopeSigner::new(Arc::new(identity), channel);
-    let targets = file.targets().map_err(|error| error.to_string())?;
+    let targets = crate::connect::targets(file)
+        .await
+        .map_err(|error| error.to_string())?;
     let reached = crate::connect::connect_to_read(&targets, &signer).await;
     let connection = reached.map_err(|failure| failure.to_string())?.connection;
     let fetched = config_update::newest_config(&connection, &signer).await;

@@ -80,7 +80,11 @@ pub(super) async fn locate(
     cache: Option<PathBuf>,
     id: &IdPrefix,
 ) -> Result<Location, Failure> {
-    let source = BlockSource::new(&file.targets()?, file.signer()?, service);
+    let targets = match service {
+        DeliverService::Orderer => crate::connect::targets(file).await?,
+        DeliverService::Peer => file.targets()?,
+    };
+    let source = BlockSource::new(&targets, file.signer()?, service);
     choose(&source).await?;
     search(
         &source,

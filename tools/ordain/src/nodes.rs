@@ -10,7 +10,7 @@ use client::participation::AdminClient;
 use client::status::{ClusterStatus, NodeAccess, cluster_status};
 use client::tls::ClientTls;
 
-use super::connect::{TlsArgs, connection_file};
+use super::connect::{TlsArgs, connection_file, lenient_client};
 use super::{Failure, admin_tls};
 
 #[derive(Debug, Args)]
@@ -34,7 +34,7 @@ pub(super) struct NodesArgs {
 pub(super) struct Nodes {
     /// Never empty.
     pub(super) access: Vec<NodeAccess>,
-    /// TLS settings for admin listeners.
+    /// TLS settings for connecting to consenters.
     pub(super) tls: Option<ClientTls>,
     /// The connection file, if one was given.
     pub(super) file: Option<ConnectionFile>,
@@ -50,6 +50,13 @@ impl Nodes {
     pub(super) async fn status(&self) -> ClusterStatus {
         let mut status = cluster_status(&self.access).await;
         if let Some(file) = &self.file {
+            if !self.access.iter().all(NodeAccess::has_listener)
+                && let Ok(client) = lenient_client(file)
+            {
+                status
+                    .probe_external(&self.access, &client.targets().await, client.signer())
+                    .await;
+            }
             status.expect_channel(&file.channel);
         }
         status
@@ -164,7 +171,7 @@ fn from_file(file: &ConnectionFile, tls: TlsArgs) -> Result<Nodes, Failure> {
     }
     Ok(Nodes {
         access,
-        tls: admin_tls,
+        tls: admin_tls.or_else(|| file.tls.as_ref()?.load().ok()),
         file: Some(file.clone()),
     })
 }

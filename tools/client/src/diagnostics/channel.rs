@@ -1,6 +1,6 @@
 //! Compares the consenters in a channel's config with the certificates that they present.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use configtx::consensus_metadata::{Consenters, consenters_of};
 use configtx::identity::Certificate;
@@ -22,9 +22,7 @@ use crate::connection::Address;
 use crate::consenters::{RunningNodes, oversized_new_view};
 use crate::operations::Certificate as NodeCertificate;
 use crate::tls::ClientTls;
-
-/// Certificates that expire within this time get a warning, since a rotation takes time.
-const EXPIRY_TIME: Duration = Duration::from_hours(30 * 24);
+use crate::tls::expiry::{ExpiringCertificate, Role, WARNING_TIME};
 
 /// Connects to all consenters of `config` with the certificate of `tls`, and compares the enrolment certificates in a BFT config with
 /// the keys of `nodes`. Omits expiry warnings for the certificates in `reported`, which the nodes [report](super::nodes::expiring) themselves.
@@ -211,6 +209,12 @@ async fn check_consenter(
             if has_pinned_key && is_renewed(consenter, &shown, now) {
                 consenter_report.findings.clear();
             }
+            if consenter_report.findings.is_empty() && fault.is_none() {
+                let presented =
+                    ExpiringCertificate::from_der(Role::Consenter, format!("of {text}"), &shown.certificate);
+                consenter_report.findings =
+                    super::certificates::findings(presented.as_slice(), reported, now);
+            }
             consenter_report.other_key = has_pinned_key.then(|| other_key(consenter, &shown)).flatten();
             check_certificate(&location, &shown, fault)
         }
@@ -233,7 +237,7 @@ async fn check_consenter(
 fn is_renewed(consenter: &Consenter, shown: &Shown, now: SystemTime) -> bool {
     let newer = Certificate::from_der(&shown.certificate);
     consenter.client_tls_cert == consenter.server_tls_cert
-        && newer.is_ok_and(|newer| newer.expires_at() > now + EXPIRY_TIME)
+        && newer.is_ok_and(|newer| newer.expires_at() > now + WARNING_TIME)
         && other_key(consenter, shown).is_none()
 }
 
@@ -277,7 +281,7 @@ fn in_config(
                 "check that the node presents a newer certificate for the same key; otherwise {rotate}"
             );
             findings.push(Finding::warning(Code::ConsenterCertificateExpiry, location, what).with_next(next));
-        } else if end <= now + EXPIRY_TIME {
+        } else if end <= now + WARNING_TIME {
             let what = format!("its {which} TLS certificate in the config expires soon: {line}");
             let next =
                 format!("install a renewed certificate for the same key (ordain crypto renew), or {rotate}");
@@ -338,6 +342,8 @@ pub fn authorities(config: &Bundle) -> Vec<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::crypto::{KeyType, OrgKind, OrgSpec, make};
 

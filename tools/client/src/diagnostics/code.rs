@@ -6,7 +6,8 @@ use crate::consenters::NEW_VIEW_ADVICE;
 
 pub(super) const CERTIFICATE_RENEWAL: &str = "run ordain crypto renew FILE on the machine that has the CA \
     key to issue a new certificate for the SAME \
-     key. The node reloads it automatically. A certificate with a new key must be added to the channels before \
+     key. The node reloads a TLS certificate automatically, but needs a restart for its enrolment certificate. \
+     A certificate with a new key must be added to the channels before \
      the node restarts: run ordain config rotate";
 
 macro_rules! codes {

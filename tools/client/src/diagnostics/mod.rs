@@ -11,6 +11,7 @@
 //! | `code` | the stable codes of findings, and the advice for each |
 //! | `finding` | findings, and their text |
 //! | [`nodes`] | problems that nodes report, with advice |
+//! | `certificates` | expiry of the certificates that a program depends on |
 //! | [`channel`] | the consenters of a config, and their certificates |
 //! | [`config`] | unsafe entries and unusable MSPs in a config, and the findings of `policies` |
 //! | `history` | channels whose full history is not available from any node |
@@ -19,6 +20,8 @@
 //!
 //! All checks are read-only.
 
+#[doc(hidden)]
+pub mod certificates;
 pub mod channel;
 mod code;
 pub mod config;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::code::CERTIFICATE_RENEWAL;
 use super::{Code, Finding, Severity};
 use crate::operations::{Certificate, Reason};
-use crate::status::{ALIVE, ChannelStatus, ClusterStatus, NodeStatus};
+use crate::status::{ALIVE, ChannelStatus, ClusterStatus, EXTERNAL, NodeStatus};
 
 /// Separates a node's message from its suggested next step.
 const NEXT: &str = "; next: ";
@@ -51,7 +51,13 @@ fn check_node(node: &NodeStatus) -> Vec<Finding> {
         let location = format!("channel {} at {}", channel.said.info.name, node.node);
         findings.extend(of_channel(&location, channel));
     }
-    if findings.is_empty() {
+    if findings.is_empty() && node.state == EXTERNAL {
+        let what = node
+            .note
+            .as_deref()
+            .unwrap_or("serves the channel; only its own operator sees more");
+        findings.push(Finding::ok(location, what));
+    } else if findings.is_empty() {
         let channels = node.channels.len();
         let unknown = node.note.as_ref().map(|text| format!("; {text}"));
         findings.push(Finding::ok(

@@ -176,7 +176,8 @@ impl Load {
         };
         let mut file = file.clone();
         for _ in 0..self.spec.streams {
-            self.clients.push(sdk::Client::new(&file, options)?);
+            self.clients
+                .push(sdk::Client::new(&file, options)?.listed_orderers_only());
             file.orderers.rotate_left(1);
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! The status of a cluster: each node's own report (`query`), and the differences between nodes in height and in blocks
 //! (`history`). `ordain status` and the doctors show the same problems.
 
+mod external;
 mod history;
 mod query;
 
@@ -24,6 +25,13 @@ pub struct NodeAccess {
     pub operations: Option<OperationsClient>,
     /// Client for the node's admin listener, used if the operations listener is missing or lacks information.
     pub admin: Option<AdminClient>,
+}
+
+impl NodeAccess {
+    /// Whether the operator can query the node. Other organisations' nodes have neither listener.
+    pub fn has_listener(&self) -> bool {
+        self.operations.is_some() || self.admin.is_some()
+    }
 }
 
 /// The status of a cluster.
@@ -55,7 +63,8 @@ pub enum Verdict {
 pub struct NodeStatus {
     /// The node's display name.
     pub node: String,
-    /// `ready`, `not_ready`, `starting`, `stopping` or `unreachable`; `alive` if its channels are unknown.
+    /// `ready`, `not_ready`, `starting`, `stopping` or `unreachable`; `alive` if its channels are unknown;
+    /// `external` if only its address for clients is known.
     pub state: String,
     /// The error message, if a request failed.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -73,7 +82,7 @@ pub struct NodeStatus {
     pub reasons: Vec<Reason>,
     /// The file systems that the node writes to.
     pub disks: Vec<Disk>,
-    /// The node's own certificates.
+    /// The certificates that the node depends on.
     pub certificates: Vec<Certificate>,
     /// The node's channels.
     pub channels: Vec<ChannelStatus>,
@@ -93,6 +102,8 @@ pub struct ChannelStatus {
 pub const UNREACHABLE: &str = "unreachable";
 /// State of a node with unknown channels.
 pub const ALIVE: &str = "alive";
+/// State of a node that responds, but whose operations and admin listeners are not available to this operator.
+pub const EXTERNAL: &str = "external";
 /// The relation of a node that has a system channel to a channel that it does not serve.
 const TRACKER: &str = "config-tracker";
 const READY: &str = "ready";
@@ -157,7 +168,8 @@ impl ClusterStatus {
     /// Reports `channel` as missing if no node has it.
     pub fn expect_channel(&mut self, channel: &str) {
         let is_missing = |node: &NodeStatus| node.has_listed_channels() && !node.has(channel);
-        if !self.nodes.is_empty() && self.nodes.iter().all(is_missing) {
+        let own: Vec<_> = self.nodes.iter().filter(|node| node.state != EXTERNAL).collect();
+        if !own.is_empty() && own.into_iter().all(is_missing) {
             self.missing_channel = Some(channel.to_owned());
             self.verdict = self.verdict.max(Verdict::NotReady);
         }
@@ -272,7 +284,7 @@ fn node_verdict(node: &NodeStatus) -> Verdict {
 }
 
 fn is_working(node: &NodeStatus) -> bool {
-    [READY, ALIVE].contains(&node.state.as_str())
+    [READY, ALIVE, EXTERNAL].contains(&node.state.as_str())
         && !node.reasons.iter().any(|reason| reason.blocking)
         && node.channels.iter().all(|channel| channel.said.ready)
 }

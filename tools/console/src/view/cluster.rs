@@ -6,10 +6,11 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use client::consenters::RunningNodes;
-use client::diagnostics::{Finding, Severity, channel, config, nodes};
+use client::diagnostics::{Finding, Severity, certificates, channel, config, nodes};
 use client::participation::{AdminError, ChannelInfo};
 use client::status::{ChannelStatus, ClusterStatus, NodeAccess, NodeStatus, cluster_status};
 use client::tls::ClientTls;
+use client::tls::expiry::in_configs;
 use sdk::blocks::Tip;
 use sdk::deliver::DeliverService;
 use serde::Serialize;
@@ -90,10 +91,10 @@ pub(crate) async fn cluster(app: &App) -> ClusterView {
     let with_listeners: Vec<NodeAccess> = app
         .nodes
         .iter()
-        .filter(|node| has_listener(node))
+        .filter(|node| node.has_listener())
         .cloned()
         .collect();
-    let (responses, status, found) = tokio::join!(
+    let ((addresses, responses), status, found) = tokio::join!(
         app.source.survey(),
         cluster_status(&with_listeners),
         config_findings(app)
@@ -104,16 +105,12 @@ pub(crate) async fn cluster(app: &App) -> ClusterView {
     let channel = app.source.channel().as_str();
     let rate = app.rate.lock().per_second(Instant::now());
     ClusterView {
-        nodes: node_views(&app.source.addresses(), &responses, &status, channel),
+        nodes: node_views(&addresses, &responses, &status, channel),
         leader: leader(&status, channel),
         rate: rate.map(|(per_second, blocks)| RateView { per_second, blocks }),
         findings,
         missing_listeners: missing_listeners(&app.nodes, app.source.service),
     }
-}
-
-fn has_listener(node: &NodeAccess) -> bool {
-    node.operations.is_some() || node.admin.is_some()
 }
 
 fn view(finding: &Finding) -> Option<FindingView> {
@@ -159,6 +156,8 @@ async fn examine(app: &App) -> Result<Vec<Finding>, Refusal> {
     let mut findings =
         channel::findings(&config, &tls, SystemTime::now(), &[], &RunningNodes::default()).await;
     findings.extend(config::findings(&config));
+    let relied_on = [app.source.certificates(), in_configs([&*config])].concat();
+    findings.extend(certificates::findings(&relied_on, &[], SystemTime::now()));
     Ok(findings)
 }
 
@@ -251,6 +250,8 @@ fn missing_listeners(nodes: &[NodeAccess], service: DeliverService) -> Vec<Strin
              Add \"operations\" to the connection file.",
             node.name
         )),
+        // The node belongs to another organisation.
+        (None, None) if nodes.iter().any(NodeAccess::has_listener) => None,
         (None, None) => Some(format!(
             "{}: neither an operations nor an admin listener is configured, so its role and health are unknown. Add \
              \"operations\" or \"admin\" to the connection file.",

@@ -82,7 +82,7 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let file = self.connection.resolve()?;
         let genesis = file.genesis.as_deref().map(read_block).transpose()?;
-        let nodes = Nodes::new(&file)?;
+        let nodes = Nodes::new(&file).await?;
         let mut copy = if self.from == 0 {
             BlockCopy::open(&self.output)?
         } else {
@@ -147,8 +147,9 @@ struct Nodes {
 }
 
 impl Nodes {
-    fn new(file: &ConnectionFile) -> Result<Self, Failure> {
-        let (signer, targets) = (file.signer()?, file.targets()?);
+    async fn new(file: &ConnectionFile) -> Result<Self, Failure> {
+        let (signer, client) = (file.signer()?, crate::connect::sdk_client(file)?);
+        let targets = client.targets().await;
         Ok(Self {
             source: BlockSource::new(&targets, signer, DeliverService::Orderer),
             timeouts: Timeouts {
@@ -159,7 +160,7 @@ impl Nodes {
                 },
                 retry: RETRY_TIMEOUT,
             },
-            client: sdk::Client::new(file, sdk::Options::default())?,
+            client,
         })
     }
 

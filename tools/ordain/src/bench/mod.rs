@@ -229,7 +229,11 @@ impl Args {
             patience: self.patience,
             memory_bytes_max: self.memory << 20,
             ..LoadSpec::new(
-                reachable(connection.targets()?, signers.first().cloned()).await?,
+                reachable(
+                    crate::connect::targets(connection).await?,
+                    signers.first().cloned(),
+                )
+                .await?,
                 signers,
             )
         })

@@ -86,7 +86,7 @@ impl Args {
             acknowledge: self.acknowledge.map(Acknowledge::from),
             in_flight_max: self.in_flight.get(),
         };
-        let route = Route::new(self.connection.resolve()?, options, self.timeout)?;
+        let route = Route::new(self.connection.resolve()?, options, self.timeout).await?;
         let stream = Stream::open(route, self.json).await?;
         let (inputs, queue) = mpsc::channel(1);
         let mut sending = Box::pin(stream.run(queue));

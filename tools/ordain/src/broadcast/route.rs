@@ -12,7 +12,7 @@ use protos::status::Condition;
 use protos::wire::common::HeaderType;
 
 use crate::Failure;
-use crate::connect::{Wait, connect_to_write, lenient_client};
+use crate::connect::{Wait, connect_to_write, lenient_client, targets};
 
 /// How long to wait for maintenance mode to end without `--timeout`. A migration takes a few seconds.
 const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -44,14 +44,14 @@ pub(super) struct Route {
 }
 
 impl Route {
-    pub(super) fn new(
+    pub(super) async fn new(
         file: ConnectionFile,
         options: BroadcastOptions,
         timeout: Option<Duration>,
     ) -> Result<Self, Failure> {
         Ok(Self {
             signer: file.signer()?,
-            targets: file.targets()?,
+            targets: targets(&file).await?,
             file,
             options,
             timeout,

@@ -5,6 +5,7 @@
 //! chain.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,7 +23,8 @@ use crate::{Failure, admin_tls};
 /// Timeout for querying other nodes before a join.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-type Addresses = BTreeSet<(String, u32)>;
+/// The host, port and TLS certificate of each consenter.
+type Addresses = BTreeSet<(String, u32, Bytes)>;
 
 /// The newest config block of one node.
 #[derive(Debug)]
@@ -34,8 +36,19 @@ struct NewestConfig {
 
 /// If `given` is too old to locate the consenters, returns the newest config block from the nodes in `file`. Otherwise
 /// returns `given`.
-pub(super) async fn choose(given: Bytes, file: Option<ConnectionFile>) -> Result<Bytes, Failure> {
-    let Some(newest) = replacement(&given, file).await.transpose()? else {
+pub(super) async fn choose(
+    given: Bytes,
+    path: &Path,
+    file: Option<ConnectionFile>,
+) -> Result<Bytes, Failure> {
+    let Some((file, block)) = file.zip(SealedBlock::from_bytes(given.clone()).ok()) else {
+        return Ok(given);
+    };
+    let chosen = match Box::pin(super::verified_config::join_block(&block, path, &file)).await {
+        Some(verified) => Some(verified),
+        None => from_admins(block.clone(), file).await.transpose()?,
+    };
+    let Some(newest) = chosen.filter(|chosen| chosen.number() > block.number()) else {
         return Ok(given);
     };
     eprintln!(
@@ -45,8 +58,8 @@ pub(super) async fn choose(given: Bytes, file: Option<ConnectionFile>) -> Result
     Ok(newest.bytes().clone())
 }
 
-async fn replacement(given: &Bytes, file: Option<ConnectionFile>) -> Option<Result<SealedBlock, Failure>> {
-    let (file, given) = (file?, SealedBlock::from_bytes(given.clone()).ok()?);
+/// Asks the admin listeners, for an operator whose identity cannot read the channel.
+async fn from_admins(given: SealedBlock, file: ConnectionFile) -> Option<Result<SealedBlock, Failure>> {
     let (channel, known) = raft_consenters(&given)?;
     let mut queries = JoinSet::new();
     for node in timeout(QUERY_TIMEOUT, admins(file)).await.ok()?? {
@@ -121,7 +134,7 @@ fn raft_consenters(block: &SealedBlock) -> Option<(ChannelId, Addresses)> {
     };
     let addresses = consenters
         .into_iter()
-        .map(|consenter| (consenter.host, consenter.port));
+        .map(|consenter| (consenter.host, consenter.port, consenter.server_tls_cert));
     Some((config.channel_id().clone(), addresses.collect()))
 }
 
@@ -138,7 +151,10 @@ mod tests {
     use super::*;
 
     fn at(ports: &[u32]) -> Addresses {
-        ports.iter().map(|port| ("host".to_owned(), *port)).collect()
+        ports
+            .iter()
+            .map(|port| ("host".to_owned(), *port, Bytes::new()))
+            .collect()
     }
 
     /// Returns the number of the block that replaces a join block listing only consenter 1, given these reports.

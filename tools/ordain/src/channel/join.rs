@@ -31,6 +31,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Waits for nodes that are still starting. Each node then fetches all blocks of the channel, unless --recent or --at
 /// is specified.
 ///
+/// If the channel's members, endpoints or CAs have changed since the block, the newest verified config block is used.
+///
 /// Only one node can join a solo channel. A genesis block whose consenters could never reach a quorum is rejected.
 #[derive(Debug, clap::Args)]
 #[command(
@@ -71,7 +73,7 @@ impl Args {
         let content = check(read(&block)?, &block, self.channel.as_ref())?;
         let json = self.admin.json;
         wait_for_listeners(&self.admin.addresses()?, self.timeout).await;
-        let content = super::block_to_join::choose(content, self.admin.file()?).await?;
+        let content = super::block_to_join::choose(content, &block, self.admin.file()?).await?;
         let (mut joined, mut had) = (0, None);
         let known = self.admin.known_nodes();
         let clients = self.admin.clients().await?;

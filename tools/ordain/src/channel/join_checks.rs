@@ -18,7 +18,7 @@ use protos::ChannelId;
 use protos::wire::common::Block;
 use tokio::time::timeout;
 
-use crate::connect::lists;
+use crate::connect::{lists, tls_for};
 use crate::{Failure, admin_tls, consenters, output};
 
 /// A node that does not respond within this time is assumed not to have the channel.
@@ -173,7 +173,7 @@ async fn serving_endpoint(config: &Bundle, file: &ConnectionFile) -> Option<Stri
         Arc::new(file.signing_identity().ok()?),
         config.channel_id().clone(),
     );
-    let tls = file.targets().ok()?.remove(0).tls;
+    let tls = tls_for(file, config).ok()?;
     let organisations = config.orderer().organizations.values();
     for endpoint in organisations.flat_map(|org| &org.endpoints) {
         let serves = async {

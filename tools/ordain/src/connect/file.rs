@@ -84,17 +84,7 @@ pub(crate) fn lists(file: &ConnectionFile, address: &str) -> bool {
 
 /// Ignores the scheme and the case of the host, and treats `localhost` as 127.0.0.1.
 pub(crate) fn is_same_address(one: &str, other: &str) -> bool {
-    let normalised = |text: &str| {
-        let address: Address = text.parse().ok()?;
-        let host = address.host().to_ascii_lowercase();
-        let host = if host == "localhost" {
-            "127.0.0.1".to_owned()
-        } else {
-            host
-        };
-        Some((host, address.port()))
-    };
-    normalised(one).is_some_and(|one| Some(one) == normalised(other))
+    matches!((one.parse::<Address>(), other.parse::<Address>()), (Ok(one), Ok(other)) if one.is_same(&other))
 }
 
 pub(crate) fn default_file() -> Option<&'static DefaultFile> {

@@ -1,6 +1,7 @@
 //! Connection arguments. The node, channel and identity come from a connection file or from individual flags.
 
 mod file;
+mod orderers;
 mod profile;
 mod reach;
 mod wait;
@@ -14,6 +15,7 @@ use client::deliver::DeliverService;
 
 use super::Failure;
 pub(super) use file::{connection_file, default_file, is_same_address, lists};
+pub(super) use orderers::{is_pinned, lenient_client, sdk_client, targets, tls_for};
 pub(super) use profile::refuse_profile;
 pub(super) use reach::{
     ConnectedOrderer, choose, connect_to_read, connect_to_write, in_turn, reachable, unreachable,
@@ -205,6 +207,7 @@ impl NodeArgs {
         };
         let channel = channel.or(file.as_ref().map(|file| file.channel.clone()));
         let given = self.orderer.map(|address| {
+            orderers::pin();
             let mut listed = file.iter().flat_map(|file| &file.orderers);
             let listed = listed.find(|node| is_same_address(&node.address, &address));
             vec![OrdererAddresses {
@@ -230,14 +233,4 @@ impl NodeArgs {
             orderers: orderers.ok_or_else(|| missing("--orderer"))?,
         })
     }
-}
-
-/// Creates a client for commands that work even if the genesis block in `file` cannot be read.
-pub(crate) fn lenient_client(file: &ConnectionFile) -> Result<sdk::Client, sdk::Error> {
-    let without_genesis = ConnectionFile {
-        genesis: None,
-        ..file.clone()
-    };
-    let client = |file| sdk::Client::new(file, sdk::Options::default());
-    client(file).or_else(|_| client(&without_genesis))
 }

@@ -138,11 +138,11 @@ impl Args {
         self.check_order()?;
         let format = self.chosen_format();
         let file = self.connection.resolve()?;
-        let targets = file.targets()?;
         // Read the files first, so that errors in them are reported without contacting a node.
         let signer = file.signer()?;
         let genesis = file.genesis.as_deref().filter(|_| !self.no_verify);
         let genesis = genesis.map(read_block).transpose()?;
+        let targets = crate::connect::targets(&file).await?;
         let nodes = BlockSource::new(&targets, signer.clone(), DeliverService::Orderer);
         let reached = choose(&nodes).await?;
         let node = Node {

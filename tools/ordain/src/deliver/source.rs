@@ -4,10 +4,10 @@ use client::Address;
 use client::connection_file::ConnectionFile;
 use client::retention::Retention;
 use protos::{BlockNumber, SealedBlock};
-use sdk::{Blocks, Client, Error, Options};
+use sdk::{Blocks, Client, Error};
 use tokio::time::timeout;
 
-use crate::connect::{ConnectedOrderer, NOTICE_DELAY, Wait};
+use crate::connect::{ConnectedOrderer, NOTICE_DELAY, Wait, lenient_client};
 use crate::{Failure, admin_tls};
 
 pub(super) struct Source {
@@ -34,19 +34,26 @@ impl Source {
         mut wait: Wait,
     ) -> Result<Self, Failure> {
         let mut file = file.clone();
-        file.orderers.rotate_left(reached.index);
-        file.genesis.take_if(|_| !uses_genesis);
         let open = async {
-            let mut client = Client::new(&file, Options::default())?;
+            let mut client = client_at(&file, reached).await?;
+            // A config that fails verification must not prevent the caller's own checks, or their omission.
+            let mut is_unverifiable = client.verified_config().await.is_err();
+            if is_unverifiable && !uses_genesis {
+                (file.genesis, is_unverifiable) = (None, false);
+                client = client_at(&file, reached).await?;
+            }
             if let Some(blocks) = client.bft_blocks(first.0).await? {
                 return Ok((blocks, true));
             }
-            if file.genesis.take().is_some() {
-                client = Client::new(&file, Options::default())?;
+            if is_unverifiable && file.genesis.take().is_some() {
+                client = client_at(&file, reached).await?;
             }
-            client.blocks(first.0).await.map(|blocks| (blocks, false))
+            client
+                .unverified_blocks(first.0)
+                .await
+                .map(|blocks| (blocks, false))
         };
-        let (blocks, is_verified) = wait.until("a connection", open).await??;
+        let (blocks, is_verified) = wait.until("a connection", Box::pin(open)).await??;
         Ok(Self {
             from: blocks.orderer().clone(),
             is_stale: reached.is_stale,
@@ -74,6 +81,20 @@ impl Source {
         }
         Ok(block)
     }
+}
+
+async fn client_at(file: &ConnectionFile, reached: &ConnectedOrderer) -> Result<Client, Error> {
+    let client = lenient_client(file)?;
+    // The orderers and the preference are final only after the first request.
+    client.targets().await;
+    if let Some(orderer) = client
+        .orderers()
+        .iter()
+        .find(|one| *one.address() == reached.address)
+    {
+        orderer.prefer();
+    }
+    Ok(client)
 }
 
 /// Builds the error for the case where the nodes have the channel but none of them serves block `due`.

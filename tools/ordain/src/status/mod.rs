@@ -4,10 +4,11 @@ mod problems;
 
 use std::fmt::Write as _;
 use std::io::IsTerminal as _;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use client::diagnostics::certificates;
 use client::participation::{ChannelInfo, Consensus};
-use client::status::{ChannelStatus, ClusterStatus, NodeStatus, Verdict};
+use client::status::{ChannelStatus, ClusterStatus, EXTERNAL, NodeStatus, Verdict};
 
 use super::connect::Wait;
 use super::nodes::NodesArgs;
@@ -25,6 +26,8 @@ const DAYS_FEW: i64 = 30;
 /// Queries the operations listener of each node (/readyz). Less information is available from an admin listener alone,
 /// and from Fabric's orderers. On a terminal the table is refreshed every two seconds until Ctrl-C; otherwise it is
 /// printed once.
+///
+/// A node without either listener, such as another organisation's, is shown as external if it delivers blocks.
 ///
 /// LAG is the number of blocks by which the node trails another node. ACTIVE is the number of members that respond to
 /// the leader; for BFT, the quorum size is also shown. VIEW is the BFT equivalent of TERM. Problems and warnings are
@@ -56,6 +59,13 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let options = self.nodes.file_options();
         let nodes = self.nodes.resolve().await?;
+        let own = nodes
+            .file
+            .as_ref()
+            .map(client::ConnectionFile::certificates)
+            .unwrap_or_default();
+        let expiring = certificates::findings(&own, &[], SystemTime::now()).into_iter();
+        output::warn(&expiring.map(|finding| finding.what).collect::<Vec<_>>());
         let is_terminal = std::io::stdout().is_terminal();
         let live = is_terminal && !self.once && !self.json;
         let interval = self.watch.or(live.then_some(INTERVAL_SECONDS));
@@ -142,6 +152,7 @@ fn state(state: &str) -> Cell {
     let color = match state {
         "ready" => Color::Green,
         "starting" | "stopping" | "alive" => Color::Yellow,
+        EXTERNAL => Color::None,
         _ => Color::Red,
     };
     Cell::colored(state.replace('_', " "), color)
@@ -266,13 +277,15 @@ fn summary(status: &ClusterStatus, problems: &[Problem<'_>], colors: bool) -> St
         Verdict::NotReady => ("not all ready", Color::Red),
         Verdict::Unreachable => ("not all reachable", Color::Red),
     };
-    let nodes = status.nodes.len();
+    let external = status.nodes.iter().filter(|node| node.state == EXTERNAL).count();
+    let nodes = status.nodes.len() - external;
     let ready = status.nodes.iter().filter(|node| node.state == "ready").count();
     let problems = usize::from(status.missing_channel.is_some());
     format!(
-        "{}: {ready} of {} ready{}{}\n",
+        "{}: {ready} of {} ready{}{}{}\n",
         color.paint(word, colors),
         counted(nodes, "node"),
+        listed(external, "external node"),
         listed(problems, "problem"),
         listed(warnings, "warning"),
     )

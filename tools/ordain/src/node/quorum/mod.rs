@@ -5,7 +5,7 @@
 
 use client::operations::ChannelReadiness;
 use client::participation::Consensus;
-use client::status::NodeStatus;
+use client::status::{EXTERNAL, NodeStatus};
 
 /// The treatment of channels that have too few members to tolerate any failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -79,7 +79,10 @@ fn available(nodes: &[NodeStatus], excluded: &[&str], channel: &str, members: &[
     let (mut reporting, mut voting, mut active_lists) = (Vec::new(), Vec::new(), Vec::new());
     // Failed nodes that do not report their member id. Each may be any of the members without a report.
     let mut unidentified = 0;
-    for node in nodes {
+    for node in nodes
+        .iter()
+        .filter(|node| node.state != EXTERNAL || !node.reasons.is_empty())
+    {
         let report = report_on(node, channel);
         let Some((report, cluster)) = report.zip(report.and_then(membership)) else {
             unidentified += usize::from(report.map_or(node.channels.is_empty(), |report| !report.ready));

@@ -1,0 +1,127 @@
+//! Finds a join block through Deliver, which needs no access to other organisations' admin listeners.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::connection_file::{ConnectionFile, OrdererAddresses};
+use client::diagnostics::channel::authorities;
+use client::diagnostics::dial::dial;
+use configtx::Bundle;
+use configtx::validator::consenters::entries;
+use protos::SealedBlock;
+use tokio::time::timeout;
+
+use crate::connect::{in_turn, lists, sdk_client};
+use crate::output;
+
+/// Time limit for finding and verifying the newest config.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Returns `given`, which was read from `path`, or the newest config block if the way to reach the members has changed
+/// since. Returns `None` if no config can be verified, as for a new channel.
+pub(super) async fn join_block(
+    given: &SealedBlock,
+    path: &Path,
+    file: &ConnectionFile,
+) -> Option<SealedBlock> {
+    let old = Bundle::from_block(&given.decode().ok()?).ok()?;
+    let channel = old.channel_id().to_string();
+    let genesis = match given.number().0 {
+        0 => path.to_owned(),
+        _ => file.genesis.clone().filter(|_| file.channel == channel)?,
+    };
+    let file = ConnectionFile {
+        channel,
+        genesis: Some(genesis),
+        ..file.clone()
+    };
+    let newest = match newest(&file).await {
+        Some(newest) => newest,
+        None => ask_endpoints(&old, file).await?,
+    };
+    let new = Bundle::from_block(&newest.decode().ok()?).ok()?;
+    let has_changed =
+        entries(&old) != entries(&new) || endpoints(&old) != endpoints(&new) || cas(&old) != cas(&new);
+    Some(if has_changed && newest.number() > given.number() {
+        newest
+    } else {
+        given.clone()
+    })
+}
+
+async fn newest(file: &ConnectionFile) -> Option<SealedBlock> {
+    let client = sdk_client(file).ok()?;
+    let fetch = Box::pin(async {
+        let number = client.verified_config().await.ok()??;
+        client.blocks(number).await.ok()?.next().await.ok()?
+    });
+    timeout(TIMEOUT, fetch).await.ok()?
+}
+
+/// Asks the orderers that the joining node would ask, since a new member's file may list only that node.
+async fn ask_endpoints(config: &Bundle, mut file: ConnectionFile) -> Option<SealedBlock> {
+    let others: Vec<_> = endpoints(config)
+        .into_iter()
+        .filter(|address| !lists(&file, address))
+        .collect();
+    if others.is_empty() {
+        return None;
+    }
+    let orderer = |address| OrdererAddresses {
+        address,
+        ..OrdererAddresses::default()
+    };
+    file.orderers = endpoints(config).into_iter().map(orderer).collect();
+    let found = newest(&file).await;
+    if found.is_none() && are_untrusted(&others, config, &file).await {
+        output::warn(&[format!(
+            "the CAs in this block do not verify {}, so the node may not catch up; if so, remove the channel, and join \
+             with a block that a member has fetched with ordain channel fetch {} config",
+            others.join(", "),
+            file.channel
+        )]);
+    }
+    found
+}
+
+/// Whether some of the nodes respond, but none with a certificate that `config` accepts.
+async fn are_untrusted(addresses: &[String], config: &Bundle, file: &ConnectionFile) -> bool {
+    let Some(Ok(tls)) = file.tls.as_ref().map(client::connection_file::TlsFiles::load) else {
+        return false;
+    };
+    let checks = addresses.iter().map(|address| {
+        let (address, tls, cas) = (
+            address.parse::<client::Address>(),
+            tls.clone(),
+            authorities(config),
+        );
+        async move { Some(dial(&address.ok()?, &tls, &cas).await.ok()?.verdict.is_ok()) }
+    });
+    let verdicts = in_turn(checks, |verdict| *verdict == Some(true)).await;
+    verdicts.into_iter().filter_map(|(_, verdict)| verdict).max() == Some(false)
+}
+
+fn endpoints(config: &Bundle) -> BTreeSet<String> {
+    let of_orgs = config
+        .orderer()
+        .organizations
+        .values()
+        .flat_map(|org| &org.endpoints);
+    of_orgs
+        .chain(&config.channel().orderer_addresses)
+        .cloned()
+        .collect()
+}
+
+/// The CAs of the orderer organisations.
+fn cas(config: &Bundle) -> BTreeSet<Bytes> {
+    let msps = config
+        .orderer()
+        .organizations
+        .values()
+        .filter_map(|org| config.msps().msp(&org.msp_id));
+    msps.flat_map(|msp| msp.all_cas().map(|ca| ca.der().clone()))
+        .collect()
+}

@@ -1,0 +1,58 @@
+//! Adds the orderers and TLS CAs of the verified config to those of the connection file.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use client::connection::Target;
+use client::connection_file::ConnectionFile;
+use client::tls::ClientTls;
+use configtx::Bundle;
+
+use super::Wait;
+use crate::Failure;
+
+/// Whether the command line names the node to use.
+static IS_PINNED: AtomicBool = AtomicBool::new(false);
+
+pub(super) fn pin() {
+    IS_PINNED.store(true, Ordering::Relaxed);
+}
+
+pub(crate) fn is_pinned() -> bool {
+    IS_PINNED.load(Ordering::Relaxed)
+}
+
+pub(crate) fn sdk_client(file: &ConnectionFile) -> Result<sdk::Client, sdk::Error> {
+    let client = sdk::Client::new(file, sdk::Options::default())?;
+    Ok(if is_pinned() {
+        client.listed_orderers_only()
+    } else {
+        client
+    })
+}
+
+/// Creates a client for commands that work even if the genesis block in `file` cannot be read.
+pub(crate) fn lenient_client(file: &ConnectionFile) -> Result<sdk::Client, sdk::Error> {
+    sdk_client(file).or_else(|_| {
+        sdk_client(&ConnectionFile {
+            genesis: None,
+            ..file.clone()
+        })
+    })
+}
+
+/// Returns the listed and the learned orderers. Their indexes may differ from those in `file`.
+pub(crate) async fn targets(file: &ConnectionFile) -> Result<Vec<Target>, Failure> {
+    let listed = file.targets()?;
+    let Ok(client) = sdk_client(file) else {
+        return Ok(listed);
+    };
+    let names: Vec<_> = listed.iter().map(|target| target.address.to_string()).collect();
+    let what = format!("a response from {}", names.join(" or "));
+    Wait::default().until(what, client.targets()).await
+}
+
+/// Returns the file's TLS settings, which also trust the CAs of all organisations in `config`.
+pub(crate) fn tls_for(file: &ConnectionFile, config: &Bundle) -> Result<Option<ClientTls>, Failure> {
+    let tls = file.targets()?.remove(0).tls;
+    Ok(tls.map(|tls| tls.also_trusting(config.msps().tls_authorities())))
+}
