@@ -13,12 +13,20 @@ use tokio::time::timeout;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An orderer with its height, or an error.
-pub(crate) type HeightResult = (String, Result<u64, String>);
+pub(crate) type HeightResult = (Target, Result<u64, String>);
 
-/// Queries all orderers in a connection file concurrently.
+/// Returns the orderers that the agent would use: the listed ones, and those in the verified config.
+async fn targets(file: &ConnectionFile) -> Result<Vec<Target>, ConnectionFileError> {
+    match sdk::Client::new(file, sdk::Options::default()) {
+        Ok(client) => Ok(client.targets().await),
+        Err(_) => file.targets(),
+    }
+}
+
+/// Queries all orderers concurrently.
 pub(crate) async fn heights(file: &ConnectionFile) -> Result<Vec<HeightResult>, ConnectionFileError> {
     let signer = file.signer()?;
-    let targets = file.targets()?;
+    let targets = targets(file).await?;
     let asked = targets
         .into_iter()
         .map(|target| query_height(target, signer.clone()));
@@ -38,7 +46,7 @@ pub(crate) fn advice(reason: &str) -> &'static str {
 async fn query_height(target: Target, signer: EnvelopeSigner) -> HeightResult {
     let response = timeout(RESPONSE_TIMEOUT, height(&target, signer)).await;
     let late = |_| Err(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()));
-    (target.address.to_string(), response.unwrap_or_else(late))
+    (target, response.unwrap_or_else(late))
 }
 
 async fn height(target: &Target, signer: EnvelopeSigner) -> Result<u64, String> {

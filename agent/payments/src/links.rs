@@ -198,6 +198,7 @@ impl Links {
     ) -> Result<(), http_server::tls::TlsError> {
         let server_tls = self.0.tls.as_ref().map(MemberTls::server);
         let acceptor = Acceptor::for_grpc(server_tls.as_ref(), HANDSHAKE_TIMEOUT)?;
+        acceptor.register("partner");
         let mut config = self.0.config.clone();
         acceptor.set_channel_roots(roots(&config.borrow_and_update()));
         let renewed = acceptor.clone();

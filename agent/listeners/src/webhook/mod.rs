@@ -81,6 +81,7 @@ pub(crate) fn check(settings: &Settings) -> Result<(), ListenError> {
 pub(crate) async fn listen(ct: Ct, service: Service, store: Arc<dyn EventStore>) -> Result<(), ListenError> {
     let settings = WebhookSettings::read(&service.settings).map_err(failed)?;
     let acceptor = Acceptor::for_http(settings.tls.as_ref(), HANDSHAKE_TIMEOUT).map_err(failed)?;
+    acceptor.register("webhook");
     let listen = &settings.listen;
     let busy = |error| {
         ListenError::Failed(format!(

@@ -40,10 +40,10 @@ pub(super) async fn check(
     let (signer, responses) = (file.signer()?, orderers::heights(file).await?);
     let mut sources = Vec::new();
     let mut reason = "the connection file does not list any orderers".to_owned();
-    for (target, (address, response)) in file.targets()?.into_iter().zip(responses) {
+    for (target, response) in responses {
         match response {
             Ok(height) => sources.push((target, height)),
-            Err(error) => reason = format!("{address}: {error}"),
+            Err(error) => reason = format!("{}: {error}", target.address),
         }
     }
     let Some(height) = sources.iter().map(|(_, height)| *height).max() else {

@@ -43,13 +43,11 @@ impl Args {
         for channel in &config.channels {
             findings.extend(check_channel(channel).await);
         }
-        findings.extend(check_agent(agent).await.unwrap_or_else(|failure| {
-            vec![Finding::problem(
-                Code::AgentUnreachable,
-                "agent",
-                failure.to_string(),
-            )]
-        }));
+        findings.extend(
+            check_agent(agent)
+                .await
+                .unwrap_or_else(|failure| check_stopped(&config, &failure)),
+        );
         findings.extend(chain::findings(agent, &config).await);
         if !self.leaving.is_empty() {
             let request = v1::ChannelRequest {
@@ -70,6 +68,26 @@ impl Args {
             Err(Failure::problems_found())
         }
     }
+}
+
+/// Checks the certificates that the next start would load, since only a running agent reports its own.
+fn check_stopped(config: &Config, failure: &Failure) -> Vec<Finding> {
+    let files = config
+        .channels
+        .iter()
+        .filter_map(|channel| ConnectionFile::read(&channel.connection).ok());
+    let on_disk: Vec<_> = files.flat_map(|file| file.certificates()).collect();
+    let mut findings = vec![Finding::problem(
+        Code::AgentUnreachable,
+        "agent",
+        failure.to_string(),
+    )];
+    findings.extend(client::diagnostics::certificates::findings(
+        &on_disk,
+        &[],
+        std::time::SystemTime::now(),
+    ));
+    findings
 }
 
 fn check_settings(config: &Config) -> Vec<Finding> {
@@ -119,14 +137,16 @@ async fn check_channel(channel: &ChannelConfig) -> Vec<Finding> {
             .with_next(next),
         );
     }
-    findings.extend(check_single_orderer(&location, &file));
     match orderers::heights(&file).await {
         Err(error) => findings.push(Finding::problem(
             Code::InvalidConnectionFile,
             &location,
             error.to_string(),
         )),
-        Ok(responses) => findings.extend(responses.into_iter().map(orderer_finding)),
+        Ok(responses) => {
+            findings.extend(check_single_orderer(&location, &responses));
+            findings.extend(responses.into_iter().map(orderer_finding));
+        }
     }
     findings.extend(check_other_agents(channel).await);
     findings.extend(check_challengers(channel.relay.challengers.len()));
@@ -147,10 +167,13 @@ fn check_challengers(count: usize) -> Option<Finding> {
     })
 }
 
-fn check_single_orderer(location: &str, file: &ConnectionFile) -> Option<Finding> {
+fn check_single_orderer(location: &str, used: &[orderers::HeightResult]) -> Option<Finding> {
     let what = "the file lists only one orderer, so the agent cannot fail over or detect whether the orderer lags or \
          withholds blocks";
-    let addresses: BTreeSet<_> = file.orderers.iter().map(|orderer| &orderer.address).collect();
+    let addresses: BTreeSet<_> = used
+        .iter()
+        .map(|(target, _)| target.address.to_string())
+        .collect();
     (addresses.len() == 1).then(|| Finding::warning(Code::SingleOrderer, location, what))
 }
 
@@ -162,8 +185,8 @@ fn check_listener(name: &str, settings: &Settings) -> Option<Finding> {
     Some(Finding::problem(Code::AgentSetting, location, error.to_string()).with_next(next))
 }
 
-fn orderer_finding((address, height): orderers::HeightResult) -> Finding {
-    let location = format!("orderer {address}");
+fn orderer_finding((target, height): orderers::HeightResult) -> Finding {
+    let location = format!("orderer {}", target.address);
     match height {
         Ok(height) => Finding::ok(location, format!("{height} blocks")),
         Err(reason) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cli::Failure;
-use client::connection_file::ConnectionFile;
+use client::connection_file::{ConnectionFile, TlsFiles};
 use futures::future::{join_all, select_all};
 use metrics::Counter;
 use services::AccountKey;
@@ -67,6 +67,8 @@ pub(crate) struct Channel {
     pub(crate) pending: Arc<PendingPayments>,
     /// MSP ids of the organisations that this agent guards.
     pub(crate) guard_for: Vec<String>,
+    /// The files for connections to partners and guards.
+    pub(super) outgoing_tls: Option<TlsFiles>,
 }
 
 impl Channels {
@@ -188,6 +190,12 @@ impl Channel {
         let relay = &settings.relay;
         let listeners = &settings.listeners;
         let guard_for = settings.guard_for.clone();
+        let outgoing_tls = settings.tls.as_ref().map(|tls| TlsFiles {
+            ca: tls.ca.clone(),
+            certificate: Some(tls.certificate.clone()),
+            key: Some(tls.key.clone()),
+            server_name: None,
+        });
         let options = MemberOptions::default()
             .with_unknown_channels(settings.unknown_channels)
             .with_retention(settings.retention)
@@ -219,6 +227,7 @@ impl Channel {
             sent,
             pending: Arc::default(),
             guard_for,
+            outgoing_tls,
         })
     }
 }

@@ -1,18 +1,21 @@
 //! The agent's metrics. Gauges are sampled on each scrape.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use client::diagnostics::Severity;
-use metrics::family::Family;
+use metrics::family::{Collect as _, Family};
 use metrics::process::Process;
 use metrics::registry::Registry;
 use metrics::{Counter, Gauge, grpc, text};
+use sdk::tls::expiry::{absent_roles, days_by_role};
 use services::modules::setup;
 
 use super::channels::{Channel, Channels, Counters};
-use super::closed;
 use super::findings::Snapshot;
 use super::relay;
 use super::voting::Gauges;
+use super::{certificates, closed};
 
 const CHANNEL: &[&str] = &["channel"];
 
@@ -34,6 +37,7 @@ pub(crate) struct Metrics {
     balance: Family<Gauge>,
     differs: Family<Gauge>,
     ready: Family<Gauge>,
+    certificate_days: Family<Gauge>,
     /// Metered services.
     relay: relay::Families,
     /// Votes and listeners.
@@ -118,6 +122,11 @@ impl Metrics {
                 "ordain.agent.ready",
                 "0 if /readyz reports a problem for the channel.",
             ),
+            certificate_days: registry.gauges(
+                "ordain.agent.certificate_days_left",
+                "Days until the first loaded certificate of a role expires; negative after expiry.",
+                &["role"],
+            ),
             relay: relay::Families::new(registry),
             voting: Gauges::new(registry),
             closed: closed::Gauges::new(registry),
@@ -141,6 +150,16 @@ impl Metrics {
         for (name, _) in channels.broken() {
             self.ready.with(&[name]).set_flag(false);
         }
+        let all: Vec<_> = channels
+            .running()
+            .flat_map(|(_, channel)| certificates::list(channel))
+            .collect();
+        for (role, days) in days_by_role(&all, SystemTime::now()) {
+            self.certificate_days.with(&[role]).set(days);
+        }
+        for role in absent_roles(&all) {
+            self.certificate_days.forget("role", role);
+        }
         self.process.sample();
         (
             text::CONTENT_TYPE,
@@ -162,6 +181,7 @@ impl Metrics {
             snapshot
                 .findings(name)
                 .iter()
+                .chain(&certificates::findings(name, channel))
                 .all(|found| found.severity < Severity::Problem)
         };
         self.ready

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | [`channels`] | the members |
 //! | [`findings`] | diagnostics for each channel |
+//! | `certificates` | expiry and reload |
 //! | `checks` | validation of requests before they reach the channel |
 //! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the API handlers |
 //! | `closed`, `modules`, `watcher` | closed payment channels; modules and payment channels of applications |
@@ -26,6 +27,7 @@
 //! | `sums` | checks that all balances add up |
 //! | `signals` | shutdown and TLS reload |
 
+mod certificates;
 pub(crate) mod channels;
 mod checks;
 mod clock;
@@ -57,13 +59,11 @@ mod votes;
 mod voting;
 mod watcher;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cli::Failure;
 use http_server::operations::{ListenerOptions, Operations, StartError};
-use http_server::tls::Acceptor;
 use logging::Logging;
 use supervisor::{Cause, TaskFailure};
 use tokio::time::timeout;
@@ -85,8 +85,6 @@ use signals::Signals;
 const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long calls may take to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often TLS files are checked for changes.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Names registered with the health service: the server as a whole, and each API service.
 const HEALTH_NAMES: [&str; 10] = [
     "",
@@ -129,15 +127,15 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
     };
     let api = listener::start(&config.api, service, health.clone(), metrics, stop.clone()).await?;
     set_health(&health, ServingStatus::Serving).await;
-    let acceptors = [api.acceptor.clone(), operations.acceptor().clone()];
-    let reload = move || acceptors.iter().for_each(read_again);
-    http_server::reload::watch(tls_files(config), RELOAD_INTERVAL, reload.clone());
+    api.acceptor.register("API");
+    operations.acceptor().register("operations");
+    supervisor::Task::permanent("certificates").spawn(certificates::monitor(Arc::downgrade(&channels)));
     let signals = Signals::install()?;
     tracing::info!("The API is served at {}", api.address);
     tracing::info!("Beginning to serve requests");
     http_server::operations::systemd::notify_ready();
     let failure = tokio::select! {
-        () = signals.ended(reload) => None,
+        () = signals.ended(|| drop(certificates::reload(&[]))) => None,
         failure = supervisor::first_failure() => Some(failure),
         name = channels.failed() => Some(TaskFailure {
             task: format!("channel {name}"),
@@ -188,22 +186,6 @@ async fn set_health(health: &HealthReporter, status: ServingStatus) {
     for name in HEALTH_NAMES {
         health.set_service_status(name, status).await;
     }
-}
-
-fn read_again(acceptor: &Acceptor) {
-    if let Err(error) = acceptor.reload() {
-        tracing::error!("cannot reload the TLS files, so the previous ones remain in use: {error}");
-    }
-}
-
-fn tls_files(config: &Config) -> Vec<PathBuf> {
-    let listeners = [&config.api, &config.operations];
-    let listeners = listeners.into_iter().filter_map(|listener| listener.tls.as_ref());
-    let files = listeners.flat_map(|tls| {
-        let pair = [tls.certificate.clone(), tls.private_key.clone()];
-        pair.into_iter().chain(tls.client_root_cas.iter().cloned())
-    });
-    files.collect()
 }
 
 /// Starts the channels and builds the API for a simulated machine.

@@ -6,7 +6,7 @@ use tonic::Status;
 
 use super::channels::{Channel, Channels};
 use super::findings::{Snapshot, did_not_start};
-use super::{rules, swaps};
+use super::{certificates, rules, swaps};
 use crate::api::v1;
 use crate::finding;
 use crate::refusal::failed;
@@ -39,7 +39,13 @@ fn evaluate(
     snapshot: &Snapshot,
 ) -> Result<Vec<Finding>, StoreError> {
     let of_rules = rules::findings(&channel.member, name)?;
-    Ok([snapshot.findings(name), swaps::warnings(channels, name), of_rules].concat())
+    Ok([
+        snapshot.findings(name),
+        swaps::warnings(channels, name),
+        of_rules,
+        certificates::findings(name, channel),
+    ]
+    .concat())
 }
 
 pub(super) fn list_findings(channels: &Channels) -> v1::ListFindingsResponse {

@@ -69,6 +69,7 @@ impl Listener {
         };
         let acceptor = Acceptor::for_http(settings.tls.as_ref(), HANDSHAKE_TIMEOUT)
             .map_err(|error| failed(error.to_string()))?;
+        acceptor.register("relay");
         let bounds = Bounds {
             connections: settings.connections_max,
             header_time: HEADER_TIME,

@@ -76,6 +76,9 @@ impl Source {
 
     fn choose(&mut self, orderer: usize) {
         self.orderer = orderer;
-        self.gate.orderers()[orderer].prefer();
+        // The list may just have become shorter.
+        if let Some(chosen) = self.gate.orderers().get(orderer) {
+            chosen.prefer();
+        }
     }
 }

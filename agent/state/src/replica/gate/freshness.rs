@@ -115,6 +115,10 @@ impl Freshness {
         self.interval = interval;
     }
 
+    pub(super) fn set_orderers(&mut self, orderers: usize) {
+        self.heights.replace(orderers, self.vouched_at);
+    }
+
     pub(super) fn set_silence_max(&mut self, silence_max: Duration) {
         self.silence_max = silence_max;
     }

@@ -30,6 +30,17 @@ impl Heights {
         Self(vec![Reports::default(); orderers])
     }
 
+    /// Starts again with other orderers, and keeps the time that the previous ones have vouched for.
+    pub(super) fn replace(&mut self, orderers: usize, vouched_at: Option<Duration>) {
+        self.0 = vec![
+            Reports {
+                vouched_at,
+                ..Reports::default()
+            };
+            orderers
+        ];
+    }
+
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }

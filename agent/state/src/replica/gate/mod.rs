@@ -88,7 +88,6 @@ pub struct Gate(Arc<Shared>);
 
 struct Shared {
     client: Client,
-    orderers: Vec<Orderer>,
     store: Store,
     position: watch::Receiver<Position>,
     state: Mutex<State>,
@@ -161,7 +160,6 @@ impl Gate {
         };
         Self(Arc::new(Shared {
             client,
-            orderers,
             store,
             position,
             state: Mutex::new(state),
@@ -171,9 +169,7 @@ impl Gate {
 
     /// Starts polling the orderers. The gate stays closed until [`probe`](Self::probe) runs too.
     pub(super) fn start(&self, task_group: &TaskGroup) {
-        for index in 0..self.0.orderers.len() {
-            task_group.spawn(self.clone().poll(index));
-        }
+        task_group.spawn(self.clone().poll_all());
         task_group.spawn(self.clone().follow());
     }
 
@@ -234,10 +230,7 @@ impl Gate {
     /// Returns the errors of all orderers, if none responded to its last height request.
     pub fn orderer_errors(&self) -> Option<String> {
         let errors = self.0.state.lock().errors.clone();
-        let describe = |(orderer, error): (&Orderer, Option<String>)| {
-            error.map(|error| format!("{}: {error}", orderer.address()))
-        };
-        let errors: Option<Vec<_>> = self.0.orderers.iter().zip(errors).map(describe).collect();
+        let errors: Option<Vec<_>> = errors.into_iter().collect();
         Some(errors?.join("; "))
     }
 
@@ -251,8 +244,8 @@ impl Gate {
         .await;
     }
 
-    pub(super) fn orderers(&self) -> &[Orderer] {
-        &self.0.orderers
+    pub(super) fn orderers(&self) -> Vec<Orderer> {
+        self.0.client.orderers()
     }
 
     /// Returns the next orderer after `source` that has blocks for which the replica has waited too long.
@@ -302,12 +295,42 @@ impl Gate {
         }
     }
 
-    async fn poll(self, index: usize) {
-        let mut orderer = self.0.orderers[index].clone();
+    /// Polls the client's orderers, and starts again when the channel config changes them.
+    async fn poll_all(self) {
+        loop {
+            let orderers = self.orderers();
+            self.update(|core, _| core.set_orderers(orderers.len()));
+            self.0.state.lock().errors = vec![None; orderers.len()];
+            let polls: Vec<_> = (0..orderers.len())
+                .map(|index| self.poll(index, orderers[index].clone()))
+                .collect();
+            let is_unchanged = || {
+                self.orderers()
+                    .iter()
+                    .map(Orderer::address)
+                    .eq(orderers.iter().map(Orderer::address))
+            };
+            let changed = async {
+                while is_unchanged() {
+                    sleep(TICK).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = changed => {}
+                _ = futures::future::join_all(polls) => {}
+            }
+        }
+    }
+
+    async fn poll(&self, index: usize, mut orderer: Orderer) {
         loop {
             let asked_at = self.update(|_, now| now);
             let height = orderer.height().await;
-            self.0.state.lock().errors[index] = height.as_ref().err().map(ToString::to_string);
+            self.0.state.lock().errors[index] = height
+                .as_ref()
+                .err()
+                .map(|error| format!("{}: {error}", orderer.address()));
             if let Ok(height) = height {
                 self.update(|core, now| core.height_reported(index, height, asked_at, now));
             }
