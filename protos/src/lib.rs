@@ -10,6 +10,7 @@
 //! | [`limits`] | counts the fields of a message before it is decoded |
 //! | [`idempotent`] | the messages of idempotent submission |
 //! | [`status`] | the texts in responses that clients interpret |
+//! | [`wrong_file`] | ordinary explanations for a file that cannot be decoded |
 //! | [`hash`] | SHA-256 |
 //! | [`der`] | the encoding of block headers, proposals, signatures and certificates |
 //! | [`envelope`] | [`Envelope`]: a block entry with its size; header decoding |
@@ -30,6 +31,7 @@ pub mod idempotent;
 pub mod limits;
 pub mod status;
 pub mod wire;
+pub mod wrong_file;
 
 pub use block::SealedBlock;
 pub use envelope::Envelope;
