@@ -32,6 +32,17 @@ pub const BODY_TOO_LARGE: &str = "request body too large";
 pub const INVALID_METHOD: &str = "invalid request method";
 pub const CHANNEL_EXISTS: &str = "channel already exists";
 
+/// The gRPC status message for a request of `bytes` that exceeds the listener's limit, as grpc-go words it.
+pub fn message_too_large(bytes: usize, bytes_max: usize) -> String {
+    format!("{MESSAGE_TOO_LARGE} ({bytes} vs. {bytes_max})")
+}
+
+/// Returns the size of the request that a [`message_too_large`] in `text` rejects.
+pub fn rejected_bytes(text: &str) -> Option<usize> {
+    let (_, sizes) = text.split_once(MESSAGE_TOO_LARGE)?;
+    sizes.strip_prefix(" (")?.split_once(' ')?.0.parse().ok()
+}
+
 /// The cause of a rejection, as far as a client reacts to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -103,6 +114,15 @@ impl Condition {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn size_of_a_rejected_request_is_read_back() {
+        assert_eq!(
+            rejected_bytes(&format!("grpc: {}", message_too_large(11, 10))),
+            Some(11)
+        );
+        assert_eq!(rejected_bytes("too many streams (11 vs. 10)"), None);
+    }
 
     #[test]
     fn quoted_cause_does_not_hide_an_unknown_outcome() {

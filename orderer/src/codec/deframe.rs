@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use protos::status::MESSAGE_TOO_LARGE;
+use protos::status::message_too_large;
 use tonic::Status;
 
 use super::budget::LARGE_BYTES_MIN;
@@ -15,7 +15,7 @@ pub const PREFIX_BYTES: usize = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The message exceeds the listener's limit (`General.MaxRecvMsgSize`).
-    #[error("{MESSAGE_TOO_LARGE} ({bytes} vs. {bytes_max})")]
+    #[error("{}", message_too_large(*bytes, *bytes_max))]
     TooLarge {
         /// The length declared in the prefix.
         bytes: usize,

@@ -192,7 +192,7 @@ impl Worker {
         let oldest = self.pending.front().map_or(0, |copy| copy.request.len());
         let rejection = error
             .message_too_large()
-            .filter(|reason| reason.contains(&format!("({oldest} ")))
+            .filter(|reason| protos::status::rejected_bytes(reason) == Some(oldest))
             .and_then(|reason| self.respond(too_large(reason)));
         rejection.unwrap_or_else(|| lost(error.to_string()))
     }
