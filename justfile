@@ -8,6 +8,10 @@ fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     cargo fmt --all
 
+# Regenerates the reference pages from the code.
+reference:
+    ORDAIN_WRITE_REFERENCE=1 cargo test --workspace --lib --test compatibility reference::
+
 format-check:
     cargo fmt --all --check
 

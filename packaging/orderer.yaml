@@ -39,8 +39,8 @@ General:
     # The node closes the connection if a ping gets no response within this time.
     ServerTimeout: 20s
 
-  # Backoff between attempts to reconnect to an orderer that has been unreachable for some time. If any of these keys
-  # is set, the others default to 1s, 1.6 and 2m. If all three have these values, delays are capped at 5s.
+  # Backoff between attempts to reconnect to an orderer that has been unreachable for some time. A value of 0 selects
+  # the default: 1s, 1.6 and 2m. If all three have these values, delays are capped at 5s.
   Backoff:
     # The first delay.
     BaseDelay: 0s

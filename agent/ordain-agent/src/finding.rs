@@ -52,6 +52,10 @@ mod tests {
             assert_eq!(page.matches(&format!("| `{code}` |")).count(), 1, "{code}");
             assert!(seen.insert(code.clone()), "{code} is used twice");
         }
+        let (_, table) = page.split_once("## A running agent").unwrap();
+        for row in table.split("\n| `").skip(1) {
+            assert!(seen.contains(row.split('`').next().unwrap()), "unused: {row}");
+        }
         assert!(seen.len() > 50, "{seen:?}");
     }
 }

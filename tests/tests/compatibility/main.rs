@@ -1,4 +1,4 @@
-//! Checks the documentation and the manifests against the repository. These tests only read text.
+//! Checks the documentation and the manifests against the repository.
 //!
 //! | module | checks |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | `edges` | the dependency tables of `docs/architecture.md` |
 //! | `features` | the dependency features listed in `tests/features` |
 //! | `links` | links between pages and to files |
-//! | `reference` | the generated pages in `docs/reference` |
+//! | `reference` | the generated pages, and the examples of the admin API |
 //! | `troubleshoot` | the messages quoted in `docs/operating/troubleshoot.md` |
 
 mod doctests;

@@ -1,4 +1,4 @@
-//! The path, type and default value of every key in `agent.yaml`.
+//! The path, type and default value of every key in `agent.yaml`. The comments appear in `docs/services/settings.md`.
 
 use ::settings::Table;
 use ::settings::table::{Base, Key, Kind, key};
@@ -11,77 +11,165 @@ const FILES: Kind = Kind::Paths(Base::ConfigFile);
 const CHANNEL_KEY_COUNT: usize = 49;
 
 const KEYS: &[Key] = &[
+    // The connection file of the ordering channel, which lists the orderers and the agent's signing identity. The file
+    // must specify the genesis block. The private key may be in an HSM.
     key("Channel.Connection", FILE, "connection.json"),
+    // IP address and port on which the agent accepts connections from other members' agents. If unset, the agent cannot
+    // receive payments in payment channels or act as a guard.
     key("Channel.ListenAddress", Kind::Text, ""),
+    // PEM file with the certificate that this agent presents to other agents. Guards identify an agent by this
+    // certificate, so the certificate must be issued by the organisation's own TLS CA.
     key("Channel.TLS.Certificate", FILE, ""),
+    // PEM file with the certificate's private key.
     key("Channel.TLS.PrivateKey", FILE, ""),
+    // PEM file with the members' TLS CAs. The CAs in the channel's config are always trusted too, so omitting a CA here
+    // does not block the member that uses it.
     key("Channel.TLS.RootCAs", FILE, ""),
+    // Other members' agents, as `NAME=HOST:PORT`. Payment commands refer to partners by these names.
     key("Channel.Partners", Kind::Texts, ""),
+    // Maximum amount that this member deposits in a payment channel opened by another member, as `ASSET=AMOUNT`. If
+    // unset, the member deposits nothing.
     key("Channel.Accept", Kind::Texts, ""),
+    // Maximum total that this member deposits in the payment channels opened by any one organisation, as
+    // `ASSET=AMOUNT`. Defaults to `Accept`.
     key("Channel.AcceptFromOne", Kind::Texts, ""),
+    // Maximum total that this member deposits in the payment channels opened by all other organisations. Defaults to
+    // ten times `Accept`.
     key("Channel.AcceptFromAll", Kind::Texts, ""),
+    // Shortest accepted window of a payment channel. With a shorter window, a guard may be too late to refute an old
+    // state, so lower this value only for testing.
     key("Channel.ShortestWindow", Kind::Duration, "4m"),
+    // Longest accepted window of a payment channel. This limits how long funds can stay locked.
     key("Channel.LongestWindow", Kind::Duration, "168h"),
+    // Maximum amount that this member forwards in one multi-hop payment, as `ASSET=AMOUNT`. If unset, the member
+    // forwards nothing.
     key("Channel.Forward", Kind::Texts, ""),
+    // Time allowed for collecting the funds of a forwarded payment. Choose a value longer than any expected outage of
+    // this agent or its guards.
     key("Channel.HopDelta", Kind::Duration, "1h"),
+    // This agent's guards, as `HOST:PORT`. Choose machines that fail independently of this machine.
     key("Channel.Guards", Kind::Texts, ""),
+    // Number of guards with different accounts that must confirm each state. The partner does not count among several
+    // guards. A swap channel uses the higher value of its two channels.
     key("Channel.GuardConfirmations", Kind::Count, "1"),
+    // MSP IDs of the organisations for which this agent acts as a guard.
     key("Channel.GuardFor", Kind::Texts, ""),
+    // Behaviour of payments while too few guards respond: `wait`, or `go on` to continue without protection.
     key("Channel.WithoutGuard", Kind::Choice(&["wait", "go on"]), "wait"),
+    // How long the agent accepts payments and metered requests, and confirms states as a guard, while the orderers are
+    // unreachable.
     key("Channel.MaxOrdererSilence", Kind::Duration, "2m"),
+    // How to handle payment channels of the account that are missing from the agent's records. `close` recovers their
+    // funds after a restore. Use `leave` if another protocol signs with the same key.
     key(
         "Channel.UnknownPaymentChannels",
         Kind::Choice(&["close", "leave"]),
         "close",
     ),
+    // Number of recent blocks for which events and the outcomes of the agent's own messages are kept. The minimum is
+    // 1000, and 0 keeps everything.
     key("Channel.KeepEvents", Kind::Count, "1000000"),
+    // Number of recent blocks for which bookings (the entries of statements) are kept; 0 keeps everything. Bookings are
+    // kept at least as long as other events.
     key("Channel.KeepBookings", Kind::Count, "0"),
+    // The listeners that the agent runs, each with its own settings. See `eth_deposits` and `webhook`.
     key("Channel.Listeners", Kind::Map, ""),
+    // The services that this member sells, as `NAME=URL`: the service's name on the channel and the URL of the backend.
+    // Credentials in the URL are sent as basic authentication. `custom:SERVER[:ARGUMENT]` selects a custom server.
     key("Relay.Services", Kind::Texts, ""),
+    // Minimum price at which a request is served, as `NAME=ASSET=AMOUNT`. If unset, any price in any asset is accepted.
     key("Relay.LowestPrices", Kind::Texts, ""),
+    // Accounts of buyers on whose behalf this agent challenges every claim that the buyer has not challenged. Each
+    // buyer must list this agent's account in its `Relay.Gateway.Challengers`.
     key("Relay.ChallengeFor", Kind::Texts, ""),
+    // Address on which the agent accepts requests from other members' gateways.
     key("Relay.ListenAddress", Kind::Text, "127.0.0.1:9054"),
+    // Enables TLS on `Relay.ListenAddress`.
     key("Relay.TLS.Enabled", Kind::Flag, "false"),
+    // PEM file with the private key.
     key("Relay.TLS.PrivateKey", FILE, ""),
+    // PEM file with the certificate.
     key("Relay.TLS.Certificate", FILE, ""),
+    // CAs used to verify the backends in `Relay.Services`, in addition to the system's CAs.
     key("Relay.TLS.RootCAs", FILES, ""),
+    // Requires a client certificate. Gateways do not present one.
     key("Relay.TLS.ClientAuthRequired", Kind::Flag, "false"),
+    // CAs used to verify client certificates.
     key("Relay.TLS.ClientRootCAs", FILES, ""),
+    // Checks certificate validity at a time this far in the past.
     key("Relay.TLS.TLSHandshakeTimeShift", Kind::Duration, "0s"),
+    // Timeout for connecting to a backend in `Relay.Services`, or from a gateway to a supplier.
     key("Relay.ConnectTime", Kind::Duration, "2s"),
+    // Timeout for receiving the response headers.
     key("Relay.AnswerTime", Kind::Duration, "1m"),
+    // Idle timeout while a body is being transferred.
     key("Relay.IdleTime", Kind::Duration, "1m"),
+    // The service that this member's applications use through the gateway. If unset, no gateway runs.
     key("Relay.Gateway.Service", Kind::Text, ""),
+    // Listen address of the gateway. It must be a loopback address, because any client can spend the account's stake.
     key("Relay.Gateway.ListenAddress", Kind::Text, "127.0.0.1:9055"),
+    // Accounts of the allowed suppliers. If unset, any supplier of the service is allowed.
     key("Relay.Gateway.Suppliers", Kind::Texts, ""),
+    // Maximum price of a request, as `ASSET=AMOUNT`. If unset, any price is accepted.
     key("Relay.Gateway.HighestPrice", Kind::Text, ""),
+    // Highest sampling difficulty that gateways accept; 1 disables sampling.
     key("Relay.Gateway.HighestDifficulty", Kind::Count, "1"),
+    // Maximum number of pieces that the gateway pays for per response, if the supplier sells in pieces.
     key("Relay.Gateway.MostPieces", Kind::Count, "100"),
+    // Amount staked from the account's balance for each session, as `ASSET=AMOUNT`. If unset, you must stake manually.
     key("Relay.Gateway.Stake", Kind::Text, ""),
+    // Challenges every claim above this amount, given as `ASSET=AMOUNT`, and every claim in another asset. If unset,
+    // only inflated and sampled claims are challenged.
     key("Relay.Gateway.ChallengeAbove", Kind::Text, ""),
+    // CAs used to verify the suppliers' TLS certificates, in addition to the system's CAs.
     key("Relay.Gateway.RootCAs", FILES, ""),
+    // Up to 16 accounts that may challenge claims in this member's sessions, even while this agent is down. Their
+    // agents must set `Relay.ChallengeFor`. List at most three.
     key("Relay.Gateway.Challengers", Kind::Texts, ""),
+    // Allows calls to suppliers on this machine. Note that anyone can offer a service at any address.
     key("Relay.Gateway.CallsLoopback", Kind::Flag, "false"),
+    // Host names under which clients and web pages may reach the gateway, in addition to its own address.
     key("Relay.Gateway.Hosts", Kind::Texts, ""),
+    // Maximum size of a request body.
     key("Relay.Gateway.LargestRequest", Kind::Size, "4 MB"),
+    // One file for each additional ordering channel, with the sections `Channel` and `Relay`. Environment variables
+    // apply only to the first channel.
     key("FurtherChannels", FILES, ""),
+    // Data directory for the channel's state and the agent's local records. Only the agent's user can read it.
     key("Folder", FILE, "agent"),
+    // File with the account key. Defaults to `account.key` in `Folder`. `ordain-agent account` creates the file.
     key("AccountKey", FILE, ""),
+    // Listen address for applications and commands.
     key("API.ListenAddress", Kind::Text, "127.0.0.1:9050"),
+    // Enables TLS.
     key("API.TLS.Enabled", Kind::Flag, "false"),
+    // PEM file with the private key.
     key("API.TLS.PrivateKey", FILE, ""),
+    // PEM file with the certificate.
     key("API.TLS.Certificate", FILE, ""),
+    // The CA that issued `API.TLS.Certificate`. Local commands use it to authenticate the agent.
     key("API.TLS.RootCAs", FILES, ""),
+    // Requires a client certificate.
     key("API.TLS.ClientAuthRequired", Kind::Flag, "true"),
+    // CAs used to verify client certificates.
     key("API.TLS.ClientRootCAs", FILES, ""),
+    // Checks certificate validity at a time this far in the past.
     key("API.TLS.TLSHandshakeTimeShift", Kind::Duration, "0s"),
+    // Listen address for `/healthz`, `/readyz`, `/metrics`, `/logspec` and `/version`.
     key("Operations.ListenAddress", Kind::Text, "127.0.0.1:9051"),
+    // Enables TLS.
     key("Operations.TLS.Enabled", Kind::Flag, "false"),
+    // PEM file with the private key.
     key("Operations.TLS.PrivateKey", FILE, ""),
+    // PEM file with the certificate.
     key("Operations.TLS.Certificate", FILE, ""),
+    // Not used.
     key("Operations.TLS.RootCAs", FILES, ""),
+    // With TLS, `/metrics` and `/logspec` require a client certificate regardless of this setting.
     key("Operations.TLS.ClientAuthRequired", Kind::Flag, "false"),
+    // CAs used to verify client certificates.
     key("Operations.TLS.ClientRootCAs", FILES, ""),
+    // Checks certificate validity at a time this far in the past.
     key("Operations.TLS.TLSHandshakeTimeShift", Kind::Duration, "0s"),
 ];
 
@@ -121,22 +209,5 @@ mod tests {
             CHANNEL.keys.len(),
             KEYS.iter().filter(|key| of_channel(key)).count()
         );
-    }
-
-    /// The settings reference has a row for each key, with its default.
-    #[test]
-    fn settings_reference_documents_every_key() {
-        let page = include_str!("../../../../docs/services/settings.md");
-        for key in KEYS {
-            let row = |line: &&str| line.starts_with(&format!("| `{}` |", key.path));
-            let Some(row) = page.lines().find(row) else {
-                panic!("docs/services/settings.md has no row for {}", key.path);
-            };
-            let default = format!("| `{}` |", key.default);
-            assert!(
-                key.default.is_empty() || row.contains(&default),
-                "another default: {row}"
-            );
-        }
     }
 }

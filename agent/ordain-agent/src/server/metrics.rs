@@ -212,3 +212,33 @@ impl Metrics {
         }
     }
 }
+
+#[cfg(test)]
+mod reference {
+    use std::fs;
+
+    const PAGE: &str = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/agent-metrics.md"
+    );
+    const HEADER: &str = "| Metric | Type | Labels | Description |\n|---|---|---|---|\n";
+
+    #[test]
+    fn metrics_page_matches_the_registry() {
+        let metrics = super::Metrics::new();
+        let mut rows = Vec::new();
+        for (metric, kind) in metrics.registry.descriptions() {
+            let (name, labels, help) = (metric.name(), metric.labels.join(", "), metric.help);
+            let kind = format!("{kind:?}").to_lowercase();
+            rows.push(format!("| `{name}` | {kind} | {labels} | {help} |\n"));
+        }
+        rows.sort();
+        let page = fs::read_to_string(PAGE).unwrap();
+        let (introduction, table) = page.split_once(HEADER).unwrap();
+        if std::env::var_os("ORDAIN_WRITE_REFERENCE").is_some() {
+            fs::write(PAGE, format!("{introduction}{HEADER}{}", rows.concat())).unwrap();
+        } else {
+            assert_eq!(table, rows.concat(), "run `just reference`");
+        }
+    }
+}

@@ -12,13 +12,17 @@ use crate::multichannel::retention::{Acceptance, PruneError};
 /// An inclusive range of block numbers.
 #[derive(Serialize)]
 pub(super) struct RangeJson {
+    /// First block of the range.
     from: u64,
+    /// Last block of the range.
     to: u64,
 }
 
 #[derive(Serialize)]
 struct AcceptanceJson<'a> {
+    /// The archive, if one is configured.
     location: Option<&'a str>,
+    /// Pruned blocks that the archive lacks.
     missing: Vec<RangeJson>,
 }
 

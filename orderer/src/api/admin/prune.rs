@@ -13,12 +13,18 @@ use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest};
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ReportJson<'a> {
+    /// First pruned block.
     from: u64,
+    /// First block that remains on disk.
     first_block: u64,
+    /// Size of the pruned blocks.
     bytes: u64,
+    /// The archive or orderer that has a copy of them.
     copy: Option<&'a str>,
+    /// The member that is holding back pruning.
     #[serde(skip_serializing_if = "Option::is_none")]
     held_back: Option<&'a str>,
+    /// Whether another request may prune more.
     unfinished: bool,
 }
 

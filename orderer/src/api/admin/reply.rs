@@ -21,7 +21,9 @@ pub const CHANNELS_PATH: &str = "/participation/v1/channels";
 
 #[derive(Serialize)]
 struct ShortJson<'a> {
+    /// Name of the channel.
     name: &'a str,
+    /// Path of the channel's resource.
     url: String,
 }
 
@@ -29,24 +31,34 @@ struct ShortJson<'a> {
 /// which both strict and lenient parsers accept (`docs/spec/dropin.md` §3).
 #[derive(Serialize)]
 struct ListJson<'a> {
+    /// The system channel, if the node has one.
     #[serde(rename = "systemChannel")]
     system_channel: Option<ShortJson<'a>>,
+    /// The other channels; omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     channels: Vec<ShortJson<'a>>,
 }
 
 #[derive(Serialize)]
 pub(crate) struct InfoJson<'a> {
+    /// Name of the channel.
     name: &'a str,
+    /// Path of the channel's resource.
     url: String,
+    /// `consenter`, `follower`, `config-tracker` or `other`.
     #[serde(rename = "consensusRelation")]
     relation: &'static str,
+    /// `active`, `onboarding`, `inactive` or `failed`.
     status: &'static str,
+    /// Number of the newest block on this node, plus one.
     height: u64,
+    /// The channel's cluster, if the node is a member.
     #[serde(skip_serializing_if = "Option::is_none")]
     consensus: Option<ConsensusJson<'a>>,
+    /// Why the channel is not active.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'a str>,
+    /// The state of pruning and archiving.
     #[serde(skip_serializing_if = "Option::is_none")]
     retention: Option<RetentionJson<'a>>,
 }
@@ -54,39 +66,54 @@ pub(crate) struct InfoJson<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct RetentionJson<'a> {
+    /// First block of the contiguous range on disk.
     first_block: u64,
+    /// The value of `FileLedger.Retain`.
     #[serde(skip_serializing_if = "Option::is_none")]
     retain: Option<String>,
+    /// First block in the archive.
     #[serde(skip_serializing_if = "Option::is_none")]
     archived_from: Option<u64>,
+    /// Number of the newest archived block, plus one.
     #[serde(skip_serializing_if = "Option::is_none")]
     archived_height: Option<u64>,
+    /// Pruned blocks that are missing or unreadable in the archive.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     missing: Vec<super::archive::RangeJson>,
+    /// The member that is holding back pruning.
     #[serde(skip_serializing_if = "Option::is_none")]
     held_back: Option<&'a str>,
+    /// Why blocks are not archived, pruned or read from the archive.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<&'a str>,
 }
 
-/// IDs are assigned by the consensus type; leader 0 means no leader.
 #[derive(Serialize)]
 struct ConsensusJson<'a> {
+    /// The consensus type.
     #[serde(rename = "type")]
     kind: &'a str,
+    /// This member's ID.
     id: u64,
+    /// The leader's ID, or 0 if none is known.
     leader: u64,
+    /// The Raft term or BFT view.
     term: u64,
+    /// IDs of all members.
     members: Vec<u64>,
+    /// Members that the leader has heard from recently; empty if that is unknown.
     active: Vec<u64>,
+    /// Addresses in the order of `members`.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     addresses: &'a [String],
+    /// Why the channel cannot order.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<&'a str>,
 }
 
 #[derive(Serialize)]
 struct ErrorJson<'a> {
+    /// The cause of the failure.
     error: &'a str,
 }
 

@@ -216,7 +216,7 @@ async fn reference_lists_every_route_and_method() {
         served.extend(methods.map(|method| format!("| `{method}` | `{path}`")));
     }
     let page = include_str!("../../../../docs/reference/admin-api.md");
-    let rows = page.lines().filter(|line| line.starts_with("| `"));
+    let rows = page.lines().filter(|line| line.contains("` | `/"));
     let cells = rows.map(|row| row.split(" | ").take(2).collect::<Vec<_>>().join(" | "));
     assert_eq!(served, cells.collect());
 }

@@ -16,12 +16,7 @@ const REQUESTS: u64 = 30;
 const NUMBER: u64 = 1_000_000;
 /// Number of times the same request is sent.
 const AGAIN: usize = 5;
-/// Pages that explain the metrics of an agent.
-const PAGES: [&str; 3] = [
-    "services/operations.md",
-    "services/closing.md",
-    "services/relay.md",
-];
+const PAGE: &str = "reference/agent-metrics.md";
 const DASHBOARD: &str = "operating/grafana-agent.json";
 
 impl Market {
@@ -86,7 +81,10 @@ fn dashboard() -> BTreeSet<String> {
 
 fn check_names(scrapes: &[Scrape]) {
     let shown: BTreeSet<String> = scrapes.iter().flat_map(Scrape::names).collect();
-    let explained: BTreeSet<String> = PAGES.iter().flat_map(|page| names_in(&docs(page))).collect();
+    let mut explained = names_in(&docs(PAGE));
+    // These series need voters and listeners, which this market does not have.
+    explained
+        .retain(|name| name != "ordain_agent_missing_votes" && !name.starts_with("ordain_agent_listener_"));
     let asked = dashboard();
     assert!(asked.len() > 10, "{asked:?}");
     let alerts = names_in(&docs("operating/alerts-agent.yaml"));

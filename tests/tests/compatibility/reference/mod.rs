@@ -1,40 +1,114 @@
-//! Generates the pages in `docs/reference` from the code, and checks that the stored pages are current.
+//! Generates the reference pages from the code, and checks that the stored pages are current.
 //!
-//! To update the pages, run `ORDAIN_WRITE_REFERENCE=1 cargo test --workspace --test compatibility reference`.
+//! `just reference` updates the pages. It also runs the agent's unit test that lists the agent's private metrics.
 
+mod admin_api;
 mod agent_api;
+#[path = "../../../../agent/ordain-agent/src/config/keys.rs"]
+mod agent_keys;
+mod commands;
+mod findings;
+mod metrics;
 mod settings;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use tests::fixture::binaries;
 
 const WRITE_VARIABLE: &str = "ORDAIN_WRITE_REFERENCE";
 
 #[test]
 fn settings_reference_matches_the_key_table() {
-    check("settings.md", &settings::page());
+    check("reference/settings.md", &settings::page());
+    check_tables("services/settings.md", settings::agent_table);
 }
 
 #[test]
 fn agent_api_reference_matches_the_proto_files() {
-    check("agent-api.md", &agent_api::page());
+    check("reference/agent-api.md", &agent_api::page());
 }
 
-fn check(name: &str, generated: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../docs/reference")
-        .join(name);
+#[test]
+fn command_references_match_the_help() {
+    for (name, binary) in [
+        ("orderer", binaries::orderer()),
+        ("ordain", binaries::ordain()),
+        ("ordain-agent", binaries::agent()),
+    ] {
+        check(&format!("reference/{name}.md"), &commands::page(name, binary));
+    }
+}
+
+#[test]
+fn metrics_reference_matches_the_registry() {
+    check_tables("operating/metrics.md", metrics::table);
+}
+
+#[test]
+fn findings_reference_matches_the_codes() {
+    check_tables("operating/findings.md", |_| findings::table());
+}
+
+#[test]
+fn admin_api_reference_matches_the_response_types() {
+    check("reference/openapi.json", &format!("{:#}\n", admin_api::openapi()));
+    check_tables("reference/admin-api.md", |_| admin_api::sections());
+}
+
+fn in_workspace(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(in_workspace(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+fn check(page: &str, generated: &str) {
+    let path = format!("docs/{page}");
     if std::env::var_os(WRITE_VARIABLE).is_some() {
-        fs::write(&path, generated).expect("the page is writable");
+        fs::write(in_workspace(&path), generated).expect("the page is writable");
     }
     assert!(
-        fs::read_to_string(&path).expect("the page exists") == generated,
-        "docs/reference/{name} is outdated; run this test with {WRITE_VARIABLE}=1"
+        read(&path) == generated,
+        "{path} is outdated; run `just reference`"
     );
+}
+
+/// Checks the parts of a hand-written page between `<!-- generated: NAME -->` and `<!-- end -->`.
+fn check_tables(page: &str, generate: impl Fn(&str) -> String) {
+    const START: &str = "<!-- generated: ";
+    let mut parts: Vec<_> = read(&format!("docs/{page}"))
+        .split(START)
+        .map(str::to_owned)
+        .collect();
+    assert!(parts.len() > 1, "{page} has no generated part");
+    for part in &mut parts[1..] {
+        let (name, rest) = part.split_once(" -->").expect("a start marker");
+        let (_, after) = rest.split_once("<!-- end -->").expect("an end marker");
+        *part = format!("{name} -->\n\n{}\n<!-- end -->{after}", generate(name));
+    }
+    check(page, &parts.join(START));
 }
 
 /// Joins lines into the text of one table cell.
 fn cell<'a>(lines: impl IntoIterator<Item = &'a str>) -> String {
     let words: Vec<_> = lines.into_iter().flat_map(str::split_whitespace).collect();
-    words.join(" ").replace('|', "\\|")
+    let mut spans: Vec<_> = words.join(" ").split('`').map(str::to_owned).collect();
+    for outside_code in spans.iter_mut().step_by(2) {
+        *outside_code = outside_code.replace('<', "&lt;").replace('*', "\\*");
+    }
+    spans.join("`").replace('|', "\\|")
+}
+
+/// Returns the comment that directly precedes the last line of the Rust code `before`.
+fn comment_above(before: &str) -> String {
+    let above = before.rsplit('\n').skip(1).map(str::trim);
+    let mut lines: Vec<_> = above
+        .filter(|line| !line.starts_with("#["))
+        .map_while(|line| line.strip_prefix("//"))
+        .map(|line| line.trim_start_matches('/'))
+        .collect();
+    lines.reverse();
+    cell(lines)
 }
