@@ -1,14 +1,16 @@
 'use strict';
 // Reads verified blocks from any orderer that has them.
 
-const { randomBytes } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { faultyMax } = require('./config.js');
+const { Discovery } = require('./discovery.js');
 const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather, suspectsLast } = require('./gather.js');
-const { Block, HeaderType, Status, encode } = require('./messages.js');
-const { CONNECT, IdleError, Orderer, SILENCE } = require('./orderer.js');
+const { Block, Status } = require('./messages.js');
+const { CONNECT, IdleError, SILENCE, seek } = require('./orderer.js');
 const { Trust } = require('./trust.js');
+
+/** @typedef {import('./orderer.js').Orderer} Orderer */
 
 // All times are in milliseconds.
 
@@ -50,15 +52,41 @@ class Chain {
 
   /** @param {import('./connection-file.js').Connection} file */
   constructor(file) {
-    this.signer = file.signer;
-    this.orderers = [...new Set(file.addresses)].map((address) => new Orderer(address, file));
+    this.discovery = new Discovery(file, (known) => this.#newerConfig(known));
+    this.orderers = this.discovery.orderers;
     this.trust = new Trust(this.orderers, file.genesis, (orderer, number) =>
-      orderer.block(this.#seek(number, number, true), SILENCE),
+      orderer.block(seek(this.signer, number, number, true), SILENCE),
     );
+  }
+
+  /** Signs with the newest certificate that the orderers accept. */
+  get signer() {
+    return this.discovery.file.signer;
+  }
+
+  /**
+   * Returns a verified config block after block `known`. A single orderer cannot hide one.
+   * @param {number} known
+   * @returns {Promise<Block | undefined>}
+   */
+  async #newerConfig(known) {
+    await this.#survey(true);
+    const claims = this.orderers.map((orderer) => ({ orderer, number: this.trust.reportedConfig(orderer) }));
+    for (const { orderer, number } of claims.filter((one) => one.number > known).sort((a, b) => b.number - a.number)) {
+      try {
+        const block = await orderer.block(seek(this.signer, number, number, true), SILENCE);
+        await this.trust.check(block, orderer);
+        if (block.number === number && block.isConfig()) return block;
+      } catch (error) {
+        ordererFault(error);
+      }
+    }
+    return undefined;
   }
 
   /** Returns the most advanced orderer and its newest header, as of at most `ageMax` ago. */
   async newest(ageMax = 0) {
+    await this.discovery.poll();
     const now = performance.now();
     // Callers that arrive during a survey share the next one.
     const previous = await this.#newest?.catch((error) => error);
@@ -78,6 +106,8 @@ class Chain {
     /** @type {Block | undefined} */
     let previous;
     for (let heard = performance.now(); ;) {
+      await this.discovery.poll();
+      const { signer } = this;
       let isWaiting = false;
       try {
         const { orderer, newest, isOrdering } = await this.#chooseReader();
@@ -92,11 +122,13 @@ class Chain {
         isWaiting = number > newest.number;
         for await (const { block, source } of this.#deliver(orderer, number, isWaiting ? FOR_EVER : newest.number)) {
           await this.#check(previous, block, number, source);
+          await this.discovery.poll();
           yield block;
           [previous, number, heard] = [block, number + 1, performance.now()];
         }
       } catch (error) {
         if (error instanceof ClosedError) return;
+        if (error instanceof RefusedError && (await this.discovery.hasRenewed(signer))) continue;
         if (!(error instanceof UnavailableError) || (!isWaiting && performance.now() - heard >= patience)) throw error;
         if (error instanceof IdleError) heard = performance.now();
         else await sleep(PAUSE);
@@ -142,7 +174,11 @@ class Chain {
         if (errors.size && this.#isAvoided(source)) {
           throw new UnavailableError(`${source.address} has delivered an invalid block`);
         }
-        for await (const block of source.deliver(this.#seek(first, last, !waits), waits ? SILENCE : STREAM, waits)) {
+        for await (const block of source.deliver(
+          seek(this.signer, first, last, !waits),
+          waits ? SILENCE : STREAM,
+          waits,
+        )) {
           this.#undelivered.delete(source);
           yield { block, source };
           first += 1;
@@ -207,7 +243,7 @@ class Chain {
 
   /** Returns the most advanced orderer and its newest header. `isBestEffort` allows orderers that may lag. */
   async #survey(isBestEffort = false) {
-    const [request, listed] = [this.#seek(undefined, undefined, isBestEffort), this.orderers.length];
+    const [request, listed] = [seek(this.signer, undefined, undefined, isBestEffort), this.orderers.length];
     const needed = Math.max(2 * faultyMax(listed) + 1, Math.ceil(listed / 2));
     const results = await gather(this.orderers, (orderer) => this.#tip(orderer, request).catch(ordererFault), {
       isEnough: (tips) =>
@@ -237,20 +273,6 @@ class Chain {
     const newest = await orderer.block(request, CONNECT);
     await this.trust.observe(orderer, newest);
     return newest;
-  }
-
-  /**
-   * Builds a request for blocks. Without numbers, requests the header of the newest block.
-   * @param {number | undefined} first
-   * @param {number | undefined} last
-   * @param {boolean} isBestEffort
-   */
-  #seek(first, last, isBestEffort) {
-    /** @param {number | undefined} number */
-    const position = (number) => encode(number === undefined ? { 1: '' } : { 3: encode({ 1: number }) });
-    const isHeader = first === undefined;
-    const seek = encode({ 1: position(first), 2: position(last), 4: Number(isBestEffort), 5: Number(isHeader) });
-    return this.signer.envelope(HeaderType.DELIVER_SEEK_INFO, seek, randomBytes(24));
   }
 }
 

@@ -6,7 +6,7 @@ const { inspect, types } = require('node:util');
 const { Chain, retry } = require('./chain.js');
 const { readConnectionFile } = require('./connection-file.js');
 const { Cursor } = require('./cursor.js');
-const { UntrustedError } = require('./errors.js');
+const { RefusedError, UntrustedError } = require('./errors.js');
 const { Message } = require('./messages.js');
 const { Submitter } = require('./submission.js');
 const { transactions } = require('./transaction.js');
@@ -37,7 +37,7 @@ class Client {
 
   /** Closes the connections, which ends `follow`. Safe to call twice. */
   close() {
-    for (const orderer of this.#chain.orderers) orderer.close();
+    this.#chain.discovery.close();
   }
 
   /** For `using client = new Client(file)`. */
@@ -88,7 +88,14 @@ class Client {
     if (channel !== this.#chain.signer.channel) {
       throw new RangeError(`the transaction is signed for channel ${channel}, not ${this.#chain.signer.channel}`);
     }
-    return this.#submitter.submit(transaction, this.#patience);
+    const { discovery, signer } = this.#chain;
+    try {
+      return await this.#submitter.submit(transaction, this.#patience);
+    } catch (error) {
+      // Another certificate gives another ID, so a presigned transaction is never signed again.
+      if (!(error instanceof RefusedError && isData(data) && (await discovery.hasRenewed(signer)))) throw error;
+      return this.#submitter.submit(this.sign(data), this.#patience);
+    }
   }
 
   /**

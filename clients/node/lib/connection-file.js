@@ -44,6 +44,8 @@ const SCHEMA = {
  * @typedef {object} Connection
  * @property {Signer} signer
  * @property {string[]} addresses
+ * @property {string} contents Changes when a certificate file does.
+ * @property {() => Connection | undefined} reload Returns nothing while the files are unusable.
  * @property {Block} [genesis]
  * @property {{ ca: Buffer, certificate: Buffer | null, key: Buffer | null, serverName?: string }} [tls]
  */
@@ -60,7 +62,7 @@ function readConnectionFile(path) {
       throw new Error('this is a Fabric connection profile; write a connection file (docs/start.md)');
     }
     validate(settings, SCHEMA, '');
-    return open(settings, dirname(path));
+    return open(settings, resolve(dirname(path)));
   } catch (error) {
     throw new FileError(`${path}: ${error instanceof Error ? error.message : error}`, { cause: error });
   }
@@ -71,7 +73,8 @@ function readConnectionFile(path) {
  * @param {string} folder
  * @returns {Connection}
  */
-function open({ channel, genesis, identity, orderers, tls: tlsFiles }, folder) {
+function open(settings, folder) {
+  const { channel, genesis, identity, orderers, tls: tlsFiles } = settings;
   if (!/^[a-z][a-z0-9.-]{0,248}$/.test(channel)) {
     throw new Error(`channel '${channel}' is invalid: use a-z, digits, '.' and '-', and start with a letter`);
   }
@@ -79,8 +82,23 @@ function open({ channel, genesis, identity, orderers, tls: tlsFiles }, folder) {
   const addresses = orderers.map((orderer) => parseAddress(orderer.address));
   const tls = tlsFiles ? loadTls(tlsFiles, folder) : undefined;
   const hash = tls?.certificate ? sha256(new X509Certificate(tls.certificate).raw) : Buffer.alloc(0);
-  const signer = new Signer(channel, readIdentity(identity.msp_id, resolve(folder, identity.msp)), hash);
-  return { signer, addresses, tls, genesis: genesis ? loadGenesis(resolve(folder, genesis)) : undefined };
+  const loaded = readIdentity(identity.msp_id, resolve(folder, identity.msp));
+  const contents = [loaded.creator, tls?.ca, tls?.certificate].join();
+  const reload = () => {
+    try {
+      return open(settings, folder);
+    } catch {
+      return undefined;
+    }
+  };
+  return {
+    signer: new Signer(channel, loaded, hash),
+    addresses,
+    tls,
+    contents,
+    reload,
+    genesis: genesis ? loadGenesis(resolve(folder, genesis)) : undefined,
+  };
 }
 
 /** @param {any} value @param {any} schema @param {string} name */
@@ -152,4 +170,4 @@ function connectionAdvice({ tls }) {
   );
 }
 
-module.exports = { connectionAdvice, readConnectionFile };
+module.exports = { connectionAdvice, parseAddress, readConnectionFile };

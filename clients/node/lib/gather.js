@@ -66,4 +66,4 @@ function suspectsLast(orderers) {
   return [...orderers].sort((a, b) => Number(a.isSuspect) - Number(b.isSuspect));
 }
 
-module.exports = { gather, suspectsLast };
+module.exports = { gather, suspectsLast, within };

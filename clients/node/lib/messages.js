@@ -258,10 +258,17 @@ function isEnvelope(content) {
  * @returns {Map<number, Buffer>}
  */
 function bftConsenters(configBlock) {
+  return new Map(bftEntries(configBlock).map((consenter) => [consenter.uint32(1), consenter.bytes(5)]));
+}
+
+/**
+ * Each `common.Consenter`; empty unless the channel is of type BFT.
+ * @param {Block} configBlock
+ */
+function bftEntries(configBlock) {
   const isBft = configBlock.isConfig() && ordererValue(configBlock, 'ConsensusType').bytes(1).toString() === 'BFT';
   const listed = isBft ? ordererValue(configBlock, 'Orderers').all(1) : [];
-  const consenters = listed.map((content) => new Message(content));
-  return new Map(consenters.map((consenter) => [consenter.uint32(1), consenter.bytes(5)]));
+  return listed.map((content) => new Message(content));
 }
 
 /**
@@ -269,16 +276,39 @@ function bftConsenters(configBlock) {
  * @param {Block} configBlock
  */
 function ordererMsps(configBlock) {
+  return ordererOrgs(configBlock).map(({ msp }) => msp);
+}
+
+/**
+ * The `msp.FabricMSPConfig` and the endpoints of each orderer organisation.
+ * @param {Block} configBlock
+ */
+function ordererOrgs(configBlock) {
   const group = ordererGroup(configBlock);
   const names = group.all(2).map((content) => new Message(content).bytes(1).toString());
-  const msps = names.map((name) => entry(entry(group, 2, name), 3, 'MSP').message(2));
-  return msps.filter((msp) => msp.uint32(1) === 0).map((msp) => msp.message(2));
+  return names.sort().flatMap((name) => {
+    const org = entry(group, 2, name);
+    const msp = entry(org, 3, 'MSP').message(2);
+    return msp.uint32(1) === 0 ? [{ msp: msp.message(2), endpoints: entry(org, 3, 'Endpoints').message(2) }] : [];
+  });
+}
+
+/**
+ * The channel-wide orderer addresses.
+ * @param {Block} configBlock
+ */
+function channelAddresses(configBlock) {
+  return entry(channelGroup(configBlock), 3, 'OrdererAddresses').message(2);
+}
+
+/** @param {Block} configBlock */
+function channelGroup(configBlock) {
+  return new Message(configBlock.entries[0] ?? Buffer.alloc(0)).message(1).message(2).embedded(1).embedded(2);
 }
 
 /** @param {Block} configBlock */
 function ordererGroup(configBlock) {
-  const envelope = new Message(configBlock.entries[0] ?? Buffer.alloc(0));
-  return entry(envelope.message(1).message(2).embedded(1).embedded(2), 2, 'Orderer');
+  return entry(channelGroup(configBlock), 2, 'Orderer');
 }
 
 /** @param {Block} configBlock @param {string} key */
@@ -317,8 +347,11 @@ module.exports = {
   Status,
   batchTimeout,
   bftConsenters,
+  bftEntries,
+  channelAddresses,
   encode,
   ordererMsps,
+  ordererOrgs,
   sha256,
   statusName,
   withHeight,

@@ -1,12 +1,13 @@
 'use strict';
 // Calls to one orderer.
 
+const { randomBytes } = require('node:crypto');
 const { isIP } = require('node:net');
 const { checkServerIdentity } = require('node:tls');
 const grpc = require('@grpc/grpc-js');
 const { connectionAdvice } = require('./connection-file.js');
 const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
-const { Block, Message, Status, encode, statusName } = require('./messages.js');
+const { Block, HeaderType, Message, Status, encode, statusName } = require('./messages.js');
 const { Answer, DELIVER_CAUSES, Disposition, Text } = require('./statuses.js');
 
 // All times are in milliseconds.
@@ -28,7 +29,7 @@ class IdleError extends UnavailableError {}
 /** @param {Buffer} bytes */
 const unchanged = (bytes) => bytes;
 
-/** One orderer of the connection file. */
+/** One orderer of the channel. */
 class Orderer {
   /** Whether the orderer has failed to respond, and has not responded since. */
   isSuspect = false;
@@ -36,6 +37,8 @@ class Orderer {
   #heardAt = -Infinity;
   #file;
   #client;
+  /** @type {grpc.Client | undefined} */
+  #previous;
   /** @type {Set<grpc.ClientReadableStream<Buffer>>} */
   #streams = new Set();
   #isClosed = false;
@@ -46,6 +49,18 @@ class Orderer {
     this.address = address;
     this.#file = file;
     this.#client = this.#connect();
+  }
+
+  /**
+   * Uses other TLS settings for new calls. Calls in flight keep their connection until the next change.
+   * @param {import('./connection-file.js').Connection} file
+   */
+  use(file) {
+    const [before, after] = [this.#file, file].map(({ tls }) => [tls?.ca, tls?.certificate].join());
+    this.#file = file;
+    if (before === after) return;
+    this.#previous?.close();
+    [this.#previous, this.#client] = [this.#client, this.#connect()];
   }
 
   #connect() {
@@ -69,6 +84,7 @@ class Orderer {
   /** Closes the connection and cancels its calls. */
   close() {
     this.#isClosed = true;
+    this.#previous?.close();
     this.#disconnect();
   }
 
@@ -229,4 +245,19 @@ function isServiceError(error) {
   return error instanceof Error && 'code' in error && 'details' in error;
 }
 
-module.exports = { CONNECT, IdleError, Orderer, SILENCE, SLOW };
+/**
+ * Builds a request for blocks. Without numbers, requests the header of the newest block.
+ * @param {import('./signer.js').Signer} signer
+ * @param {number | undefined} first
+ * @param {number | undefined} last
+ * @param {boolean} isBestEffort
+ */
+function seek(signer, first, last, isBestEffort) {
+  /** @param {number | undefined} number */
+  const position = (number) => encode(number === undefined ? { 1: '' } : { 3: encode({ 1: number }) });
+  const isHeader = first === undefined;
+  const info = encode({ 1: position(first), 2: position(last), 4: Number(isBestEffort), 5: Number(isHeader) });
+  return signer.envelope(HeaderType.DELIVER_SEEK_INFO, info, randomBytes(24));
+}
+
+module.exports = { CONNECT, IdleError, Orderer, SILENCE, SLOW, seek };

@@ -63,6 +63,14 @@ class Trust {
   }
 
   /**
+   * The number of the config block that a node has last reported, without verification.
+   * @param {Node} node
+   */
+  reportedConfig(node) {
+    return this.#reported.get(node)?.lastConfig ?? 0;
+  }
+
+  /**
    * Reads the config that a node's newest block refers to.
    * @param {Node} node
    * @param {Block} newest

@@ -1,10 +1,13 @@
+export type Orderer = import("./orderer.js").Orderer;
 /** The blocks of a channel. */
 export class Chain {
     /** @param {import('./connection-file.js').Connection} file */
     constructor(file: import("./connection-file.js").Connection);
-    signer: import("./signer.js").Signer;
-    orderers: Orderer[];
-    trust: Trust<Orderer>;
+    discovery: Discovery;
+    orderers: import("./orderer.js").Orderer[];
+    trust: Trust<import("./orderer.js").Orderer>;
+    /** Signs with the newest certificate that the orderers accept. */
+    get signer(): import("./signer.js").Signer;
     /** Returns the most advanced orderer and its newest header, as of at most `ageMax` ago. */
     newest(ageMax?: number): Promise<{
         orderer: Orderer;
@@ -24,6 +27,7 @@ export class Chain {
     block(number: number): Promise<Block>;
     #private;
 }
+/** @typedef {import('./orderer.js').Orderer} Orderer */
 /** Polling interval. */
 export const PAUSE: 200;
 /**
@@ -33,6 +37,6 @@ export const PAUSE: 200;
  * @param {number} patience
  */
 export function retry<Result>(attempt: () => Promise<Result>, patience: number): Promise<Result>;
-import { Orderer } from "./orderer.js";
+import { Discovery } from "./discovery.js";
 import { Trust } from "./trust.js";
 import { Block } from "./messages.js";

@@ -22,6 +22,14 @@ export type Settings = {
 export type Connection = {
     signer: Signer;
     addresses: string[];
+    /**
+     * Changes when a certificate file does.
+     */
+    contents: string;
+    /**
+     * Returns nothing while the files are unusable.
+     */
+    reload: () => Connection | undefined;
     genesis?: Block | undefined;
     tls?: {
         ca: Buffer;
@@ -35,6 +43,8 @@ export type Connection = {
  * @param {Connection} connection
  */
 export function connectionAdvice({ tls }: Connection): string;
+/** @param {string} text */
+export function parseAddress(text: string): string;
 /**
  * @typedef {object} TlsFiles
  * @property {string} ca
@@ -55,6 +65,8 @@ export function connectionAdvice({ tls }: Connection): string;
  * @typedef {object} Connection
  * @property {Signer} signer
  * @property {string[]} addresses
+ * @property {string} contents Changes when a certificate file does.
+ * @property {() => Connection | undefined} reload Returns nothing while the files are unusable.
  * @property {Block} [genesis]
  * @property {{ ca: Buffer, certificate: Buffer | null, key: Buffer | null, serverName?: string }} [tls]
  */

@@ -19,3 +19,10 @@ export function gather<Result>(orderers: Orderer[], call: (orderer: Orderer) => 
  * @param {Orderer[]} orderers
  */
 export function suspectsLast(orderers: Orderer[]): import("./orderer.js").Orderer[];
+/**
+ * @template Result
+ * @param {Promise<Result>} promise
+ * @param {number} timeout
+ * @returns {Promise<Result | undefined>}
+ */
+export function within<Result>(promise: Promise<Result>, timeout: number): Promise<Result | undefined>;

@@ -88,6 +88,16 @@ export function batchTimeout(configBlock: Block): number;
  */
 export function bftConsenters(configBlock: Block): Map<number, Buffer>;
 /**
+ * Each `common.Consenter`; empty unless the channel is of type BFT.
+ * @param {Block} configBlock
+ */
+export function bftEntries(configBlock: Block): Message[];
+/**
+ * The channel-wide orderer addresses.
+ * @param {Block} configBlock
+ */
+export function channelAddresses(configBlock: Block): Message;
+/**
  * Encodes a message from a map of field numbers to values.
  * @param {Record<number, number | string | Uint8Array>} fields
  */
@@ -97,6 +107,14 @@ export function encode(fields: Record<number, number | string | Uint8Array>): Bu
  * @param {Block} configBlock
  */
 export function ordererMsps(configBlock: Block): Message[];
+/**
+ * The `msp.FabricMSPConfig` and the endpoints of each orderer organisation.
+ * @param {Block} configBlock
+ */
+export function ordererOrgs(configBlock: Block): {
+    msp: Message;
+    endpoints: Message;
+}[];
 /** @param {...Uint8Array} parts */
 export function sha256(...parts: Uint8Array[]): NonSharedBuffer;
 /**

@@ -3,7 +3,7 @@ export const CONNECT: 5000;
 /** No new block arrived within the timeout. */
 export class IdleError extends UnavailableError {
 }
-/** One orderer of the connection file. */
+/** One orderer of the channel. */
 export class Orderer {
     /** @param {string} address @param {import('./connection-file.js').Connection} file */
     constructor(address: string, file: import("./connection-file.js").Connection);
@@ -11,6 +11,11 @@ export class Orderer {
     isSuspect: boolean;
     pingedAt: number;
     address: string;
+    /**
+     * Uses other TLS settings for new calls. Calls in flight keep their connection until the next change.
+     * @param {import('./connection-file.js').Connection} file
+     */
+    use(file: import("./connection-file.js").Connection): void;
     /** Closes the connection and cancels its calls. */
     close(): void;
     /** Rejects unless the orderer responds. Without this, a message that was never sent looks like a lost one. */
@@ -40,6 +45,14 @@ export class Orderer {
 export const SILENCE: 10000;
 /** An orderer that takes longer to respond is not waited for if others have responded. */
 export const SLOW: 500;
+/**
+ * Builds a request for blocks. Without numbers, requests the header of the newest block.
+ * @param {import('./signer.js').Signer} signer
+ * @param {number | undefined} first
+ * @param {number | undefined} last
+ * @param {boolean} isBestEffort
+ */
+export function seek(signer: import("./signer.js").Signer, first: number | undefined, last: number | undefined, isBestEffort: boolean): Buffer<ArrayBuffer>;
 import { UnavailableError } from "./errors.js";
 import { Answer } from "./statuses.js";
 import { Block } from "./messages.js";

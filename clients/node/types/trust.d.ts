@@ -21,6 +21,11 @@ export class Trust<Node> {
     /** The greatest number of BFT consenters that a node currently reports, without verification. */
     get claimedConsenters(): number;
     /**
+     * The number of the config block that a node has last reported, without verification.
+     * @param {Node} node
+     */
+    reportedConfig(node: Node): number;
+    /**
      * Reads the config that a node's newest block refers to.
      * @param {Node} node
      * @param {Block} newest

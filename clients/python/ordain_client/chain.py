@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import math
-import secrets
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import lru_cache
 from typing import TypeVar
 
 from .config import faulty_max
 from .connection_file import ConnectionFile
+from .discovery import Discovery
 from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UntrustedError
 from .gather import gather
-from .messages import Block, HeaderType, Status, encode
-from .orderer import CONNECT, SILENCE, IdleError, Orderer, only_block
+from .messages import Block, Status
+from .orderer import CONNECT, SILENCE, IdleError, Orderer, only_block, seek
+from .signer import Signer
 from .trust import Trust
 
 PAUSE = 0.2
@@ -45,8 +47,8 @@ class Chain:
     """The blocks of a channel."""
 
     def __init__(self, file: ConnectionFile) -> None:
-        self.signer = file.signer
-        self.orderers = [Orderer(address, file) for address in dict.fromkeys(file.addresses)]
+        self.discovery = Discovery(file, self._newer_config)
+        self.orderers = self.discovery.orderers
         self.trust = Trust(self.orderers, file.genesis, self._fetch)
         self.block = lru_cache(RECENT_MAX)(self._block)
         self._avoided_until: dict[Orderer, float] = {}
@@ -56,8 +58,25 @@ class Chain:
         self._newest_at = -math.inf
         self._newest: tuple[Orderer, Block] | ClientError = UnavailableError()
 
+    @property
+    def signer(self) -> Signer:
+        """Signs with the newest certificate that the orderers accept."""
+        return self.discovery.file.signer
+
+    def _newer_config(self, known: int) -> Block | None:
+        """Returns a verified config block after block `known`. A single orderer cannot hide one."""
+        self._survey(best_effort=True)
+        for orderer in sorted(self.orderers, key=self.trust.reported_config, reverse=True):
+            if (number := self.trust.reported_config(orderer)) > known:
+                with suppress(ClientError):
+                    self.trust.check(block := self._fetch(orderer, number), orderer)
+                    if block.number == number and block.is_config():
+                        return block
+        return None
+
     def newest(self, age_max: float = 0.0) -> tuple[Orderer, Block]:
         """Returns the most advanced orderer and its newest header, as of at most `age_max` seconds ago."""
+        self.discovery.poll()
         now = time.monotonic()
         with self._lock:
             if now - self._newest_at >= (0 if isinstance(self._newest, UnavailableError) else age_max):
@@ -76,7 +95,8 @@ class Chain:
         previous: Block | None = None
         heard = time.monotonic()
         while True:
-            is_waiting = False
+            self.discovery.poll()
+            is_waiting, signer = False, self.signer
             try:
                 orderer, newest, is_ordering = self._choose_reader()
                 if number > newest.number + 1:
@@ -89,10 +109,14 @@ class Chain:
                 is_waiting = last == FOR_EVER
                 for block, source in self._deliver(orderer, number, last):
                     self._check(previous, block, number, source)
+                    self.discovery.poll()
                     yield block
                     previous, number, heard = block, number + 1, time.monotonic()
             except ClosedError:
                 return
+            except RefusedError:
+                if not self.discovery.has_renewed(signer):
+                    raise
             except UnavailableError as error:
                 if isinstance(error, IdleError):
                     heard = time.monotonic()
@@ -115,7 +139,7 @@ class Chain:
             try:
                 if errors and self._is_avoided(source):
                     raise UnavailableError(f"{source.address} has delivered an invalid block")
-                request = self._seek(first, last, best_effort=not waits)
+                request = seek(self.signer, first, last, best_effort=not waits)
                 for block in source.deliver(request, SILENCE if waits else STREAM, may_idle=waits):
                     self._undelivered.pop(source, None)
                     yield block, source
@@ -154,7 +178,7 @@ class Chain:
         return time.monotonic() < self._avoided_until.get(orderer, -math.inf)
 
     def _fetch(self, orderer: Orderer, number: int) -> Block:
-        return only_block(orderer.deliver(self._seek(number, number, best_effort=True), SILENCE))
+        return only_block(orderer.deliver(seek(self.signer, number, number, best_effort=True), SILENCE))
 
     def _choose_reader(self) -> tuple[Orderer, Block, bool]:
         """Returns an orderer, its newest block, and whether it is ordering the channel. Prefers one that is."""
@@ -165,7 +189,7 @@ class Chain:
 
     def _survey(self, best_effort: bool = False) -> tuple[Orderer, Block]:
         """Returns the most advanced orderer and its newest header. `best_effort` allows orderers that may lag."""
-        request, listed = self._seek(None, None, best_effort=best_effort), len(self.orderers)
+        request, listed = seek(self.signer, None, None, best_effort=best_effort), len(self.orderers)
         needed = max(2 * faulty_max(listed) + 1, (listed + 1) // 2)
         results = gather(
             self.orderers,
@@ -195,12 +219,6 @@ class Chain:
         except (RefusedError, UnavailableError, UntrustedError) as error:
             return error
         return newest
-
-    def _seek(self, first: int | None, last: int | None, *, best_effort: bool) -> bytes:
-        """Builds a request for blocks. None stands for the newest block."""
-        start, stop = (encode({1: b""} if number is None else {3: encode({1: number})}) for number in (first, last))
-        seek = encode({1: start, 2: stop, 4: int(best_effort), 5: int(first is None)})
-        return self.signer.envelope(HeaderType.DELIVER_SEEK_INFO, seek, secrets.token_bytes(24))
 
 
 def _denies(result: object) -> bool:

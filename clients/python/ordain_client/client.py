@@ -13,7 +13,7 @@ from typing import SupportsIndex, TypeVar
 from .chain import FOR_EVER, Chain, retry
 from .connection_file import ConnectionFile
 from .cursor import Cursor, Place
-from .errors import UntrustedError
+from .errors import RefusedError, UntrustedError
 from .messages import Message
 from .submission import Submitter
 from .transaction import Receipt, SignedTransaction, Transaction, transactions
@@ -37,7 +37,7 @@ class Client:
             raise ValueError(f"patience must be at least 0 seconds, not {patience}")
         if not isinstance(connection_file, ConnectionFile):
             connection_file = ConnectionFile.read(Path(connection_file))
-        self._signer = connection_file.signer
+        self._channel = connection_file.signer.channel
         self._chain = Chain(connection_file)
         self._submitter = Submitter(self._chain)
         self._patience = patience
@@ -53,8 +53,7 @@ class Client:
     def close(self) -> None:
         """Closes the connections, which ends `follow`. Safe to call twice, and called automatically at exit."""
         atexit.unregister(self.close)
-        for orderer in self._chain.orderers:
-            orderer.close()
+        self._chain.discovery.close()
 
     def height(self) -> int:
         """Returns the number of blocks in the channel. Following from this number delivers only new transactions."""
@@ -65,8 +64,8 @@ class Client:
         if not isinstance(data, bytes | bytearray | memoryview | str):
             raise TypeError(f"data must be bytes or str, not {type(data).__name__}; serialize it first")
         data = data.encode() if isinstance(data, str) else bytes(data)
-        nonce, kind = secrets.token_bytes(24), self._submitter.kind
-        return SignedTransaction(self._signer.tx_id(nonce), data, nonce, kind, self._signer.envelope(kind, data, nonce))
+        nonce, kind, signer = secrets.token_bytes(24), self._submitter.kind, self._chain.signer
+        return SignedTransaction(signer.tx_id(nonce), data, nonce, kind, signer.envelope(kind, data, nonce))
 
     def submit(self, data: bytes | str | SignedTransaction) -> str:
         """Submits a transaction and returns its ID once it is in a block. It is ordered only once."""
@@ -74,11 +73,18 @@ class Client:
 
     def submit_with_receipt(self, data: bytes | str | SignedTransaction) -> Receipt:
         """Like `submit`, but also returns the block and the index of the transaction."""
+        signer = self._chain.signer
         transaction = data if isinstance(data, SignedTransaction) else self.sign(data)
         channel = Message(transaction.envelope).message(1).embedded(1).message(1).text(4)
-        if channel != self._signer.channel:
-            raise ValueError(f"the transaction is signed for channel {channel}, not {self._signer.channel}")
-        return self._submitter.submit(transaction, self._patience)
+        if channel != self._channel:
+            raise ValueError(f"the transaction is signed for channel {channel}, not {self._channel}")
+        try:
+            return self._submitter.submit(transaction, self._patience)
+        except RefusedError:
+            # Another certificate gives another ID, so a presigned transaction is never signed again.
+            if isinstance(data, SignedTransaction) or not self._chain.discovery.has_renewed(signer):
+                raise
+        return self._submitter.submit(self.sign(data), self._patience)
 
     def follow(self, start: int | Cursor = 0, *, drop_repeats: bool = False) -> Iterator[Transaction]:
         """Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
@@ -101,14 +107,14 @@ class Client:
         return self._read(operator.index(start), None, drop_repeats)
 
     def _read(self, first: int, place: Place | None, drop_repeats: bool) -> Iterator[list[Transaction]]:
-        if place and place.channel != self._signer.channel:
+        if place and place.channel != self._channel:
             raise UntrustedError(f"the cursor belongs to channel {place.channel}")
         seen: OrderedDict[str, None] = OrderedDict()
         for block in self._chain.follow(first, self._patience):
             if place and block.number == place.block and block.hash().hex() != place.hash:
                 raise UntrustedError(f"block {block.number} does not match the cursor's block hash")
             done = place.index if place and block.number == place.block else -1
-            found = transactions(self._signer.channel, block)
+            found = transactions(self._channel, block)
             yield [one for one in found if (not drop_repeats or _is_new(one.tx_id, seen)) and one.place.index > done]
 
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import re
 import warnings
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +35,9 @@ SCHEMA = {
 }
 """A question mark indicates an optional field."""
 
+TlsPems = tuple[bytes, bytes | None, bytes | None]
+"""The CAs, the key and the certificate."""
+
 
 @dataclass(frozen=True)
 class ConnectionFile:
@@ -45,6 +50,10 @@ class ConnectionFile:
     server_name: str | None
     genesis: Block | None
     tls_certificate: x509.Certificate | None = None
+    tls_pems: TlsPems | None = field(default=None, repr=False)
+    contents: object = field(default=None, repr=False)
+    """Changes when a certificate file does."""
+    reload: Callable[[], ConnectionFile] | None = field(default=None, repr=False)
 
     @classmethod
     def read(cls, path: Path) -> ConnectionFile:
@@ -63,14 +72,24 @@ class ConnectionFile:
         channel, identity, tls = settings["channel"], settings["identity"], settings.get("tls") or {}
         if not re.fullmatch(r"[a-z][a-z0-9.-]{0,248}", channel):
             raise ValueError(f"channel {channel!r} is invalid: use a-z, digits, '.' and '-', and start with a letter")
-        addresses = [_address(orderer["address"]) for orderer in settings["orderers"]]
+        addresses = [parse_address(orderer["address"]) for orderer in settings["orderers"]]
         if not addresses:
             raise ValueError("orderers is empty")
-        credentials, certificate = _load_tls(tls, folder) if tls else (None, None)
+        pems, certificate = _load_tls(tls, folder) if tls else (None, None)
         certificate_hash = certificate.fingerprint(SHA256()) if certificate else b""
-        signer = Signer(channel, read_identity(identity["msp_id"], folder / identity["msp"]), certificate_hash)
+        loaded = read_identity(identity["msp_id"], folder / identity["msp"])
+        signer = Signer(channel, loaded, certificate_hash)
         genesis = _load_genesis(folder / settings["genesis"]) if settings.get("genesis") else None
-        return cls(signer, addresses, credentials, tls.get("server_name"), genesis, certificate)
+        credentials = grpc.ssl_channel_credentials(*pems) if pems else None
+        contents, reload = (loaded.creator, pems), partial(cls._load, settings, folder.absolute())
+        return cls(signer, addresses, credentials, tls.get("server_name"), genesis, certificate, pems, contents, reload)
+
+    def also_trusting(self, cas: list[bytes]) -> ConnectionFile:
+        """Returns a copy with further PEM CAs."""
+        if not self.tls_pems or not (added := [ca for ca in cas if ca not in self.tls_pems[0]]):
+            return self
+        pems = (b"\n".join([self.tls_pems[0], *added]), *self.tls_pems[1:])
+        return replace(self, credentials=grpc.ssl_channel_credentials(*pems), tls_pems=pems)
 
     def connection_advice(self) -> str:
         """The next step after a failed connection."""
@@ -101,21 +120,22 @@ def _validate(value: Any, schema: Any, name: str) -> None:
                 _validate(value.get(key), inner, prefix + key)
 
 
-def _address(text: str) -> str:
+def parse_address(text: str) -> str:
+    """Returns HOST:PORT without a scheme."""
     found = re.fullmatch(r"(?:\w+://)?((?:[\w.-]+|\[[\w:.%]+\]):(\d+))/*", text.strip(), re.ASCII)
     if not found or int(found[2]) > 65535:
         raise ValueError(f"{text!r} is not a valid address; expected HOST:PORT, such as orderer.example.com:7050")
     return found[1]
 
 
-def _load_tls(tls: dict[str, str], folder: Path) -> tuple[grpc.ChannelCredentials, x509.Certificate | None]:
+def _load_tls(tls: dict[str, str], folder: Path) -> tuple[TlsPems, x509.Certificate | None]:
     ca, key, chain = (
         (folder / tls[one]).read_bytes() if tls.get(one) else None for one in ("ca", "key", "certificate")
     )
-    if b"CERTIFICATE-----" not in (ca or b""):
+    if not ca or b"CERTIFICATE-----" not in ca:
         raise ValueError(f"tls.ca: {tls['ca']} has no PEM certificate")
     if key is None and chain is None:
-        return grpc.ssl_channel_credentials(ca), None
+        return (ca, None, None), None
     if key is None or chain is None:
         raise ValueError("tls.certificate and tls.key must be specified together")
     try:
@@ -124,7 +144,7 @@ def _load_tls(tls: dict[str, str], folder: Path) -> tuple[grpc.ChannelCredential
             raise ValueError("the key does not match the certificate")
     except (TypeError, ValueError) as error:
         raise ValueError(f"tls.certificate {tls['certificate']} with tls.key {tls['key']}: {error}") from error
-    return grpc.ssl_channel_credentials(ca, key, chain), certificate
+    return (ca, key, chain), certificate
 
 
 def _load_genesis(path: Path) -> Block:

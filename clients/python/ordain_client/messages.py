@@ -205,23 +205,40 @@ def _is_envelope(entry: bytes) -> bool:
 
 def bft_consenters(config_block: Block) -> dict[int, bytes]:
     """The certificates of the consenters by id; empty unless the channel is of type BFT."""
+    return {consenter.uint32(1): consenter.bytes(5) for consenter in bft_entries(config_block)}
+
+
+def bft_entries(config_block: Block) -> list[Message]:
+    """Each `common.Consenter`; empty unless the channel is of type BFT."""
     if not config_block.is_config() or _orderer_value(config_block, "ConsensusType").text(1) != "BFT":
-        return {}
-    consenters = map(Message, _orderer_value(config_block, "Orderers").all(1))
-    return {consenter.uint32(1): consenter.bytes(5) for consenter in consenters}
+        return []
+    return list(map(Message, _orderer_value(config_block, "Orderers").all(1)))
 
 
 def orderer_msps(config_block: Block) -> list[Message]:
     """The `msp.FabricMSPConfig` of each orderer organisation."""
+    return [msp for msp, _ in orderer_orgs(config_block)]
+
+
+def orderer_orgs(config_block: Block) -> list[tuple[Message, Message]]:
+    """The `msp.FabricMSPConfig` and the endpoints of each orderer organisation."""
     group = _orderer_group(config_block)
-    names = {Message(entry).text(1) for entry in group.all(2)}
-    msps = (_entry(_entry(group, 2, name), 3, "MSP").message(2) for name in names)
-    return [msp.message(2) for msp in msps if msp.uint32(1) == 0]
+    orgs = (_entry(group, 2, name) for name in sorted({Message(entry).text(1) for entry in group.all(2)}))
+    values = ((_entry(org, 3, "MSP").message(2), _entry(org, 3, "Endpoints").message(2)) for org in orgs)
+    return [(msp.message(2), endpoints) for msp, endpoints in values if msp.uint32(1) == 0]
+
+
+def channel_addresses(config_block: Block) -> Message:
+    """The channel-wide orderer addresses."""
+    return _entry(_channel_group(config_block), 3, "OrdererAddresses").message(2)
+
+
+def _channel_group(config_block: Block) -> Message:
+    return Message(config_block.entries[0]).message(1).message(2).embedded(1).embedded(2)
 
 
 def _orderer_group(config_block: Block) -> Message:
-    channel = Message(config_block.entries[0]).message(1).message(2).embedded(1).embedded(2)
-    return _entry(channel, 2, "Orderer")
+    return _entry(_channel_group(config_block), 2, "Orderer")
 
 
 def _orderer_value(config_block: Block, key: str) -> Message:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import secrets
 import threading
 import time
 from collections.abc import Iterator
@@ -11,7 +12,8 @@ import grpc
 
 from .connection_file import ConnectionFile
 from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UntrustedError
-from .messages import Block, Message, Status, encode, status_name
+from .messages import Block, HeaderType, Message, Status, encode, status_name
+from .signer import Signer
 from .statuses import DELIVER_CAUSES, MAINTENANCE, MESSAGE_TOO_LARGE, Answer, Disposition
 
 CONNECT = 5.0
@@ -30,7 +32,7 @@ class IdleError(UnavailableError):
 
 
 class Orderer:
-    """One orderer of the connection file."""
+    """One orderer of the channel."""
 
     def __init__(self, address: str, file: ConnectionFile) -> None:
         self.address = address
@@ -41,6 +43,16 @@ class Orderer:
         self._is_closed = self._was_in_maintenance = False
         self._lock = threading.Lock()
         self._connection = self._connect()
+        self._previous: grpc.Channel | None = None
+
+    def use(self, file: ConnectionFile) -> None:
+        """Uses other TLS settings for new calls. Calls in flight keep their connection until the next change."""
+        with self._lock:
+            has_changed, self._file = file.tls_pems != self._file.tls_pems, file
+            if has_changed:
+                if self._previous:
+                    self._previous.close()
+                self._previous, self._connection = self._connection, self._connect()
 
     def _connect(self) -> grpc.Channel:
         options: list[tuple[str, str | int]] = [
@@ -59,6 +71,8 @@ class Orderer:
         with self._lock:
             self._is_closed = self.is_suspect = True
             self._connection.close()
+            if self._previous:
+                self._previous.close()
 
     def ping(self, unless_heard_within: float = 0.0) -> None:
         """Raises unless the orderer responds. Without this, a message that was never sent looks like a lost one."""
@@ -159,6 +173,13 @@ class Orderer:
 
     def _describe(self, error: grpc.RpcError) -> str:
         return f"no response from {self.address}: {error.details()}; {self._file.connection_advice()}"
+
+
+def seek(signer: Signer, first: int | None, last: int | None, *, best_effort: bool) -> bytes:
+    """Builds a request for blocks. None stands for the newest block."""
+    start, stop = (encode({1: b""} if number is None else {3: encode({1: number})}) for number in (first, last))
+    info = encode({1: start, 2: stop, 4: int(best_effort), 5: int(first is None)})
+    return signer.envelope(HeaderType.DELIVER_SEEK_INFO, info, secrets.token_bytes(24))
 
 
 def only_block(blocks: Iterator[Block]) -> Block:

@@ -55,6 +55,10 @@ class Trust(Generic[Node]):
         """The greatest number of BFT consenters that a node currently reports, without verification."""
         return max((count for _, count in self._reported.copy().values()), default=0) or self._most_consenters
 
+    def reported_config(self, node: Node) -> int:
+        """The number of the config block that a node has last reported, without verification."""
+        return self._reported.get(node, (0, 0))[0]
+
     def observe(self, node: Node, newest: Block) -> None:
         """Reads the config that a node's newest block refers to."""
         if node in self._reported and self._reported[node][0] == newest.last_config:

@@ -1,0 +1,133 @@
+'use strict';
+// Keeps a client's orderers, TLS CAs and certificates current while it is in use.
+
+const { faultyMax } = require('./config.js');
+const { Endpoints, Selection } = require('./endpoints.js');
+const { within } = require('./gather.js');
+const { CONNECT, Orderer, seek } = require('./orderer.js');
+
+/** @typedef {import('./connection-file.js').Connection} Connection */
+
+/** Milliseconds between checks, and the longest delay that the first check adds to a call. */
+const INTERVAL = 2_000;
+
+/** Owns the connections. */
+class Discovery {
+  /** @type {Map<string, Orderer>} Removed orderers stay open, because calls to them may be in flight. */
+  #known;
+  /** @type {Set<Orderer>} */
+  #probing = new Set();
+  #selection;
+  #config;
+  #newerConfig;
+  /** @type {Promise<void> | undefined} */
+  #first;
+  #due = -Infinity;
+  #isClosed = false;
+
+  /**
+   * `newerConfig` resolves to a verified config block after a number, if there is one.
+   * @param {Connection} file
+   * @param {(known: number) => Promise<import('./messages.js').Block | undefined>} newerConfig
+   */
+  constructor(file, newerConfig) {
+    this.file = file;
+    this.#selection = new Selection([...new Set(file.addresses)]);
+    this.#known = new Map(this.#selection.used.map((address) => [address, new Orderer(address, file)]));
+    /** Changes in place. */
+    this.orderers = [...this.#known.values()];
+    this.#config = file.genesis && new Endpoints(file.genesis);
+    this.#newerConfig = newerConfig;
+  }
+
+  close() {
+    this.#isClosed = true;
+    for (const orderer of [...this.#known.values(), ...this.#probing]) orderer.close();
+  }
+
+  /** Starts a check in the background if one is due. */
+  async poll() {
+    if (performance.now() >= this.#due && !this.#isClosed) {
+      this.#due = Infinity;
+      // After an error, the client keeps its orderers until the next check.
+      const check = this.#check()
+        .catch(() => {})
+        .finally(() => (this.#due = performance.now() + INTERVAL));
+      this.#first ??= within(check, INTERVAL);
+    }
+    await this.#first;
+  }
+
+  /**
+   * Whether the files have newer certificates than `refused`, which are in use now.
+   * @param {import('./signer.js').Signer} refused
+   */
+  async hasRenewed(refused) {
+    await this.#reload();
+    return this.file.signer !== refused;
+  }
+
+  async #check() {
+    await this.#reload();
+    if (!this.#config) return;
+    this.#selection.observe(this.#config);
+    const block = await this.#newerConfig(this.#config.number).catch(() => undefined);
+    if (block) {
+      this.#config = new Endpoints(block);
+      this.#selection.observe(this.#config);
+    }
+    this.#selection.update(this.#config, await this.#responding(this.#selection.candidates(this.#config), this.file));
+    this.#apply();
+  }
+
+  /** Switches to changed files once more than f orderers accept them, since their CA may not be known yet. */
+  async #reload() {
+    const [{ used }, file] = [this.#selection, this.file.reload()];
+    if (!file || file.contents === this.file.contents) return;
+    if ((await this.#responding(used, file)).length <= faultyMax(used.length)) return;
+    this.file = file;
+    this.#apply();
+  }
+
+  #apply() {
+    if (this.#isClosed) return;
+    const orderers = this.#selection.used.map((address) => {
+      const settings = this.#settings(address, this.file);
+      const orderer = this.#known.get(address) ?? new Orderer(address, settings);
+      orderer.use(settings);
+      this.#known.set(address, orderer);
+      return orderer;
+    });
+    this.orderers.splice(0, Infinity, ...orderers);
+  }
+
+  /** @param {string} address @param {Connection} file */
+  #settings(address, file) {
+    const { tls } = file;
+    if (!tls) return file;
+    const added = this.#config?.cas(address).filter((ca) => !tls.ca.includes(ca)) ?? [];
+    const serverName = file.addresses.includes(address) ? tls.serverName : undefined;
+    return { ...file, tls: { ...tls, ca: Buffer.from([tls.ca, ...added].join('\n')), serverName } };
+  }
+
+  /** @param {string[]} addresses @param {Connection} file */
+  async #responding(addresses, file) {
+    if (this.#isClosed) return [];
+    const results = await Promise.allSettled(addresses.map((address) => this.#probe(address, file)));
+    return addresses.filter((_, index) => results[index]?.status === 'fulfilled');
+  }
+
+  /** @param {string} address @param {Connection} file */
+  async #probe(address, file) {
+    const orderer = new Orderer(address, this.#settings(address, file));
+    this.#probing.add(orderer);
+    try {
+      await orderer.block(seek(file.signer, undefined, undefined, true), CONNECT);
+    } finally {
+      this.#probing.delete(orderer);
+      orderer.close();
+    }
+  }
+}
+
+module.exports = { Discovery };

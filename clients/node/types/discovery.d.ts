@@ -1,0 +1,23 @@
+export type Connection = import("./connection-file.js").Connection;
+/** Owns the connections. */
+export class Discovery {
+    /**
+     * `newerConfig` resolves to a verified config block after a number, if there is one.
+     * @param {Connection} file
+     * @param {(known: number) => Promise<import('./messages.js').Block | undefined>} newerConfig
+     */
+    constructor(file: Connection, newerConfig: (known: number) => Promise<import("./messages.js").Block | undefined>);
+    file: import("./connection-file.js").Connection;
+    /** Changes in place. */
+    orderers: Orderer[];
+    close(): void;
+    /** Starts a check in the background if one is due. */
+    poll(): Promise<void>;
+    /**
+     * Whether the files have newer certificates than `refused`, which are in use now.
+     * @param {import('./signer.js').Signer} refused
+     */
+    hasRenewed(refused: import("./signer.js").Signer): Promise<boolean>;
+    #private;
+}
+import { Orderer } from "./orderer.js";

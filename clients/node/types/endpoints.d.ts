@@ -1,0 +1,38 @@
+export type Message = import("./messages.js").Message;
+/** The orderer endpoints of a verified config block. */
+export class Endpoints {
+    /** @param {import('./messages.js').Block} block */
+    constructor(block: import("./messages.js").Block);
+    /** @type {string[]} */
+    addresses: string[];
+    number: number;
+    consenters: number;
+    /** @param {string} address */
+    has(address: string): boolean;
+    /**
+     * The PEM certificates that the config trusts for an address.
+     * @param {string} address
+     */
+    cas(address: string): Buffer<ArrayBufferLike>[];
+    #private;
+}
+/** The addresses that a client uses. */
+export class Selection {
+    /** @param {string[]} listed */
+    constructor(listed: string[]);
+    used: string[];
+    /** @param {Endpoints} config */
+    observe(config: Endpoints): void;
+    /**
+     * The addresses to probe before an update.
+     * @param {Endpoints} config
+     */
+    candidates(config: Endpoints): string[];
+    /**
+     * Adds the endpoints that respond and drops the removed ones, if that leaves a majority of the nodes.
+     * @param {Endpoints} config
+     * @param {string[]} responding
+     */
+    update(config: Endpoints, responding: string[]): void;
+    #private;
+}
