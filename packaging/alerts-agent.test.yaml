@@ -63,3 +63,17 @@ tests:
             exp_annotations:
               summary: b has messages that channel trade does not order
               runbook: ../services/operations.md#agentmessagespending
+
+  - name: a certificate nears expiry
+    interval: 1m
+    input_series:
+      - { series: 'ordain_agent_certificate_days_left{role="enrolment", instance="a"}', values: "31x3 29x3" }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: AgentCertificateExpires }
+      - eval_time: 6m
+        alertname: AgentCertificateExpires
+        exp_alerts:
+          - exp_labels: { severity: warning, role: enrolment, instance: a }
+            exp_annotations:
+              summary: The enrolment certificate of a has 29 days left
+              runbook: ../services/operations.md#agentcertificateexpires

@@ -37,6 +37,21 @@ tests:
               summary: c does not respond
               runbook: troubleshoot.md#nodedown
 
+  - name: the leader belongs to another organisation, and is then lost
+    interval: 1m
+    input_series:
+      - { series: 'consensus_etcdraft_is_leader{channel="trade", instance="a"}', values: "0x20" }
+      - { series: 'ordain_raft_leader_id{channel="trade", instance="a"}', values: "2x9 0x10" }
+    alert_rule_test:
+      - { eval_time: 8m, alertname: NoLeader }
+      - eval_time: 15m
+        alertname: NoLeader
+        exp_alerts:
+          - exp_labels: { severity: critical, channel: trade }
+            exp_annotations:
+              summary: Channel trade has 0 leaders
+              runbook: troubleshoot.md#noleader
+
   - name: of five members one is gone
     interval: 1m
     input_series:

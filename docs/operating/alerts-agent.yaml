@@ -48,3 +48,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has messages that channel {{ $labels.channel }} does not order"
           runbook: ../services/operations.md#agentmessagespending
+
+      - alert: AgentCertificateExpires
+        expr: ordain_agent_certificate_days_left < 30
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.role }} certificate of {{ $labels.instance }} has {{ $value | humanize }} days left"
+          runbook: ../services/operations.md#agentcertificateexpires

@@ -61,7 +61,8 @@ groups:
           runbook: troubleshoot.md#noquorum
 
       - alert: NoLeader
-        expr: sum by (channel) (consensus_etcdraft_is_leader) != 1
+        # The leader may be another organisation's node, which this Prometheus does not scrape.
+        expr: max by (channel) (ordain_raft_leader_id) == 0 or sum by (channel) (consensus_etcdraft_is_leader) > 1
         for: 1m
         labels: { severity: critical }
         annotations:
