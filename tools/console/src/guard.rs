@@ -43,7 +43,7 @@ impl Guard {
             cookie: format!("console-{port}"),
             is_tls,
             host: host.to_owned(),
-            proxies,
+            proxies: proxies.into_iter().map(|name| authority_of(&name)).collect(),
         }
     }
 
@@ -125,6 +125,18 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
+/// Reduces a name or a pasted URL to the `host` or `host:port` that a browser sends.
+fn authority_of(name: &str) -> String {
+    let name = name.trim().to_ascii_lowercase();
+    let (scheme, rest) = name.split_once("://").unwrap_or(("https", &name));
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
+    let default_port = if scheme == "http" { ":80" } else { ":443" };
+    authority
+        .strip_suffix(default_port)
+        .unwrap_or(authority)
+        .to_owned()
+}
+
 /// Returns the host without its port; an IPv6 address keeps its brackets.
 fn name_of(authority: &str) -> &str {
     match authority.rsplit_once(':') {
@@ -145,6 +157,19 @@ mod tests {
             (name, value.parse().unwrap())
         };
         pairs.iter().map(parse).collect()
+    }
+
+    #[test]
+    fn name_may_be_a_pasted_url() {
+        for name in [
+            "a.test",
+            "HTTPS://A.test/console/?x",
+            "a.test:443",
+            " http://a.test:80/",
+        ] {
+            assert_eq!(authority_of(name), "a.test");
+        }
+        assert_eq!(authority_of("https://[::1]:8443/"), "[::1]:8443");
     }
 
     fn guard() -> Guard {

@@ -26,7 +26,7 @@ use crate::guard::Guard;
 use crate::live::IndexProgress;
 use crate::page;
 use crate::refusal::Refusal;
-use crate::view::{block, blocks, changes, cluster, config, envelope, explain, search};
+use crate::view::{block, blocks, changes, cluster, config, envelope, explain, messages, search};
 
 /// Default number of blocks per response.
 const COUNT: usize = 50;
@@ -47,6 +47,7 @@ type Parameters<T> = Result<Query<T>, QueryRejection>;
 pub(crate) fn router(channels: Arc<Channels>, guard: Arc<Guard>) -> Router {
     let api = Router::new()
         .route("/overview", get(overview))
+        .route("/messages", get(message_list))
         .route("/blocks", get(block_list))
         .route("/blocks/{number}", get(one_block))
         .route("/blocks/{number}/bytes", get(block_bytes))
@@ -223,6 +224,13 @@ async fn block_list(
     };
     let count = query.count.unwrap_or(COUNT);
     Ok(Json(blocks::blocks(&app, query.before, count, filter).await?))
+}
+
+async fn message_list(
+    Extension(app): Channel,
+    query: Parameters<messages::Start>,
+) -> JsonResult<messages::MessagePage> {
+    Ok(Json(messages::messages(&app, parameters(query)?).await?))
 }
 
 async fn one_block(Extension(app): Channel, path: Numbers<u64>) -> JsonResult<block::BlockView> {

@@ -480,6 +480,38 @@ async fn search_returns_each_match_in_the_range_once() {
 }
 
 #[tokio::test]
+async fn message_pages_list_each_available_envelope_once() {
+    let pruned = Faults {
+        pruned_below: Some(2),
+        ..Faults::default()
+    };
+    let many = [&b"pears"[..]; 70];
+    let blocks = chain(&[&[b"pruned"], &[b"old"], &many, &[b"new"]]);
+    let browser = Browser::open(CHANNEL, blocks, pruned).await;
+    let (mut path, mut found) = ("/api/messages?".to_owned(), Vec::new());
+    loop {
+        let page = browser.get(&path).await;
+        found.extend(
+            list(&page["items"])
+                .iter()
+                .map(|item| json!([item["block"], item["index"], item["preview"]])),
+        );
+        let Some(next) = page["next"].as_object() else {
+            break;
+        };
+        let query: Vec<_> = next
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
+        path = format!("/api/messages?{}", query.join("&"));
+    }
+    let mut expected = vec![json!([4, 0, "new"])];
+    expected.extend((0..70).rev().map(|index| json!([3, index, "pears"])));
+    expected.push(json!([2, 0, "old"]));
+    assert_eq!(found, expected);
+}
+
+#[tokio::test]
 async fn search_counts_pruned_blocks_and_continues() {
     let pruned = Faults {
         pruned_below: Some(4),

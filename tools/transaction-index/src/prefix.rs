@@ -4,6 +4,9 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+
 use crate::Id;
 
 /// Shorter prefixes are rarely unique, and more likely a mistake.
@@ -28,9 +31,19 @@ pub enum IdPrefixError {
 impl FromStr for IdPrefix {
     type Err = IdPrefixError;
 
-    /// Accepts either case, surrounding white space, a leading `0x`, and the ellipsis that tables append.
+    /// Accepts hexadecimal digits in either case, or a whole id in base64, as Fabric's tools print hashes. Ignores what
+    /// is copied along: a JSON key, quotes, brackets, line breaks, colons, `0x`, and the ellipsis that tables append.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let text = text.trim().trim_end_matches(['…', '.']).to_ascii_lowercase();
+        let value = text.split_once("\":").map_or(text, |(_, value)| value);
+        let is_added = |char: char| char.is_whitespace() || "\"'`“”[]():\u{200b}\u{feff}".contains(char);
+        let text = value.replace(is_added, "");
+        let text = text.trim_end_matches(['…', '.', ',']);
+        if let Ok(id) = STANDARD.decode(text).or_else(|_| URL_SAFE.decode(text))
+            && id.len() * 2 == DIGITS_MAX
+        {
+            return Ok(Self(hex::encode(id)));
+        }
+        let text = text.to_ascii_lowercase();
         let digits = text.strip_prefix("0x").unwrap_or(&text);
         if let Some(other) = digits.chars().find(|char| !char.is_ascii_hexdigit()) {
             return Err(IdPrefixError::Character(other));

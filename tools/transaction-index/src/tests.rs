@@ -230,6 +230,16 @@ fn prefixes_are_read_as_pasted_or_rejected_with_the_cause() {
     for text in ["3f2a9", " 0x3F2A9\r\n", "3f2a9…"] {
         assert_eq!(text.parse::<IdPrefix>().unwrap().to_string(), "3f2a9");
     }
+    let base64 = format!("{}+/s=", "+/v7".repeat(10));
+    for text in [
+        format!(r#""previous_hash": "{base64}","#),
+        base64.replace('+', "-").replace('/', "_"),
+        base64,
+        format!("[{}]", "fb".repeat(32)),
+        ["FB"; 32].join(":"),
+    ] {
+        assert_eq!(text.parse::<IdPrefix>().unwrap().to_string(), "fb".repeat(32));
+    }
     assert_eq!("3f2".parse::<IdPrefix>(), Err(IdPrefixError::Length(3)));
     assert_eq!("0".repeat(65).parse::<IdPrefix>(), Err(IdPrefixError::Length(65)));
     assert_eq!("3f2aO".parse::<IdPrefix>(), Err(IdPrefixError::Character('o')));

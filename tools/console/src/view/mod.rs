@@ -2,12 +2,13 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `messages` | pages of envelopes across blocks |
 //! | `blocks` | pages of blocks, and lookup by number or id |
 //! | `block` | a block, with the checks of its link, data and signatures |
 //! | `envelope`, `payload` | an envelope, and its payload as signed |
 //! | `transaction`, `rwset`, `fields` | Fabric transactions |
 //! | `agent` | transactions of `ordain-agent` |
-//! | `search` | payload search |
+//! | `search`, `spelling` | payload search |
 //! | `config`, `policy` | a readable view of the config |
 //! | `changes` | the changes of each config block |
 //! | `explain` | present and missing signatures of a config update |
@@ -22,10 +23,12 @@ pub(crate) mod config;
 pub(crate) mod envelope;
 pub(crate) mod explain;
 mod fields;
+pub(crate) mod messages;
 mod payload;
 mod policy;
 mod rwset;
 pub(crate) mod search;
+mod spelling;
 pub(crate) mod transaction;
 
 use configtx::identity::Certificate;

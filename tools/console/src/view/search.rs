@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 
 use super::agent::AgentMessage;
 use super::envelope::{EnvelopeLine, Verdicts};
-use super::visible;
+use super::{spelling, visible};
 use crate::app::App;
 use crate::refusal::Refusal;
 use crate::source::SourceError;
@@ -124,7 +124,7 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
 }
 
 struct Needle {
-    /// The search text in ASCII lower case.
+    /// The search text without differences of case and typography.
     text: String,
     /// The decoded bytes, if the search text is hex with a `0x` prefix.
     bytes: Option<Vec<u8>>,
@@ -139,7 +139,13 @@ impl Needle {
                 format!("enter between 1 and {TEXT_BYTES_MAX} bytes"),
             ));
         }
-        let text = text.to_ascii_lowercase();
+        let text = spelling::folded(&spelling::composed(text)).trim().to_owned();
+        if text.is_empty() {
+            return Err(Refusal::invalid(
+                "the search text is blank",
+                "enter a word, or bytes such as 0x20",
+            ));
+        }
         let bytes = text
             .strip_prefix("0x")
             .and_then(|digits| hex::decode(digits).ok());
@@ -186,7 +192,17 @@ impl Needle {
     }
 
     fn in_text(&self, text: &str) -> Option<String> {
-        let found = text.to_ascii_lowercase().find(&self.text)?;
+        self.excerpt(text).or_else(|| {
+            let plain = spelling::unescaped(text)?;
+            // Chaincode arguments are often JSON inside a JSON string.
+            self.excerpt(&plain)
+                .or_else(|| self.excerpt(&spelling::unescaped(&plain)?))
+        })
+    }
+
+    fn excerpt(&self, text: &str) -> Option<String> {
+        let text = spelling::composed(text);
+        let found = spelling::find(&text, &self.text)?;
         let start = (0..=found.saturating_sub(CONTEXT_BYTES.0)).rfind(|at| text.is_char_boundary(*at))?;
         let excerpt = visible(
             &text[start..],
@@ -203,5 +219,28 @@ impl Needle {
         let wanted = self.bytes.as_ref()?;
         let found = data.windows(wanted.len()).position(|window| window == wanted)?;
         Some(format!("{} at byte {found}", self.text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_found_however_it_is_encoded() {
+        for (typed, payload, excerpt) in [
+            ("ZÜRICH", r"Z\u00fcrich", "Zürich"),
+            ("Zürich", "Zu\u{308}rich", "Zürich"),
+            (r"Z\u00fc", r"Z\u00fcrich", r"Z\u00fcrich"),
+            ("a & b", r"a \\u0026 b", "a & b"),
+            ("a/😀", r"\ud83d a\/\ud83d\ude00\", r"\ud83d a/😀\"),
+            (r"c:\new", r"C:\\new", r"C:\new"),
+            ("strasse 1", "Straße\u{a0} 1", "Straße\u{a0} 1"),
+            (" O’Neil\u{200b} ", "O'Neil", "O'Neil"),
+        ] {
+            let needle = Needle::new(typed).unwrap();
+            assert_eq!(needle.in_text(payload).as_deref(), Some(excerpt), "{typed}");
+            assert_eq!(needle.in_text(r"other \u00fc"), None);
+        }
     }
 }
