@@ -106,7 +106,9 @@ impl Node {
             cluster: Arc::clone(&cluster),
             puller: Arc::clone(&puller),
         };
-        let telemetry = config.general.tracing.as_ref().map(Telemetry::start);
+        let name = format!("{}/{}", identity.msp_id(), identity.certificate().common_name());
+        let tracing = config.general.tracing.as_ref();
+        let telemetry = tracing.map(|settings| Telemetry::start(settings, name));
         let common = Common {
             metrics: Arc::clone(&metrics),
             telemetry: telemetry.clone(),

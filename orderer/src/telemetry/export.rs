@@ -1,16 +1,13 @@
 //! The task that sends spans to the collector, batched per second, with a new connection for each request.
 
+use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HOST};
-use http::{Request, Uri};
-use http_body_util::Full;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use http::Uri;
+use http::header::CONTENT_TYPE;
 use logging::limiter::{LogLimiter, suppressed_note};
-use tokio::net::TcpStream;
+use reqwest::redirect::Policy;
 use tokio::sync::mpsc;
 
 use super::span::{self, Span};
@@ -44,17 +41,26 @@ impl LostSpans {
 }
 
 /// Sends spans until the queue is closed.
-pub(super) async fn run(endpoint: Uri, mut queued: mpsc::Receiver<Vec<Span>>, lost: Arc<LostSpans>) {
+pub(super) async fn run(
+    endpoint: Uri,
+    node: String,
+    mut queued: mpsc::Receiver<Vec<Span>>,
+    lost: Arc<LostSpans>,
+) {
     let service = [
         ("service.name", "ordain-orderer".to_owned()),
         ("service.version", env!("CARGO_PKG_VERSION").to_owned()),
+        ("service.instance.id", node),
         ("process.pid", std::process::id().to_string()),
     ];
     while let Some(mut spans) = queued.recv().await {
         gather(&mut spans, &mut queued).await;
         let body = span::request(&service, &spans).to_string();
-        let sent = tokio::time::timeout(REQUEST_TIMEOUT, post(&endpoint, body)).await;
-        if let Err(reason) = sent.unwrap_or(Err(ExportError::Timeout)) {
+        if let Err(error) = post(&endpoint, body).await {
+            let mut reason: &dyn Error = &*error;
+            while let Some(source) = reason.source() {
+                reason = source;
+            }
             lost.add(spans.len(), &format!("{endpoint}: {reason}"));
         }
     }
@@ -73,41 +79,19 @@ async fn gather(spans: &mut Vec<Span>, queued: &mut mpsc::Receiver<Vec<Span>>) {
     let _ = tokio::time::timeout(INTERVAL, full).await;
 }
 
-/// Why the collector did not accept a request.
-#[derive(Debug, thiserror::Error)]
-enum ExportError {
-    #[error("the endpoint has no host")]
-    NoHost,
-    #[error(transparent)]
-    Connect(#[from] std::io::Error),
-    #[error(transparent)]
-    Request(#[from] http::Error),
-    #[error(transparent)]
-    Http(#[from] hyper::Error),
-    #[error("the collector responded with {0}")]
-    Status(http::StatusCode),
-    #[error("no response within {REQUEST_TIMEOUT:?}")]
-    Timeout,
-}
-
-async fn post(endpoint: &Uri, body: String) -> Result<(), ExportError> {
-    let ca = endpoint.authority().ok_or(ExportError::NoHost)?;
-    let port = ca.port_u16().unwrap_or(80);
-    // An IPv6 address is bracketed in a URI, but the resolver expects no brackets.
-    let host = ca.host().trim_matches(['[', ']']);
-    let stream = TcpStream::connect((host, port)).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection);
-    let path = endpoint.path_and_query().map_or("/", |path| path.as_str());
-    let request = Request::post(path)
-        .header(HOST, ca.as_str())
-        .header(CONTENT_TYPE, "application/json")
-        .body(Full::new(Bytes::from(body)))?;
-    let response = sender.send_request(request).await?;
-    if response.status().is_success() {
-        Ok(())
-    } else {
-        Err(ExportError::Status(response.status()))
+async fn post(endpoint: &Uri, body: String) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let client = reqwest::Client::builder()
+        .no_proxy()
+        .redirect(Policy::none())
+        .timeout(REQUEST_TIMEOUT)
+        .tls_backend_preconfigured(sdk::tls::trusting_nobody()?)
+        .build()?;
+    let request = client
+        .post(endpoint.to_string())
+        .header(CONTENT_TYPE, "application/json");
+    match request.body(body).send().await?.status() {
+        status if status.is_success() => Ok(()),
+        status => Err(format!("the collector responded with {status}").into()),
     }
 }
 

@@ -77,12 +77,13 @@ pub enum EnvelopeLost {
 }
 
 impl Telemetry {
-    /// Starts the exporter. Must be called within a `tokio` runtime.
-    pub fn start(settings: &Tracing) -> Self {
+    /// Starts the exporter, whose traces carry the name `node`. Must be called within a `tokio` runtime.
+    pub fn start(settings: &Tracing, node: String) -> Self {
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
         let lost = Arc::<export::LostSpans>::default();
         Task::permanent("trace export").spawn(export::run(
             settings.endpoint.clone(),
+            node,
             queued,
             Arc::clone(&lost),
         ));

@@ -40,6 +40,10 @@ impl Collector {
             let service = &resource["resource"]["attributes"][0];
             assert_eq!(service["key"], "service.name");
             assert_eq!(service["value"]["stringValue"], "ordain-orderer");
+            assert_eq!(
+                resource["resource"]["attributes"][2]["key"],
+                "service.instance.id"
+            );
             for scope in resource["scopeSpans"].as_array().expect("scopes") {
                 let spans = scope["spans"].as_array().expect("spans");
                 self.0

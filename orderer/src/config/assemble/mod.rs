@@ -98,7 +98,11 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     if text.is_empty() {
         return None;
     }
-    if text.split('/').nth(2).is_some_and(|ca| ca.contains('@')) {
+    if text
+        .split('/')
+        .nth(2)
+        .is_some_and(|authority| authority.contains('@'))
+    {
         let what = "General.Tracing.Endpoint contains credentials, which the node does not send; remove them, and use a \
              local collector that authenticates to the remote collector";
         assembly.problem("General.Tracing.Endpoint", what.to_owned());
