@@ -35,7 +35,7 @@ pub(crate) async fn heights(file: &ConnectionFile) -> Result<Vec<HeightResult>, 
 
 /// Returns a hint for an orderer whose Deliver call failed with `reason`.
 pub(crate) fn advice(reason: &str) -> &'static str {
-    if reason.contains("FORBIDDEN") {
+    if reason.contains(protos::wire::common::Status::Forbidden.as_str_name()) {
         "check `identity` in the connection file (Channel.Connection): `msp_id` must exactly match an \
          organisation of the channel, and `msp` must contain a valid certificate of that organisation"
     } else {

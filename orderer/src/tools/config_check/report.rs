@@ -102,15 +102,19 @@ impl Report {
     }
 
     /// Formats the report as JSON: `file`, `would_start`, `settings` (`key`, `value`, `origin` and its location),
-    /// `findings` (`code`, `level`, `text`).
+    /// `findings`, in which `level` and `text` are the older names of `severity` and `what`.
     pub fn json(&self) -> String {
         let settings: Vec<_> = self
             .settings
             .iter()
             .map(|setting| self.setting_json(setting))
             .collect();
-        let to_json =
-            |it: &Finding| serde_json::json!({"code": it.code, "level": it.severity, "text": it.what});
+        let to_json = |finding: &Finding| {
+            let mut json = serde_json::json!(finding);
+            json["level"] = json["severity"].clone();
+            json["text"] = json["what"].clone();
+            json
+        };
         let findings = self.findings().iter().map(to_json);
         let object = serde_json::json!({
             "file": self.file,

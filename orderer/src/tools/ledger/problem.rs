@@ -1,12 +1,13 @@
 //! Findings of a check, as text and JSON.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::path::PathBuf;
 
+use client::diagnostics::{Code, Finding};
 use protos::{BlockNumber, ChannelId};
 use serde::Serialize;
 
-/// A problem, with its location and advice.
+/// A finding with its exact position in the data directory.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Problem {
     /// The machine-readable kind: `record`, `missing-blocks`, `link`, `content`, `signatures`, `config`, `last-config`,
@@ -19,8 +20,8 @@ pub(super) struct Problem {
     /// The first affected block.
     pub(super) block: Option<u64>,
     pub(super) last_block: Option<u64>,
-    pub(super) what: String,
-    pub(super) next: String,
+    #[serde(flatten)]
+    pub(super) finding: Finding,
 }
 
 impl Problem {
@@ -32,8 +33,8 @@ impl Problem {
             offset: None,
             block: None,
             last_block: None,
-            what: what.to_string(),
-            next: next.to_string(),
+            finding: Finding::problem(Code::Reported(kind.to_owned()), "", what.to_string())
+                .with_next(next.to_string()),
         }
     }
 
@@ -42,6 +43,7 @@ impl Problem {
             channel: Some(channel.to_string()),
             ..self
         }
+        .with_place()
     }
 
     pub(super) fn at(self, file: PathBuf, offset: Option<u64>) -> Self {
@@ -50,6 +52,7 @@ impl Problem {
             offset,
             ..self
         }
+        .with_place()
     }
 
     pub(super) fn blocks(self, first: BlockNumber, last: BlockNumber) -> Self {
@@ -58,36 +61,35 @@ impl Problem {
             last_block: Some(last.0),
             ..self
         }
+        .with_place()
+    }
+
+    fn with_place(mut self) -> Self {
+        let parts = [
+            self.channel.as_ref().map(|channel| format!("channel {channel}")),
+            self.block.map(|first| match self.last_block {
+                Some(last) if last != first => format!("blocks {first} to {last}"),
+                _ => format!("block {first}"),
+            }),
+            self.file.as_ref().map(|file| file.display().to_string()),
+            self.offset.map(|offset| format!("byte {offset}")),
+        ];
+        self.finding.place = parts.into_iter().flatten().collect::<Vec<_>>().join(", ");
+        self
     }
 }
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut location = String::new();
-        if let Some(channel) = &self.channel {
-            let _ = write!(location, "channel {channel}, "); // writing to a `String` cannot fail
-        }
-        match (self.block, self.last_block) {
-            (Some(first), Some(last)) if first != last => {
-                let _ = write!(location, "blocks {first} to {last}, ");
-            }
-            (Some(block), _) => {
-                let _ = write!(location, "block {block}, ");
-            }
-            _ => {}
-        }
-        if let Some(file) = &self.file {
-            let _ = write!(location, "{}, ", file.display());
-        }
-        if let Some(offset) = self.offset {
-            let _ = write!(location, "byte {offset}, ");
-        }
-        let location = location.trim_end_matches(", ");
-        if location.is_empty() {
-            write!(f, "{}\n    next: {}", self.what, self.next)
-        } else {
-            write!(f, "{location}: {}\n    next: {}", self.what, self.next)
-        }
+        let Finding {
+            place, what, next, ..
+        } = &self.finding;
+        let separator = if place.is_empty() { "" } else { ": " };
+        write!(
+            f,
+            "{place}{separator}{what}\n    next: {}",
+            next.as_deref().unwrap_or_default()
+        )
     }
 }
 

@@ -257,7 +257,14 @@ fn missing_file_is_reported_and_later_blocks_checked() {
     fs::remove_file(&files[1]).unwrap();
     let problems = world.problems();
     assert_eq!((problems.len(), problems[0].kind), (1, "missing-blocks"));
-    assert!(problems[0].next.contains("docs/operating/recover.md"));
+    assert!(
+        problems[0]
+            .finding
+            .next
+            .as_ref()
+            .unwrap()
+            .contains("docs/operating/recover.md")
+    );
     assert!(problems[0].last_block >= problems[0].block);
 }
 
