@@ -23,6 +23,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 
 pub(super) struct BackEnd {
     base: Base,
+    /// Whether the path of the URL ends with a slash.
+    has_slash: bool,
     /// Credentials from the URL. They replace the client's `Authorization` header.
     login: Option<HeaderValue>,
     caller: Caller,
@@ -58,6 +60,7 @@ impl BackEnd {
             .map_err(|error| refused(error.to_string()))?;
         Ok(Self {
             base: Base::parse(&url).ok_or_else(|| invalid(UrlError::NotHttp))?,
+            has_slash: url.parse::<Uri>().is_ok_and(|url| url.path().ends_with('/')),
             login,
             caller,
             attempts: settings.attempts,
@@ -83,9 +86,37 @@ impl BackEnd {
         is_sent: &Ct,
     ) -> Result<Response<Incoming>, CallError> {
         let client_host = head.headers.get(FORWARDED_HOST).cloned();
-        let mut response = self.send(head, body, is_sent).await?;
+        let root_request = match &body {
+            Body::Whole(bytes) if head.uri.path() == "/" && !self.has_slash => {
+                Some((head.clone(), bytes.clone()))
+            }
+            _ => None,
+        };
+        let mut response = self.send(head, body, self.has_slash, is_sent).await?;
+        // The client cannot follow this redirect, because both paths are `/` for it.
+        if let Some((head, bytes)) = root_request
+            && self.asks_for_slash(&head, &response)
+        {
+            response = self.send(head, Body::Whole(bytes), true, is_sent).await?;
+        }
         self.redirect_to_service(response.headers_mut(), client_host.as_ref());
         Ok(response)
+    }
+
+    /// Whether the server redirects to its root without having executed the request.
+    fn asks_for_slash(&self, head: &request::Parts, response: &Response<Incoming>) -> bool {
+        let status = response.status().as_u16();
+        let client_host = head
+            .headers
+            .get(FORWARDED_HOST)
+            .and_then(|host| host.to_str().ok());
+        let location = response
+            .headers()
+            .get(LOCATION)
+            .and_then(|value| value.to_str().ok());
+        let path = location.and_then(|location| self.base.path_within(location, client_host));
+        (matches!(status, 301 | 307 | 308) || (status == 302 && head.method.is_safe()))
+            && path.is_some_and(|path| path.split('?').next() == Some("/"))
     }
 
     fn redirect_to_service(&self, headers: &mut HeaderMap, client_host: Option<&HeaderValue>) {
@@ -104,13 +135,14 @@ impl BackEnd {
         &self,
         head: request::Parts,
         body: Body,
+        root_has_slash: bool,
         is_sent: &Ct,
     ) -> Result<Response<Incoming>, CallError> {
         let mut request = Request::new(());
         *request.method_mut() = head.method;
         *request.uri_mut() = self
             .base
-            .join(&head.uri)
+            .join_with(&head.uri, root_has_slash)
             .ok_or_else(|| CallError::Body("the request path is too long".to_owned()))?;
         *request.headers_mut() = head.headers;
         let headers = request.headers_mut();
@@ -139,5 +171,45 @@ impl BackEnd {
             backoff *= 2;
         }
         self.caller.call(request.map(|()| whole(bytes)), is_sent).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Responds with the request line in a header, and redirects `/docs` as file servers do.
+    async fn serve(listener: TcpListener) {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut lines = BufReader::new(&mut stream).lines();
+            let line = lines.next_line().await.unwrap().unwrap();
+            while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+            let status = if line.contains("/docs?") { 301 } else { 200 };
+            let response = format!("HTTP/1.0 {status} X\r\nlocation: /docs/?a\r\nline: {line}\r\n\r\n");
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn root_is_the_exact_url_unless_the_server_redirects() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(serve(listener));
+        for (path, served) in [
+            ("/rpc", "/rpc"),
+            ("/rpc/", "/rpc/"),
+            ("/docs", "/docs/"),
+            ("", "/"),
+        ] {
+            let back_end =
+                BackEnd::new(&BackEndSettings::new(&format!("http://{address}{path}")), &[]).unwrap();
+            let (head, ()) = Request::get("/?a").body(()).unwrap().into_parts();
+            let body = Body::Whole(bytes::Bytes::new());
+            let response = back_end.forward(head, body, &Ct::new()).await.unwrap();
+            assert_eq!(response.headers()["line"], format!("GET {served}?a HTTP/1.1"));
+        }
     }
 }

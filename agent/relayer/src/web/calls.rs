@@ -214,10 +214,20 @@ impl Base {
 
     /// Appends the path and query of `asked` to this URL.
     pub(crate) fn join(&self, asked: &Uri) -> Option<Uri> {
+        self.join_with(asked, true)
+    }
+
+    /// Like [`join`](Self::join). Unless `root_has_slash`, a request for `/` goes to the base path itself.
+    pub(crate) fn join_with(&self, asked: &Uri, root_has_slash: bool) -> Option<Uri> {
         let asked = asked.path_and_query().cloned();
         let asked = asked.unwrap_or_else(|| PathAndQuery::from_static("/"));
         let target = if self.path.is_empty() {
             asked
+        } else if asked.path() == "/" && !root_has_slash {
+            [&*self.path, asked.as_str().trim_start_matches('/')]
+                .concat()
+                .parse()
+                .ok()?
         } else {
             format!("{}{asked}", self.path).parse().ok()?
         };
