@@ -22,6 +22,8 @@ const SNAPSHOT_BEGIN: u8 = 0x08;
 pub enum ForeignError {
     #[error(transparent)]
     Data(#[from] FactoryError),
+    #[error("cannot read Consensus.WALDir or Consensus.SnapDir: {0}; check their owner and permissions")]
+    Unreadable(#[source] io::Error),
     /// The Raft log folder or the checkpoint folder contains a Fabric file.
     #[error(
         "{file} is part of a Fabric Raft log; nothing was changed. Set Consensus.WALDir and \
@@ -44,7 +46,7 @@ pub fn refuse(config: &Config) -> Result<(), ForeignError> {
         return Err(FactoryError::Foreign { location, file }.into());
     }
     let consensus = &config.consensus;
-    let log = find_log(&consensus.wal_dir, &consensus.snap_dir).map_err(disk)?;
+    let log = find_log(&consensus.wal_dir, &consensus.snap_dir).map_err(ForeignError::Unreadable)?;
     log.map_or(Ok(()), |file| Err(ForeignError::Log { file }))
 }
 

@@ -56,6 +56,6 @@ pub(super) fn decoded(type_name: &str, bytes: &[u8], lenient: bool) -> Result<St
         if lenient_does {
             return failure.hint("pass --lenient to show such content as base64");
         }
-        failure
+        crate::files::explained(failure, bytes)
     })
 }

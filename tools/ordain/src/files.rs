@@ -93,6 +93,20 @@ pub(super) fn text(content: &[u8]) -> Result<&str, Failure> {
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
+/// Replaces the advice of a failure to decode the binary `content`, if there is an ordinary explanation.
+pub(super) fn explained(failure: Failure, content: &[u8]) -> Failure {
+    match protos::wrong_file::explain(content) {
+        Some(explanation) => failure.hint(format!("check the file: {explanation}")),
+        None => failure,
+    }
+}
+
+/// Returns the bytes that identify the kind of a file, or none if it is unreadable.
+pub(super) fn head(path: &Path) -> Vec<u8> {
+    let file = fs::File::open(path).map(|file| file.take(protos::wrong_file::HEAD_BYTES as u64));
+    file.and_then(read_limited).unwrap_or_default()
+}
+
 fn read_stdin() -> Result<Vec<u8>, Failure> {
     read_limited(io::stdin().lock())
         .map_err(|error| Failure::new(format!("cannot read standard input: {error}")))

@@ -35,26 +35,31 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let proven = proof::verify(&files::read(&self.file)?, &genesis_hash(&self.genesis)?);
+        let content = files::read(&self.file)?;
+        let proven = proof::verify(&content, &genesis_hash(&self.genesis)?);
         let proven = proven.map_err(|error| {
             let message = format!("cannot verify {}: {error}", self.file.display());
-            Failure::new(escaped(&message)).hint(match error {
+            let failure = Failure::new(escaped(&message)).hint(match error {
                 ProofError::OtherGenesis => GENESIS_HINT,
                 _ => "do not rely on this file; ask a member of the channel to run `ordain proof` again",
-            })
+            });
+            files::explained(failure, &content)
         })?;
         output::result(text(&proven), &to_json(&proven))
     }
 }
 
 fn genesis_hash(argument: &Path) -> Result<Hash, Failure> {
-    if let Ok(hash) = Hash::from_hex(argument.as_os_str().as_encoded_bytes()) {
+    if let Ok(digits) = argument.to_string_lossy().parse::<transaction_index::IdPrefix>()
+        && let Ok(hash) = Hash::from_hex(digits.to_string())
+    {
         return Ok(hash);
     }
     let content = files::read(argument).map_err(|failure| failure.hint(GENESIS_HINT))?;
-    match SealedBlock::from_bytes(content.into()) {
+    let failure = Failure::new(format!("{} is not a genesis block", argument.display()));
+    match SealedBlock::from_bytes(content.clone().into()) {
         Ok(block) if block.number() == BlockNumber::GENESIS => Ok(*block.hash()),
-        _ => Err(Failure::new(format!("{} is not a genesis block", argument.display())).hint(GENESIS_HINT)),
+        _ => Err(files::explained(failure.hint(GENESIS_HINT), &content)),
     }
 }
 

@@ -177,7 +177,8 @@ impl Bucket {
             _ if is_untrusted => (
                 ErrorKind::ConnectionRefused,
                 format!(
-                    "; check the host in {}, or set {} to the path of the server's CA certificate",
+                    "; check the host in {}, or set {} to the path of the server's CA certificate. The server's own \
+                     certificate, even a self-signed one, needs basicConstraints CA:FALSE and a subjectAltName",
                     self.endpoint, names.ca_bundle
                 ),
             ),

@@ -193,6 +193,7 @@ impl Copies {
 pub(super) fn broken(error: RecordsError) -> Failure {
     match error {
         RecordsError::Read { .. } => Failure::new(error),
+        RecordsError::WrongFile { .. } => damaged(error),
         _ => {
             damaged(error).hint("nothing was imported; export the channel again, or use another backup file")
         }

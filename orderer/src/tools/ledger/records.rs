@@ -1,6 +1,6 @@
 //! Reads a portable copy: records (`protos::block_file`) from a file or standard input.
 
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufRead as _, BufReader, Read};
 
 use bytes::{Buf as _, Bytes};
 use protos::SealedBlock;
@@ -21,6 +21,8 @@ pub(super) struct Records<R> {
 pub(super) enum RecordsError {
     #[error("cannot read {name}: {source}")]
     Read { name: String, source: io::Error },
+    #[error("cannot import {name}: {explanation}")]
+    WrongFile { name: String, explanation: &'static str },
     #[error("{name} is truncated: the record at byte {offset} is incomplete")]
     Torn { name: String, offset: u64 },
     #[error("{name} has an invalid block at byte {offset}: {what}")]
@@ -47,6 +49,18 @@ impl<R: Read> Records<R> {
 
     /// Returns the next block, or `None` at the end of the input.
     pub(super) fn next(&mut self) -> Result<Option<SealedBlock>, RecordsError> {
+        if self.offset > 0 {
+            return self.record();
+        }
+        // A read error occurs again in `record`.
+        let explanation = self.input.fill_buf().ok().and_then(protos::wrong_file::explain);
+        self.record().map_err(|error| {
+            let name = self.name.clone();
+            explanation.map_or(error, |explanation| RecordsError::WrongFile { name, explanation })
+        })
+    }
+
+    fn record(&mut self) -> Result<Option<SealedBlock>, RecordsError> {
         let Some((len, prefix)) = self.len()? else {
             return Ok(None);
         };
@@ -144,6 +158,12 @@ mod tests {
                 assert!(outcome.unwrap_err().contains("is truncated"), "{len} bytes");
             }
         }
+    }
+
+    #[test]
+    fn compressed_copy_is_not_called_corrupt() {
+        let error = read(b"\x1f\x8b\x08\0").unwrap_err();
+        assert_eq!(error, "cannot import copy: it is compressed; run gunzip first");
     }
 
     #[test]

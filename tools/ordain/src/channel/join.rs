@@ -166,7 +166,7 @@ fn check(content: Bytes, path: &Path, channel: Option<&ChannelId>) -> Result<Byt
     let refuse = |what: String| Err(Failure::new(format!("{} {what}", path.display())).hint(BLOCK_FILES));
     let block = match protos::limits::decode::<Block>(content.clone()) {
         Ok(block) if block.header.is_some() && block.data.is_some() => block,
-        _ => return refuse(what_else(&content).to_owned()),
+        _ => return refuse(what_else(&content)),
     };
     match (channel, ConfigBlock::read(&block)) {
         (Some(named), Ok(read)) if read.channel_id != *named => {
@@ -177,8 +177,8 @@ fn check(content: Bytes, path: &Path, channel: Option<&ChannelId>) -> Result<Byt
     }
 }
 
-fn what_else(content: &Bytes) -> &'static str {
-    if content.is_empty() {
+fn what_else(content: &Bytes) -> String {
+    let what = if content.is_empty() {
         "is empty, not a block"
     } else if std::str::from_utf8(content)
         .is_ok_and(|text| text.trim_start_matches('\u{feff}').trim_start().starts_with('{'))
@@ -186,9 +186,12 @@ fn what_else(content: &Bytes) -> &'static str {
         "is JSON; the node needs the block file itself"
     } else if Opened::open(content.clone()).is_ok() {
         "is a transaction, such as a config update, not a block"
+    } else if let Some(explanation) = protos::wrong_file::explain(content) {
+        return format!("is not a block: {explanation}");
     } else {
         "is not a block"
-    }
+    };
+    what.to_owned()
 }
 
 #[cfg(test)]

@@ -9,11 +9,14 @@ use configtx::block_verify::verify_signatures;
 use protos::{BlockNumber, SealedBlock, block};
 
 use super::{Failure, Node};
+use crate::files;
 
 pub(crate) fn read_block(path: &Path) -> Result<SealedBlock, Failure> {
-    let bytes = std::fs::read(path).map_err(|error| Failure::unreadable(path, &error))?;
-    SealedBlock::from_bytes(bytes.into())
-        .map_err(|error| Failure::new(format!("{} is not a block file: {error}", path.display())))
+    let bytes = bytes::Bytes::from(files::read(path)?);
+    SealedBlock::from_bytes(bytes.clone()).map_err(|error| {
+        let failure = Failure::new(format!("{} is not a block file: {error}", path.display()));
+        files::explained(failure, &bytes)
+    })
 }
 
 fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, Failure> {

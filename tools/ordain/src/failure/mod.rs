@@ -120,10 +120,26 @@ fn manifest(error: &ManifestError) -> Failure {
     Failure::new(error).hint("specify a directory that ordain crypto created with --orderer-org and --org")
 }
 
+/// Returns advice for an MSP directory whose `cacerts` is missing or empty.
+fn without_ca(cacerts: &std::path::Path) -> &'static str {
+    let has = |name| cacerts.with_file_name(name).exists();
+    if has("msp/cacerts") {
+        "pass its subdirectory msp instead"
+    } else if has("msp/IssuerPublicKey") || has("IssuerPublicKey") {
+        "the directory has an Idemix issuer key; define such an organisation in configtx.yaml with `MSPType: idemix`, \
+         and add the output of ordain genesis --print-org (see docs/operating/idemix.md)"
+    } else if cacerts.parent().is_some_and(std::path::Path::is_file) {
+        "this is a file; pass a directory, and extract an archive first"
+    } else {
+        MSP_FOLDER
+    }
+}
+
 fn msp_folder(error: &MspFolderError) -> Failure {
     match error {
         // This error already includes the next step.
         MspFolderError::Read { path, .. } if path.ends_with(PKCS11_FILE) => Failure::new(error),
+        MspFolderError::NoAuthority { path } => Failure::new(error).hint(without_ca(path)),
         _ => Failure::new(error).hint(MSP_FOLDER),
     }
 }
@@ -241,6 +257,14 @@ fn verify(error: &VerifyError) -> Failure {
 }
 
 fn copy(error: &CopyError) -> Failure {
+    if let CopyError::Broken { path, .. } = error
+        && let Some(explanation) = protos::wrong_file::explain(&crate::files::head(path))
+    {
+        return Failure::new(format!(
+            "cannot continue the backup {}: {explanation}",
+            path.display()
+        ));
+    }
     let failure = Failure::new(error);
     match error {
         CopyError::Broken { .. } | CopyError::Newest { .. } => failure

@@ -10,7 +10,7 @@
 //! Lengths are big-endian.
 
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read, Write as _};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write as _};
 use std::path::{Path, PathBuf};
 
 use prost::Message as _;
@@ -118,8 +118,9 @@ impl Reader {
             channel,
             scope: Scope::State,
         };
+        let explanation = reader.file.fill_buf().ok().and_then(protos::wrong_file::explain);
         if reader.read(MAGIC.len() as u64)? != MAGIC {
-            return Err(reader.invalid("the snapshot header is missing"));
+            return Err(reader.invalid(explanation.unwrap_or("the snapshot header is missing")));
         }
         reader.scope = match reader.read(2)?[..] {
             [FORMAT, 0] => Scope::State,
