@@ -192,6 +192,11 @@ export interface Explanation {
   command: string | null;
 }
 
+export interface MessagePage {
+  items: (EnvelopeSummary & { block: number })[];
+  next: { block: number; envelope?: number } | null;
+}
+
 export interface NodeView {
   address: string;
   answers: boolean;

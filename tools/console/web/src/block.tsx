@@ -77,7 +77,7 @@ const BlockFacts = ({ block }: { block: Block }) => (
           ))}
         </ul>
       </Fact>
-      <Fact name="Time">
+      <Fact name="Time on the last sender's clock">
         <Time utc={block.time} />
       </Fact>
       <Fact name="Size">

@@ -17,7 +17,7 @@ export function Blocks({ live }: { live: Live }) {
   const [visit, visitAgain] = useReducer((visits: number) => visits + 1, 0);
   const filter = new URLSearchParams(chosenFilters(query)).toString();
   const showNewest = () => {
-    route(viewUrl('/'));
+    route(viewUrl('/blocks'));
     visitAgain(0);
   };
   return (
@@ -26,7 +26,7 @@ export function Blocks({ live }: { live: Live }) {
       <Filters query={query} />
       <div class="columns block-row" aria-hidden="true">
         <span>Block</span>
-        <span>Time</span>
+        <span>Last sender's clock</span>
         <span>Envelopes</span>
         <span>Size</span>
         <span>Hash</span>
@@ -63,7 +63,7 @@ function Chain({ live, before, onNewest }: { live: Live; before: number | null; 
 
   const numberAt = useCallback((index: number) => top - 1 - index, [top]);
   const row = (index: number) => {
-    if (index === ROWS_MAX) return <a href={viewUrl(`/?before=${top - ROWS_MAX}`)}>Older blocks</a>;
+    if (index === ROWS_MAX) return <a href={viewUrl(`/blocks?before=${top - ROWS_MAX}`)}>Older blocks</a>;
     const number = numberAt(index);
     const block = rows.get(number);
     return <BlockRow number={number} block={block} arrived={block === live.newest} />;
@@ -96,7 +96,7 @@ function Filters({ query }: { query: Record<string, string> }) {
   const { value: config } = useResponse<ConfigView>(used ? apiUrl('/config') : null);
   const choose = (name: string, value: string) => {
     const chosen = Object.entries({ ...chosenFilters(query), [name]: value.trim() }).filter(([, value]) => value);
-    route(viewUrl(`/?${new URLSearchParams(chosen)}`));
+    route(viewUrl(`/blocks?${new URLSearchParams(chosen)}`));
   };
   return (
     <search class="filters" onFocusIn={() => setUsed(true)}>

@@ -20,7 +20,7 @@ export function Charts() {
   const sizes = value.blocks.map(block => ({ label: `block ${count(block.number)}`, value: block.bytes }));
   return (
     <div class="charts">
-      <Chart title="Envelopes per second" note="based on client timestamps" bars={rates(value.blocks)} format={rate} />
+      <Chart title="Envelopes per second" note="by the senders' clocks" bars={rates(value.blocks)} format={rate} />
       <Chart title="Block size" note={`last ${count(sizes.length)} indexed`} bars={sizes} format={size} />
     </div>
   );

@@ -160,6 +160,7 @@ function History() {
   return (
     <>
       <h2>History</h2>
+      <small class="clock">Each time comes from the clock of the node or tool that created the config.</small>
       {problem && <Alert problem={problem} />}
       <ol class="history">
         {changes.map(change => (

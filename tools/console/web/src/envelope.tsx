@@ -81,7 +81,7 @@ const EnvelopeFacts = ({ envelope, path }: { envelope: Envelope; path: string })
         <Checked check={envelope.signature} />
       </Fact>
     )}
-    <Fact name="Time">
+    <Fact name="Time on the sender's clock">
       <Time utc={envelope.time} />
     </Fact>
     <Fact name="Size">
@@ -112,6 +112,7 @@ export function EnvelopeRow({ block, index, envelope, excerpt }: EnvelopeRowProp
         <>
           <span>
             {(envelope.action ?? envelope.function) && <strong>{envelope.action ?? envelope.function} </strong>}
+            {envelope.type === 'config' && !excerpt && <span class="config">Channel config</span>}
             <code>
               <Escaped text={excerpt ?? envelope.preview} />
             </code>

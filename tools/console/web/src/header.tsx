@@ -4,11 +4,11 @@ import { type Problem, request, useResponse } from './api';
 import { Alert } from './parts';
 import { apiUrl, CHANNEL_LIST, channelUrl, ICON, viewUrl } from './urls';
 
-const VIEWS = { '/': 'Blocks', '/search': 'Search', '/config': 'Config', '/cluster': 'Cluster' };
+const VIEWS = { '/': 'Messages', '/blocks': 'Blocks', '/search': 'Search', '/config': 'Config', '/cluster': 'Cluster' };
 
-export function Header({ channel }: { channel: string | undefined }) {
+export function Header({ channel, oldest }: { channel: string | undefined; oldest: number }) {
   const path = useLocation().path.slice(viewUrl('').length) || '/';
-  const view = path.startsWith('/blocks') ? '/' : path;
+  const view = path.startsWith('/blocks') ? '/blocks' : path;
   useEffect(() => {
     document.title = [path.slice(1).replaceAll('/', ' '), channel, 'Ordain console'].filter(Boolean).join(' · ');
   }, [path, channel]);
@@ -22,7 +22,7 @@ export function Header({ channel }: { channel: string | undefined }) {
           </a>
         ))}
       </nav>
-      <Find />
+      <Find oldest={oldest} />
     </header>
   );
 }
@@ -71,7 +71,7 @@ function ChannelSwitcher({ current }: { current: string | undefined }) {
   );
 }
 
-function Find() {
+function Find({ oldest }: { oldest: number }) {
   const { route } = useLocation();
   const [problem, setProblem] = useState<Problem>();
   const input = useRef<HTMLInputElement>(null);
@@ -87,7 +87,8 @@ function Find() {
   const find = async (event: SubmitEvent) => {
     event.preventDefault();
     // Block numbers are displayed with commas, so pasted ones may contain them.
-    const text = input.current?.value.replace(/[\s,]/g, '');
+    const typed = input.current?.value.trim() ?? '';
+    const text = typed.replace(/[\s,]/g, '');
     if (!text) return;
     try {
       const { block, envelope } = await request<{ block: number; envelope: number | null }>(
@@ -97,7 +98,10 @@ function Find() {
       input.current?.blur();
       route(viewUrl(`/blocks/${block}${envelope === null ? '' : `/envelopes/${envelope}`}`));
     } catch (problem) {
-      setProblem(problem as Problem);
+      // Status 400: the text is neither a number nor an ID.
+      if ((problem as Problem).status === 400)
+        route(viewUrl(`/search?${new URLSearchParams({ text: typed, from: String(oldest) })}`));
+      else setProblem(problem as Problem);
     }
   };
   return (
@@ -107,7 +111,7 @@ function Find() {
           ref={input}
           type="search"
           aria-label="Find a block or transaction"
-          placeholder="Block number, hash or transaction ID"
+          placeholder="Block number, hash, transaction ID or text"
           onInput={() => setProblem(undefined)}
           onBlur={() => setProblem(undefined)}
         />

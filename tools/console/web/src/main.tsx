@@ -9,6 +9,7 @@ import { EnvelopePage } from './envelope';
 import { count, counted } from './format';
 import { Header } from './header';
 import { type Live, useLive } from './live';
+import { Messages } from './messages';
 import { Alert } from './parts';
 import { SearchPage } from './search';
 import { ICON, viewUrl } from './urls';
@@ -21,12 +22,13 @@ function App() {
   const live = useLive();
   return (
     <LocationProvider>
-      <Header channel={live.overview?.channel} />
+      <Header channel={live.overview?.channel} oldest={live.overview?.index.from ?? 0} />
       <main>
         {live.problem && <Alert problem={live.problem} />}
         {(live.overview || live.problem) && (
           <Router>
-            <Route path={viewUrl('/')} component={Blocks} live={live} />
+            <Route path={viewUrl('/')} component={Messages} live={live} />
+            <Route path={viewUrl('/blocks')} component={Blocks} live={live} />
             <Route path={viewUrl('/blocks/:number')} component={BlockPage} live={live} />
             <Route path={viewUrl('/blocks/:number/envelopes/:index')} component={EnvelopePage} />
             <Route path={viewUrl('/search')} component={SearchPage} live={live} />
@@ -73,5 +75,10 @@ const NotFound = () => <Alert problem={new Problem('Page not found.', 'Choose a 
 
 // The browser would resolve the relative URL of index.html again after each navigation.
 document.querySelector('link[rel=icon]')?.setAttribute('href', ICON);
+
+// In version 0.2.0, the block list was the first page.
+if (location.pathname === viewUrl('/') && /[?&](before|organization|type|chaincode)=/.test(location.search)) {
+  history.replaceState(null, '', viewUrl(`/blocks${location.search}`));
+}
 
 render(<App />, document.body);

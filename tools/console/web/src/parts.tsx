@@ -22,7 +22,7 @@ export const Loading = () => <p class="quiet late">Loading …</p>;
 
 export const Time = ({ utc }: { utc: string | null }) =>
   utc ? (
-    <time dateTime={utc} title={utc}>
+    <time dateTime={utc} title={`${utc}, shown in your time zone`}>
       {time(utc)}
     </time>
   ) : (
@@ -141,7 +141,9 @@ export function Table({ label, columns, rows, none }: TableProps) {
         {rows.map((cells, row) => (
           <tr key={row}>
             {cells.map((cell, column) => (
-              <td key={column}>{cell}</td>
+              <td key={column} data-label={columns[column]}>
+                {cell}
+              </td>
             ))}
           </tr>
         ))}

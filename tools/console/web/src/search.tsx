@@ -27,7 +27,7 @@ export function SearchPage({ live }: { live: Live }) {
     <section class="page">
       <header class="title">
         <h1>Search payloads</h1>
-        <span class="quiet">Case-insensitive (ASCII). Use the prefix 0x to search for bytes.</span>
+        <span class="quiet">Ignores case and JSON escapes. Use the prefix 0x to search for bytes.</span>
       </header>
       <form key={url} class="search-form" onSubmit={submit}>
         <label>

@@ -56,8 +56,11 @@ test('the page shows the leader and every new block across a leader failure', as
 
     await page.goto(link);
     assert.equal(new URL(page.url()).search, '', 'the token must be removed from the URL');
+    await page.getByRole('link', { name: 'Blocks', exact: true }).click();
     await orderOne();
     await picture('cluster-blocks');
+    await page.getByRole('link', { name: 'Messages', exact: true }).click();
+    await page.getByRole('list', { name: 'Messages' }).getByText('"crate":7731').waitFor();
 
     await page.getByRole('link', { name: 'Cluster' }).click();
     const leader = page.getByRole('row', { name: /\bleader\b/ });
@@ -66,7 +69,7 @@ test('the page shows the leader and every new block across a leader failure', as
     await leader.filter({ hasNotText: address }).waitFor();
     await picture('cluster-leader-killed');
 
-    await page.getByRole('link', { name: 'Blocks' }).click();
+    await page.getByRole('link', { name: 'Blocks', exact: true }).click();
     const number = await orderOne();
     await blocks.locator(`a[href="/blocks/${number}"]`).click();
     await page.getByRole('list', { name: 'Checks' }).getByRole('img', { name: 'passed' }).nth(2).waitFor();
@@ -79,9 +82,8 @@ test('the page shows the leader and every new block across a leader failure', as
     const [, ...verify] = (await page.getByText(/^ordain verify/).innerText()).split(' ');
     assert.match((await order(ORDAIN, verify, { cwd: folder })).stdout, /"crate":7731/);
     await picture('cluster-envelope');
-    await page.getByRole('link', { name: 'Search' }).click();
-    await page.getByLabel('Text').fill('"crate":7731');
-    await page.getByRole('button', { name: 'Search' }).click();
+    await page.getByRole('searchbox').fill('"crate":7731');
+    await page.keyboard.press('Enter');
     await page.getByText(/^Finished: 2 results/).waitFor();
     await page.getByRole('link', { name: 'Config' }).click();
     await page.getByRole('table', { name: 'Organisations' }).getByText('OrdererMSP').waitFor();

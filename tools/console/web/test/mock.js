@@ -37,6 +37,12 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     return { blocks: found, next: before - count || null, searched: count };
   };
 
+  /** Lists the first envelope of each block. @param {number} newest @returns {import('../src/api').MessagePage} */
+  const messages = newest => ({
+    items: Array.from({ length: 50 }, (_, age) => ({ ...data.item(newest - age, 0, peer), block: newest - age })),
+    next: { block: newest - 50, envelope: 0 },
+  });
+
   /** @param {string} text */
   const find = text => {
     if (Number(text) < height) return { block: Number(text), envelope: null };
@@ -65,6 +71,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     if (view === 'overview')
       return { ...overview, channel: query.get('channel') ?? overview.channel, height, index: index() };
     if (view === 'channels') return { channels: ['coldchain', 'invoices.eu'] };
+    if (view === 'messages') return messages(Number(query.get('block')));
     if (view === 'search') return search(query);
     if (view === 'activity') return { blocks: blocks(new URLSearchParams('count=200')).blocks.reverse() };
     if (view === 'find') return find(query.get('text') ?? '');

@@ -20,7 +20,7 @@ async function withPage({ channel, window: options }, use) {
   const mock = await startMock(channel);
   try {
     const window = await openWindow(browser, { baseURL: mock.url, ...options });
-    await window.page.goto('./');
+    await window.page.goto('./blocks');
     await window.page.getByRole('status').getByText('live').waitFor();
     await use(window, mock);
     await window.done();
@@ -60,6 +60,9 @@ for (const [look, window] of Object.entries(LOOKS)) {
         const overflow = await page.evaluate(() => document.body.scrollWidth - innerWidth);
         assert.equal(overflow, 0, `${name} is wider than the window`);
       };
+      await page.getByRole('link', { name: 'Messages', exact: true }).click();
+      await arrive('messages', 'Block 4,711');
+      await page.getByRole('link', { name: 'Blocks', exact: true }).click();
       await arrive('blocks', '1,200 transactions');
       await page.getByRole('link', { name: /^4,711/ }).click();
       await arrive('block', 'crate-7731, ShipperMSP');
@@ -77,6 +80,32 @@ for (const [look, window] of Object.entries(LOOKS)) {
       await arrive('search', /^Finished/);
     }));
 }
+
+test('the first page shows new messages until the user scrolls, and has older pages', () =>
+  withPage({}, async ({ page }, mock) => {
+    await page.getByRole('link', { name: 'Messages', exact: true }).click();
+    const messages = page.getByRole('list', { name: 'Messages' });
+    const first = messages.getByRole('listitem').first();
+    await first.getByText('Block 4,711').waitFor();
+    assert.equal(page.url(), mock.url);
+    await page.route('**/api/messages?*', route => route.fulfill({ status: 503 }), { times: 1 });
+    mock.add();
+    await first.getByText('Block 4,712').waitFor();
+    await messages.evaluate(list => list.scrollTo(0, 200));
+    await page.getByRole('button', { name: 'Resume' }).waitFor();
+    mock.add();
+    await page.getByRole('button', { name: 'Resume (1 newer block)' }).click();
+    await first.getByText('Block 4,713').waitFor();
+    await page.getByRole('link', { name: 'Older', exact: true }).click();
+    await first.getByText('Block 4,663').click();
+    await page.getByText("Time on the last sender's clock").waitFor();
+  }));
+
+test('a saved link to a filtered block list still works', () =>
+  withPage({}, async ({ page }) => {
+    await page.goto('/?type=config');
+    await page.getByText('4 blocks found in 4,712 indexed.').waitFor();
+  }));
 
 test('new blocks appear automatically unless the user has scrolled', () =>
   withPage({}, async ({ page }, mock) => {
@@ -279,7 +308,7 @@ test('block list waits for the height and retries after an error', () =>
       requested.push(new URL(route.request().url()).searchParams.get('before'));
       return requested.length === 1 ? route.fulfill({ status: 503 }) : route.continue();
     });
-    await page.goto('/');
+    await page.goto('/blocks');
     await page.getByRole('link', { name: /^4,710.*transaction/ }).waitFor();
     assert.deepEqual(requested, ['4712', '4712']);
   }));
@@ -377,7 +406,7 @@ test('links and requests keep the path prefix and the chosen channel', () =>
     await page.getByRole('link', { name: 'invoices.eu' }).click();
     await page.waitForURL('**/ledger/channels/invoices.eu/');
     await page.getByTitle('Switch channel').getByText('invoices.eu').waitFor();
-    await page.getByRole('link', { name: /^4,710/ }).click();
+    await page.getByRole('link', { name: /^Block 4,710/ }).click();
     await page.waitForURL('**/ledger/channels/invoices.eu/blocks/4710');
     await page.reload();
     const download = await page.getByRole('link', { name: 'Download block' }).getAttribute('href');
