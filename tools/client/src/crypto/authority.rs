@@ -7,7 +7,8 @@ use protos::der::OBJECT_IDENTIFIER;
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate, X509Extension};
 
 use super::certificate::{
-    Attribute, Issuer, Name, Purpose, Subject, Validity, certify, extensions, issue, to_system_time,
+    Attribute, Issuer, Name, Purpose, Subject, Validity, authority_key_identifier, certify, extensions,
+    issue, to_system_time,
 };
 use super::key::{KeyType, PrivateKey};
 use super::{CryptoError, SubjectSpec, der};
@@ -189,6 +190,9 @@ impl Authority {
             parts.push(match (extension.parsed_extension(), new_key) {
                 (ParsedExtension::SubjectKeyIdentifier(_), Some(key)) => {
                     der::octets(&der::octets(&key.identifier()))
+                }
+                (ParsedExtension::AuthorityKeyIdentifier(_), _) if !self.has_issued(old) => {
+                    return authority_key_identifier(&self.identifier);
                 }
                 _ => der::octets(extension.value),
             });

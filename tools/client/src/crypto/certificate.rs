@@ -204,7 +204,7 @@ fn basic_constraints(ca: bool) -> Vec<u8> {
     extension(19, true, &der::sequence(&content))
 }
 
-fn authority_key_identifier(identifier: &[u8]) -> Vec<u8> {
+pub(super) fn authority_key_identifier(identifier: &[u8]) -> Vec<u8> {
     extension(35, false, &der::sequence(&[der::element(0x80, identifier)]))
 }
 

@@ -22,6 +22,7 @@ mod manifest;
 mod organisation;
 mod paths;
 mod renewal;
+mod replacement;
 mod tree;
 
 use std::collections::BTreeSet;
@@ -34,6 +35,7 @@ pub use key::KeyType;
 pub use manifest::{Manifest, ManifestError, ManifestOrg};
 pub use paths::OrgPaths;
 pub use renewal::{RenewalError, RenewedCertificate, renew, renew_with_new_key};
+pub use replacement::{reissue_under, successor_ca};
 pub use tree::{Access, FileTree};
 
 /// Error creating identities.

@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::arguments::ChannelArgs;
 use super::{await_response, join_checks};
-use crate::config::creation;
+use crate::config::{creation, plan_channel};
 use crate::connect::connection_file;
 use crate::deliver::read_block;
 use crate::{Failure, admin_tls, membership, output};
@@ -30,7 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// batch settings. The command waits until the channel is ready. Other commands then select it with --channel.
 ///
 /// The connection file must list all consenters, and all listed nodes must be running. If the command is interrupted,
-/// run it again. To create a channel with different members, use ordain genesis and ordain channel join.
+/// run it again. If separate organisations run the nodes, write a --plan: every member signs it with ordain config
+/// sign, and then joins its own nodes with ordain config submit.
 ///
 /// If the network has a system channel, the command sends one signed request instead, and needs no admin listener. The
 /// consenters and batch settings then come from the system channel.
@@ -48,6 +49,12 @@ pub(super) struct Args {
     /// File for the genesis block [default: CHANNEL.block].
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
+    /// Write a plan for all members to sign and submit, instead of joining nodes.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["output", "request", "consortium", "org"])]
+    plan: Option<PathBuf>,
+    /// Omit this organisation and its consenters from the planned channel. May be repeated.
+    #[arg(long, value_name = "MSPID", requires = "plan")]
+    without: Vec<String>,
     /// How long to wait for the channel to become ready.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = crate::genesis::duration)]
     timeout: Duration,
@@ -76,6 +83,17 @@ impl Args {
             Failure::usage("no connection file specified")
                 .hint("run the command in the network's directory, or pass -c FILE")
         })?;
+        if let Some(path) = &self.plan {
+            let names = (self.from.map_or_else(|| file.channel_id(), Ok)?, &channel);
+            return Box::pin(plan_channel(
+                path,
+                names,
+                &self.without,
+                file,
+                &self.request.sign_as,
+            ))
+            .await;
+        }
         if let Some(request) = self.request.plan(&file, self.from.as_ref(), &channel).await? {
             if self.request.write(&request, &file)? {
                 return Ok(());
@@ -111,6 +129,43 @@ impl Args {
             &json!({"channel": channel.as_str(), "from": source.as_str(), "nodes": addresses, "genesis": path.to_string_lossy()}),
         )
     }
+}
+
+/// Saves `genesis`, joins the operator's consenters of `source` with it, and returns their addresses.
+pub(crate) async fn join_own_nodes(
+    file: &ConnectionFile,
+    source: &ChannelId,
+    channel: &ChannelId,
+    genesis: &SealedBlock,
+) -> Result<Vec<String>, Failure> {
+    let mut nodes = Vec::new();
+    if file.orderers.iter().any(|node| node.admin.is_some()) {
+        nodes = survey(file, source, channel).await?;
+        nodes.retain(|node| node.is_consenter);
+    }
+    for node in nodes.iter().filter(|node| node.has_joined) {
+        let first = await_response(&node.admin, node.admin.block(channel, BlockChoice::Number(0))).await?;
+        if first.hash() != genesis.hash() {
+            return Err(Failure::new(format!(
+                "{} already has another channel named {channel}",
+                node.address
+            ))
+            .hint("write a plan with another name"));
+        }
+    }
+    let admins: Vec<_> = nodes.iter().map(|node| node.admin.clone()).collect();
+    join_checks::check(genesis.bytes(), &admins, Some(file)).await?;
+    let path = PathBuf::from(format!("{channel}.block"));
+    check_replaceable(&path, channel).map_err(|failure| failure.hint("move that file away"))?;
+    write_block(&path, &genesis.decode()?)?;
+    output::step(format_args!("genesis block: {}", path.display()))?;
+    for node in &nodes {
+        if !node.has_joined {
+            join(node, genesis).await?;
+        }
+        output::step(format_args!("{} has joined {channel}", node.address))?;
+    }
+    Ok(nodes.into_iter().map(|node| node.address).collect())
 }
 
 async fn create_by_request(
@@ -173,7 +228,7 @@ fn require_all_consenters(listed: usize, consenters: usize) -> Result<(), Failur
     Err(Failure::new(format!(
         "the connection file lists the admin listeners of only {listed} of the {consenters} consenters"
     ))
-    .hint("list all of them, or create one block with ordain genesis and join each node with ordain channel join"))
+    .hint("list all of them, or pass --plan FILE so that each organisation joins its own nodes"))
 }
 
 /// Returns the current config of `source`. All consenters must report the same config, since some may be Byzantine.
@@ -214,13 +269,13 @@ async fn config_blocks(nodes: &[Node], source: &ChannelId) -> Result<Vec<SealedB
     Ok(blocks)
 }
 
-fn verified_config(block: &SealedBlock) -> Result<Bundle, Failure> {
+pub(crate) fn verified_config(block: &SealedBlock) -> Result<Bundle, Failure> {
     let block = block.decode()?;
     verify_content(&block)?;
     Ok(Bundle::from_block(&block)?)
 }
 
-fn new_genesis(config: &Bundle, channel: &ChannelId) -> Result<SealedBlock, Failure> {
+pub(crate) fn new_genesis(config: &Bundle, channel: &ChannelId) -> Result<SealedBlock, Failure> {
     let block = genesis_block_like(
         config.config(),
         channel.as_str(),

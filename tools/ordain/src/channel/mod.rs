@@ -3,7 +3,7 @@
 mod accept_archive;
 mod arguments;
 mod block_to_join;
-mod create;
+pub(crate) mod create;
 mod fetch;
 mod join;
 mod join_checks;

@@ -10,9 +10,10 @@ use protos::wire::common::Config;
 
 use super::super::Failure;
 use super::super::connect::ConnectionArgs;
+use super::plan::{Plan, Source};
 use super::preflight::{Access, Preflight};
 use super::report::Report;
-use super::session::Session;
+use super::session::{Login, Session};
 use super::show::ShowArgs;
 use super::{file, task};
 
@@ -25,7 +26,7 @@ use super::{file, task};
   ordain config diff edited.json -c connection.json --output update.pb
   ordain config diff old.json new.json --channel mychannel")]
 pub(super) struct Args {
-    /// The new config, or the old config if a second file is specified.
+    /// The new config or a plan, or the old config if a second file is specified.
     file: PathBuf,
     /// The new config, if the old one is in a file as well.
     new: Option<PathBuf>,
@@ -46,7 +47,16 @@ impl Args {
             let old = old_config(&self.file, &self.connection)?;
             (old, file::config(new)?.config, None)
         } else {
-            let edited = file::config(&self.file)?.config;
+            let content = file::read(&self.file)?;
+            if let Some(plan) = Plan::parse(&self.file, &content)? {
+                if self.output.is_some() {
+                    return Err(Failure::usage("--output does not apply to a plan")
+                        .hint("sign the plan itself with ordain config sign"));
+                }
+                let login = Login::resolve(self.connection)?;
+                return Box::pin(plan.explain(&Source::Nodes(&login), &self.show)).await;
+            }
+            let edited = file::parse_config(&self.file, content)?.config;
             let session = Session::open(self.connection).await?;
             (session.config().await?.bundle, edited, Some(session))
         };

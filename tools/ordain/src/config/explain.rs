@@ -2,24 +2,23 @@
 
 use std::path::PathBuf;
 
-use configtx::Bundle;
-
 use super::super::connect::ConnectionArgs;
 use super::super::{Failure, output};
+use super::plan::{Plan, Source};
 use super::preflight::{Access, Preflight};
 use super::report::Report;
-use super::session::Session;
+use super::session::{Login, Session};
 use super::show::ShowArgs;
 use super::{creation, file};
 
-/// Show the changes in an update file, the signatures it requires, and the signatures it already has.
+/// Show the changes in an update file or a plan, the signatures it requires, and the signatures it already has.
 #[derive(Debug, clap::Args)]
 // In this command, --config specifies a channel config, not a connection file.
 #[command(mut_arg("connection", |connection| connection.visible_alias(None)))]
 #[command(after_long_help = "Example:
   ordain config explain update.pb -c connection.json")]
 pub(super) struct Args {
-    /// The update.
+    /// The update or plan.
     file: PathBuf,
     /// Config to compare the update with (JSON, protobuf or config block) instead of the current one.
     #[arg(long, value_name = "FILE")]
@@ -32,16 +31,22 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let update = file::update(&self.file)?;
+        let content = file::read(&self.file)?;
+        if let Some(plan) = Plan::parse(&self.file, &content)? {
+            return match &self.config {
+                Some(path) => Box::pin(plan.explain(&Source::File(path), &self.show)).await,
+                None => {
+                    Box::pin(plan.explain(&Source::Nodes(&Login::resolve(self.connection)?), &self.show))
+                        .await
+                }
+            };
+        }
+        let update = file::update(&self.file, content)?;
         if let Some(summary) = creation::Summary::new(&update) {
             return output::result(summary.text, &summary.json);
         }
         let (current, session) = if let Some(path) = &self.config {
-            let config = file::config(path)?.config;
-            let current = Bundle::new(update.channel().clone(), config).map_err(|error| {
-                Failure::new(format!("{} is not a valid config: {error}", path.display()))
-            })?;
-            (current, None)
+            (file::bundle(path, update.channel())?, None)
         } else {
             let session = Session::open(self.connection).await?;
             (session.config().await?.bundle, Some(session))

@@ -7,7 +7,7 @@ use client::config_edit::organisation::Part;
 use client::config_update::UpdateEnvelope;
 use client::json;
 use configtx::config_block::ConfigBlock;
-use configtx::{keys, tree};
+use configtx::{Bundle, keys, tree};
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::{Block, Config, ConfigGroup, ConfigUpdate};
@@ -31,7 +31,11 @@ pub(super) fn read(path: &Path) -> Result<Bytes, Failure> {
 
 /// Reads a config or a config block, in JSON or protobuf format.
 pub(super) fn config(path: &Path) -> Result<ConfigFile, Failure> {
-    let bytes = read(path)?;
+    parse_config(path, read(path)?)
+}
+
+/// Like [`config`], for content that was already read: a pipe can be read only once.
+pub(super) fn parse_config(path: &Path, bytes: Bytes) -> Result<ConfigFile, Failure> {
     let failed = |what: &str, error: &dyn std::fmt::Display| {
         Failure::new(format!("{} is not a valid {what}: {error}", path.display()))
     };
@@ -52,6 +56,12 @@ pub(super) fn config(path: &Path) -> Result<ConfigFile, Failure> {
         config: read.config,
         channel: Some(read.channel_id),
     })
+}
+
+/// Reads the config of `channel`.
+pub(super) fn bundle(path: &Path, channel: &ChannelId) -> Result<Bundle, Failure> {
+    Bundle::new(channel.clone(), config(path)?.config)
+        .map_err(|error| Failure::new(format!("{} is not a valid config: {error}", path.display())))
 }
 
 fn decode(bytes: &[u8]) -> Result<ConfigFile, prost::DecodeError> {
@@ -91,8 +101,7 @@ pub(super) fn organisation(path: &Path, part: Part) -> Result<ConfigGroup, Failu
         .ok_or_else(|| failed(&format!("/{}/{parent} is empty", tree::ROOT)))
 }
 
-pub(super) fn update(path: &Path) -> Result<UpdateEnvelope, Failure> {
-    let bytes = read(path)?;
+pub(super) fn update(path: &Path, bytes: Bytes) -> Result<UpdateEnvelope, Failure> {
     UpdateEnvelope::from_bytes(bytes.clone()).map_err(|error| {
         let failure = Failure::new(format!("{} is not a config update: {error}", path.display()));
         if is_bare_update(bytes) {

@@ -11,6 +11,8 @@
 //! | `edits` | the arguments of each task, and its edit |
 //! | `task` | the steps that all tasks share |
 //! | `preflight` | the check of the resulting config, which all commands share |
+//! | `plan` | several updates, or a new channel, in one file |
+//! | `replace_ca` | replaces the CAs of an organisation |
 //! | `migrate` | the sequence of updates that changes the consensus type |
 //! | `creation` | requests that create a channel through the system channel |
 //! | `new_node` | adds a new node as a consenter |
@@ -32,7 +34,9 @@ mod migrate;
 mod needs;
 mod new_node;
 mod offer;
+mod plan;
 mod preflight;
+mod replace_ca;
 mod report;
 mod rotate;
 mod send;
@@ -47,6 +51,7 @@ use clap::Subcommand;
 
 use super::Failure;
 pub(super) use new_node::{AddOptions, NewNode};
+pub(super) use plan::new_channel::plan_channel;
 pub(super) use preflight::{Preflight, refuse_faults};
 pub(super) use signers::SignAs;
 use task::Task;
@@ -104,6 +109,8 @@ enum Action {
   On a Raft channel:
     ordain config set-options election_tick=20 -c connection.json --sign-as admin/msp")]
     SetOptions(Task<edits::SetOptions>),
+    RemoveMember(plan::members::Remove),
+    ReplaceCa(replace_ca::Args),
     /// Add an organisation with the default policies.
     #[command(after_long_help = "Example:
   ordain config add-org application Org3MSP --org-msp org3/msp \\
@@ -119,7 +126,7 @@ enum Action {
     /// Replaces the whole MSP with the directory's content, except for its revocation lists. To change CAs without
     /// downtime, first use a directory with both the old and the new CAs, and later one with only the new CAs.
     /// Delete the Certificate lines in the directory's config.yaml, which bind the roles to one CA, and run the second
-    /// step with identities from the new CA.
+    /// step with identities from the new CA. ordain config replace-ca performs all these steps for a root CA.
     #[command(after_long_help = "Example:
   ordain config set-org-msp Org1MSP --org-msp org1/new-msp -c connection.json --sign-as org1/admin/msp")]
     SetOrgMsp(Task<edits::SetOrgMsp>),
@@ -206,6 +213,8 @@ impl Args {
             Action::Submit(args) => args.run().await,
             Action::SetBatch(task) => task.run().await,
             Action::SetOptions(task) => task.run().await,
+            Action::RemoveMember(args) => Box::pin(args.run()).await,
+            Action::ReplaceCa(args) => Box::pin(args.run()).await,
             Action::AddOrg(task) => task.run().await,
             Action::RemoveOrg(task) => task.run().await,
             Action::SetOrgMsp(task) => task.run().await,

@@ -104,7 +104,7 @@ impl NewNode {
         &self,
         session: &Session,
     ) -> Result<(TlsCertificates, bft_consenter::Enrolment), Failure> {
-        let connection = session.target(&self.address)?.connect().await?;
+        let connection = session.target(&self.address).await?.connect().await?;
         let shown = connection.server_certificate().cloned().unwrap_or_default();
         let tls = TlsCertificates::of_der(&shown);
         let paths: OrgPaths = self.organisation.paths(&self.crypto);

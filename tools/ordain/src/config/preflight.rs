@@ -14,6 +14,7 @@ use configtx::{Bundle, StructureError, known_good};
 use protos::wire::common::Config;
 
 use super::session::Session;
+use crate::connect::tls_for;
 use crate::consenters::{refusal, survey};
 use crate::{Failure, output};
 
@@ -163,7 +164,7 @@ impl<'a> Access<'a> {
             && entries(current) == entries(new)
         {
             // Without access to a node's admin listener, its newest block shows its enrolment certificate.
-            let (tls, newest) = (file.targets()?.remove(0).tls, session.config().await?.newest);
+            let (tls, newest) = (tls_for(file, current)?, session.config().await?.newest);
             nodes.read_signers(tls.as_ref(), &session.signer, newest).await;
         }
         match nodes.check_update(current, new) {

@@ -12,7 +12,7 @@ use client::participation::{AdminClient, AdminError, ChannelInfo};
 use configtx::identity::SigningIdentity;
 use tokio::time::timeout;
 
-use super::super::connect::{ConnectionArgs, Wait, connect_to_read};
+use super::super::connect::{ConnectionArgs, Wait, connect_to_read, tls_for};
 use super::super::{Failure, admin_tls};
 use super::creation::SystemChannel;
 
@@ -132,9 +132,9 @@ impl Session {
         address.parse().map_err(Failure::usage)
     }
 
-    /// Returns a target for `address` that uses the connection file's TLS settings.
-    pub(super) fn target(&self, address: &Address) -> Result<Target, Failure> {
-        let tls = self.file.targets()?.remove(0).tls;
+    /// Returns a target for `address` that uses the connection file's TLS settings and the channel's TLS CAs.
+    pub(super) async fn target(&self, address: &Address) -> Result<Target, Failure> {
+        let tls = tls_for(&self.file, &self.config().await?.bundle)?;
         Ok(Target {
             address: address.clone(),
             tls,
@@ -143,7 +143,7 @@ impl Session {
 
     /// Connects to another node, to check its address and TLS certificate.
     pub(super) async fn probe(&self, address: &Address) -> Result<(), Failure> {
-        let target = self.target(address)?;
+        let target = self.target(address).await?;
         let mut wait = Wait::at_most(Some(NEW_NODE_TIMEOUT));
         wait.until(format_args!("a response from {address}"), target.connect())
             .await??;
@@ -156,7 +156,7 @@ impl Session {
         let asked = async {
             let newest = self.config().await?.newest.0;
             let Some(admin) = self.admin(address, admin).await? else {
-                self.target(address)?.connect().await?;
+                self.target(address).await?.connect().await?;
                 return Ok(Progress::Unknown);
             };
             Ok::<_, Failure>(match admin.info(self.signer.channel()).await {

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::super::connect::{ConnectionArgs, Wait};
 use super::super::{Failure, output};
+use super::plan::{Plan, Signers, Source};
 use super::preflight::{Access, Preflight};
 use super::session::{Login, Session};
 use super::signers::{self, SignAs};
@@ -19,11 +20,13 @@ use super::{creation, file};
 /// Signing works offline, so the command does not wait long for a node.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Sign a config update file.
+/// Sign a config update file or a plan.
 ///
 /// The update and its existing signatures are preserved byte for byte, as are the file's permissions. The command
 /// checks the update against the channel's config, and prints a warning if no node is reachable. A node is required only
 /// to look up the MSP id of an MSP directory, or to determine which administrators in the connection file must sign.
+///
+/// For a plan, the command shows the pending steps and signs only those. This requires the channel's config.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config sign update.pb --sign-as Org2MSP=org2/admin/msp
@@ -35,6 +38,9 @@ pub(super) struct Args {
     /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY")]
     sign_as: Vec<SignAs>,
+    /// Config block to check a plan against, for a signer that cannot read the channel. Use only a block that you trust.
+    #[arg(long, value_name = "FILE")]
+    channel_config: Option<PathBuf>,
     #[command(flatten)]
     preflight: Preflight,
     #[command(flatten)]
@@ -43,7 +49,14 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let mut update = file::update(&self.file)?;
+        let content = file::read(&self.file)?;
+        if let Some(plan) = Plan::parse(&self.file, &content)? {
+            return Box::pin(self.sign_plan(plan)).await;
+        }
+        if self.channel_config.is_some() {
+            return Err(Failure::usage("--channel-config applies only to a plan").hint("omit it"));
+        }
+        let mut update = file::update(&self.file, content)?;
         let sender = Box::pin(sign(&mut update, &self.sign_as, self.connection, self.preflight)).await?;
         let sealed = update.try_seal(&sender, rand::random(), SystemTime::now())?;
         file::write(&self.file, &sealed)?;
@@ -55,6 +68,24 @@ impl Args {
             format_args!("{}: {count}", self.file.display()),
             &json!({"file": self.file.to_string_lossy(), "signatures": update.signatures()}),
         )
+    }
+
+    async fn sign_plan(self, plan: Plan) -> Result<(), Failure> {
+        let offline = self.channel_config.as_deref().map(Source::File);
+        if let Some(source) = offline.as_ref().filter(|_| !self.sign_as.is_empty()) {
+            return plan
+                .sign(&self.file, source, &Signers::Named(&self.sign_as), self.preflight)
+                .await;
+        }
+        let login = Login::resolve(self.connection)?;
+        let source = offline.unwrap_or(Source::Nodes(&login));
+        plan.sign(
+            &self.file,
+            &source,
+            &Signers::new(&self.sign_as, &login),
+            self.preflight,
+        )
+        .await
     }
 }
 

@@ -1,5 +1,6 @@
 //! `--sign-as`: the identities that sign an update.
 
+use std::borrow::Borrow;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -102,6 +103,27 @@ pub(super) fn add_administrators(
     file: &ConnectionFile,
     current: &Bundle,
 ) -> Result<(), Failure> {
+    add_needed(update, load_administrators(file, current), current)
+}
+
+/// Loads the administrators associated with `file` on demand. An administrator's directory may lack the key.
+pub(super) fn load_administrators(
+    file: &ConnectionFile,
+    current: &Bundle,
+) -> impl Iterator<Item = SigningIdentity> + use<> {
+    let found = [
+        administrators::of_own_organisation(file),
+        administrators::of_nodes(file, Some(current)),
+    ];
+    found.into_iter().flatten().filter_map(|files| files.load().ok())
+}
+
+/// Signs with each of `identities` whose signature the update needs.
+pub(super) fn add_needed(
+    update: &mut UpdateEnvelope,
+    identities: impl IntoIterator<Item = impl Borrow<SigningIdentity>>,
+    current: &Bundle,
+) -> Result<(), Failure> {
     // `None` if the update is complete or does not apply to the config; the caller reports the latter.
     let missing = |update: &UpdateEnvelope| {
         let explained = ExplainedUpdate::new(current, update).ok()?;
@@ -110,14 +132,9 @@ pub(super) fn add_administrators(
     if missing(update).is_none() {
         return Ok(());
     }
-    let found = [
-        administrators::of_own_organisation(file),
-        administrators::of_nodes(file, Some(current)),
-    ];
-    // An administrator's folder may be present without its key.
-    for identity in found.iter().flatten().filter_map(|files| files.load().ok()) {
+    for identity in identities {
         let mut signed = update.clone();
-        signed.try_sign(&identity, rand::random())?;
+        signed.try_sign(identity.borrow(), rand::random())?;
         if missing(&signed) != missing(update) {
             *update = signed;
         }

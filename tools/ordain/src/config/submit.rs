@@ -6,10 +6,11 @@ use client::config_update::UpdateEnvelope;
 
 use super::super::connect::ConnectionArgs;
 use super::super::{Failure, output};
+use super::plan::{Plan, Submission};
 use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::send::{self, SendArgs};
-use super::session::Session;
+use super::session::{Login, Session};
 use super::show::ShowArgs;
 use super::{creation, file};
 
@@ -17,11 +18,14 @@ use super::{creation, file};
 ///
 /// Shows the update and asks for confirmation. The connection's identity submits the update but does not sign it. If
 /// another update was ordered first, the command reports the conflict.
+///
+/// The steps of a plan are submitted one at a time, and repeating the command resumes the plan. Submitting the plan for
+/// a new channel joins your own nodes to it.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config submit update.pb -c connection.json --yes")]
 pub(super) struct Args {
-    /// The update.
+    /// The update or plan.
     file: PathBuf,
     /// Do not ask for confirmation.
     #[arg(short, long)]
@@ -39,7 +43,17 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         send::require_confirmation(self.yes)?;
-        let update = file::update(&self.file)?;
+        let content = file::read(&self.file)?;
+        if let Some(plan) = Plan::parse(&self.file, &content)? {
+            let how = Submission {
+                yes: self.yes,
+                preflight: self.preflight,
+                show: &self.show,
+                send: &self.send,
+            };
+            return Box::pin(plan.submit(&Login::resolve(self.connection)?, &how)).await;
+        }
+        let update = file::update(&self.file, content)?;
         if let Some(summary) = creation::Summary::new(&update) {
             return Box::pin(self.create(&update, summary)).await;
         }

@@ -13,6 +13,7 @@ use super::super::connect::ConnectionArgs;
 use super::super::{Failure, output};
 use super::edits::Edit;
 use super::file;
+use super::plan::Submission;
 use super::preflight::{self, Access, Preflight};
 use super::report::Report;
 use super::send::{self, SendArgs};
@@ -62,9 +63,7 @@ impl<E: Edit> Task<E> {
             how,
             connection,
         } = self;
-        if how.submits() {
-            send::require_confirmation(how.yes)?;
-        }
+        how.require_confirmation()?;
         let login = Login::resolve(connection)?;
         let mut session = Session::log_in(if E::NEEDS_ORDERER_IDENTITY {
             login.into_orderer()
@@ -79,7 +78,20 @@ impl<E: Edit> Task<E> {
 }
 
 impl ChangeArgs {
-    fn submits(&self) -> bool {
+    pub(super) fn require_confirmation(&self) -> Result<(), Failure> {
+        send::require_confirmation(self.yes || !self.submits())
+    }
+
+    pub(super) fn submission(&self) -> Submission<'_> {
+        Submission {
+            yes: self.yes,
+            preflight: self.preflight,
+            show: &self.show,
+            send: &self.send,
+        }
+    }
+
+    pub(super) fn submits(&self) -> bool {
         !self.dry_run && self.output.is_none()
     }
 

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::{Failure, output};
 use flags::OrgFlags;
+pub(crate) use renew::ca::certificate_files;
 
 pub(super) use flags::OrgArg;
 

@@ -31,7 +31,7 @@ pub(crate) struct RequestArgs {
     /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the
     /// administrator of the connection file's organisation].
     #[arg(long, value_name = "IDENTITY")]
-    sign_as: Vec<SignAs>,
+    pub(crate) sign_as: Vec<SignAs>,
     /// Write the request to this file for ordain config sign and ordain config submit, and do not submit it.
     #[arg(long, value_name = "FILE", conflicts_with = "output")]
     request: Option<PathBuf>,

@@ -156,7 +156,7 @@ async fn add_missing(
 async fn survey(session: &Session, current: &Bundle) -> Result<RunningNodes, Failure> {
     let mut nodes = consenters::survey(&session.file, current, current).await?;
     let (tls, newest) = (
-        session.file.targets()?.remove(0).tls,
+        crate::connect::tls_for(&session.file, current)?,
         session.config().await?.newest,
     );
     nodes.read_signers(tls.as_ref(), &session.signer, newest).await;

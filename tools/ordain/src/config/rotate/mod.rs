@@ -22,6 +22,7 @@ use super::task;
 use crate::connect::NodeArgs;
 use crate::{Failure, admin_tls, output, prompt};
 use node::Node;
+pub(super) use node::wait_for;
 use update::Update;
 
 /// Rotate node keys by updating all of each node's channels, one node at a time.

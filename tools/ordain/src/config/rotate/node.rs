@@ -281,16 +281,20 @@ fn check_participation(info: &ChannelInfo) -> Result<(), String> {
 }
 
 /// Repeats `check` until it succeeds, and prints the reason for any long delay.
-pub(super) async fn wait_for(
+pub(in crate::config) async fn wait_for<T>(
     what: &str,
     time_limit: Duration,
-    check: impl AsyncFn() -> Result<(), String>,
-) -> Result<(), Failure> {
+    check: impl AsyncFn() -> Result<T, String>,
+) -> Result<T, Failure> {
     let started_at = Instant::now();
     let mut reason = "no response".to_owned();
     let polling = async {
         let mut is_reported = false;
-        while let Err(found) = check().await {
+        loop {
+            let found = match check().await {
+                Ok(value) => return value,
+                Err(found) => found,
+            };
             if started_at.elapsed() > NOTICE_DELAY && (!is_reported || found != reason) {
                 eprintln!("waiting for {what}: {found}");
                 is_reported = true;

@@ -42,7 +42,7 @@ pub(super) fn renew(crypto: &Path, paths: &[PathBuf]) -> Result<Vec<Renewal>, Fa
 }
 
 /// Follows symbolic links, with which a crypto directory refers to its nodes, and returns each file once.
-fn certificate_files(mut pending: Vec<PathBuf>) -> Result<Vec<PathBuf>, Failure> {
+pub(crate) fn certificate_files(mut pending: Vec<PathBuf>) -> Result<Vec<PathBuf>, Failure> {
     let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
     while let Some(path) = pending.pop() {
         let unreadable = |error| Failure::unreadable(&path, &error);

@@ -1,6 +1,6 @@
 //! `ordain crypto renew`
 
-mod ca;
+pub(super) mod ca;
 
 use std::collections::BTreeMap;
 use std::fs;

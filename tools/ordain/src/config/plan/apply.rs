@@ -1,0 +1,102 @@
+//! Submits one step of a plan when the nodes are ready for it.
+
+use client::config_update::OrderedUpdate;
+use client::connection::Address;
+use configtx::Bundle;
+use configtx::validator::consenters::{address, entries, quorum};
+
+use super::sequence::{Sequence, Step};
+use super::{Submission, open};
+use crate::config::preflight::Access;
+use crate::config::rotate::wait_for;
+use crate::config::session::{Login, Progress, Session};
+use crate::connect::is_same_address;
+use crate::{Failure, admin_tls};
+
+pub(super) enum Outcome {
+    Applied(Option<OrderedUpdate>),
+    /// The step adds the consenter at this address, and only its admin listener shows whether it has caught up.
+    LeftToOperator(String),
+}
+
+pub(super) async fn apply(
+    sequence: &Sequence,
+    step: &Step,
+    login: &Login,
+    how: &Submission<'_>,
+) -> Result<Outcome, Failure> {
+    let (update, timeout) = (&sequence.updates[step.index], how.send.wait_max);
+    // The previous step may have removed the connected node, and the next node may lag.
+    let (session, current) = wait_for("the previous step", timeout, async || {
+        let opened = open(login, &sequence.channel)
+            .await
+            .map_err(|failure| failure.to_string())?;
+        if sequence.applied(&opened.1) < step.index {
+            return Err("the node's config does not contain it".to_owned());
+        }
+        Ok(opened)
+    })
+    .await?;
+    if sequence.applied(&current) > step.index {
+        return Ok(Outcome::Applied(None));
+    }
+    let (before, after) = (addresses(&current), addresses(&step.after));
+    for added in after.iter().filter(|one| !before.contains(one)) {
+        let mut listed = login.file.orderers.iter();
+        let Some(own) = listed.find(|node| node.admin.is_some() && is_same_address(&node.address, added))
+        else {
+            return Ok(Outcome::LeftToOperator(added.clone()));
+        };
+        let own: Address = own.address.parse()?;
+        wait_for(&format!("{added} to catch up"), timeout, async || {
+            match session.progress(&own, None).await {
+                Progress::Behind(reason) => Err(reason),
+                Progress::Follows | Progress::Unknown => Ok(()),
+            }
+        })
+        .await?;
+    }
+    if before != after {
+        wait_for("a quorum of the new consenters", timeout, async || {
+            check_quorum(&session, &step.after).await
+        })
+        .await?;
+    }
+    how.preflight
+        .check(&current, update, Access::Session(&session))
+        .await?;
+    let ordered = how.send.send(&session, current.sequence(), update).await?;
+    how.send
+        .wait_for_members(&session, &current, update, ordered)
+        .await;
+    Ok(Outcome::Applied(ordered))
+}
+
+fn addresses(config: &Bundle) -> Vec<String> {
+    entries(config).iter().map(address).collect()
+}
+
+/// Fails if one of the operator's nodes reports too many consenters of `new` as inactive. BFT nodes accept such an
+/// update.
+async fn check_quorum(session: &Session, new: &Bundle) -> Result<(), String> {
+    let consenters = addresses(new);
+    for (_, admin) in admin_tls::listeners(&session.file).await.unwrap_or_default() {
+        let Some(consensus) = admin
+            .info(new.channel_id())
+            .await
+            .ok()
+            .and_then(|info| info.consensus)
+        else {
+            continue;
+        };
+        let missing = consensus.missing();
+        let inactive: Vec<_> = std::iter::zip(&consensus.members, &consensus.addresses)
+            .filter(|(id, address)| missing.contains(id) && consenters.contains(address))
+            .map(|(_, address)| address.as_str())
+            .collect();
+        if consenters.len() < quorum(new) + inactive.len() {
+            return Err(format!("{} is not active", inactive.join(", ")));
+        }
+    }
+    Ok(())
+}

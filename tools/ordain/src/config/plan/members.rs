@@ -1,0 +1,110 @@
+//! `ordain config add-member` and `remove-member`
+
+use client::config_edit::consenter::remove_consenter;
+use client::config_edit::organisation::{Part, remove_organisation};
+use client::connection::Address;
+use configtx::Bundle;
+use configtx::identity::Certificate;
+use configtx::validator::consenters::{address, entries};
+use protos::wire::common::Consenter;
+
+use super::sequence::Draft;
+use super::{open, updates};
+use crate::config::session::Login;
+use crate::config::task::ChangeArgs;
+use crate::connect::ConnectionArgs;
+use crate::{Failure, output};
+
+/// Remove an organisation together with its consenters.
+///
+/// The plan removes one consenter after another, and then the organisation. With the default policies it needs a
+/// majority of the current members, which need not include the organisation itself.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Example:
+  ordain config remove-member Org4MSP --output remove.plan
+  ordain config sign remove.plan                  in the other organisations
+  ordain config submit remove.plan")]
+pub(in crate::config) struct Remove {
+    /// MSP id of the organisation.
+    #[arg(value_name = "MSPID")]
+    organisation: String,
+    #[command(flatten)]
+    how: ChangeArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl Remove {
+    pub(in crate::config) async fn run(self) -> Result<(), Failure> {
+        let msp_id = self.organisation;
+        propose(&self.how, self.connection, |draft| remove(draft, &msp_id)).await
+    }
+}
+
+async fn propose(
+    how: &ChangeArgs,
+    connection: ConnectionArgs,
+    add_steps: impl FnOnce(&mut Draft) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    how.require_confirmation()?;
+    let login = Login::resolve(connection)?;
+    let mut draft = Draft::new(open(&login, &login.file.channel_id()?).await?.1);
+    add_steps(&mut draft)?;
+    output::summary(&updates::propose(vec![draft], &login, how).await?)
+}
+
+pub(super) fn remove(draft: &mut Draft, msp_id: &str) -> Result<(), Failure> {
+    let groups = groups(draft.latest(), msp_id);
+    if groups.is_empty() {
+        let known: Vec<_> = draft.latest().msps().msp_ids().collect();
+        return Err(Failure::new(format!("the channel has no member {msp_id}"))
+            .hint(format!("its members are {}", known.join(", "))));
+    }
+    let has_nodes = groups.iter().any(|(part, _)| *part == Part::Orderer);
+    for entry in entries(draft.latest()) {
+        if has_nodes && leaves_with(draft.latest(), &entry, msp_id) {
+            let node: Address = address(&entry).parse()?;
+            draft.step(|config| remove_consenter(config, &node))?;
+        }
+    }
+    draft.step(|config| {
+        groups.iter().try_fold(config, |config, (part, name)| {
+            remove_organisation(config, *part, name)
+        })
+    })
+}
+
+/// Returns the names under which the config lists an MSP.
+fn groups(config: &Bundle, msp_id: &str) -> Vec<(Part, String)> {
+    let orderers = config
+        .orderer()
+        .organizations
+        .iter()
+        .map(|(name, org)| (Part::Orderer, name, &org.msp_id));
+    let applications = config
+        .application()
+        .into_iter()
+        .flat_map(|application| &application.organizations);
+    orderers
+        .chain(applications.map(|(name, org)| (Part::Application, name, &org.msp_id)))
+        .filter(|(_, _, id)| *id == msp_id)
+        .map(|(part, name, _)| (part, name.clone()))
+        .collect()
+}
+
+/// A Raft entry names no organisation. The CAs of the remaining members decide, because the leaving member can list any
+/// CA as its own.
+fn leaves_with(config: &Bundle, entry: &Consenter, msp_id: &str) -> bool {
+    if config.orderer().is_bft() {
+        return entry.msp_id == msp_id;
+    }
+    let remaining = config
+        .orderer()
+        .organizations
+        .values()
+        .filter(|org| org.msp_id != msp_id);
+    let mut cas = remaining
+        .filter_map(|org| config.msps().msp(&org.msp_id))
+        .flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));
+    !Certificate::from_pem(&entry.server_tls_cert).is_ok_and(|own| cas.any(|ca| own.is_signed_by(ca)))
+}

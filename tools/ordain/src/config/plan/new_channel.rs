@@ -1,0 +1,189 @@
+//! The plan for a new channel: its genesis block, which every member approves before any node joins.
+//!
+//! The approvals ensure that all members join with the same block. They are verified against the existing channel,
+//! because the author controls the MSPs in the block.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use bytes::Bytes;
+use client::ConnectionFile;
+use client::config_change::changes;
+use client::config_change::facts::plain;
+use client::config_change::tree::Tree;
+use configtx::policy::SignedData;
+use configtx::{Bundle, keys};
+use protos::{ChannelId, SealedBlock};
+use serde_json::{Value, json};
+
+use super::sequence::{Draft, root};
+use super::{Plan, Signers, Source, members, open, updates};
+use crate::channel::create::{join_own_nodes, new_genesis, verified_config};
+use crate::config::session::Login;
+use crate::config::{Preflight, SignAs, send};
+use crate::{Failure, output, table};
+
+/// No protobuf message begins with a zero byte, so an approval cannot be reused as a signature of anything else.
+const APPROVAL_PREFIX: &str = "\0ordain channel plan 1\0";
+
+pub(in crate::config) struct NewChannel {
+    /// The existing channel.
+    pub(super) from: ChannelId,
+    pub(super) genesis: SealedBlock,
+    pub(super) approvals: Vec<Approval>,
+    config: Bundle,
+}
+
+pub(super) struct Approval {
+    pub(super) identity: Bytes,
+    pub(super) signature: Bytes,
+}
+
+/// Writes the signed plan for a copy of channel `from` without some of its members.
+pub(crate) async fn plan_channel(
+    path: &Path,
+    (from, channel): (ChannelId, &ChannelId),
+    without: &[String],
+    file: ConnectionFile,
+    sign_as: &[SignAs],
+) -> Result<(), Failure> {
+    let login = Login::new(file, false);
+    let genesis = derive(&open(&login, &from).await?.1, channel, without)?;
+    let plan = Plan::NewChannel(Box::new(NewChannel::new(from, genesis.bytes().clone())?));
+    plan.sign(
+        path,
+        &Source::Nodes(&login),
+        &Signers::new(sign_as, &login),
+        Preflight::default(),
+    )
+    .await
+}
+
+fn derive(existing: &Bundle, channel: &ChannelId, without: &[String]) -> Result<SealedBlock, Failure> {
+    let mut draft = Draft::new(Bundle::new(channel.clone(), existing.config().clone())?);
+    for msp_id in without {
+        members::remove(&mut draft, msp_id)?;
+    }
+    new_genesis(draft.latest(), channel)
+}
+
+impl NewChannel {
+    pub(super) fn new(from: ChannelId, genesis: Bytes) -> Result<Self, Failure> {
+        let genesis = SealedBlock::from_bytes(genesis)?;
+        let config = verified_config(&genesis)?;
+        if genesis.number().0 != 0 || *config.channel_id() == from {
+            return Err(
+                Failure::new("the block does not start a new channel").hint("choose another channel name")
+            );
+        }
+        Ok(Self {
+            from,
+            genesis,
+            approvals: Vec::new(),
+            config,
+        })
+    }
+
+    fn message(&self) -> Vec<u8> {
+        let prefix = format!("{APPROVAL_PREFIX}{}\0", self.from);
+        [prefix.as_bytes(), &self.genesis.bytes()[..]].concat()
+    }
+
+    /// Returns the members whose administrators have not approved the block.
+    fn missing(&self, existing: &Bundle) -> BTreeSet<String> {
+        let message = self.message();
+        let signed = self.approvals.iter().map(|one| SignedData {
+            identity: &one.identity,
+            data: &message,
+            signature: &one.signature,
+        });
+        let signed: Vec<_> = signed.collect();
+        let has_approved = |msp_id: &str| {
+            let groups = existing.msps().orgs().filter(|(_, msp)| msp.name() == msp_id);
+            let mut policies =
+                groups.filter_map(|(path, _)| existing.policy(&format!("{path}/{}", keys::ADMINS)));
+            policies.any(|admins| admins.evaluate(&signed).is_ok())
+        };
+        let members = self.config.msps().orgs().map(|(_, msp)| msp.name());
+        members
+            .filter(|msp_id| !has_approved(msp_id))
+            .map(plain)
+            .collect()
+    }
+
+    /// Approves the block if it differs from the existing channel only by omitting members.
+    pub(super) fn sign(&mut self, existing: &Bundle, signers: &Signers<'_>) -> Result<(), Failure> {
+        let omitted = existing
+            .msps()
+            .msp_ids()
+            .filter(|id| !self.config.msps().contains(id));
+        let omitted: Vec<_> = omitted.map(str::to_owned).collect();
+        let expected = derive(existing, self.config.channel_id(), &omitted)?;
+        let has_same_metadata = expected.decode()?.metadata == self.genesis.decode()?.metadata;
+        if !has_same_metadata || verified_config(&expected)?.config() != self.config.config() {
+            return Err(Failure::new(format!(
+                "the new channel is not a copy of the current config of {}",
+                self.from
+            ))
+            .hint("ordain config explain shows the differences; ask the author for a new plan"));
+        }
+        for identity in signers.load(existing)? {
+            let signature = identity.try_sign(&self.message())?.into();
+            let identity = identity.serialized().clone();
+            self.approvals.retain(|approval| approval.identity != identity);
+            self.approvals.push(Approval { identity, signature });
+        }
+        Ok(())
+    }
+
+    pub(super) fn review(&self, existing: &Bundle) -> Result<Value, Failure> {
+        let (channel, from) = (self.config.channel_id(), &self.from);
+        let copy = verified_config(&new_genesis(existing, channel)?)?;
+        let changes = changes(&root(&copy), &root(&self.config));
+        if !changes.is_empty() {
+            let tree = Tree {
+                changes: &changes,
+                versions: false,
+                colours: table::has_colors(),
+            };
+            output::step(format_args!("differences from {from}\n\n{tree}"))?;
+        }
+        let members: Vec<_> = self.config.msps().msp_ids().map(plain).collect();
+        let missing = Vec::from_iter(self.missing(existing));
+        let signatures = if missing.is_empty() {
+            "signed by all members".to_owned()
+        } else {
+            format!("needs the signatures of {}", missing.join(", "))
+        };
+        output::step(format_args!(
+            "new channel {channel}, copied from {from}: {}\nmembers: {}\n{signatures}",
+            updates::size(&self.config),
+            members.join(", ")
+        ))?;
+        Ok(
+            json!({"channel": channel.as_str(), "from": from.as_str(), "members": members, "changes": changes, "missing": missing}),
+        )
+    }
+
+    pub(super) async fn submit(&self, login: &Login, yes: bool) -> Result<Value, Failure> {
+        let existing = open(login, &self.from).await?.1;
+        let mut review = self.review(&existing)?;
+        let channel = self.config.channel_id();
+        let operator = login.clone().into_orderer().file.identity.msp_id;
+        if self.config.msps().msp(&operator).is_none() {
+            return Err(
+                Failure::new(format!("{operator} is not a member of channel {channel}"))
+                    .hint("only the members submit this plan"),
+            );
+        }
+        if !self.missing(&existing).is_empty() {
+            return Err(Failure::new("signatures are missing, so no node was joined")
+                .hint("have an administrator of every member run ordain config sign"));
+        }
+        if !yes {
+            send::confirm(&format!("join your nodes to channel {channel}"))?;
+        }
+        review["nodes"] = json!(join_own_nodes(&login.file, &self.from, channel, &self.genesis).await?);
+        Ok(review)
+    }
+}

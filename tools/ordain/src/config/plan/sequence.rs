@@ -1,0 +1,254 @@
+//! The updates of a plan for one channel.
+//!
+//! Each update is valid on its own, so any holder of the file can submit it. Its read set therefore lists everything
+//! that the earlier steps write, which makes the nodes reject it before those steps.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use client::config_update::UpdateEnvelope;
+use configtx::Bundle;
+use configtx::tree::Tree;
+use configtx::update::Update;
+use prost::Message as _;
+use protos::ChannelId;
+use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
+
+use crate::Failure;
+use crate::config::{preflight, task};
+
+/// A plan has one step for each node of an organisation, and a review compares every pair of steps.
+const STEPS_MAX: usize = 64;
+
+pub(in crate::config) struct Sequence {
+    pub(super) channel: ChannelId,
+    pub(super) updates: Vec<UpdateEnvelope>,
+}
+
+/// An update that has not been applied yet.
+pub(super) struct Step {
+    pub(super) index: usize,
+    pub(super) before: Arc<Bundle>,
+    pub(super) after: Arc<Bundle>,
+}
+
+impl Sequence {
+    pub(super) fn by_channel(all: Vec<UpdateEnvelope>) -> Result<Vec<Self>, Failure> {
+        let mut channels = BTreeMap::<_, Vec<_>>::new();
+        for update in all {
+            channels.entry(update.channel().clone()).or_default().push(update);
+        }
+        if channels.values().any(|updates| updates.len() > STEPS_MAX) {
+            return Err(Failure::new(format!(
+                "it has more than {STEPS_MAX} steps for one channel"
+            )));
+        }
+        Ok(channels
+            .into_iter()
+            .map(|(channel, updates)| Self { channel, updates })
+            .collect())
+    }
+
+    pub(super) fn name(&self, index: usize) -> String {
+        format!("{}, step {} of {}", self.channel, index + 1, self.updates.len())
+    }
+
+    /// Returns the number of steps that `current` already contains.
+    pub(super) fn applied(&self, current: &Bundle) -> usize {
+        let is_applied = |update: &UpdateEnvelope| is_in_effect(update, current).unwrap_or(false);
+        self.updates
+            .iter()
+            .rposition(is_applied)
+            .map_or(0, |index| index + 1)
+    }
+
+    /// Returns the remaining steps. Fails if nodes would accept one of them early, because the resulting config would
+    /// not have been reviewed.
+    pub(super) fn pending(&self, current: Bundle) -> Result<Vec<Step>, Failure> {
+        let applied = self.applied(&current);
+        let (mut steps, mut before) = (Vec::<Step>::new(), Arc::new(current));
+        for (index, update) in self.updates.iter().enumerate().skip(applied) {
+            let name = self.name(index);
+            let config = update.applied_to(&before).map_err(|error| {
+                Failure::new(format!("{name} does not apply to the channel's config: {error}")).hint(
+                    "the config has changed since the plan was written; repeat the command that wrote it, which \
+                     plans only the remaining steps",
+                )
+            })?;
+            if steps
+                .iter()
+                .any(|earlier| update.applied_to(&earlier.before).is_ok())
+            {
+                return Err(
+                    Failure::new(format!("{name} could be submitted without the steps before it")).hint(
+                        "do not sign this plan; ordain writes only plans whose order the nodes enforce",
+                    ),
+                );
+            }
+            let after = Arc::new(preflight::new_config(&before, config)?);
+            steps.push(Step {
+                index,
+                before,
+                after: after.clone(),
+            });
+            before = after;
+        }
+        Ok(steps)
+    }
+}
+
+/// Whether `current` has every element that `update` changes, with the same version and content.
+fn is_in_effect(update: &UpdateEnvelope, current: &Bundle) -> Result<bool, Failure> {
+    let read_set = ConfigUpdate::decode(update.config_update().clone())?.read_set;
+    let read_set = Tree::flatten(&read_set.unwrap_or_default())?;
+    let update = Update::read(update.data())?;
+    let mut changed = update
+        .write_set()
+        .iter()
+        .filter(|(key, new)| read_set.get(key).is_none_or(|read| read.version != new.version))
+        .peekable();
+    Ok(changed.peek().is_some() && changed.all(|(key, new)| current.tree().get(key) == Some(new)))
+}
+
+/// Builds a [`Sequence`] from successive edits.
+pub(in crate::config) struct Draft {
+    start: ConfigGroup,
+    latest: Bundle,
+    updates: Vec<UpdateEnvelope>,
+}
+
+impl Draft {
+    pub(in crate::config) fn new(current: Bundle) -> Self {
+        Self {
+            start: root(&current),
+            latest: current,
+            updates: Vec::new(),
+        }
+    }
+
+    /// The config after all steps so far.
+    pub(in crate::config) fn latest(&self) -> &Bundle {
+        &self.latest
+    }
+
+    /// Appends a step, unless `edit` changes nothing.
+    pub(in crate::config) fn step<E: Into<Failure>>(
+        &mut self,
+        edit: impl FnOnce(Config) -> Result<Config, E>,
+    ) -> Result<(), Failure> {
+        let edited = edit(self.latest.config().clone()).map_err(Into::<Failure>::into)?;
+        let Some(computed) = task::compute(&self.latest, &edited)? else {
+            return Ok(());
+        };
+        let mut update = ConfigUpdate::decode(computed.config_update().clone())?;
+        require_changes(
+            update.read_set.get_or_insert_default(),
+            &self.start,
+            &root(&self.latest),
+        );
+        let update = UpdateEnvelope::new(computed.channel().clone(), &update);
+        self.latest = preflight::new_config(&self.latest, update.applied_to(&self.latest)?)?;
+        self.updates.push(update);
+        Ok(())
+    }
+
+    pub(super) fn into_updates(self) -> Vec<UpdateEnvelope> {
+        self.updates
+    }
+}
+
+pub(super) fn root(config: &Bundle) -> ConfigGroup {
+    config.config().channel_group.clone().unwrap_or_default()
+}
+
+/// Adds the elements that differ between `old` and `new` to `read_set`, with their versions in `new`.
+fn require_changes(read_set: &mut ConfigGroup, old: &ConfigGroup, new: &ConfigGroup) {
+    read_set.version = new.version;
+    for (name, value) in &new.values {
+        if old.values.get(name) != Some(value) {
+            read_set.values.entry(name.clone()).or_default().version = value.version;
+        }
+    }
+    for (name, policy) in &new.policies {
+        if old.policies.get(name) != Some(policy) {
+            read_set.policies.entry(name.clone()).or_default().version = policy.version;
+        }
+    }
+    let absent = ConfigGroup::default();
+    for (name, group) in &new.groups {
+        let old = old.groups.get(name).unwrap_or(&absent);
+        if old != group {
+            require_changes(read_set.groups.entry(name.clone()).or_default(), old, group);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use client::config_edit::batch::{BatchChange, set_batch};
+    use protos::wire::common::Block;
+
+    use super::*;
+
+    fn start() -> Bundle {
+        let block = include_bytes!("../../../../../tests/vectors/ecdsa/blocks/raft-three.block");
+        Bundle::from_block(&Block::decode(&block[..]).unwrap()).unwrap()
+    }
+
+    fn count(messages: u32) -> BatchChange {
+        BatchChange {
+            max_message_count: Some(messages),
+            ..BatchChange::default()
+        }
+    }
+
+    fn timeout() -> BatchChange {
+        BatchChange {
+            timeout: Some(Duration::from_secs(7)),
+            ..BatchChange::default()
+        }
+    }
+
+    fn draft(changes: &[BatchChange]) -> Draft {
+        let mut draft = Draft::new(start());
+        for change in changes {
+            draft.step(|config| set_batch(config, change)).unwrap();
+        }
+        draft
+    }
+
+    fn pending(updates: Vec<UpdateEnvelope>, current: Bundle) -> Result<Vec<usize>, String> {
+        let steps = Sequence::by_channel(updates).unwrap()[0].pending(current);
+        let steps = steps.map_err(|failure| failure.to_string())?;
+        Ok(steps.iter().map(|step| step.index).collect())
+    }
+
+    #[test]
+    fn plan_resumes_after_every_prefix() {
+        let changes = [count(71), timeout(), count(72)];
+        for applied in 0..=changes.len() {
+            let found = pending(draft(&changes).updates, draft(&changes[..applied]).latest);
+            assert_eq!(found, Ok((applied..changes.len()).collect()));
+        }
+    }
+
+    #[test]
+    fn only_a_conflicting_update_outdates_a_plan() {
+        let plan = || draft(&[count(71), count(72)]).updates;
+        assert_eq!(
+            pending(plan(), draft(&[count(71), timeout()]).latest),
+            Ok(vec![1])
+        );
+        let error = pending(plan(), draft(&[count(99)]).latest).unwrap_err();
+        assert!(error.contains("does not apply"), "{error}");
+    }
+
+    #[test]
+    fn steps_that_can_be_reordered_are_rejected() {
+        let independent = [draft(&[count(71)]).updates, draft(&[timeout()]).updates].concat();
+        let error = pending(independent, start()).unwrap_err();
+        assert!(error.contains("without the steps before it"), "{error}");
+    }
+}

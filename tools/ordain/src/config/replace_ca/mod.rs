@@ -1,0 +1,228 @@
+//! `ordain config replace-ca`
+//!
+//! ```text
+//! stage new CAs ─▶ plan: add the CAs, update each consenter ─▶ install files ─▶ restart ─▶ remove the old CAs
+//! ```
+//!
+//! Nodes and users keep their keys, so a consenter stays a member whichever of its certificates the config lists. The
+//! removal is not part of the plan: any signer could submit it before the restarts, and lock the organisation out.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `staging` | the new CAs and certificates, and their installation |
+//! | `steps` | the config updates |
+
+mod staging;
+mod steps;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use client::participation::{AdminClient, BlockChoice};
+use configtx::Bundle;
+use protos::ChannelId;
+use serde_json::Value;
+
+use super::file;
+use super::plan::{self, Plan, updates};
+use super::rotate::wait_for;
+use super::session::Login;
+use super::task::ChangeArgs;
+use crate::channel::create::verified_config;
+use crate::connect::ConnectionArgs;
+use crate::{Failure, admin_tls, output};
+use staging::{Staging, Trust};
+
+/// Replace an organisation's signing CA and TLS CA in all its channels, without downtime.
+///
+/// Creates the CAs in new-ca, unless that directory already has them, and reissues the organisation's certificates for
+/// their existing keys. It then adds the CAs to the channels, updates the consenters, and replaces the certificate
+/// files. Restart the nodes one at a time, and remove the old CAs with --finish. If a command is interrupted, run it
+/// again.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Example:
+  ordain config replace-ca --output ca.plan
+  ordain config sign ca.plan                      in the other organisations
+  ordain config replace-ca --apply ca.plan
+  ordain config replace-ca --finish               after restarting the nodes")]
+pub(super) struct Args {
+    /// MSP id of the organisation [default: that of the connection file's identity].
+    #[arg(value_name = "MSPID")]
+    organisation: Option<String>,
+    /// Submit the signed plan, and replace the certificate files.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["output", "dry_run", "finish"])]
+    apply: Option<PathBuf>,
+    /// Remove the old CAs from the channels and the files.
+    #[arg(long)]
+    finish: bool,
+    /// Directory that contains the certificates of the organisation's nodes and users, at any depth.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    dir: PathBuf,
+    /// The organisation's channels [default: the connection file's channel, and those of its nodes].
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = |text: &str| ChannelId::parse(text))]
+    channels: Vec<ChannelId>,
+    #[command(flatten)]
+    how: ChangeArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+struct Replacement {
+    login: Login,
+    how: ChangeArgs,
+    staging: Staging,
+}
+
+impl Args {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        self.how.require_confirmation()?;
+        let mut login = Login::resolve(self.connection)?;
+        let msp_id = self
+            .organisation
+            .unwrap_or_else(|| login.file.identity.msp_id.clone());
+        if msp_id != login.file.identity.msp_id {
+            login = login.into_orderer();
+        }
+        let configs = configs(&login, &msp_id, self.channels).await?;
+        if self.apply.is_none() && !self.finish {
+            staging::create(&self.dir, &steps::settings(&configs[0], &msp_id)?)?;
+        }
+        let staging = Staging::open(&self.dir, msp_id, &configs)?;
+        let replacement = Replacement {
+            login,
+            how: self.how,
+            staging,
+        };
+        output::summary(&if self.finish {
+            Box::pin(replacement.finish(configs)).await?
+        } else {
+            Box::pin(replacement.begin(configs, self.apply.as_deref())).await?
+        })
+    }
+}
+
+async fn listeners(login: &Login) -> Result<Vec<(String, AdminClient)>, Failure> {
+    if login.file.orderers.iter().all(|node| node.admin.is_none()) {
+        return Ok(Vec::new());
+    }
+    admin_tls::listeners(&login.file).await
+}
+
+/// Returns the configs of the organisation's channels; at least one.
+async fn configs(login: &Login, msp_id: &str, named: Vec<ChannelId>) -> Result<Vec<Bundle>, Failure> {
+    let mut channels = BTreeSet::from_iter(named);
+    if channels.is_empty() {
+        channels.insert(login.file.channel_id()?);
+        for (_, admin) in listeners(login).await? {
+            for channel in admin.list().await?.channels {
+                channels.insert(ChannelId::parse(&channel.name)?);
+            }
+        }
+    }
+    let mut configs = Vec::new();
+    for channel in &channels {
+        let opened = plan::open(login, channel).await;
+        configs.push(
+            opened
+                .map_err(|failure| failure.append("; --channels selects the channels"))?
+                .1,
+        );
+    }
+    configs.retain(|config| config.msps().contains(msp_id));
+    if configs.is_empty() {
+        return Err(Failure::new(format!("no channel has a member {msp_id}")).hint("check the MSP id"));
+    }
+    Ok(configs)
+}
+
+impl Replacement {
+    async fn begin(&self, configs: Vec<Bundle>, signed: Option<&Path>) -> Result<Value, Failure> {
+        let channels: Vec<_> = configs.iter().map(|config| config.channel_id().clone()).collect();
+        let summary = if let Some(path) = signed {
+            let Some(Plan::Updates(sequences)) = Plan::parse(path, &file::read(path)?)? else {
+                return Err(
+                    Failure::new(format!("{} is not a plan of config updates", path.display()))
+                        .hint("specify the file that ordain config replace-ca --output wrote"),
+                );
+            };
+            updates::submit(&sequences, &self.login, &self.how.submission()).await?
+        } else {
+            let drafts = configs
+                .into_iter()
+                .map(|config| steps::add(&self.staging, config));
+            updates::propose(drafts.collect::<Result<_, _>>()?, &self.login, &self.how).await?
+        };
+        if self.how.submits() {
+            for channel in &channels {
+                self.wait("the new CAs", async || self.check_trust(channel).await)
+                    .await?;
+            }
+            self.staging.install(Trust::Both)?;
+            self.wait("the nodes to reload their TLS files", async || {
+                self.check_nodes(false).await
+            })
+            .await?;
+            output::step(
+                "next: restart the organisation's nodes one at a time, then run this command with --finish",
+            )?;
+        }
+        Ok(summary)
+    }
+
+    async fn finish(&self, configs: Vec<Bundle>) -> Result<Value, Failure> {
+        self.staging.require_installed()?;
+        self.check_nodes(true).await?;
+        let drafts = configs
+            .into_iter()
+            .map(|config| steps::remove(&self.staging, config));
+        let summary = updates::propose(drafts.collect::<Result<_, _>>()?, &self.login, &self.how).await?;
+        if self.how.submits() {
+            self.staging.install(Trust::New)?;
+            self.staging.close()?;
+        }
+        Ok(summary)
+    }
+
+    async fn wait(&self, what: &str, check: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failure> {
+        let check = async || check().await.map_err(|failure| failure.to_string());
+        Box::pin(wait_for(what, self.how.send.wait_max, check)).await
+    }
+
+    /// Checks that the channel, and each of the operator's nodes in it, accepts the new certificates.
+    async fn check_trust(&self, channel: &ChannelId) -> Result<(), Failure> {
+        steps::require_added(&self.staging, &plan::open(&self.login, channel).await?.1)?;
+        for (_, admin) in listeners(&self.login).await? {
+            if admin
+                .keys()
+                .await?
+                .channels
+                .iter()
+                .any(|one| one.name == channel.as_str())
+            {
+                let config = verified_config(&admin.block(channel, BlockChoice::Config).await?)?;
+                steps::require_added(&self.staging, &config)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no node uses a certificate of the old TLS CA or, after the restarts, of the old signing CA.
+    async fn check_nodes(&self, after_restart: bool) -> Result<(), Failure> {
+        for (address, admin) in listeners(&self.login).await? {
+            let keys = admin.keys().await?;
+            let mut tls = keys
+                .server_in_use
+                .iter()
+                .chain(keys.tls.as_ref().map(|tls| &tls.client));
+            if tls.any(|pem| self.staging.tls.is_outdated(pem.as_bytes()))
+                || (after_restart && self.staging.signing.is_outdated(keys.enrolment.as_bytes()))
+            {
+                return Err(Failure::new(format!(
+                    "the node at {address} still uses a certificate of an old CA"
+                ))
+                .hint("restart the node with its new msp and tls directories"));
+            }
+        }
+        Ok(())
+    }
+}
