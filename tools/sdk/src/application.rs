@@ -319,7 +319,12 @@ fn read_genesis(path: &Path) -> Result<SealedBlock, Error> {
         path: path.to_owned(),
         source,
     })?;
+    let explanation = protos::wrong_file::explain(&bytes);
     SealedBlock::from_bytes(bytes.into()).map_err(|error| Error::Untrusted {
-        reason: format!("{} is not a valid block file: {error}", path.display()),
+        reason: format!(
+            "{} is not a valid block file: {}",
+            path.display(),
+            explanation.unwrap_or(&error.to_string())
+        ),
     })
 }

@@ -48,7 +48,7 @@ pub(super) fn parse_config(path: &Path, bytes: Bytes) -> Result<ConfigFile, Fail
         return decode(&encoded[..]).map_err(|error| failed("config", &error));
     }
     if bytes.first() != Some(&BLOCK_BEGIN) {
-        return decode(&bytes[..]).map_err(|error| failed("config", &error));
+        return decode(&bytes[..]).map_err(|error| files::explained(failed("config", &error), &bytes));
     }
     let block = protos::limits::decode::<Block>(bytes).map_err(|error| failed("block", &error))?;
     let read = ConfigBlock::read(&block).map_err(|error| failed("config block", &error))?;
@@ -104,13 +104,13 @@ pub(super) fn organisation(path: &Path, part: Part) -> Result<ConfigGroup, Failu
 pub(super) fn update(path: &Path, bytes: Bytes) -> Result<UpdateEnvelope, Failure> {
     UpdateEnvelope::from_bytes(bytes.clone()).map_err(|error| {
         let failure = Failure::new(format!("{} is not a config update: {error}", path.display()));
-        if is_bare_update(bytes) {
+        if is_bare_update(bytes.clone()) {
             failure.hint(
                 "the file is a common.ConfigUpdate without an envelope, as written by ordain diff; use \
                  ordain config diff instead, or see ordain encode --help for how to wrap it",
             )
         } else {
-            failure
+            files::explained(failure, &bytes)
         }
     })
 }
