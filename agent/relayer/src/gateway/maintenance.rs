@@ -300,13 +300,13 @@ impl Shared {
         let Service { asset, price, .. } = &service;
         if !self.asset.allows(asset) {
             return Err(format!(
-                "a request costs {price} {asset}, but this gateway pays only in {chosen}; next: to pay in \
+                "a request costs {price} units of {asset}, but this gateway pays only in {chosen}; next: to pay in \
                  {asset}, specify the gateway's stake and maximum price as {asset}=AMOUNT"
             ));
         }
         if self.settings.price_max.is_some_and(|most| *price > most) {
             return Err(format!(
-                "a request costs {price} {asset}, which exceeds this gateway's maximum price; next: raise \
+                "a request costs {price} units of {asset}, which exceeds this gateway's maximum price; next: raise \
                  the maximum price"
             ));
         }

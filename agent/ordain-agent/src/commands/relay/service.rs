@@ -76,7 +76,7 @@ impl Args {
                 bond,
                 difficulty,
             } => {
-                let message = format!("a request to {service} costs {price} {asset}");
+                let message = format!("a request to {service} costs {price} units of {asset}");
                 let mut result = json!({"name": service, "asset": asset, "price": price, "bond": bond});
                 let request = SetServiceRequest {
                     channel,

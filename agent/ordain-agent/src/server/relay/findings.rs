@@ -166,7 +166,7 @@ impl ServiceStatus {
             (
                 "service_price_low",
                 format!(
-                    "a request to {name} costs {price} {asset}, less than the minimum in Relay.LowestPrices, \
+                    "a request to {name} costs {price} units of {asset}, less than the minimum in Relay.LowestPrices, \
                      so all requests are refused"
                 ),
                 "lower that setting, or withdraw the offer".to_owned(),
@@ -252,7 +252,7 @@ mod tests {
         for (served, part) in [
             (unknown, "the channel has no such service"),
             (unlisted, "does not offer it on the channel"),
-            (cheap, "costs 3 eur, less than"),
+            (cheap, "costs 3 units of eur, less than"),
             (other_asset, "priced in eur, but its minimum price is set in gold"),
             (poor, "the free stake is 49 eur, less than the 50"),
         ] {
