@@ -30,6 +30,7 @@ from typing import NamedTuple
 PERMANENT = "mychannel"
 TEMPORARY_CHANNELS = 3
 PERIODS = 12
+ROUNDS_MIN = 400
 TIMEOUT_SECONDS = 180
 OVERLOAD_PER_CORE = 2
 CONSECUTIVE_FAILURES_MAX = 2
@@ -194,6 +195,8 @@ def soak(cluster: Cluster, minutes: float, interval: float) -> list[Usage]:
     print(f"{len(cluster.failed_rounds)} of {rounds} rounds failed")
     if len(cluster.failed_rounds) > FAILED_SHARE_MAX * rounds:
         sys.exit("FAILED: too many rounds failed; repeat the run on an idle machine")
+    if rounds < ROUNDS_MIN:
+        sys.exit(f"FAILED: a verdict needs {ROUNDS_MIN} rounds; raise --minutes or lower --interval")
     return periods
 
 
