@@ -13,12 +13,8 @@ use crate::reference::read;
 #[test]
 fn real_node_responds_as_documented() {
     let directory = tempfile::tempdir().expect("a directory");
-    let addresses = [
-        "NODE",
-        "ORDERER_ADMIN_LISTENADDRESS",
-        "ORDERER_OPERATIONS_LISTENADDRESS",
-    ]
-    .map(|name| (name, format!("127.0.0.1:{}", ports::free())));
+    let addresses = ["FIRST_NODE", "FIRST_ADMIN", "SECOND_NODE", "SECOND_ADMIN"]
+        .map(|name| (name, format!("127.0.0.1:{}", ports::free())));
     let mut shell = Shell::start(directory.path(), &addresses);
     let mut run = |command: String| {
         shell.step(&Step {
