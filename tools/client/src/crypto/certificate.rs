@@ -146,7 +146,8 @@ const SERVER_AUTH: &[u32] = &[1, 3, 6, 1, 5, 5, 7, 3, 1];
 const CLIENT_AUTH: &[u32] = &[1, 3, 6, 1, 5, 5, 7, 3, 2];
 
 impl Purpose {
-    fn extensions(&self, own: &[u8], ca: &[u8]) -> Result<Vec<u8>, CryptoError> {
+    /// Takes the key identifiers of the subject and of the CA. A signing request has no CA yet.
+    pub(super) fn extensions(&self, own: &[u8], ca: Option<&[u8]>) -> Result<Vec<Vec<u8>>, CryptoError> {
         let mut all = match self {
             Self::Authority => vec![
                 key_usage(DIGITAL_SIGNATURE | KEY_ENCIPHERMENT | CERT_SIGN | CRL_SIGN),
@@ -154,24 +155,22 @@ impl Purpose {
                 basic_constraints(true),
                 extension(14, false, &der::octets(own)),
             ],
-            Self::Enrolment => vec![
-                key_usage(DIGITAL_SIGNATURE),
-                basic_constraints(false),
-                authority_key_identifier(ca),
-            ],
+            Self::Enrolment => vec![key_usage(DIGITAL_SIGNATURE), basic_constraints(false)],
             Self::Tls { .. } => vec![
                 key_usage(DIGITAL_SIGNATURE | KEY_ENCIPHERMENT),
                 extended_key_usage(&[SERVER_AUTH, CLIENT_AUTH]),
                 basic_constraints(false),
-                authority_key_identifier(ca),
             ],
         };
+        if !matches!(self, Self::Authority) {
+            all.extend(ca.map(authority_key_identifier));
+        }
         if let Self::Tls { names } = self
             && !names.is_empty()
         {
             all.push(alternative_names(names)?);
         }
-        Ok(extensions(&all))
+        Ok(all)
     }
 }
 
@@ -243,7 +242,7 @@ pub(super) fn issue(
     let subject = Subject {
         name: subject,
         public_key_info: &key.public_key_info()?,
-        extensions: &purpose.extensions(&key.identifier(), issuer.identifier)?,
+        extensions: &extensions(&purpose.extensions(&key.identifier(), Some(issuer.identifier))?),
     };
     certify(issuer, &subject, validity)
 }

@@ -23,6 +23,7 @@ mod organisation;
 mod paths;
 mod renewal;
 mod replacement;
+mod requests;
 mod tree;
 
 use std::collections::BTreeSet;
@@ -33,9 +34,11 @@ pub use ca_renewal::CaRenewal;
 pub use existing::LOCAL_NAMES;
 pub use key::KeyType;
 pub use manifest::{Manifest, ManifestError, ManifestOrg};
+pub use organisation::node_ous_yaml;
 pub use paths::OrgPaths;
 pub use renewal::{RenewalError, RenewedCertificate, renew, renew_with_new_key};
 pub use replacement::{reissue_under, successor_ca};
+pub use requests::signing_requests;
 pub use tree::{Access, FileTree};
 
 /// Error creating identities.

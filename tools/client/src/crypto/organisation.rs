@@ -162,7 +162,10 @@ impl<'a> OrgGenerator<'a> {
             let tls_file = format!("{}-cert.pem", self.tls_name);
             tree.public(msp.join("tlscacerts").join(tls_file), self.tls_ca.certificate());
             if self.org.node_ous {
-                tree.public(msp.join("config.yaml"), &node_ous_yaml(&ca_file));
+                tree.public(
+                    msp.join("config.yaml"),
+                    &node_ous_yaml(&format!("cacerts/{ca_file}")),
+                );
             }
         }
         tree.folder(msp.join("admincerts"));
@@ -229,11 +232,12 @@ impl<'a> OrgGenerator<'a> {
     }
 }
 
-/// Returns a `config.yaml` that maps each role to an organizational unit.
-fn node_ous_yaml(ca_file: &str) -> String {
+/// Returns a `config.yaml` that maps each role to an organizational unit of the CA in `ca_file`, which is relative to
+/// the MSP directory.
+pub fn node_ous_yaml(ca_file: &str) -> String {
     let unit = |(key, unit): (&str, &str)| {
         format!(
-            "    {key}OUIdentifier:\n        Certificate: cacerts/{ca_file}\n        \
+            "    {key}OUIdentifier:\n        Certificate: {ca_file}\n        \
              OrganizationalUnitIdentifier: {unit}\n"
         )
     };

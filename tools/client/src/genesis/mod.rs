@@ -2,9 +2,11 @@
 //!
 //! [`GenesisSpec`] has organisations, consensus and batch limits. For other policies use a
 //! [`configtx::genesis::Profile`], or read one from a [`configtx.yaml`](crate::configtx_yaml). [`review()`] returns
-//! warnings about a block.
+//! warnings about a block. Separate organisations [`assemble`] a block from their [`Member`] files.
 
 mod consensus;
+mod founding;
+mod member;
 mod review;
 #[cfg(test)]
 mod tests;
@@ -17,8 +19,8 @@ use std::{fs, io};
 
 use configtx::duration::GoDuration;
 use configtx::genesis::{
-    ApplicationProfile, GenesisError, OrdererProfile, Organization, Policies, Profile, any_of_roles,
-    application_org_group, genesis_block, implicit, orderer_org_group,
+    ApplicationProfile, Consensus, GenesisError, OrdererProfile, Organization, Policies, Profile,
+    any_of_roles, application_org_group, genesis_block, implicit, orderer_org_group,
 };
 use prost::Message as _;
 use protos::ChannelId;
@@ -30,6 +32,8 @@ use sdk::atomic_file::AtomicFile;
 
 pub(crate) use consensus::bft_options;
 pub use consensus::{BftConsenterSpec, ConsensusKind, ConsensusSpec, ConsenterSpec};
+pub use founding::assemble;
+pub use member::{Member, MemberError, MemberNode};
 pub use review::review;
 
 use crate::config_edit::organisation::Part;
@@ -181,28 +185,12 @@ impl GenesisSpec {
     /// Reads all referenced files and returns the profile.
     pub fn profile(&self) -> Result<ReadProfile, GenesisSpecError> {
         let mut warnings = Vec::new();
-        let profile = Profile {
-            capabilities: Some(only("V3_0")),
-            policies: standard_policies(),
-            orderer: OrdererProfile {
-                consensus: self.consensus.read()?,
-                batch_timeout: GoDuration::from_std(self.batch.timeout),
-                batch_size: self.batch.to_wire(),
-                organizations: read_orgs(&self.orderer_orgs, orderer_org_policies, &mut warnings)?,
-                policies: with(
-                    standard_policies(),
-                    "BlockValidation",
-                    implicit(Rule::Any, "Writers"),
-                ),
-                capabilities: Some(only("V2_0")),
-                ..OrdererProfile::default()
-            },
-            application: Some(ApplicationProfile {
-                organizations: read_orgs(&self.application_orgs, application_org_policies, &mut warnings)?,
-                ..default_application()
-            }),
-            ..Profile::default()
-        };
+        let profile = default_profile(
+            self.consensus.read()?,
+            self.batch,
+            read_orgs(&self.orderer_orgs, orderer_org_policies, &mut warnings)?,
+            read_orgs(&self.application_orgs, application_org_policies, &mut warnings)?,
+        );
         Ok(ReadProfile { profile, warnings })
     }
 
@@ -211,6 +199,36 @@ impl GenesisSpec {
         let profile = self.profile()?.profile;
         let nonce = rand::random();
         Ok(genesis_block(&profile, self.channel.as_str(), nonce, now)?)
+    }
+}
+
+fn default_profile(
+    consensus: Consensus,
+    batch: BatchSpec,
+    orderers: Vec<Organization>,
+    applications: Vec<Organization>,
+) -> Profile {
+    Profile {
+        capabilities: Some(only("V3_0")),
+        policies: standard_policies(),
+        orderer: OrdererProfile {
+            consensus,
+            batch_timeout: GoDuration::from_std(batch.timeout),
+            batch_size: batch.to_wire(),
+            organizations: orderers,
+            policies: with(
+                standard_policies(),
+                "BlockValidation",
+                implicit(Rule::Any, "Writers"),
+            ),
+            capabilities: Some(only("V2_0")),
+            ..OrdererProfile::default()
+        },
+        application: Some(ApplicationProfile {
+            organizations: applications,
+            ..default_application()
+        }),
+        ..Profile::default()
     }
 }
 

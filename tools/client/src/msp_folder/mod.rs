@@ -34,10 +34,7 @@ impl MspFolder {
             admins: take("admincerts")?,
             revocation_list: take("crls")?,
             tls_root_certs: take("tlscacerts")?,
-            crypto_config: Some(FabricCryptoConfig {
-                signature_hash_family: "SHA2".to_owned(),
-                identity_identifier_hash_function: "SHA256".to_owned(),
-            }),
+            crypto_config: Some(crypto_config()),
             ..FabricMspConfig::default()
         };
         if settings.root_certs.is_empty() {
@@ -63,6 +60,13 @@ impl MspFolder {
     /// Whether certificates encode roles, which lets policies distinguish clients from peers.
     pub fn has_node_ous(&self) -> bool {
         self.settings.fabric_node_ous.is_some()
+    }
+}
+
+pub(crate) fn crypto_config() -> FabricCryptoConfig {
+    FabricCryptoConfig {
+        signature_hash_family: "SHA2".to_owned(),
+        identity_identifier_hash_function: "SHA256".to_owned(),
     }
 }
 

@@ -13,6 +13,7 @@
 
 mod agents;
 mod files;
+mod member;
 mod node_files;
 #[cfg(test)]
 mod tests;
@@ -38,6 +39,7 @@ pub use agents::{AgentSpec, make_agents, with_agent};
 pub use client::genesis::ConsensusKind;
 use files::CRYPTO;
 pub use files::{connection_file, genesis_file, is_local};
+pub use member::{Issuer, make_member};
 use node_files::NodeMaker;
 pub use node_files::add_node;
 
@@ -130,17 +132,7 @@ pub fn make_with_system(
     now: SystemTime,
 ) -> Result<(), NetworkError> {
     let network = Network { folder, spec };
-    let parts = network.parts();
-    if let Some(path) = parts.iter().find(|path| path.symlink_metadata().is_ok()) {
-        return Err(NetworkError::Exists { path: path.clone() });
-    }
-    let made = network.make(system, now);
-    if made.is_err() {
-        for path in &parts {
-            remove(path);
-        }
-    }
-    made
+    network.all_or_nothing(|| network.make(system, now))
 }
 
 /// Returns the connection file for the users of a client organisation.
@@ -168,6 +160,21 @@ struct Network<'a> {
 }
 
 impl Network<'_> {
+    /// Runs `make` unless one of the network's files exists, and removes the new files if it fails.
+    fn all_or_nothing(&self, make: impl FnOnce() -> Result<(), NetworkError>) -> Result<(), NetworkError> {
+        let parts = self.parts();
+        if let Some(path) = parts.iter().find(|path| path.symlink_metadata().is_ok()) {
+            return Err(NetworkError::Exists { path: path.clone() });
+        }
+        let made = make();
+        if made.is_err() {
+            for path in &parts {
+                remove(path);
+            }
+        }
+        made
+    }
+
     fn make(&self, system: Option<&SystemSpec>, now: SystemTime) -> Result<(), NetworkError> {
         let connection = self.connection(self.spec.clients.first())?;
         let manifest = self.make_identities(now)?;

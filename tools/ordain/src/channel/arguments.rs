@@ -64,6 +64,15 @@ pub(super) struct AdminArgs {
 }
 
 impl AdminArgs {
+    pub(super) fn from_file(connection: PathBuf) -> Self {
+        Self {
+            connection: Some(connection),
+            admin: None,
+            json: crate::output::is_json(),
+            tls: TlsArgs::default(),
+        }
+    }
+
     pub(super) fn file(&self) -> Result<Option<ConnectionFile>, Failure> {
         let file = connection_file(self.connection.as_deref(), self.admin.as_slice());
         file.map_err(|failure| match &self.connection {

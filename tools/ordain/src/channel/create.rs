@@ -310,7 +310,7 @@ async fn interrupted_genesis(
 }
 
 /// An existing file is replaced only if it holds a block from an earlier channel with the same name.
-fn check_replaceable(path: &Path, channel: &ChannelId) -> Result<(), Failure> {
+pub(crate) fn check_replaceable(path: &Path, channel: &ChannelId) -> Result<(), Failure> {
     let existing = read_block(path).and_then(|block| verified_config(&block));
     if path.exists() && !existing.is_ok_and(|config| config.channel_id() == channel) {
         return Err(Failure::new(format!(

@@ -98,6 +98,19 @@ impl Args {
     }
 }
 
+/// Joins the nodes of a connection file with its genesis block.
+pub(crate) async fn join_listed(connection: PathBuf, timeout: Duration) -> Result<(), Failure> {
+    let args = Args {
+        block: None,
+        recent: false,
+        at: None,
+        timeout,
+        channel: None,
+        admin: AdminArgs::from_file(connection),
+    };
+    args.run().await
+}
+
 fn print_joined(mut info: ChannelInfo, node: &AdminClient, json: bool) -> Result<(), Failure> {
     if json {
         info.more.insert("node".to_owned(), node.url().into());

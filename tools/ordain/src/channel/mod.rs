@@ -26,7 +26,7 @@ use serde::Serialize;
 use super::connect::Wait;
 use super::{Failure, output, prompt};
 use arguments::{AdminArgs, ChannelArgs};
-pub(super) use join::wait_for_listeners;
+pub(super) use join::{join_listed, wait_for_listeners};
 
 /// Create, join, leave and list channels, fetch and prune blocks, and submit config updates.
 ///

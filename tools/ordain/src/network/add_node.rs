@@ -144,7 +144,7 @@ fn find(file: &ConnectionFile, address: &Address) -> Option<OrdererAddresses> {
 }
 
 /// Returns the organisation that runs the nodes.
-fn orderers(crypto: &Path) -> Result<ManifestOrg, Failure> {
+pub(super) fn orderers(crypto: &Path) -> Result<ManifestOrg, Failure> {
     let organisations = Manifest::read(crypto)?.organisations;
     let found = organisations.into_iter().find(|org| org.kind == OrgKind::Orderer);
     found.ok_or_else(|| Failure::new(format!("no organisation in {} runs orderers", crypto.display())))

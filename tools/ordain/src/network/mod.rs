@@ -2,6 +2,9 @@
 
 mod add_node;
 mod agents;
+mod founding;
+mod issued;
+mod member;
 mod nodes;
 
 use std::collections::BTreeSet;
@@ -21,7 +24,10 @@ use serde_json::{Value, json};
 
 use super::crypto::OrgArg;
 use super::{Failure, output};
+pub(crate) use member::read_member;
 use nodes::{Nodes, Ports};
+
+const DEFAULT_CHANNEL: &str = "mychannel";
 
 const TWO_NODES: &str =
     "a two-node channel becomes unavailable if either node fails; three nodes tolerate one failure";
@@ -40,7 +46,12 @@ const HEAD: &str = "\
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network init my-network
-  ordain network add-node my-network")]
+  ordain network add-node my-network
+
+Separate organisations, each with its own keys:
+  ordain network init-member bank --org BankMSP:bank.example
+  ordain network assemble ShopMSP.json
+  ordain network join mychannel.block ShopMSP.json")]
 pub(super) struct Args {
     #[command(subcommand)]
     action: Action,
@@ -50,6 +61,10 @@ pub(super) struct Args {
 enum Action {
     Init(Init),
     AddNode(add_node::Args),
+    InitMember(member::InitMember),
+    Export(member::Export),
+    Assemble(founding::Assemble),
+    Join(founding::Join),
 }
 
 /// Generate the files for a network in a directory, and print the commands to start it.
@@ -73,7 +88,7 @@ struct Init {
     #[arg(value_name = "DIR", default_value = "network")]
     folder: PathBuf,
     /// Name of the channel.
-    #[arg(long, value_name = "NAME", default_value = "mychannel", value_parser = |text: &str| ChannelId::parse(text))]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_CHANNEL, value_parser = |text: &str| ChannelId::parse(text))]
     channel: ChannelId,
     /// Number of nodes to run on this machine, or a comma-separated list of node addresses.
     #[arg(long, value_name = "NUMBER|HOST:PORT,...", default_value = "1")]
@@ -119,6 +134,10 @@ impl Args {
         match self.action {
             Action::Init(init) => init.run(),
             Action::AddNode(add) => add.run().await,
+            Action::InitMember(init) => init.run(),
+            Action::Export(export) => export.run(),
+            Action::Assemble(assemble) => assemble.run(),
+            Action::Join(join) => join.run().await,
         }
     }
 }

@@ -1,0 +1,109 @@
+//! Assembles a genesis block from member files.
+
+use std::time::SystemTime;
+
+use configtx::Bundle;
+use configtx::genesis::{Consensus, NONCE_BYTES, genesis_block};
+use configtx::identity::Certificate;
+use protos::ChannelId;
+use protos::wire::common::{Block, Consenter};
+use protos::wire::etcdraft;
+
+use super::{BatchSpec, ConsensusKind, Member, MemberError, bft_options, default_profile, review};
+use crate::config_edit::organisation::Part;
+
+/// Returns the genesis block of a Raft or BFT channel. The bytes depend only on the arguments, and not on the order of
+/// `members`, so every member can verify a block by assembling it again.
+pub fn assemble(
+    channel: &ChannelId,
+    kind: ConsensusKind,
+    batch: BatchSpec,
+    members: &[Member],
+) -> Result<Block, MemberError> {
+    let mut members: Vec<_> = members.iter().collect();
+    members.sort_by(|one, other| one.msp_id.cmp(&other.msp_id));
+    for (index, member) in members.iter().enumerate() {
+        let config = member.validate()?;
+        for other in &members[..index] {
+            other.check_distinct(&config).map_err(|error| {
+                MemberError::new(format!(
+                    "{} conflicts with {}: {error}",
+                    other.msp_id, member.msp_id
+                ))
+            })?;
+        }
+    }
+    reviewed_block(channel.as_str(), kind, batch, &members)
+}
+
+/// Returns the config of a channel that has only `member`.
+pub(super) fn config_of(member: &Member) -> Result<Bundle, MemberError> {
+    let block = reviewed_block("member", ConsensusKind::Etcdraft, BatchSpec::default(), &[member])?;
+    Bundle::from_block(&block).map_err(MemberError::new)
+}
+
+fn reviewed_block(
+    channel: &str,
+    kind: ConsensusKind,
+    batch: BatchSpec,
+    members: &[&Member],
+) -> Result<Block, MemberError> {
+    let organizations = |part| members.iter().map(|member| member.organization(part)).collect();
+    let profile = default_profile(
+        consensus(kind, members)?,
+        batch,
+        organizations(Part::Orderer),
+        organizations(Part::Application),
+    );
+    // Clocks differ between members, so the block has the date of the newest certificate.
+    let mut time = SystemTime::UNIX_EPOCH;
+    for member in members {
+        time = member
+            .certificates()?
+            .iter()
+            .map(Certificate::valid_from)
+            .fold(time, Ord::max);
+    }
+    let block = genesis_block(&profile, channel, [0; NONCE_BYTES], time).map_err(MemberError::new)?;
+    match review(&profile, channel, &block).first() {
+        Some(mistake) => Err(MemberError::new(mistake)),
+        None => Ok(block),
+    }
+}
+
+fn consensus(kind: ConsensusKind, members: &[&Member]) -> Result<Consensus, MemberError> {
+    let nodes = members
+        .iter()
+        .flat_map(|member| member.nodes.iter().map(move |node| (member, node)));
+    let consenters = (1..).zip(nodes).map(|(id, (member, node))| Consenter {
+        id,
+        host: node.address.host().to_owned(),
+        port: node.address.port().into(),
+        msp_id: member.msp_id.clone(),
+        identity: node.enrolment_certificate.clone().into(),
+        client_tls_cert: node.tls_certificate.clone().into(),
+        server_tls_cert: node.tls_certificate.clone().into(),
+    });
+    match kind {
+        ConsensusKind::Etcdraft => Ok(Consensus::Etcdraft(etcdraft::ConfigMetadata {
+            consenters: consenters.map(raft_entry).collect(),
+            options: None,
+        })),
+        ConsensusKind::Bft => Ok(Consensus::Bft {
+            consenters: consenters.collect(),
+            options: Some(Box::new(bft_options())),
+        }),
+        ConsensusKind::Solo | ConsensusKind::Other(_) => {
+            Err(MemberError::new("a consortium needs Raft or BFT"))
+        }
+    }
+}
+
+fn raft_entry(entry: Consenter) -> etcdraft::Consenter {
+    etcdraft::Consenter {
+        host: entry.host,
+        port: entry.port,
+        client_tls_cert: entry.client_tls_cert,
+        server_tls_cert: entry.server_tls_cert,
+    }
+}

@@ -1,0 +1,241 @@
+//! `ordain network assemble` and `join`
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use client::config_change::changes;
+use client::config_change::tree::Tree;
+use client::genesis::{BatchSpec, Member, assemble};
+use configtx::validator::consenters::{entries, quorum};
+use configtx::{Bundle, bft};
+use devnet::arguments::ClusterConsensus;
+use devnet::network::{BATCH_TIMEOUT, connection_file, genesis_file, is_local};
+use protos::block::Hash;
+use protos::{ChannelId, SealedBlock};
+use serde_json::json;
+
+use super::member::{Directory, PUBLIC_MODE};
+use super::{DEFAULT_CHANNEL, read_member};
+use crate::channel::create::{check_replaceable, new_genesis, verified_config};
+use crate::channel::join_listed;
+use crate::deliver::read_block;
+use crate::{Failure, files, output};
+
+/// Create the genesis block of a channel from your organisation and the member files of the others.
+///
+/// Run the command in the directory that ordain network init-member created, and send the block to every member. All
+/// members may read and write, all their nodes are consenters, and a majority of the members can change the config.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Example:
+  ordain network assemble ShopMSP.json CarrierMSP.json --channel trade --consensus bft")]
+pub(super) struct Assemble {
+    /// Member files of the other organisations.
+    #[arg(value_name = "MEMBER_FILE", required = true)]
+    members: Vec<PathBuf>,
+    #[command(flatten)]
+    terms: Terms,
+    /// Output file [default: CHANNEL.block].
+    #[arg(long, value_name = "FILE")]
+    output: Option<PathBuf>,
+}
+
+/// Verify a genesis block, and join your organisation's nodes to its channel.
+///
+/// Run the command in the directory that ordain network init-member created. It assembles the block again, and refuses
+/// any difference. Get each member file from its owner, not from the sender of the block. The verified block becomes the
+/// genesis block of your connection file.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Examples:
+  ordain network join trade.block BankMSP.json CarrierMSP.json --channel trade --consensus bft
+  ordain network join trade.block --hash $HASH             as a member that was admitted later")]
+pub(super) struct Join {
+    /// The genesis block.
+    #[arg(value_name = "BLOCK")]
+    block: PathBuf,
+    /// Member files of the other founders.
+    #[arg(value_name = "MEMBER_FILE", required_unless_present = "hash")]
+    members: Vec<PathBuf>,
+    #[command(flatten)]
+    terms: Terms,
+    /// Verify the block by its hash, which the channel's members have confirmed. Founders cannot use this option.
+    #[arg(long, value_name = "HASH", conflicts_with_all = ["members", "channel", "consensus"])]
+    #[arg(value_parser = |text: &str| <Hash as hex::FromHex>::from_hex(text))]
+    hash: Option<Hash>,
+    /// How long to wait for nodes that are still starting.
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = crate::genesis::duration)]
+    timeout: Duration,
+}
+
+#[derive(Debug, clap::Args)]
+struct Terms {
+    /// Name of the channel that the founders have agreed on.
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_CHANNEL, value_parser = |text: &str| ChannelId::parse(text))]
+    channel: ChannelId,
+    /// Consensus type that the founders have agreed on.
+    #[arg(long, value_enum, value_name = "TYPE", default_value_t = ClusterConsensus::Etcdraft)]
+    consensus: ClusterConsensus,
+}
+
+impl Assemble {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let members = founders(&Directory::current()?, &self.members)?;
+        let (block, channel) = (self.terms.block(&members)?, &self.terms.channel);
+        let path = self.output.unwrap_or_else(|| format!("{channel}.block").into());
+        check_replaceable(&path, channel)?;
+        files::replace(&path, block.bytes(), PUBLIC_MODE)?;
+        describe(&block, &members)?;
+        output::result(
+            format_args!(
+                "Send {} to every member. Each starts its nodes and runs ordain network join.",
+                path.display()
+            ),
+            &json!({"channel": channel.as_str(), "genesis": path.to_string_lossy(), "hash": hex::encode(block.hash())}),
+        )
+    }
+}
+
+impl Join {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let mut directory = Directory::current()?;
+        let given = read_block(&self.block)?;
+        let block = match &self.hash {
+            Some(hash) => verify_hash(&given, hash, &directory.org.msp_id)?,
+            None => self.verify_founders(&given, &directory)?,
+        };
+        let (genesis, connection) = (genesis_file(&directory.root), connection_file(&directory.root));
+        if genesis.exists() && read_block(&genesis)?.hash() != block.hash() {
+            return Err(Failure::new(format!("{} already holds another genesis block", genesis.display())).hint(
+                "create a further channel with ordain channel create --plan; to abandon the first channel, run \
+                 ordain channel remove and delete that file",
+            ));
+        }
+        files::replace(&genesis, block.bytes(), PUBLIC_MODE)?;
+        directory.connection.channel = verified_config(&block)?.channel_id().to_string();
+        directory.connection.genesis = Some(genesis);
+        directory.connection.write(&connection)?;
+        Box::pin(join_listed(connection, self.timeout)).await
+    }
+
+    fn verify_founders(&self, given: &SealedBlock, directory: &Directory) -> Result<SealedBlock, Failure> {
+        let members = founders(directory, &self.members)?;
+        let expected = self.terms.block(&members)?;
+        if given.bytes() != expected.bytes() {
+            let difference = difference(&verified_config(&expected)?, given);
+            return Err(Failure::new(format!(
+                "{} does not match the member files, so no node was joined: {}",
+                self.block.display(),
+                difference.trim_end()
+            ))
+            .hint("use the agreed member files, --channel, --consensus and version of ordain; if you did, reject the block"));
+        }
+        describe(&expected, &members)?;
+        Ok(expected)
+    }
+}
+
+impl Terms {
+    fn block(&self, members: &[Member]) -> Result<SealedBlock, Failure> {
+        let batch = BatchSpec {
+            timeout: BATCH_TIMEOUT,
+            ..BatchSpec::default()
+        };
+        let block = assemble(&self.channel, self.consensus.into(), batch, members).map_err(|error| {
+            Failure::new(format!("cannot assemble channel {}: {error}", self.channel))
+                .hint("get a current member file from each organisation; each needs its own MSP id, CAs and addresses")
+        })?;
+        Ok(SealedBlock::seal(&block)?)
+    }
+}
+
+/// Returns the operator's organisation and those in `files`, which may include the operator's own file.
+fn founders(directory: &Directory, files: &[PathBuf]) -> Result<Vec<Member>, Failure> {
+    let mut members = vec![directory.member()?];
+    for file in files {
+        members.push(read_member(file)?);
+    }
+    members.sort_by(|one, other| one.msp_id.cmp(&other.msp_id));
+    members.dedup();
+    Ok(members)
+}
+
+fn verify_hash(given: &SealedBlock, hash: &Hash, msp_id: &str) -> Result<SealedBlock, Failure> {
+    let advice = "ask another member for its genesis.block";
+    if given.number().0 != 0 || given.hash() != hash {
+        return Err(Failure::new(format!(
+            "the file is not the genesis block with the hash {}",
+            hex::encode(hash)
+        ))
+        .hint(advice));
+    }
+    let config = verified_config(given).map_err(|failure| failure.hint(advice))?;
+    if config.msps().contains(msp_id) {
+        return Err(Failure::new(format!("{msp_id} is a founder of this channel, and must verify its content"))
+            .hint("pass the other founders' member files instead of --hash; to join again later, run ordain channel join"));
+    }
+    // The hash does not cover the metadata.
+    let mut block = given.decode()?;
+    block.metadata = new_genesis(&config, config.channel_id())?.decode()?.metadata;
+    Ok(SealedBlock::seal(&block)?)
+}
+
+fn difference(expected: &Bundle, given: &SealedBlock) -> String {
+    let Ok(given) = verified_config(given) else {
+        return "it is not a valid config block".to_owned();
+    };
+    if given.channel_id() != expected.channel_id() {
+        return format!(
+            "its channel is {}, not {}",
+            given.channel_id(),
+            expected.channel_id()
+        );
+    }
+    let [wanted, found] = [expected, &given].map(|config| &config.orderer().consensus_type.kind);
+    if found != wanted {
+        return format!("its consensus type is {found:?}, not {wanted:?}");
+    }
+    let [wanted, found] =
+        [expected, &given].map(|config| config.config().channel_group.clone().unwrap_or_default());
+    let changes = changes(&wanted, &found);
+    if changes.is_empty() {
+        return "its headers or metadata differ".to_owned();
+    }
+    let tree = Tree {
+        changes: &changes,
+        versions: false,
+        colours: false,
+    };
+    format!("it has these changes\n{tree}")
+}
+
+/// Shows the votes of each member, since a member chooses its own number of nodes.
+fn describe(block: &SealedBlock, members: &[Member]) -> Result<(), Failure> {
+    let config = verified_config(block)?;
+    let (total, needed) = (entries(&config).len(), quorum(&config));
+    let kind = &config.orderer().consensus_type.kind;
+    output::step(format_args!(
+        "channel {}: {kind}, needs {needed} of {total} nodes",
+        config.channel_id()
+    ))?;
+    let mut warnings = Vec::new();
+    for Member { msp_id, nodes, .. } in members {
+        let addresses: Vec<_> = nodes.iter().map(|node| node.address.to_string()).collect();
+        output::step(format_args!("  {msp_id}  {}", addresses.join(", ")))?;
+        let count = nodes.len();
+        if config.orderer().is_bft() && count > bft::faulty_max(total) {
+            warnings.push(format!(
+                "{msp_id} runs {count} of {total} nodes, more than BFT tolerates as faulty"
+            ));
+        } else if total - count < needed {
+            warnings.push(format!(
+                "{msp_id} runs {count} of {total} nodes, so the channel stops without it"
+            ));
+        }
+    }
+    let nodes = members.iter().flat_map(|member| &member.nodes);
+    if (1..total).contains(&nodes.filter(|node| is_local(&node.address)).count()) {
+        warnings.push("some nodes have loopback addresses, which other machines cannot reach".to_owned());
+    }
+    output::step(format_args!("genesis hash: {}", hex::encode(block.hash())))?;
+    output::warn(&warnings);
+    Ok(())
+}
