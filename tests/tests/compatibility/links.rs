@@ -1,5 +1,5 @@
-//! Checks that every documentation link into the repository resolves, and that the index of `docs/operating` links to
-//! all its pages.
+//! Checks that every documentation link into the repository resolves, and that the table of contents lists every
+//! page. `docs/check` also checks anchors.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,15 +7,16 @@ use std::path::{Path, PathBuf};
 /// Pages in the workspace root.
 const TOP: [&str; 4] = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"];
 /// Folders with pages.
-const FOLDERS: [&str; 6] = [
+const FOLDERS: [&str; 7] = [
     "docs",
     "docs/operating",
     "docs/services",
+    "docs/reference",
     "docs/adr",
     "docs/spec",
     "tests/interop",
 ];
-const INDEX: &str = "docs/operating/README.md";
+const INDEX: &str = "docs/SUMMARY.md";
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -70,7 +71,7 @@ fn every_link_resolves() {
 }
 
 #[test]
-fn every_operator_page_is_in_the_index() {
+fn every_page_is_in_the_index() {
     let index = fs::read_to_string(workspace().join(INDEX)).expect("the index");
     let linked: Vec<PathBuf> = links(&index)
         .into_iter()
@@ -82,7 +83,7 @@ fn every_operator_page_is_in_the_index() {
         .collect();
     let absent: Vec<String> = pages()
         .into_iter()
-        .filter(|page| page.starts_with("docs/operating/") && page != INDEX)
+        .filter(|page| page != INDEX)
         .filter(|page| {
             let path = workspace().join(page).canonicalize().expect("a page");
             !linked.contains(&path)

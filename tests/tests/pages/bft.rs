@@ -12,6 +12,7 @@ fn bft_runbooks_survive_a_leader_crash_and_change_members() {
     book.run("start_node 1");
     book.verify("The leader fails", 2);
 
+    book.run("NODE4=$(address address 4)");
     book.follow("Change the members", 2);
     book.follow("Change the members", 3);
     book.follow("Tuning the options", 0);

@@ -1,4 +1,6 @@
-//! Runs the procedures of `docs/operating/cluster.md`.
+//! Runs the procedures of `docs/operating/cluster.md`, and the key rotation of `crypto.md`.
+
+use tests::fixture::page;
 
 use crate::runbook::{Runbook, free_address};
 
@@ -9,7 +11,9 @@ fn cluster_runbooks_survive_a_crash_and_change_members() {
     book.follow("Create a cluster", 2);
     book.verify("Create a cluster", 3);
     book.follow("More channels", 0);
-    book.follow("New TLS keys", 0);
+    for step in page::read("operating/crypto.md") {
+        book.run(&step.command);
+    }
 
     book.run("kill -9 $(cat orderer1.pid); on_node 2");
     book.run("echo 'without node 1' | ordain broadcast --acknowledge committed --orderer $NODE");
@@ -30,6 +34,7 @@ fn cluster_runbooks_survive_a_crash_and_change_members() {
     book.verify("Add an existing node", 4);
     book.run("await_info 'raft member 5'");
 
+    book.follow("Nodes in different regions", 0);
     book.follow("Removing a channel", 2);
     let listed = book.follow("Removing a channel", 3);
     assert!(!listed.contains("mychannel"), "{listed}");

@@ -2,7 +2,7 @@
 
 use tests::fixture::page::{self, Shell};
 
-use crate::runbook::{Runbook, free_address};
+use crate::runbook::{Runbook, free_address, read_page};
 
 const ALL: [u32; 3] = [1, 2, 3];
 /// Overwrites bytes in the middle of a file, which `ordain bench` has filled with envelopes.
@@ -52,11 +52,11 @@ fn repair_corrupt_blocks(book: &mut Runbook) {
     book.follow("Replace the blocks with a backup", 2);
     book.follow("Replace the blocks with a backup", 3);
     book.follow("Replace the blocks with a backup", 4);
-    book.verify("Replace the blocks with a backup", 5);
+    book.verify("Verify a recovery", 0);
 
     book.follow("Rejoin the channel", 1);
     book.follow("Rejoin the channel", 2);
-    book.verify("Rejoin the channel", 3);
+    book.verify("Verify a recovery", 0);
     book.run("await_info 'active: [1-3] [1-3] [1-3]'");
 }
 
@@ -76,7 +76,7 @@ fn replace_lost_disk(book: &mut Runbook) {
     book.follow("A lost disk", 3);
     book.verify("A lost disk", 4);
     book.follow("A lost disk", 5);
-    book.verify("A lost disk", 6);
+    book.verify("Verify a recovery", 0);
     book.run("await_info 'raft member 5'");
 }
 
@@ -84,7 +84,7 @@ fn move_all_members(book: &mut Runbook) {
     book.follow_on(&ALL, "Moving a data directory", 1);
     book.run("for data in orderer?/data; do cp -a $data copy; rm -r $data; mv copy $data; done");
     book.follow_on(&ALL, "Moving a data directory", 3);
-    book.verify("Moving a data directory", 4);
+    book.verify("Verify a recovery", 0);
 }
 
 fn restore_all_members(book: &mut Runbook) {
@@ -98,7 +98,7 @@ fn restore_all_members(book: &mut Runbook) {
     let (_, stopped_at) = checked.rsplit_once("--all-stopped-at ").expect("the option");
     book.run(&format!("STOPPED_AT={stopped_at}"));
     book.follow_on(&ALL, "Restoring all members from a backup", 3);
-    book.verify("Restoring all members from a backup", 4);
+    book.verify("Verify a recovery", 0);
     book.run("await_info 'active: [1-5] [1-5] [1-5]'");
     book.run("for node in 1 2 3; do on_node $node; systemctl stop orderer; done");
 }
@@ -108,14 +108,14 @@ fn recover_sole_member(book: &mut Runbook) {
     book.run("systemctl start orderer; await_info accept-copy");
     book.follow("Single-member channels", 1);
     book.follow("Single-member channels", 2);
-    book.verify("Single-member channels", 3);
+    book.verify("Verify a recovery", 0);
 }
 
 #[test]
 fn retention_commands_prune_and_copy_a_channel() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let mut shell = Shell::start(folder.path(), &[("NODES", free_address())]);
-    for step in page::read("operating/retention.md") {
+    for step in page::steps(&read_page("retention.md")) {
         shell.step(&step);
     }
 }

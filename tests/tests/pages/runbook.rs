@@ -25,8 +25,7 @@ pub(crate) struct Runbook {
 impl Runbook {
     /// Opens a page in `docs/operating` and starts a shell. The shell variable `NODES` holds one free address per node.
     pub(crate) fn open(name: &str, nodes: usize) -> Self {
-        let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operating");
-        let steps = numbered_steps(&fs::read_to_string(pages.join(name)).expect("the page"));
+        let steps = numbered_steps(&read_page(name));
         let addresses: Vec<_> = (0..nodes).map(|_| free_address()).collect();
         let folder = tempfile::tempdir().expect("a temporary directory");
         let mut runbook = Self {
@@ -98,6 +97,16 @@ impl Runbook {
         }
         output
     }
+}
+
+/// Reads a page in `docs/operating`. Its networks get the addresses in `NODES`, so that tests do not compete for ports.
+pub(crate) fn read_page(name: &str) -> String {
+    let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operating");
+    let mut text = fs::read_to_string(pages.join(name)).expect("the page");
+    for option in ["--nodes 1\n", "--nodes 3\n", "--nodes 4\n"] {
+        text = text.replace(option, "--nodes $NODES\n");
+    }
+    text
 }
 
 pub(crate) fn free_address() -> String {
