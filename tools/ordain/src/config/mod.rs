@@ -109,6 +109,7 @@ enum Action {
   On a Raft channel:
     ordain config set-options election_tick=20 -c connection.json --sign-as admin/msp")]
     SetOptions(Task<edits::SetOptions>),
+    AddMember(plan::members::Add),
     RemoveMember(plan::members::Remove),
     ReplaceCa(replace_ca::Args),
     /// Add an organisation with the default policies.
@@ -213,6 +214,7 @@ impl Args {
             Action::Submit(args) => args.run().await,
             Action::SetBatch(task) => task.run().await,
             Action::SetOptions(task) => task.run().await,
+            Action::AddMember(args) => Box::pin(args.run()).await,
             Action::RemoveMember(args) => Box::pin(args.run()).await,
             Action::ReplaceCa(args) => Box::pin(args.run()).await,
             Action::AddOrg(task) => task.run().await,

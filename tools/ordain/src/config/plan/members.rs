@@ -1,19 +1,49 @@
 //! `ordain config add-member` and `remove-member`
 
-use client::config_edit::consenter::remove_consenter;
-use client::config_edit::organisation::{Part, remove_organisation};
+use std::path::PathBuf;
+
+use client::config_edit::bft_consenter::Enrolment;
+use client::config_edit::consenter::{TlsCertificates, add_node, remove_consenter};
+use client::config_edit::organisation::{Part, add_organisation, remove_organisation};
 use client::connection::Address;
-use configtx::Bundle;
+use client::genesis::Member;
 use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries};
-use protos::wire::common::Consenter;
+use configtx::{Bundle, keys};
+use protos::wire::common::{ConfigGroup, Consenter};
 
-use super::sequence::Draft;
+use super::sequence::{Draft, root};
 use super::{open, updates};
 use crate::config::session::Login;
 use crate::config::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
+use crate::network::read_member;
 use crate::{Failure, output};
+
+/// Admit an organisation together with its nodes.
+///
+/// The plan adds the organisation, and then one consenter after another. A current member submits it first. The new
+/// member then joins its nodes and submits the same file, which adds each node once it has caught up.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Example:
+  ordain config add-member Org4MSP.json --output admit.plan
+  ordain config sign admit.plan                   in the other organisations
+  ordain config submit admit.plan")]
+pub(in crate::config) struct Add {
+    /// The organisation's public file, as written by ordain network init-member.
+    file: PathBuf,
+    #[command(flatten)]
+    how: ChangeArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl Add {
+    pub(in crate::config) async fn run(self) -> Result<(), Failure> {
+        let member = read_member(&self.file)?;
+        propose(&self.how, self.connection, |draft| add(draft, &member)).await
+    }
+}
 
 /// Remove an organisation together with its consenters.
 ///
@@ -51,6 +81,47 @@ async fn propose(
     let mut draft = Draft::new(open(&login, &login.file.channel_id()?).await?.1);
     add_steps(&mut draft)?;
     output::summary(&updates::propose(vec![draft], &login, how).await?)
+}
+
+/// Omits the steps that an earlier plan has applied.
+fn add(draft: &mut Draft, member: &Member) -> Result<(), Failure> {
+    let (name, application) = (&member.msp_id, member.group(Part::Application)?);
+    if !is_admitted(draft.latest(), name, &application) {
+        member.check_distinct(draft.latest())?;
+        draft.step(|mut config| -> Result<_, Failure> {
+            if !member.nodes.is_empty() {
+                config = add_organisation(config, Part::Orderer, name, member.group(Part::Orderer)?)?;
+            }
+            Ok(add_organisation(config, Part::Application, name, application)?)
+        })?;
+    }
+    let present: Vec<_> = entries(draft.latest()).iter().map(address).collect();
+    for node in member
+        .nodes
+        .iter()
+        .filter(|node| !present.contains(&node.address.to_string()))
+    {
+        let tls = TlsCertificates {
+            client: node.tls_certificate.clone().into(),
+            server: node.tls_certificate.clone().into(),
+        };
+        let enrolment = Enrolment {
+            msp_id: name.clone(),
+            certificate: node.enrolment_certificate.clone().into(),
+        };
+        draft.step(|config| add_node(config, &node.address, &tls, &enrolment))?;
+    }
+    Ok(())
+}
+
+fn is_admitted(config: &Bundle, name: &str, group: &ConfigGroup) -> bool {
+    let msp = |group: &ConfigGroup| group.values.get(keys::MSP).map(|msp| msp.value.clone());
+    let root = root(config);
+    let existing = root
+        .groups
+        .get(keys::APPLICATION)
+        .and_then(|parent| parent.groups.get(name));
+    existing.is_some_and(|existing| msp(existing) == msp(group))
 }
 
 pub(super) fn remove(draft: &mut Draft, msp_id: &str) -> Result<(), Failure> {

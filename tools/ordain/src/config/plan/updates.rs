@@ -111,7 +111,7 @@ async fn check(
         checked.map_err(|failure| within(&name, failure))?;
         let missing = report
             .missing_signers()
-            .map(|signers| format!("needs more of {signers}"));
+            .map(|signers| format!("lacks signatures ({signers} can sign)"));
         let signatures = missing.as_deref().unwrap_or("signed");
         overview.push(format!("{name}: leaves {}; {signatures}", size(&step.after)));
         reports.push(report);
