@@ -10,6 +10,7 @@ mod consenters;
 mod emergencies;
 mod ledger;
 mod lockouts;
+mod members;
 mod migrate;
 mod monitor;
 mod operations;

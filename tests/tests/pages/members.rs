@@ -1,0 +1,141 @@
+//! Runs `docs/operating/members.md` and `replace-ca.md`. Each organisation uses only its own keys and admin listeners.
+
+use std::sync::mpsc::{self, TryRecvError};
+use std::time::Duration;
+
+use crate::runbook::{Runbook, free_address};
+
+/// Leaves CPU time for the tests that run in parallel.
+const LOAD_INTERVAL: Duration = Duration::from_millis(100);
+const SIGN: &str = "Review and sign a plan";
+const ADMIT: &str = "Admit an organisation";
+const REMOVE: &str = "Remove an organisation";
+const CREATE: &str = "Create another channel";
+const REPLACE: &str = "Procedure";
+
+fn consortium(page: &str, consensus: &str) -> Runbook {
+    let mut book = Runbook::open(page, 7);
+    book.run(include_str!("members.sh"));
+    book.run(&format!("found_channel {consensus}"));
+    book
+}
+
+fn follow_as(book: &mut Runbook, members: &[u32], heading: &str, number: u32) {
+    for member in members {
+        book.run(&format!("as_member {member}"));
+        book.follow(heading, number);
+    }
+}
+
+/// Runs `procedure` while long-lived clients of two members submit. Every submission must succeed.
+fn under_load(book: &mut Runbook, procedure: impl FnOnce(&mut Runbook)) {
+    let files = ["org1", "org2"].map(|member| book.folder().join(member).join("connection.json"));
+    let (running, stopped) = mpsc::channel::<()>();
+    let load = std::thread::spawn(move || {
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let clients = files.map(|file| sdk::Client::open(file).unwrap());
+            let round = || futures::future::try_join_all(clients.iter().map(|client| client.submit("load")));
+            while stopped.try_recv() == Err(TryRecvError::Empty) {
+                round().await.unwrap();
+                tokio::time::sleep(LOAD_INTERVAL).await;
+            }
+            round().await.unwrap();
+        });
+    });
+    procedure(book);
+    drop(running);
+    load.join().expect("no submission should fail");
+}
+
+fn change_members(consensus: &str) {
+    let mut book = consortium("members.md", consensus);
+    under_load(&mut book, |book| {
+        book.run("start_member 4 6-7");
+        follow_as(book, &[1], ADMIT, 1);
+        follow_as(book, &[2], SIGN, 0);
+        // Two signatures would suffice for the first step.
+        book.run("refused 'signatures are missing' config submit $PLAN --yes");
+        follow_as(book, &[3], SIGN, 0);
+        follow_as(book, &[1], ADMIT, 3);
+        book.run("ordain config add-member $MEMBER --dry-run | grep 'step 2 of 2'");
+        follow_as(book, &[4], ADMIT, 4);
+        book.run("order");
+
+        follow_as(book, &[1], CREATE, 1);
+        book.run("refused 'signatures are missing' config submit $PLAN --yes");
+        follow_as(book, &[2, 4], SIGN, 0);
+        follow_as(book, &[1, 1, 2, 4], CREATE, 3);
+        book.run("order --channel second");
+        book.run("as_member 3; refused 'not a member' config submit $PLAN --yes");
+        book.run("ordain channel create third --plan ../third.plan");
+
+        follow_as(book, &[1], REMOVE, 1);
+        follow_as(book, &[2, 3], SIGN, 0);
+        follow_as(book, &[2, 1], REMOVE, 3);
+        book.run("refused 'no member Org4MSP' config remove-member Org4MSP --dry-run");
+        book.run("refused 'not a copy' config sign ../third.plan");
+    });
+    book.finish();
+}
+
+fn replace_ca(book: &mut Runbook) {
+    book.run("as_member 1; cp -rL crypto/*/*/users/User1*/msp ../old-user");
+    book.run("ordain channel create second --plan $PLAN --without Org3MSP");
+    book.run("as_member 2; ordain config sign $PLAN; ordain config submit $PLAN --yes");
+    book.run("as_member 1; ordain config submit $PLAN --yes; order --channel second");
+    under_load(book, |book| {
+        follow_as(book, &[1], REPLACE, 1);
+        book.run("refused 'still from an old CA' config replace-ca --finish --yes");
+        follow_as(book, &[3, 2], REPLACE, 2);
+        // A signer that submits the plan early must do no harm.
+        book.run("ordain config submit $PLAN --yes");
+        follow_as(book, &[1, 1], REPLACE, 3);
+        for node in [1, 2] {
+            book.run("refused 'still uses a certificate' config replace-ca --finish --yes");
+            book.follow_on(&[node], REPLACE, 4);
+            book.run("await_ready");
+        }
+        book.follow(REPLACE, 5);
+    });
+    for channel in ["mychannel", "second"] {
+        book.run(&format!("order --channel {channel}"));
+        book.run(&format!(
+            "refused FORBIDDEN config fetch --channel {channel} --msp ../old-user"
+        ));
+    }
+    book.run("ordain backup -o verified.blocks");
+}
+
+#[test]
+fn raft_members_change_under_load() {
+    change_members("etcdraft");
+}
+
+#[test]
+fn bft_members_change_under_load() {
+    change_members("bft");
+}
+
+#[test]
+fn ca_is_replaced_in_two_channels_under_load() {
+    for consensus in ["etcdraft", "bft"] {
+        let mut book = consortium("replace-ca.md", consensus);
+        replace_ca(&mut book);
+        book.finish();
+    }
+}
+
+#[test]
+#[ignore = "needs Fabric's peer in ORDAIN_PEER"]
+fn fabric_peer_follows_a_ca_replacement() {
+    for consensus in ["etcdraft", "bft"] {
+        let mut book = consortium("replace-ca.md", consensus);
+        book.run(include_str!("peer.sh"));
+        let address = free_address();
+        book.run(&format!(
+            "as_member 2; start_peer {address} Org2MSP crypto/*/*/users/Admin*/msp orderer1/tls $GENESIS"
+        ));
+        replace_ca(&mut book);
+        book.run("await_peer");
+    }
+}
