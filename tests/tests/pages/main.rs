@@ -7,6 +7,7 @@ mod bft;
 mod cluster;
 mod config;
 mod consenters;
+mod consortium;
 mod emergencies;
 mod ledger;
 mod lockouts;
