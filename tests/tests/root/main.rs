@@ -7,9 +7,11 @@
 //! |---|---|
 //! | `links` | clusters with partitioned or slow links |
 //! | `deployment` | a deployment folder from Fabric's tools, with three nodes that dial each other by name |
+//! | `consortium` | organisations with separate OS users, from founding to expiry; needs `faketime` |
 //! | `full_disk` | nearly full and completely full disks |
 //! | `install` | the commands of `docs/operating/install.md`, and the package in isolation |
 
+mod consortium;
 mod deployment;
 mod full_disk;
 mod install;
@@ -25,7 +27,8 @@ use tests::fixture::cluster::netns;
 const SUITE: Suite = Suite {
     // Host names and overlay mounts are shared by all cases.
     at_a_time: 1,
-    case_timeout: Duration::from_mins(5),
+    // The consortium cases take up to three minutes, and twice as long on a busy machine.
+    case_timeout: Duration::from_mins(10),
 };
 
 fn main() -> ExitCode {
@@ -45,6 +48,8 @@ fn main() -> ExitCode {
         deployment::three_ecdsa_nodes_run_with_shipped_sample,
         deployment::three_ed25519_nodes_run_with_fabric_style_sample,
         deployment::simultaneous_restarts_of_three_nodes_lose_nothing,
+        consortium::raft_loses_nothing_from_founding_to_expiry,
+        consortium::bft_loses_nothing_from_founding_to_expiry,
         full_disk::intake_stops_before_disk_is_full_and_resumes_with_margin,
         full_disk::leader_low_on_space_is_replaced_and_later_recovers,
         full_disk::leader_with_suddenly_full_disks_does_not_block_cluster,
