@@ -53,8 +53,9 @@ class JetStream(Log):
         super().__init__(load)
         self.ports = {f"node{number}": servers.free_port() for number in range(load.nodes)}
         peers = {name: f"{HOST}:{servers.free_port()}" for name in self.ports}
+        # One seed, because servers that dial each other simultaneously can close both routes as duplicates.
+        routes = [f"nats://{peers['node0']}"]
         for name, port in self.ports.items():
-            routes = [f"nats://{address}" for address in peers.values()]
             settings = {
                 "server_name": name,
                 "listen": f"{HOST}:{port}",

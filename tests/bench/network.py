@@ -87,9 +87,8 @@ class Network:
 
     def receivers(self) -> list[Node]:
         leader = self.leader()
-        if self.load.consensus == "BFT":
-            return self.nodes
-        return [node for node in self.nodes if node != leader] if self.load.to_follower else [leader]
+        followers = [node for node in self.nodes if node != leader]
+        return {"leader": [leader], "followers": followers, "all": self.nodes}[self.load.receivers]
 
     def bench_command(self, ports: list[int]) -> list[str]:
         first, *others = ({"msp_id": MSP_ID, "msp": msp} for msp in self.organisation.glob("users/User*/msp"))

@@ -23,7 +23,7 @@ class Load:
     connections: int = 16
     in_flight: int = 64
     one_by_one: bool = False
-    to_follower: bool = False
+    receivers: Literal["leader", "followers", "all"] = "leader"
     acknowledge: Literal["accepted", "committed", "idempotent"] = "accepted"
     rate: int | None = None
 
@@ -41,10 +41,10 @@ class Table(NamedTuple):
 
 
 RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
-BFT = replace(RAFT, consensus="BFT", nodes=4, in_flight=250)
+BFT = replace(RAFT, consensus="BFT", nodes=4, in_flight=250, receivers="all")
 STEADY = replace(RAFT, rate=500, round_trip_ms=50)
 LOG = Load(others=(NATS, ETCD), nodes=3, cut_when_idle=True, connections=4, in_flight=1000, acknowledge="idempotent")
-FAILOVER = replace(LOG, others=(), connections=1, rate=100, to_follower=True)
+FAILOVER = replace(LOG, others=(), connections=1, rate=100, receivers="followers")
 
 ONE_NODE = [
     Row("p256", "One node, P-256", Load()),
@@ -59,6 +59,9 @@ CLUSTERS = [
     Row(f"{name.lower()}-{ms}", f"{name}, {load.nodes} nodes, {ms} ms round trip", replace(load, round_trip_ms=ms))
     for name, load in (("Raft", RAFT), ("BFT", BFT))
     for ms in (0, 50, 150)
+] + [
+    Row(f"bft-leader-{ms}", f"BFT, sent to the leader, {ms} ms", replace(BFT, round_trip_ms=ms, receivers="leader"))
+    for ms in (0, 150)
 ]
 MODERATE = [
     Row("steady", "50 ms round trip", STEADY),
@@ -82,7 +85,7 @@ OFFERED = [
     Row(f"rate-{rate}", f"{rate:,} per second", replace(RAFT, payload=1024, cut_when_idle=True, rate=rate))
     for rate in (100, 500, 2000, 5000, 10_000, 20_000)
 ]
-SUMMARY = [row for row in ONE_NODE + CLUSTERS if row.name in ("p256", "gateway", "raft-50", "bft-0")]
+SUMMARY = [row for row in ONE_NODE + CLUSTERS if row.name in ("p256", "gateway", "raft-50", "bft-leader-0")]
 
 RATE = {"rate": "Per second"}
 MEDIAN = {"p50": "Median, ms"}

@@ -29,12 +29,15 @@ class BenchError(Exception):
 
 def wait_for(what: str, condition: Callable[[], T | None]) -> T:
     deadline = time.monotonic() + TIMEOUT_SECONDS
+    cause = ""
     while time.monotonic() < deadline:
-        with suppress(OSError):
+        try:
             if value := condition():
                 return value
+        except OSError as error:
+            cause = f": {error}"
         time.sleep(0.1)
-    raise BenchError(f"timed out waiting for {what}")
+    raise BenchError(f"timed out waiting for {what}{cause}")
 
 
 def http(port: int, path: str, body: bytes | None = None) -> str:
@@ -86,13 +89,14 @@ class Servers:
         return sum(int(ticks) for stat in stats for ticks in stat[11:13]) / os.sysconf("SC_CLK_TCK")
 
     def measure(self, send: Callable[[int], Figures], load: Load, seconds: float) -> Figures:
-        """Warm up with growing counts, and then send enough messages to last about `seconds`."""
-        count = max(100, 2 * load.signers)
-        while count / (rate := send(count)["rate"]) < seconds / 8:
-            count *= 4
-        # Above its capacity, a system needs a few seconds to show the queue, but not minutes to drain it.
-        rate = min(load.rate, 2 * rate) if load.rate else rate
-        count = min(max(count, int(rate * seconds)), RUN_BYTES_MAX // (load.payload + ENVELOPE_OVERHEAD_BYTES))
+        """Repeat with growing counts until a run lasts about `seconds`. The earlier runs are the warm-up."""
+        count, count_max = max(100, load.signers), RUN_BYTES_MAX // (load.payload + ENVELOPE_OVERHEAD_BYTES)
+        send(count)
+        while (figures := self.timed(send, count))["seconds"] < 0.8 * seconds and count < count_max:
+            count = min(int(figures["rate"] * seconds), count_max)
+        return figures
+
+    def timed(self, send: Callable[[int], Figures], count: int) -> Figures:
         servers, client = self.cpu_seconds(), client_cpu_seconds()
         figures = send(count)
         return figures | {
