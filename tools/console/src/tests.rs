@@ -482,11 +482,11 @@ async fn search_returns_each_match_in_the_range_once() {
 #[tokio::test]
 async fn message_pages_list_each_available_envelope_once() {
     let pruned = Faults {
-        pruned_below: Some(2),
+        pruned_below: Some(3),
         ..Faults::default()
     };
     let many = [&b"pears"[..]; 70];
-    let blocks = chain(&[&[b"pruned"], &[b"old"], &many, &[b"new"]]);
+    let blocks = chain(&[&[b"first"], &[b"pruned"], &[b"old"], &many, &[b"new"]]);
     let browser = Browser::open(CHANNEL, blocks, pruned).await;
     let (mut path, mut found) = ("/api/messages?".to_owned(), Vec::new());
     loop {
@@ -505,9 +505,9 @@ async fn message_pages_list_each_available_envelope_once() {
             .collect();
         path = format!("/api/messages?{}", query.join("&"));
     }
-    let mut expected = vec![json!([4, 0, "new"])];
-    expected.extend((0..70).rev().map(|index| json!([3, index, "pears"])));
-    expected.push(json!([2, 0, "old"]));
+    let mut expected = vec![json!([5, 0, "new"])];
+    expected.extend((0..70).rev().map(|index| json!([4, index, "pears"])));
+    expected.push(json!([3, 0, "old"]));
     assert_eq!(found, expected);
 }
 

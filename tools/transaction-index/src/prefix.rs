@@ -31,19 +31,13 @@ pub enum IdPrefixError {
 impl FromStr for IdPrefix {
     type Err = IdPrefixError;
 
-    /// Accepts hexadecimal digits in either case, or a whole id in base64, as Fabric's tools print hashes. Ignores what
-    /// is copied along: a JSON key, quotes, brackets, line breaks, colons, `0x`, and the ellipsis that tables append.
+    /// Accepts either case, surrounding white space, a leading `0x`, and the ellipsis that tables append. A whole id
+    /// may also be in base64, as Fabric's tools print hashes.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let value = text.split_once("\":").map_or(text, |(_, value)| value);
-        let is_added = |char: char| char.is_whitespace() || "\"'`“”[]():\u{200b}\u{feff}".contains(char);
-        let text = value.replace(is_added, "");
-        let text = text.trim_end_matches(['…', '.', ',']);
-        if let Ok(id) = STANDARD.decode(text).or_else(|_| URL_SAFE.decode(text))
-            && id.len() * 2 == DIGITS_MAX
-        {
+        if let Some(id) = whole_id(text) {
             return Ok(Self(hex::encode(id)));
         }
-        let text = text.to_ascii_lowercase();
+        let text = text.trim().trim_end_matches(['…', '.']).to_ascii_lowercase();
         let digits = text.strip_prefix("0x").unwrap_or(&text);
         if let Some(other) = digits.chars().find(|char| !char.is_ascii_hexdigit()) {
             return Err(IdPrefixError::Character(other));
@@ -53,6 +47,18 @@ impl FromStr for IdPrefix {
         }
         Ok(Self(digits.to_owned()))
     }
+}
+
+/// Ignores what is copied along with an id: a JSON key, quotes, brackets, line breaks and colons. Prefixes are read
+/// strictly, or a search for `"lot":7731` would be a lookup.
+fn whole_id(text: &str) -> Option<Vec<u8>> {
+    let value = text.split_once("\":").map_or(text, |(_, value)| value);
+    let is_added = |char: char| char.is_whitespace() || "\"'`“”[]():,.\u{200b}\u{feff}".contains(char);
+    let text = value.replace(is_added, "");
+    let id = hex::decode(text.trim_start_matches("0x"))
+        .or_else(|_| STANDARD.decode(&text))
+        .or_else(|_| URL_SAFE.decode(&text));
+    id.ok().filter(|id| id.len() * 2 == DIGITS_MAX)
 }
 
 impl fmt::Display for IdPrefix {

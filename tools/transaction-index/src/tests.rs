@@ -240,6 +240,7 @@ fn prefixes_are_read_as_pasted_or_rejected_with_the_cause() {
     ] {
         assert_eq!(text.parse::<IdPrefix>().unwrap().to_string(), "fb".repeat(32));
     }
+    assert!(r#""lot":7731"#.parse::<IdPrefix>().is_err());
     assert_eq!("3f2".parse::<IdPrefix>(), Err(IdPrefixError::Length(3)));
     assert_eq!("0".repeat(65).parse::<IdPrefix>(), Err(IdPrefixError::Length(65)));
     assert_eq!("3f2aO".parse::<IdPrefix>(), Err(IdPrefixError::Character('o')));
