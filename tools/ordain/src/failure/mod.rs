@@ -351,6 +351,10 @@ fn console(error: &ordain_console::Error) -> Failure {
 fn genesis(error: &GenesisSpecError) -> Failure {
     let failure = Failure::new(error);
     match error {
+        GenesisSpecError::Msp {
+            source: MspFolderError::NoAuthority { path },
+            ..
+        } => failure.hint(without_ca(path)),
         GenesisSpecError::Ed25519Consenter { .. } => {
             failure.hint("create BFT-compatible identities with ordain crypto --key p256")
         }
