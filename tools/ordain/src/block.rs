@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::deliver::{DeliverError, DeliverService, Position, Seek};
 use protos::BlockNumber;
+use protos::wire::common::Block;
 use sdk::blocks::BlockSource;
 
 use super::connect::{ConnectionArgs, choose};
@@ -25,12 +27,12 @@ const FETCH_TIMEOUT: Duration = Duration::from_mins(1);
   ordain block mychannel.block
   ordain block 3 -c connection.json
   ordain block config.block | jq .data.data[0].payload.data.config > config.json
-  ordain block 7.block --lenient | jq .data.data[].payload.header.channel_header.tx_id")]
+  ordain block 7.block | jq .data.data[].payload.header.channel_header.tx_id")]
 pub(super) struct Args {
     /// Block file, or a block number if no file with that name exists.
     #[arg(value_name = "FILE|NUMBER")]
     file: PathBuf,
-    /// Show undecodable content as base64 instead of failing.
+    /// Show content of an unexpected type as base64 in a config block too.
     #[arg(long)]
     lenient: bool,
     #[command(flatten)]
@@ -46,9 +48,16 @@ impl Args {
             Some(number) => fetch(self.connection, number).await?,
             None => files::read(&self.file)?,
         };
-        let text = decode::decoded("common.Block", &block, self.lenient)?;
-        self.output.write(text.as_bytes())
+        self.output
+            .write(to_json(&block.into(), self.lenient)?.as_bytes())
     }
+}
+
+/// Applications may send any bytes, so only a config block must decode completely.
+fn to_json(block: &Bytes, lenient: bool) -> Result<String, Failure> {
+    let has_messages = protos::limits::decode::<Block>(block.clone())
+        .is_ok_and(|block| !protos::block::is_config_block(&block));
+    decode::decoded("common.Block", block, lenient || has_messages)
 }
 
 async fn fetch(connection: ConnectionArgs, number: u64) -> Result<Vec<u8>, Failure> {
@@ -74,4 +83,19 @@ async fn fetch(connection: ConnectionArgs, number: u64) -> Result<Vec<u8>, Failu
         block => Ok(block?.bytes().to_vec()),
     };
     on_any_node(&nodes, fetch).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_payload_is_shown_as_base64() {
+        let entry = crate::signer::signer()
+            .transaction(Bytes::from_static(b"order 7"))
+            .bytes;
+        let block = protos::block::next(BlockNumber(1), &[0; 32], vec![entry]);
+        let json = to_json(protos::SealedBlock::seal(&block).unwrap().bytes(), false).unwrap();
+        assert!(json.contains("b3JkZXIgNw=="), "{json}");
+    }
 }
