@@ -98,7 +98,7 @@ async fn check_channels(
     let reachable: Vec<_> = reachable.map(|(access, _)| access.clone()).collect();
     let running = RunningNodes::ask(&reachable).await;
     let (expiring, mut solo, mut findings) = (nodes::expiring(status), Vec::new(), Vec::new());
-    let mut relied_on = file.map(ConnectionFile::certificates).unwrap_or_default();
+    let mut relied_on = nodes.certificates();
     let mut channels = by_channel(&nodes.access, status);
     if let Some(file) = file.filter(|_| status.nodes.iter().any(|node| node.state == EXTERNAL)) {
         channels.entry(file.channel.clone()).or_default();

@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use client::administrators;
 use client::connection::Address;
 use client::connection_file::{ConnectionFile, TlsFiles};
 use client::operations::OperationsClient;
 use client::participation::AdminClient;
 use client::status::{ClusterStatus, NodeAccess, cluster_status};
 use client::tls::ClientTls;
+use client::tls::expiry::ExpiringCertificate;
 
 use super::connect::{TlsArgs, connection_file, lenient_client};
 use super::{Failure, admin_tls};
@@ -60,6 +62,19 @@ impl Nodes {
             status.expect_channel(&file.channel);
         }
         status
+    }
+
+    /// Lists the certificates of the connection file, and of the administrators that config commands would sign as.
+    pub(super) fn certificates(&self) -> Vec<ExpiringCertificate> {
+        let Some(mut file) = self.file.clone() else {
+            return Vec::new();
+        };
+        let admins = [
+            administrators::of_own_organisation(&file),
+            administrators::of_nodes(&file, None),
+        ];
+        file.identities.extend(admins.into_iter().flatten());
+        file.certificates()
     }
 
     /// Returns the command that joins the nodes to the connection file's channel, or an empty string if there is no

@@ -246,7 +246,7 @@ impl Args {
         signers: &[EnvelopeSigner],
         progress: &Arc<Progress>,
     ) -> Result<ReadReport, Failure> {
-        let mut targets = connection.targets()?;
+        let mut targets = crate::connect::targets(connection).await?;
         let Some(signer) = signers.first() else {
             return Err(Failure::usage("no channel specified"));
         };

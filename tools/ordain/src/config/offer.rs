@@ -179,7 +179,7 @@ impl<'a> Offer<'a> {
     }
 }
 
-/// Returns each listed node once.
+/// Returns each node once.
 async fn nodes(
     session: &Session,
     admin: Option<&str>,
@@ -187,11 +187,18 @@ async fn nodes(
     let (mut file, mut seen) = (session.file.clone(), std::collections::BTreeSet::new());
     file.orderers.retain(|node| seen.insert(node.address.clone()));
     match admin {
-        None => return Ok(file.targets()?.into_iter().map(|target| (target, None)).collect()),
+        None => {
+            seen.clear();
+            let distinct = session
+                .targets
+                .iter()
+                .filter(|target| seen.insert(target.address.to_string()));
+            return Ok(distinct.map(|target| (target.clone(), None)).collect());
+        }
         Some("") => file.orderers.retain(|node| node.admin.is_some()),
         Some(address) => {
             file.orderers = vec![OrdererAddresses {
-                address: session.address()?.to_string(),
+                address: session.address().to_string(),
                 admin: Some(address.to_owned()),
                 operations: None,
             }];

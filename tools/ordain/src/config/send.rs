@@ -122,7 +122,7 @@ async fn find_block(
             Ok::<_, ConnectError>(wait_until_ordered(&connection, &signer, first, &update, time_max).await)
         })
     };
-    let targets = session.file.targets()?;
+    let targets = &session.targets;
     let search = in_turn(targets.iter().map(on_node), |found| matches!(found, Ok(Ok(_))));
     let (mut errors, mut failures) = (Vec::new(), Vec::new());
     for (node, found) in Wait::default()

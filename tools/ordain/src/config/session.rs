@@ -48,6 +48,8 @@ impl Progress {
 }
 
 pub(super) struct Session {
+    /// The listed and the learned orderers, beginning with the connected one.
+    pub(super) targets: Vec<Target>,
     /// The connection file, with the connected node first.
     pub(super) file: ConnectionFile,
     pub(super) connection: Connection,
@@ -114,9 +116,16 @@ impl Session {
         let Login { mut file, origin } = login.for_system_channel().await;
         let identity = Arc::new(file.signing_identity()?);
         let signer = EnvelopeSigner::new(identity.clone(), file.channel_id()?);
-        let reached = connect_to_read(&file.targets()?, &signer).await?;
-        file.orderers.rotate_left(reached.index);
+        let mut targets = crate::connect::targets(&file).await?;
+        let reached = connect_to_read(&targets, &signer).await?;
+        targets.rotate_left(reached.index);
+        let listed = file
+            .targets()?
+            .iter()
+            .position(|target| target.address == reached.address);
+        file.orderers.rotate_left(listed.unwrap_or(0));
         Ok(Self {
+            targets,
             connection: reached.connection,
             file,
             identity,
@@ -126,10 +135,8 @@ impl Session {
     }
 
     /// The address of the connected node.
-    pub(super) fn address(&self) -> Result<Address, Failure> {
-        let node = self.file.orderers.first();
-        let address = node.map_or("", |node| &node.address);
-        address.parse().map_err(Failure::usage)
+    pub(super) fn address(&self) -> Address {
+        self.targets[0].address.clone()
     }
 
     /// Returns a target for `address` that uses the connection file's TLS settings and the channel's TLS CAs.
@@ -205,7 +212,7 @@ impl Session {
         if let Ok(config) = Wait::default().until("the channel's config", config).await? {
             return Ok(config?);
         }
-        let reached = Box::pin(connect_to_read(&self.file.targets()?, &self.signer)).await?;
+        let reached = Box::pin(connect_to_read(&self.targets, &self.signer)).await?;
         Ok(newest_config(&reached.connection, &self.signer).await?)
     }
 }

@@ -59,12 +59,7 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let options = self.nodes.file_options();
         let nodes = self.nodes.resolve().await?;
-        let own = nodes
-            .file
-            .as_ref()
-            .map(client::ConnectionFile::certificates)
-            .unwrap_or_default();
-        let expiring = certificates::findings(&own, &[], SystemTime::now()).into_iter();
+        let expiring = certificates::findings(&nodes.certificates(), &[], SystemTime::now()).into_iter();
         output::warn(&expiring.map(|finding| finding.what).collect::<Vec<_>>());
         let is_terminal = std::io::stdout().is_terminal();
         let live = is_terminal && !self.once && !self.json;

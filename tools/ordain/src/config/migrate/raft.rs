@@ -38,7 +38,7 @@ impl Args {
             let certificates = self.certificates.read_or_shown(&migration.session)?;
             let address = match self.address {
                 Some(address) => address,
-                None => migration.session.address()?,
+                None => migration.session.address(),
             };
             Ok(Step {
                 description: format!("consensus type {ETCDRAFT}, consenter {address}"),

@@ -88,8 +88,9 @@ pub(super) async fn open(login: &Login, channel: &ChannelId) -> Result<(Session,
 
 /// Verifies a config from another organisation's node, which could otherwise hide a change by reporting it as current.
 async fn verify(session: &Session, block: &SealedBlock) -> Result<(), Failure> {
-    let (file, node) = (&session.file, session.address()?);
-    if file.orderers.first().is_some_and(|node| node.admin.is_some()) {
+    let (file, node) = (&session.file, session.address());
+    let mut own = file.orderers.iter().filter(|listed| listed.admin.is_some());
+    if own.any(|listed| crate::connect::is_same_address(&listed.address, &node.to_string())) {
         return Ok(());
     }
     if file.genesis.is_none() {
