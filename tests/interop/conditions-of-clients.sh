@@ -12,3 +12,5 @@ raft=(no_channel maintenance expired) bft=(closed_connection)
 [[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || raft=() bft=()
 works "the table on Raft" "$python" -B lib/conditions/table.py etcdraft "${raft[@]}"
 works "the table on BFT" "$python" -B lib/conditions/table.py bft "${bft[@]}"
+works "a consortium on Raft" "$python" -B lib/conditions/consortium.py etcdraft
+[[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || works "a consortium on BFT" "$python" -B lib/conditions/consortium.py bft

@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from itertools import pairwise
 from pathlib import Path
 from subprocess import PIPE, STDOUT
 
@@ -22,6 +23,15 @@ def wait(condition: Callable[[], object], what: Callable[[], str]) -> None:
     while not condition():
         assert time.monotonic() < deadline, f"timed out: {what()}"
         time.sleep(0.1)
+
+
+def node_ports(consensus: str) -> list[int]:
+    """The ports are apart, because a node's other listeners use the following ones."""
+    finder = ["node", str(Path(__file__).parent / "../free-ports.js"), "4" if consensus == "bft" else "3"]
+    while True:
+        ports = sorted(map(int, subprocess.check_output(finder).split()))
+        if all(high - low >= 10 for low, high in pairwise(ports)):
+            return ports
 
 
 class Process:
@@ -102,8 +112,7 @@ class Network:
 
     def __init__(self, folder: Path, consensus: str, cleanup: ExitStack) -> None:
         self.folder, self.cleanup, self.is_bft = folder, cleanup, consensus == "bft"
-        finder = ["node", str(Path(__file__).parent / "../free-ports.js"), "4" if self.is_bft else "3"]
-        self.ports = [int(port) for port in subprocess.check_output(finder).split()]
+        self.ports = node_ports(consensus)
         nodes = ",".join(f"127.0.0.1:{port}" for port in self.ports)
         init = [ORDAIN, "network", "init", str(folder), "--consensus", consensus, "--nodes", nodes]
         subprocess.run(init, check=True, capture_output=True)

@@ -239,6 +239,7 @@ def main(consensus: str, *names: str) -> int:
     return failures
 
 
-# Stops the nodes when the runner's timeout ends this script.
-signal.signal(signal.SIGTERM, signal.default_int_handler)
-sys.exit(main(*sys.argv[1:]))
+if __name__ == "__main__":
+    # Stops the nodes when the runner's timeout ends this script.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    sys.exit(main(*sys.argv[1:]))

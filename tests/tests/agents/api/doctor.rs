@@ -54,3 +54,45 @@ fn agent_without_its_only_orderer_warns_and_is_not_ready() {
     members.node.start();
     runtime.block_on(until("the gate opens again", async || status().await == 200));
 }
+
+#[test]
+fn replaced_certificates_are_reloaded_or_need_a_restart() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let mut members = Members::new();
+    runtime.block_on(members.start());
+    let (settings, mut bank) = (members.settings("bank"), members.agent("bank"));
+    bank.launch();
+    bank.wait_until_ready();
+    let expired = testca::Authority::new("ca").issue_between("bank", 2020, 2021);
+    let file = sdk::ConnectionFile::read(&settings.connection).expect("a connection file");
+    let tls = settings.tls.expect("TLS files");
+    std::fs::write(file.identity.msp.join("signcerts/0.pem"), &expired.certificate).expect("a file");
+    std::fs::write(tls.certificate, &expired.certificate).expect("a file");
+    std::fs::write(tls.key, &expired.key).expect("a file");
+    runtime.block_on(until("the reload", async || {
+        bank.log().contains("certificate of the partner listener")
+    }));
+    let findings = String::from_utf8(bank.run(&["doctor", "--json"]).stdout).expect("text");
+    for code in ["agent_certificate_expired", "agent_restart_required"] {
+        assert!(findings.contains(code), "{findings}");
+    }
+}
+
+#[test]
+fn agent_outlives_its_only_listed_orderer() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let mut members = Members::with_nodes(3);
+    runtime.block_on(members.start());
+    let path = members.settings("bank").connection;
+    let mut file = sdk::ConnectionFile::read(&path).expect("a connection file");
+    file.orderers.truncate(1);
+    file.write(&path).expect("a file");
+    members.node.kill();
+    let mut bank = members.agent("bank");
+    let operations = Caller::plain(&bank.operations().to_string().parse().expect("an address"));
+    bank.launch();
+    bank.wait_until_ready();
+    runtime.block_on(until("the gate opens", async || {
+        operations.get("/readyz").await.expect("a response").0 == 200
+    }));
+}
