@@ -73,14 +73,16 @@ async fn fetch(connection: ConnectionArgs, number: u64) -> Result<Vec<u8>, Failu
         fail_if_missing: true,
         ..Seek::one(Position::Number(BlockNumber(number)))
     };
-    let fetch = async |node| match nodes.reader(node).await?.one(seek, FETCH_TIMEOUT).await {
+    let fetch = async |node| {
+        match nodes.reader(node).await?.one(seek, FETCH_TIMEOUT).await {
         Err(DeliverError::Refused { status: 404 }) => Err(Failure::new(format!(
             "{} does not have block {number} of channel {}",
             nodes.address(node),
             file.channel
         ))
-        .hint("run ordain channel info to see the channel's height and which blocks have been pruned")),
+        .hint("check the channel name; run ordain channel info to see the channel's height and which blocks have been pruned")),
         block => Ok(block?.bytes().to_vec()),
+    }
     };
     on_any_node(&nodes, fetch).await
 }
@@ -91,11 +93,11 @@ mod tests {
 
     #[test]
     fn plain_payload_is_shown_as_base64() {
-        let entry = crate::signer::signer()
-            .transaction(Bytes::from_static(b"order 7"))
-            .bytes;
-        let block = protos::block::next(BlockNumber(1), &[0; 32], vec![entry]);
-        let json = to_json(protos::SealedBlock::seal(&block).unwrap().bytes(), false).unwrap();
-        assert!(json.contains("b3JkZXIgNw=="), "{json}");
+        for (payload, base64) in [("order 7", "b3JkZXIgNw=="), ("hi", "aGk=")] {
+            let entry = crate::signer::signer().transaction(Bytes::from(payload)).bytes;
+            let block = protos::block::next(BlockNumber(1), &[0; 32], vec![entry]);
+            let json = to_json(protos::SealedBlock::seal(&block).unwrap().bytes(), false).unwrap();
+            assert!(json.contains(base64), "{json}");
+        }
     }
 }

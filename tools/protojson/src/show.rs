@@ -172,13 +172,20 @@ impl Show<'_> {
                 let depth = depth.inside()?;
                 self.bytes(schema::built_in(name)?, bytes.clone(), view.inside(), depth)
             });
-        match shown {
-            Err(_) if self.options.lenient => {
-                self.output.used.set(before);
-                Ok(Json::Text(base64::encode(bytes)))
-            }
-            shown => shown,
+        // A plain payload such as "hi" can be valid protobuf by chance, with fields that the JSON would omit.
+        let is_plain_payload = || {
+            field.full_name() == "common.Payload.data"
+                && view
+                    .held(message, field)
+                    .ok()
+                    .and_then(|name| DynamicMessage::decode(schema::built_in(name).ok()?, bytes.clone()).ok())
+                    .is_some_and(|held| held.unknown_fields().next().is_some())
+        };
+        if self.options.lenient && (shown.is_err() || is_plain_payload()) {
+            self.output.used.set(before);
+            return Ok(Json::Text(base64::encode(bytes)));
         }
+        shown
     }
 
     fn value(self, kind: &Kind, value: &Value, view: View, depth: Depth) -> Result<Json, JsonError> {
