@@ -67,6 +67,7 @@ fn change_members(consensus: &str) {
         follow_as(book, &[1, 1, 2, 4], CREATE, 3);
         book.run("order --channel second");
         book.run("as_member 3; refused 'not a member' config submit $PLAN --yes");
+        admit_to_second_channel(book);
         book.run("ordain channel create third --plan ../third.plan");
 
         follow_as(book, &[1], REMOVE, 1);
@@ -76,6 +77,15 @@ fn change_members(consensus: &str) {
         book.run("refused 'not a copy' config sign ../third.plan");
     });
     book.finish();
+}
+
+/// The connection file has no genesis block of this channel, from which to learn the other members' nodes.
+fn admit_to_second_channel(book: &mut Runbook) {
+    book.run("as_member 1; ordain config add-member ../org3/Org3MSP.json --channel second --output $PLAN");
+    follow_as(book, &[2, 4], SIGN, 0);
+    book.run("ordain config submit $PLAN --yes");
+    book.run("as_member 3; ordain channel join --block ../org1/second.block");
+    book.run("ordain config submit $PLAN --yes; order --channel second");
 }
 
 fn replace_ca(book: &mut Runbook) {

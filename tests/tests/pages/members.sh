@@ -24,7 +24,7 @@ found_channel() {
         sed -n 's/.*"hash": *"\([0-9a-f]*\)".*/\1/p')
     for member in 3 2 1; do
         as_member $member
-        ordain network join "$GENESIS" --hash "$HASH"
+        ordain network join "$GENESIS" "$ROOT"/org?/Org?MSP.json --consensus "$1"
     done
     order
 }

@@ -6,6 +6,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `format` | the file |
+//! | `current` | the current config, from a source that the signer can trust |
 //! | `sequence` | the updates of one channel: their order, and which of them are pending |
 //! | `updates` | reviewing, signing and submitting the updates of all channels |
 //! | `apply` | submitting one step, and waiting for it |
@@ -13,6 +14,7 @@
 //! | `new_channel` | the genesis block of another channel |
 
 mod apply;
+mod current;
 mod format;
 pub(super) mod members;
 pub(super) mod new_channel;
@@ -22,19 +24,18 @@ pub(super) mod updates;
 use std::path::Path;
 
 use configtx::Bundle;
-use configtx::block_verify::verify_content;
 use configtx::identity::SigningIdentity;
-use protos::{ChannelId, SealedBlock};
+use protos::ChannelId;
 
 use super::preflight::Preflight;
 use super::send::SendArgs;
-use super::session::{Login, Session};
+use super::session::Login;
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
 use crate::channel::create::verified_config;
-use crate::connect::sdk_client;
 use crate::deliver::read_block;
 use crate::{Failure, output};
+pub(super) use current::open;
 use new_channel::NewChannel;
 use sequence::Sequence;
 
@@ -66,49 +67,6 @@ impl Source<'_> {
             }
         }
     }
-}
-
-/// Connects to `channel`, which need not be the channel of the connection file, and returns its current config.
-pub(super) async fn open(login: &Login, channel: &ChannelId) -> Result<(Session, Bundle), Failure> {
-    let mut login = login.clone();
-    if login.file.channel != channel.as_str() {
-        login.file.channel = channel.to_string();
-        login.file.genesis = None;
-    }
-    let opened = async {
-        let session = Session::log_in(login).await?;
-        let current = session.config().await?;
-        verify(&session, &current.block).await?;
-        Ok((session, current.bundle))
-    };
-    Box::pin(opened)
-        .await
-        .map_err(|failure| within(&format!("cannot read channel {channel}"), failure))
-}
-
-/// Verifies a config from another organisation's node, which could otherwise hide a change by reporting it as current.
-async fn verify(session: &Session, block: &SealedBlock) -> Result<(), Failure> {
-    let (file, node) = (&session.file, session.address());
-    let mut own = file.orderers.iter().filter(|listed| listed.admin.is_some());
-    if own.any(|listed| crate::connect::is_same_address(&listed.address, &node.to_string())) {
-        return Ok(());
-    }
-    if file.genesis.is_none() {
-        output::warn(&[format!(
-            "the config from {node} is not verified: the connection file has no genesis block of {}",
-            file.channel
-        )]);
-        return Ok(());
-    }
-    verify_content(&block.decode()?)?;
-    let verified = sdk_client(file)?.blocks(block.number().0).await?.next().await?;
-    if verified.is_some_and(|verified| verified.hash() == block.hash()) {
-        return Ok(());
-    }
-    Err(
-        Failure::new(format!("{node} sent a config block that is not in the chain"))
-            .hint("select another node with --orderer"),
-    )
 }
 
 fn within(context: &str, failure: Failure) -> Failure {
