@@ -9,7 +9,7 @@ mod join;
 mod join_checks;
 mod prune;
 mod update;
-mod verified_config;
+pub(crate) mod verified_config;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

@@ -103,7 +103,7 @@ async fn are_untrusted(addresses: &[String], config: &Bundle, file: &ConnectionF
     verdicts.into_iter().filter_map(|(_, verdict)| verdict).max() == Some(false)
 }
 
-fn endpoints(config: &Bundle) -> BTreeSet<String> {
+pub(crate) fn endpoints(config: &Bundle) -> BTreeSet<String> {
     let of_orgs = config
         .orderer()
         .organizations

@@ -113,16 +113,10 @@ impl Session {
     }
 
     pub(super) async fn log_in(login: Login) -> Result<Self, Failure> {
-        let login = login.for_system_channel().await;
-        let targets = crate::connect::targets(&login.file).await?;
-        Self::connect(login, targets).await
-    }
-
-    /// Connects to one of `targets`, which must not be empty.
-    pub(super) async fn connect(login: Login, mut targets: Vec<Target>) -> Result<Self, Failure> {
-        let Login { mut file, origin } = login;
+        let Login { mut file, origin } = login.for_system_channel().await;
         let identity = Arc::new(file.signing_identity()?);
         let signer = EnvelopeSigner::new(identity.clone(), file.channel_id()?);
+        let mut targets = crate::connect::targets(&file).await?;
         let reached = connect_to_read(&targets, &signer).await?;
         targets.rotate_left(reached.index);
         let listed = file

@@ -5,7 +5,6 @@ use configtx::validator::consenters::{entries, quorum};
 use serde_json::{Value, json};
 
 use super::apply::{Outcome, apply};
-use super::current::open_when_joined;
 use super::sequence::{Draft, Sequence, Step};
 use super::{Plan, Signers, Source, Submission, open, within};
 use crate::config::preflight::{Access, Preflight};
@@ -137,7 +136,7 @@ pub(in crate::config) async fn submit(
 ) -> Result<Value, Failure> {
     let (mut pending, mut reports) = (Vec::new(), Vec::new());
     for sequence in sequences {
-        let steps = sequence.pending(open_when_joined(login, &sequence.channel, how.send.wait_max).await?)?;
+        let steps = sequence.pending(open(login, &sequence.channel).await?.1)?;
         reports.extend(check(sequence, &steps, how.preflight, how.show).await?);
         pending.extend(steps.into_iter().map(|step| (sequence, step)));
     }
