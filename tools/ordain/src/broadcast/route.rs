@@ -12,10 +12,12 @@ use protos::status::Condition;
 use protos::wire::common::HeaderType;
 
 use crate::Failure;
-use crate::connect::{Wait, connect_to_write, lenient_client, targets};
+use crate::connect::{NOTICE_DELAY, Wait, connect_to_write, lenient_client, targets};
 
 /// How long to wait for maintenance mode to end without `--timeout`. A migration takes a few seconds.
 const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Opening a stream takes several requests, and must outlast a silent node even with a short `--timeout`.
+const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// An open stream.
@@ -99,9 +101,16 @@ impl Route {
     async fn open_group(&mut self) -> Result<Option<(BroadcastSender, BroadcastAnswers)>, Failure> {
         let client = lenient_client(&self.file)?;
         let opening = client.bft_broadcast(self.options);
-        let group = Wait::default()
-            .until("the channel's consensus type", opening)
-            .await??;
+        // The client retries without limit, which would hide a cause such as an expired certificate.
+        let reachable = Box::pin(async {
+            tokio::time::sleep(NOTICE_DELAY).await;
+            connect_to_write(&self.targets, &self.signer).await
+        });
+        let mut wait = Wait::at_most(self.timeout.map(|timeout| timeout.max(OPEN_TIMEOUT_MIN)));
+        let group = tokio::select! {
+            opened = wait.until("the channel's consensus type", opening) => opened??,
+            Err(failure) = reachable => return Err(failure),
+        };
         self.is_crash_tolerant = group.is_none();
         Ok(group)
     }
