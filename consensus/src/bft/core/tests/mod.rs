@@ -7,6 +7,7 @@ mod evidence;
 mod forging;
 mod forwarding;
 mod late_copies;
+mod left_alone;
 mod locks;
 mod ordering;
 mod others;

@@ -1,0 +1,105 @@
+//! A member that leaves a view in which the others continue (`docs/spec/bft.md` §3.8).
+
+use super::forging::view_change;
+use super::world::*;
+
+fn restart(world: &mut World, id: u64) {
+    world.step(id, Event::Halt);
+    world.step(id, Event::AllSubmitted);
+    world.run();
+    while world.node(id).ended.is_none() {
+        world.ticks(1);
+    }
+    world.crash(id);
+    world.start(id);
+}
+
+/// The view in which each of four members votes.
+fn voting_views(world: &World) -> [Option<u64>; 4] {
+    let views = [1, 2, 3, 4].map(|id| world.core(id).view());
+    views.map(|status| (!status.is_stopped).then_some(status.view))
+}
+
+#[test]
+fn restarted_leader_completes_its_handover() {
+    let mut world = World::running(1..=4);
+    // Only member 4 receives enough requests to leave the view, and both requesters restart.
+    world.cut_off(3);
+    world.cut.extend([(4, 1), (4, 2)]);
+    restart(&mut world, 1);
+    restart(&mut world, 2);
+    world.cut.clear();
+    world.cut_off(4);
+    world.submit(1, request("a"));
+    world.ticks(60 * SECOND);
+    assert_eq!(voting_views(&world), [Some(0), Some(0), Some(0), None]);
+
+    world.cut.clear();
+    world.ticks(3 * SECOND);
+    assert_eq!(voting_views(&world), [Some(1); 4]);
+}
+
+#[test]
+fn all_members_vote_after_a_rolling_restart_with_any_links_down() {
+    let pairs = (1..=4).flat_map(|from| (1..=4).map(move |to| (from, to)));
+    let links: Vec<(u64, u64)> = pairs.filter(|(from, to)| from != to).collect();
+    for mask in 0..1_u32 << links.len() {
+        let mut world = World::running(1..=4);
+        let down = links.iter().enumerate().filter(|(bit, _)| (mask >> bit) & 1 == 1);
+        world.cut = down.map(|(_, link)| *link).collect();
+        for id in 1..=4 {
+            restart(&mut world, id);
+        }
+        let down = std::mem::take(&mut world.cut);
+        let has_converged = (0..60).any(|_| {
+            world.ticks(SECOND);
+            voting_views(&world) == [Some(world.core(1).view().view); 4]
+        });
+        assert!(has_converged, "{:?} after {down:?}", voting_views(&world));
+    }
+}
+
+#[test]
+fn lone_requester_replaces_only_a_restarted_leader() {
+    for (restarted, view) in [(2..=4, 0), (1..=4, 1)] {
+        let mut world = World::running(1..=4);
+        for id in restarted {
+            world.crash(id);
+            world.start(id);
+        }
+        world.ticks(10 * SECOND);
+        assert_eq!(voting_views(&world), [Some(0); 4]);
+        for _ in 0..60 {
+            for to in 1..=3 {
+                world.forge(4, to, view_change(u64::MAX));
+            }
+            world.ticks(SECOND);
+        }
+        assert_eq!(voting_views(&world), [Some(view); 4]);
+    }
+}
+
+#[test]
+fn member_that_left_alone_is_unready_and_returns_when_f_others_fail() {
+    let cases: [(u64, &[u64]); 5] = [(4, &[1]), (4, &[2]), (4, &[3]), (7, &[1, 2]), (7, &[5, 6])];
+    for (last, failed) in cases {
+        let mut world = World::running(1..=last);
+        // The other followers have since withdrawn these requests.
+        for from in 2..last {
+            world.forge(from, last, view_change(1));
+        }
+        world.submit(1, request("a"));
+        world.ticks(120 * SECOND);
+        assert!(world.core(last).view().is_stopped);
+        assert!(world.core(last).status().trouble.is_some());
+
+        for id in failed {
+            world.crash(*id);
+        }
+        let ticket = world.submit(4, request("b"));
+        world.ticks(60 * SECOND);
+        let outcome = world.node(4).outcomes.get(&ticket);
+        assert_eq!(outcome, Some(&Ok(BlockNumber(2))), "{failed:?} of {last}");
+        assert_eq!(world.core(last).status().trouble, None);
+    }
+}
