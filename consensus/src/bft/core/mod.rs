@@ -200,7 +200,9 @@ impl BftCore {
     fn resume(&mut self, has_records: bool, saved: Vec<Request>, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         ctx.push(Action::SetPeers(self.members.peers()));
-        if !has_records {
+        if has_records {
+            self.views.note_restart(&self.members);
+        } else {
             self.log.initialize(state, ctx);
         }
         self.round.prune_decided(state.decided);

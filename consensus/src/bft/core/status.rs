@@ -122,9 +122,16 @@ impl BftCore {
         behind.max(self.ledger.is_writing().into())
     }
 
-    /// Member ids in the order of the current config, and the members known to be active.
+    /// Member ids in the order of the current config, and the members known to be active. A member that has left the
+    /// running view responds, but does not count towards its quorum.
     pub fn members(&self) -> Members {
-        self.members.summary(self.now)
+        let mut members = self.members.summary(self.now);
+        if self.snapshot().is_in_view() {
+            for departed in self.views.departed(self.members.config(), self.now) {
+                members.active.retain(|id| *id != departed);
+            }
+        }
+        members
     }
 
     pub fn load(&self) -> ChainLoad {

@@ -42,6 +42,8 @@ pub(super) struct ViewChanger {
     bad_proposal: Option<Position>,
     /// When the leader of the running view last requested the next view.
     resigned_at: Option<u64>,
+    /// The view that this member led when it restarted. It may have resigned from that view: requests are not logged.
+    led_at_restart: Option<u64>,
 }
 
 /// Reasons to complain about the leader, as detected by other components.
@@ -100,6 +102,11 @@ impl ViewChanger {
         self.bad_proposal = Some(at);
     }
 
+    pub(super) fn note_restart(&mut self, members: &Membership) {
+        let is_leader = members.config().leader(self.current) == members.own();
+        self.led_at_restart = is_leader.then_some(self.current);
+    }
+
     pub(super) fn clear_resignation(&mut self) {
         self.resigned_at = None;
     }
@@ -110,9 +117,23 @@ impl ViewChanger {
 
     /// The views that other members request. A member repeats its request until it withdraws it.
     pub(super) fn recent_requests(&self, config: &BftConfig, now: u64) -> impl Iterator<Item = u64> {
+        self.requests_by_member(config, now).map(|(_, view)| view)
+    }
+
+    fn requests_by_member(&self, config: &BftConfig, now: u64) -> impl Iterator<Item = (ConsenterId, u64)> {
         let max_age = ticks(config.view_change_timeout);
-        let recent = self.requests.values().filter(move |(_, at)| now - at <= max_age);
-        recent.map(|(view, _)| *view)
+        let recent = self
+            .requests
+            .iter()
+            .filter(move |(_, (_, at))| now - at <= max_age);
+        recent.map(|(id, (view, _))| (*id, *view))
+    }
+
+    /// The members that can no longer vote in the current view. A member requests at most the view after its own, so a
+    /// request beyond the next view shows that its sender has left.
+    pub(super) fn departed(&self, config: &BftConfig, now: u64) -> impl Iterator<Item = ConsenterId> {
+        self.requests_by_member(config, now)
+            .filter_map(|(id, view)| (view > self.next()).then_some(id))
     }
 
     fn later_requests(&self, config: &BftConfig, now: u64) -> impl Iterator<Item = u64> {
@@ -134,8 +155,7 @@ impl ViewChanger {
         if has_cause && !self.is_requesting {
             self.request_next_view(members, ctx);
         } else if !has_cause && self.is_requesting && state.is_in_view() && is_only_requester {
-            // No member can have left the view because of this request: a member that leaves returns only in a later
-            // view.
+            // A member that has left the view because of this request would still be requesting a later one.
             self.stop_waiting();
         }
     }
@@ -155,8 +175,11 @@ impl ViewChanger {
             return joins;
         }
         if state.is_leader() {
+            // A member that left during an interrupted handover can vote again only in a later view.
+            let resumes_handover =
+                self.led_at_restart == Some(self.current) && self.departed(config, ctx.now).next().is_some();
             // Stopping the heartbeats is not enough: followers also count the leader's repeated votes as heartbeats.
-            return complaints.has_overdue_request || complaints.is_handing_over;
+            return complaints.has_overdue_request || complaints.is_handing_over || resumes_handover;
         }
         if complaints.is_leader_timed_out && !self.is_requesting {
             let (leader, timeout) = (state.leader, config.heartbeat_timeout);

@@ -92,6 +92,8 @@ fn member_that_left_alone_is_unready_and_returns_when_f_others_fail() {
         world.ticks(120 * SECOND);
         assert!(world.core(last).view().is_stopped);
         assert!(world.core(last).status().trouble.is_some());
+        let voters: Vec<_> = (1..last).map(ConsenterId).collect();
+        assert!((1..last).all(|id| world.core(id).status().active == voters));
 
         for id in failed {
             world.crash(*id);
@@ -101,5 +103,6 @@ fn member_that_left_alone_is_unready_and_returns_when_f_others_fail() {
         let outcome = world.node(4).outcomes.get(&ticket);
         assert_eq!(outcome, Some(&Ok(BlockNumber(2))), "{failed:?} of {last}");
         assert_eq!(world.core(last).status().trouble, None);
+        assert!(world.core(4).status().active.contains(&ConsenterId(last)));
     }
 }
