@@ -76,7 +76,7 @@ restart() {
 
 healthy() { for org; do eventually as "$org" ordain status --once; done; }
 
-# start_load ORG CHANNEL: submits unique messages, and records the acknowledged transaction ids.
+# start_load ORG CHANNEL: submits unique messages, and records the acknowledged transaction ids and any failure.
 start_load() {
     : > "load/$1-$2.ids"
     touch "load/$1-$2.active"
@@ -84,7 +84,8 @@ start_load() {
         round=0
         while [ -e "load/$1-$2.active" ]; do
             round=$((round + 1))
-            seq -f "$1-$round-%g" 5 | as "$1" ordain broadcast --channel "$2" --acknowledge committed --timeout 30s || true
+            seq -f "$1-$round-%g" 5 | as "$1" ordain broadcast --channel "$2" --acknowledge committed --timeout 30s ||
+                touch "load/$1-$2.failed"
             sleep 0.2
         done
     ) >> "load/$1-$2.ids" 2> "load/$1-$2.log" &
@@ -105,14 +106,11 @@ progress() {
     done
 }
 
-is_waiting_for_view() { for org in 1 2 4; do as $org ordain status --once 2>&1 || true; done | grep 'to start view'; }
-
-# Overlapping restarts can leave a BFT node in a later view until the leader restarts (docs/operating/emergencies.md).
-restart_until_views_agree() {
-    for node; do
-        is_waiting_for_view || break
-        restart $node
-        progress
+# Like progress, and checks that no running load has had a failed submission.
+progress_without_failures() {
+    progress
+    for load in load/*.active; do
+        [ ! -e "${load%.*}.failed" ] || { echo "a submission failed" && tail -v -n 20 "${load%.*}.log" && return 1; }
     done
 }
 

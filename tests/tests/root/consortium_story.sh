@@ -15,7 +15,7 @@ for org in 1 2 3; do
 done
 healthy 1 2 3
 for org in 1 2 3; do start_load $org trade; done
-progress
+progress_without_failures
 fails as 2 ls ../org1
 
 # They admit a fourth.
@@ -32,7 +32,7 @@ as 4 ordain config submit admit.plan --yes
 healthy 1 2 3 4
 as 4 ordain channel info --json | grep '"consenter"'
 start_load 4 trade
-progress
+progress_without_failures
 
 # Three of the four create a second channel.
 as 4 ordain channel create second --plan second.plan --without Org3MSP
@@ -40,7 +40,7 @@ circulate second.plan 4 1 2
 for org in 1 2 4; do as $org ordain config submit second.plan --yes; done
 healthy 1 2 4
 start_load 2 second
-progress
+progress_without_failures
 
 # The first organisation replaces its CAs in both channels.
 as 1 cp -r crypto/ordererOrganizations/org1.test/users/User1@org1.test/msp old-user
@@ -54,7 +54,7 @@ for node in 1 2; do
 done
 as 1 ordain config replace-ca --finish --yes
 healthy 1 2 3 4
-progress
+progress_without_failures
 as 1 tar -xf old-user.tar
 echo late | as 1 ordain broadcast --msp old-user --msp-id Org1MSP 2>&1 | grep FORBIDDEN
 as 1 rm -r old-user
@@ -67,7 +67,7 @@ healthy 1 2 4
 stop_load 3 trade
 echo late | fails as 3 ordain broadcast --acknowledge committed --timeout 10s
 stop 3 1
-progress
+progress_without_failures
 
 # Eleven years pass while the nodes run, and all certificates expire.
 echo +11y > clock.new
@@ -79,14 +79,14 @@ for org in 1 2 4; do
 done
 restart 1 2
 progress
+rm -f load/*.failed
 for org in 1 2 4; do
     for channel in trade second; do
         as $org ordain config set-org-msp Org${org}MSP --org-msp crypto/ordererOrganizations/org$org.test/msp --channel $channel --yes
     done
 done
-restart_until_views_agree '4 1' '2 1' '1 2' '1 1'
 healthy 1 2 4
-progress
+progress_without_failures
 
 # Nothing that was acknowledged is lost or repeated on any node.
 for org in 1 2 4; do stop_load $org trade; done
