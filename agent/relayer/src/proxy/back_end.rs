@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_LOCATION, HOST, LOCATION, TRANSFER_ENCODING};
-use http::{HeaderMap, HeaderValue, Request, Response, Uri, request};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, request};
 use hyper::body::Incoming;
 use rustls::pki_types::CertificateDer;
 use services::watch::Ct;
@@ -33,7 +34,7 @@ pub(super) struct BackEnd {
 
 pub(super) enum Body {
     /// A buffered body, which can be resent.
-    Whole(bytes::Bytes),
+    Whole(Bytes),
     /// A streamed body.
     Part(Box<HashedBody>),
 }
@@ -86,37 +87,59 @@ impl BackEnd {
         is_sent: &Ct,
     ) -> Result<Response<Incoming>, CallError> {
         let client_host = head.headers.get(FORWARDED_HOST).cloned();
-        let root_request = match &body {
-            Body::Whole(bytes) if head.uri.path() == "/" && !self.has_slash => {
-                Some((head.clone(), bytes.clone()))
+        let is_ambiguous = head.uri.path() == "/" && !self.has_slash;
+        let mut response = match body {
+            Body::Whole(bytes) if is_ambiguous => self.send_to_root(head, bytes, is_sent).await?.0,
+            body => {
+                let with_slash = !is_ambiguous || self.root_needs_slash().await;
+                self.send(head, body, with_slash, is_sent).await?
             }
-            _ => None,
         };
-        let mut response = self.send(head, body, self.has_slash, is_sent).await?;
-        // The client cannot follow this redirect, because both paths are `/` for it.
-        if let Some((head, bytes)) = root_request
-            && self.asks_for_slash(&head, &response)
-        {
-            response = self.send(head, Body::Whole(bytes), true, is_sent).await?;
-        }
         self.redirect_to_service(response.headers_mut(), client_host.as_ref());
         Ok(response)
     }
 
-    /// Whether the server redirects to its root without having executed the request.
-    fn asks_for_slash(&self, head: &request::Parts, response: &Response<Incoming>) -> bool {
+    /// Sends a request for `/` to the URL as written, and again with a slash if the server has nothing there. The client
+    /// cannot do that, because both paths are `/` for it. Also returns whether the slash was needed.
+    async fn send_to_root(
+        &self,
+        head: request::Parts,
+        bytes: Bytes,
+        is_sent: &Ct,
+    ) -> Result<(Response<Incoming>, bool), CallError> {
+        let send = |with_slash| self.send(head.clone(), Body::Whole(bytes.clone()), with_slash, is_sent);
+        let exact = send(false).await?;
+        if self.redirects_to_root(&head.method, &exact, "/") {
+            drop(exact);
+            return Ok((send(true).await?, true));
+        }
+        if exact.status() == StatusCode::NOT_FOUND {
+            let other = send(true).await?;
+            if other.status() != StatusCode::NOT_FOUND && !self.redirects_to_root(&head.method, &other, "") {
+                return Ok((other, true));
+            }
+        }
+        Ok((exact, false))
+    }
+
+    /// Finds the root with a request that has no effect, because a streamed body can be sent only once.
+    async fn root_needs_slash(&self) -> bool {
+        let (mut head, ()) = Request::new(()).into_parts();
+        head.method = Method::OPTIONS;
+        let is_sent = Ct::new();
+        is_sent.cancel();
+        let probed = self.send_to_root(head, Bytes::new(), &is_sent).await;
+        probed.is_ok_and(|(_, with_slash)| with_slash)
+    }
+
+    /// Whether the server redirects to the URL followed by `suffix`, without having executed the request. Only the last
+    /// segment is compared, because the location may be relative or name a reverse proxy.
+    fn redirects_to_root(&self, method: &Method, response: &Response<Incoming>, suffix: &str) -> bool {
         let status = response.status().as_u16();
-        let client_host = head
-            .headers
-            .get(FORWARDED_HOST)
-            .and_then(|host| host.to_str().ok());
-        let location = response
-            .headers()
-            .get(LOCATION)
-            .and_then(|value| value.to_str().ok());
-        let path = location.and_then(|location| self.base.path_within(location, client_host));
-        (matches!(status, 301 | 307 | 308) || (status == 302 && head.method.is_safe()))
-            && path.is_some_and(|path| path.split('?').next() == Some("/"))
+        let location = response.headers().get(LOCATION);
+        let path = location.and_then(|value| value.to_str().ok()?.split('?').next()?.strip_suffix(suffix));
+        (matches!(status, 301 | 307 | 308) || (status == 302 && method.is_safe()))
+            && path.is_some_and(|path| self.base.ends_like(path))
     }
 
     fn redirect_to_service(&self, headers: &mut HeaderMap, client_host: Option<&HeaderValue>) {
@@ -181,20 +204,27 @@ mod tests {
 
     use super::*;
 
-    /// Responds with the request line in a header, and redirects `/docs` as file servers do.
+    /// Responds with the request line in a header.
     async fn serve(listener: TcpListener) {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut lines = BufReader::new(&mut stream).lines();
             let line = lines.next_line().await.unwrap().unwrap();
             while !lines.next_line().await.unwrap().unwrap().is_empty() {}
-            let status = if line.contains("/docs?") { 301 } else { 200 };
-            let response = format!("HTTP/1.0 {status} X\r\nlocation: /docs/?a\r\nline: {line}\r\n\r\n");
+            let (status, location) = match line.split([' ', '?']).nth(1).unwrap() {
+                "/docs" => (301, "/docs/?a"),
+                "/relative" => (301, "relative/"),
+                "/paged" => (307, "/paged?page=1"),
+                "/empty/" => (307, "/empty"),
+                "/strict" | "/empty" | "/none" | "/none/" => (404, ""),
+                _ => (200, ""),
+            };
+            let response = format!("HTTP/1.0 {status} X\r\nlocation: {location}\r\nline: {line}\r\n\r\n");
             stream.write_all(response.as_bytes()).await.unwrap();
         }
     }
 
     #[tokio::test]
-    async fn root_is_the_exact_url_unless_the_server_redirects() {
+    async fn root_is_the_exact_url_unless_the_server_needs_a_slash() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(serve(listener));
@@ -202,14 +232,21 @@ mod tests {
             ("/rpc", "/rpc"),
             ("/rpc/", "/rpc/"),
             ("/docs", "/docs/"),
+            ("/relative", "/relative/"),
+            ("/strict", "/strict/"),
+            ("/paged", "/paged"),
+            ("/empty", "/empty"),
+            ("/none", "/none"),
             ("", "/"),
         ] {
             let back_end =
                 BackEnd::new(&BackEndSettings::new(&format!("http://{address}{path}")), &[]).unwrap();
             let (head, ()) = Request::get("/?a").body(()).unwrap().into_parts();
-            let body = Body::Whole(bytes::Bytes::new());
+            let body = Body::Whole(Bytes::new());
             let response = back_end.forward(head, body, &Ct::new()).await.unwrap();
             assert_eq!(response.headers()["line"], format!("GET {served}?a HTTP/1.1"));
+            let streams_with_slash = back_end.has_slash || back_end.root_needs_slash().await;
+            assert_eq!(streams_with_slash, served.ends_with('/'), "{path}");
         }
     }
 }

@@ -212,6 +212,11 @@ impl Base {
         parts.all(|part| part.split(';').next() != Some(".."))
     }
 
+    /// Whether `path` has the same last segment as this URL.
+    pub(crate) fn ends_like(&self, path: &str) -> bool {
+        path.rsplit('/').next() == self.path.rsplit('/').next()
+    }
+
     /// Appends the path and query of `asked` to this URL.
     pub(crate) fn join(&self, asked: &Uri) -> Option<Uri> {
         self.join_with(asked, true)
