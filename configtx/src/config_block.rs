@@ -4,10 +4,11 @@ use prost::Message;
 use protos::block;
 use protos::envelope::{OpenError, Opened};
 use protos::id::{ChannelId, ChannelIdError};
+use protos::limits::LimitError;
 use protos::wire::common::{Block, Config, ConfigEnvelope, Envelope};
 
 use crate::decode::without_mistyped;
-use crate::limits;
+use crate::limits::{self, TreeSize};
 use crate::unknown_field::{self, UnknownField};
 
 /// The content of a config block.
@@ -45,13 +46,27 @@ pub enum ConfigBlockError {
 impl ConfigBlock {
     /// Opens a config block, without checking the config.
     pub fn read(block: &Block) -> Result<Self, ConfigBlockError> {
+        Self::read_within(block, |_| Ok(()))
+    }
+
+    /// Like [`read`](Self::read), with the stricter limits of [`limits::check_config`]. Only for tools.
+    pub fn read_from_file(block: &Block) -> Result<Self, ConfigBlockError> {
+        Self::read_within(block, TreeSize::check_file)
+    }
+
+    fn read_within(
+        block: &Block,
+        check: fn(&TreeSize) -> Result<(), LimitError>,
+    ) -> Result<Self, ConfigBlockError> {
         let entry = match block.data.as_ref().map(|data| data.data.as_slice()) {
             Some([only]) if block::is_config_block(block) => only,
             _ => return Err(ConfigBlockError::NotConfig),
         };
         let opened = Opened::open(entry.clone())?;
         let data = without_mistyped::<ConfigEnvelope>(opened.data.clone());
-        limits::check_config_envelope(&data).map_err(prost::DecodeError::from)?;
+        limits::check_config_envelope(&data)
+            .and_then(|size| check(&size))
+            .map_err(prost::DecodeError::from)?;
         let envelope = ConfigEnvelope::decode(data)?;
         Ok(Self {
             unknown_field: unknown_field::in_config(&opened.data),

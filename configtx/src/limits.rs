@@ -22,9 +22,10 @@ pub const GROUPS_FLOOR: usize = 50_000;
 /// The config size in bytes required for each group beyond `GROUPS_FLOOR`. An organisation's certificate alone is
 /// larger.
 const GROUP_BYTES_MIN: usize = 256;
-/// A decoded group takes up to 4 KiB, and a value or policy about 300 bytes, however few bytes encode them.
-const GROUPS_MAX: usize = 100_000;
-const LEAVES_MAX: usize = 1_000_000;
+/// Caps for files that the tools edit and compare. A decoded group takes up to 4 KiB, and a value or policy about 300
+/// bytes, however few bytes encode them. Nodes must not apply these caps: every version must accept the same blocks.
+const FILE_GROUPS_MAX: usize = 100_000;
+const FILE_LEAVES_MAX: usize = 1_000_000;
 
 /// Fields of a `common.ConfigUpdateEnvelope`.
 pub(crate) const UPDATE: u32 = 1;
@@ -50,39 +51,44 @@ pub fn check_update(update: &[u8]) -> Result<(), LimitError> {
     LimitError::check(mistyped, 0, "map entries with an invalid wire type")?;
     check_elements(update, usize::MAX, UPDATE_ELEMENTS_MAX)?;
     let sets = contents(update, READ_SET).chain(contents(update, WRITE_SET));
-    check_trees(sets, update.len())
+    check_trees(sets, update.len()).map(drop)
 }
 
-/// Checks a serialized `common.Config`. The limits grow with its size, so that valid configs pass.
+/// Checks a serialized `common.Config` from a file.
 pub fn check_config(config: &[u8]) -> Result<(), LimitError> {
-    check_trees(contents(config, CHANNEL_GROUP), config.len())
+    check_trees(contents(config, CHANNEL_GROUP), config.len())?.check_file()
 }
 
 /// Checks the config in a serialized `common.ConfigEnvelope`.
-pub(crate) fn check_config_envelope(envelope: &[u8]) -> Result<(), LimitError> {
+pub(crate) fn check_config_envelope(envelope: &[u8]) -> Result<TreeSize, LimitError> {
     let roots = contents(envelope, CONFIG).flat_map(|config| contents(config, CHANNEL_GROUP));
     check_trees(roots, envelope.len())
 }
 
-fn check_trees<'a>(mut roots: impl Iterator<Item = &'a [u8]>, bytes: usize) -> Result<(), LimitError> {
+/// The limits grow with `bytes`, so that valid configs pass.
+fn check_trees<'a>(mut roots: impl Iterator<Item = &'a [u8]>, bytes: usize) -> Result<TreeSize, LimitError> {
     let mut size = TreeSize::default();
     roots.try_for_each(|root| size.add(root, 0))?;
-    let groups_max = (bytes / GROUP_BYTES_MIN).clamp(GROUPS_FLOOR, GROUPS_MAX);
-    LimitError::check(size.groups, groups_max, "groups")?;
-    LimitError::check(
-        size.leaves,
-        list_limit(bytes).min(LEAVES_MAX),
-        "values and policies",
-    )
+    size.check(GROUPS_FLOOR.max(bytes / GROUP_BYTES_MIN), list_limit(bytes))?;
+    Ok(size)
 }
 
 #[derive(Default)]
-struct TreeSize {
+pub(crate) struct TreeSize {
     groups: usize,
     leaves: usize,
 }
 
 impl TreeSize {
+    pub(crate) fn check_file(&self) -> Result<(), LimitError> {
+        self.check(FILE_GROUPS_MAX, FILE_LEAVES_MAX)
+    }
+
+    fn check(&self, groups_max: usize, leaves_max: usize) -> Result<(), LimitError> {
+        LimitError::check(self.groups, groups_max, "groups")?;
+        LimitError::check(self.leaves, leaves_max, "values and policies")
+    }
+
     fn add(&mut self, group: &[u8], level: usize) -> Result<(), LimitError> {
         for field in group_fields(group).flatten() {
             self.leaves += usize::from(matches!(field.number, VALUES | POLICIES));
@@ -115,11 +121,12 @@ mod tests {
     }
 
     #[test]
-    fn limits_stop_growing_with_the_config_size() {
-        for (empty_entry, limit) in [([0x12_u8, 0], GROUPS_MAX), ([0x1a, 0], LEAVES_MAX)] {
-            let check = |count| check_trees([&empty_entry.repeat(count)[..]].into_iter(), usize::MAX);
-            assert_eq!(check(limit), Ok(()));
-            assert_eq!(check(limit + 1).unwrap_err().limit, limit);
+    fn caps_apply_to_files_but_not_to_committed_configs() {
+        for (empty_entry, limit) in [([0x12_u8, 0], FILE_GROUPS_MAX), ([0x1a, 0], FILE_LEAVES_MAX)] {
+            let committed =
+                |count| check_trees([&empty_entry.repeat(count)[..]].into_iter(), usize::MAX).unwrap();
+            assert_eq!(committed(limit).check_file(), Ok(()));
+            assert_eq!(committed(limit + 1).check_file().unwrap_err().limit, limit);
         }
     }
 

@@ -51,7 +51,7 @@ pub(super) fn parse_config(path: &Path, bytes: Bytes) -> Result<ConfigFile, Fail
         return decode(&bytes[..]).map_err(|error| files::explained(failed("config", &error), &bytes));
     }
     let block = protos::limits::decode::<Block>(bytes).map_err(|error| failed("block", &error))?;
-    let read = ConfigBlock::read(&block).map_err(|error| failed("config block", &error))?;
+    let read = ConfigBlock::read_from_file(&block).map_err(|error| failed("config block", &error))?;
     Ok(ConfigFile {
         config: read.config,
         channel: Some(read.channel_id),
