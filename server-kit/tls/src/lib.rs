@@ -145,9 +145,16 @@ impl ClientTls {
 
     /// Trusts these DER certificates in addition to the original CAs, and instead of those from an earlier call.
     #[must_use]
-    pub fn also_trusting<'a>(mut self, cas: impl IntoIterator<Item = &'a Bytes>) -> Self {
-        let mut trusted = self.cas.to_vec();
-        trusted.extend(cas.into_iter().map(|der| CertificateDer::from(der.to_vec())));
+    pub fn also_trusting<'a>(self, cas: impl IntoIterator<Item = &'a Bytes>) -> Self {
+        let mut trusted: Vec<_> = self.cas.iter().map(|der| Bytes::copy_from_slice(der)).collect();
+        trusted.extend(cas.into_iter().cloned());
+        self.only_trusting(&trusted)
+    }
+
+    /// Trusts these DER certificates instead of the original CAs.
+    #[must_use]
+    pub fn only_trusting(mut self, cas: &[Bytes]) -> Self {
+        let trusted: Vec<_> = cas.iter().map(|der| CertificateDer::from(der.to_vec())).collect();
         let verifier = Arc::new(Authorities::new(&trusted));
         Arc::make_mut(&mut self.config)
             .dangerous()

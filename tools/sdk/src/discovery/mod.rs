@@ -95,7 +95,9 @@ impl Channel {
                 next = next.replaced().await;
             }
         };
-        self.discovery.read_certificates() != self.certificate_files
+        let on_disk = self.discovery.read_certificates();
+        // A program may delete the files after loading them.
+        on_disk.iter().any(|file| !self.certificate_files.contains(file))
             && timeout(self.options.connect, renewed).await.is_ok()
     }
 

@@ -63,7 +63,8 @@ struct Task {
 impl Task {
     async fn run(mut self, ready: watch::Sender<bool>) -> Option<()> {
         if let Some(genesis) = &self.config {
-            self.selection.observe(&Endpoints::from_config(genesis));
+            let config = Endpoints::from_config(genesis, &self.selection.listed);
+            self.selection.observe(&config);
         }
         let is_current = self.learn(FIRST_PROBE_TIMEOUT).await?;
         if !is_current {
@@ -99,10 +100,13 @@ impl Task {
         let fetched = channel.refresh_config().await;
         let is_current = fetched.is_some();
         self.config_block = channel.known_config_block();
-        if let Some(fetched) = fetched.filter(|fetched| fetched.sequence() > known.sequence()) {
+        self.selection.is_confirmed |= is_current;
+        // One member can sign Raft configs up to any sequence, to hide a migration.
+        let rank = |config: &Bundle| (config.orderer().has_signature_quorum(), config.sequence());
+        if let Some(fetched) = fetched.filter(|fetched| rank(fetched) > rank(known)) {
             *known = fetched;
         }
-        let config = Endpoints::from_config(known);
+        let config = Endpoints::from_config(known, &self.selection.listed);
         if !channel.discovery.is_pinned.load(Ordering::Relaxed) {
             let time_limit = if is_current {
                 probe_timeout
@@ -131,11 +135,11 @@ impl Task {
 
     /// Omits the CAs for a plaintext client, so that they cause no successor.
     fn endpoint(&self, config: &Endpoints, address: &Address) -> Endpoint {
-        let mut endpoint = config.at(address);
-        if self.listed[0].tls.is_none() {
-            endpoint.cas.clear();
+        if self.listed[0].tls.is_some() {
+            config.at(address)
+        } else {
+            Endpoints::default().at(address)
         }
-        endpoint
     }
 
     async fn select(&mut self, config: &Endpoints, signer: &EnvelopeSigner, time_limit: Duration) {
@@ -204,16 +208,16 @@ impl Task {
 }
 
 fn target(listed: &[Target], endpoint: &Endpoint) -> Target {
-    let tls = match listed.iter().find(|target| target.address == endpoint.address) {
-        Some(target) => target.tls.clone(),
-        None => listed[0]
-            .tls
-            .clone()
-            .map(crate::tls::ClientTls::without_server_name),
-    };
+    let entry = listed.iter().find(|target| target.address == endpoint.address);
+    let tls = entry.unwrap_or(&listed[0]).tls.clone().map(|tls| match entry {
+        Some(_) => tls.also_trusting(&endpoint.cas),
+        // The file's CAs may belong to another member.
+        None if endpoint.is_bft_member => tls.without_server_name().only_trusting(&endpoint.cas),
+        None => tls.without_server_name().also_trusting(&endpoint.cas),
+    });
     Target {
         address: endpoint.address.clone(),
-        tls: tls.map(|tls| tls.also_trusting(&endpoint.cas)),
+        tls,
     }
 }
 
