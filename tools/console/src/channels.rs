@@ -81,11 +81,7 @@ impl Channels {
 
     /// Fails unless a node delivers the channel, so that a mistyped name does not evict an open one.
     async fn open(&self, channel: &ChannelId) -> Result<App, Refusal> {
-        let connection = ConnectionFile {
-            channel: channel.to_string(),
-            genesis: None,
-            ..self.connection.clone()
-        };
+        let connection = self.connection.for_channel(channel.as_str());
         let failed = |cause: &dyn std::error::Error| {
             let next =
                 "check the channel name, and that the console's identity has read access to the channel";

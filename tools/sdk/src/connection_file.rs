@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use configtx::identity::{Certificate, SigningIdentity};
-use protos::ChannelId;
+use protos::{BlockNumber, ChannelId, SealedBlock};
 use serde::{Deserialize, Serialize};
 
 use crate::connection::{AddressError, Target};
@@ -232,6 +232,24 @@ impl ConnectionFile {
             .chain(tls_paths)
     }
 
+    /// Returns these settings for any channel of the same orderers. Another channel's genesis block is `CHANNEL.block`
+    /// in the directory of [`genesis`](Self::genesis), if that file has block 0 of the channel.
+    #[must_use]
+    pub fn for_channel(&self, channel: &str) -> Self {
+        if channel == self.channel {
+            return self.clone();
+        }
+        let saved = self
+            .genesis
+            .as_ref()
+            .map(|path| path.with_file_name(format!("{channel}.block")));
+        Self {
+            channel: channel.to_owned(),
+            genesis: saved.filter(|path| channel_of_genesis(path).is_some_and(|name| name == channel)),
+            ..self.clone()
+        }
+    }
+
     /// Returns the validated channel name.
     pub fn channel_id(&self) -> Result<ChannelId, ConnectionFileError> {
         ChannelId::parse(&self.channel).map_err(|source| ConnectionFileError::Channel {
@@ -296,6 +314,11 @@ impl ConnectionFile {
         }
         Ok(clients)
     }
+}
+
+fn channel_of_genesis(path: &Path) -> Option<String> {
+    let block = SealedBlock::from_bytes(fs::read(path).ok()?.into()).ok()?;
+    crate::history::channel_of(&block).filter(|_| block.number() == BlockNumber::GENESIS)
 }
 
 fn load_tls(files: Option<&TlsFiles>) -> Result<Option<ClientTls>, ConnectionFileError> {

@@ -30,7 +30,7 @@ pub(super) async fn join_block(
     let channel = old.channel_id().to_string();
     let genesis = match given.number().0 {
         0 => path.to_owned(),
-        _ => file.genesis.clone().filter(|_| file.channel == channel)?,
+        _ => file.for_channel(&channel).genesis?,
     };
     let file = ConnectionFile {
         channel,

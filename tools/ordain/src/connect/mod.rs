@@ -217,13 +217,8 @@ impl NodeArgs {
         });
         let orderers = given.or(file.as_ref().map(|file| file.orderers.clone()));
         let channel = channel.ok_or_else(|| missing("--channel"))?;
-        // The file's genesis block belongs to the file's channel.
-        let same_channel = |file: &&ConnectionFile| file.channel == channel;
         Ok(ConnectionFile {
-            genesis: file
-                .as_ref()
-                .filter(same_channel)
-                .and_then(|file| file.genesis.clone()),
+            genesis: file.as_ref().and_then(|file| file.for_channel(&channel).genesis),
             channel,
             identity,
             identities,
