@@ -73,16 +73,17 @@ async fn fetch(connection: ConnectionArgs, number: u64) -> Result<Vec<u8>, Failu
         fail_if_missing: true,
         ..Seek::one(Position::Number(BlockNumber(number)))
     };
-    let fetch = async |node| {
-        match nodes.reader(node).await?.one(seek, FETCH_TIMEOUT).await {
+    let fetch = async |node| match nodes.reader(node).await?.one(seek, FETCH_TIMEOUT).await {
         Err(DeliverError::Refused { status: 404 }) => Err(Failure::new(format!(
             "{} does not have block {number} of channel {}",
             nodes.address(node),
             file.channel
         ))
-        .hint("check the channel name; run ordain channel info to see the channel's height and which blocks have been pruned")),
+        .hint(
+            "check the channel name; run ordain channel info to see the channel's height and which \
+             blocks have been pruned",
+        )),
         block => Ok(block?.bytes().to_vec()),
-    }
     };
     on_any_node(&nodes, fetch).await
 }

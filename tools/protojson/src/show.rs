@@ -172,14 +172,13 @@ impl Show<'_> {
                 let depth = depth.inside()?;
                 self.bytes(schema::built_in(name)?, bytes.clone(), view.inside(), depth)
             });
-        // A plain payload such as "hi" can be valid protobuf by chance, with fields that the JSON would omit.
         let is_plain_payload = || {
             field.full_name() == "common.Payload.data"
                 && view
                     .held(message, field)
                     .ok()
                     .and_then(|name| DynamicMessage::decode(schema::built_in(name).ok()?, bytes.clone()).ok())
-                    .is_some_and(|held| held.unknown_fields().next().is_some())
+                    .is_some_and(|held| is_protobuf_by_chance(&held))
         };
         if self.options.lenient && (shown.is_err() || is_plain_payload()) {
             self.output.used.set(before);
@@ -218,4 +217,13 @@ fn timestamp(message: &DynamicMessage) -> Result<Json, JsonError> {
     let Timestamp { seconds, nanos } = time;
     let text = time.format().ok_or(Reason::Time { seconds, nanos })?;
     Ok(Json::Text(text))
+}
+
+/// Recognises a plain payload such as "hi", which decodes to fields that the JSON would omit. A real transaction has
+/// nested messages, and its sender must not be able to hide them by adding an unknown field.
+fn is_protobuf_by_chance(message: &DynamicMessage) -> bool {
+    message.unknown_fields().next().is_some()
+        && message
+            .fields()
+            .all(|(field, _)| !matches!(field.kind(), Kind::Message(_)))
 }

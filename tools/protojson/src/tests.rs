@@ -169,6 +169,18 @@ fn unexpected_content_round_trips_as_base64_when_lenient() {
 }
 
 #[test]
+fn unknown_field_does_not_hide_a_transaction() {
+    // One action, followed by field 13.
+    let text = r#"{"payload":{"header":{"channel_header":{"type":3}},"data":"CgBoaQ=="}}"#;
+    let bytes = encode("common.Envelope", text, LENIENT).unwrap();
+    assert!(
+        decode("common.Envelope", &bytes, LENIENT)
+            .unwrap()
+            .contains("actions")
+    );
+}
+
+#[test]
 fn unknown_config_parts_round_trip_when_lenient() {
     let text = r#"{"channel_group":{
         "values":{"Orderers":{"value":"CgA="}},
