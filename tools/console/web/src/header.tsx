@@ -84,12 +84,19 @@ function Find({ oldest }: { oldest: number }) {
     addEventListener('keydown', focus);
     return () => removeEventListener('keydown', focus);
   }, []);
+  // Text such as "cafe" or an order number looks like an ID.
+  const isNotFound = problem?.status === 404;
   const find = async (event: SubmitEvent) => {
     event.preventDefault();
     // Block numbers are displayed with commas, so pasted ones may contain them.
     const typed = input.current?.value.trim() ?? '';
     const text = typed.replace(/[\s,]/g, '');
     if (!text) return;
+    const searchMessages = () => {
+      setProblem(undefined);
+      route(viewUrl(`/search?${new URLSearchParams({ text: typed, from: String(oldest) })}`));
+    };
+    if (isNotFound) return searchMessages();
     try {
       const { block, envelope } = await request<{ block: number; envelope: number | null }>(
         apiUrl(`/find?${new URLSearchParams({ text })}`),
@@ -99,8 +106,7 @@ function Find({ oldest }: { oldest: number }) {
       route(viewUrl(`/blocks/${block}${envelope === null ? '' : `/envelopes/${envelope}`}`));
     } catch (problem) {
       // Status 400: the text is neither a number nor an ID.
-      if ((problem as Problem).status === 400)
-        route(viewUrl(`/search?${new URLSearchParams({ text: typed, from: String(oldest) })}`));
+      if ((problem as Problem).status === 400) searchMessages();
       else setProblem(problem as Problem);
     }
   };
@@ -116,7 +122,9 @@ function Find({ oldest }: { oldest: number }) {
           onBlur={() => setProblem(undefined)}
         />
       </form>
-      {problem && <Alert problem={problem} />}
+      {problem && (
+        <Alert problem={problem}>{isNotFound && <p>Press Enter again to search the messages for this text.</p>}</Alert>
+      )}
     </search>
   );
 }

@@ -9,11 +9,12 @@ const EXPIRY_WARNING_DAYS = 30;
 /** Characters that a browser would hide, or that would reorder the text around them. */
 const INVISIBLE = /((?![\n\t])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Noncharacter_Code_Point}])/u;
 
-export function Alert({ problem }: { problem: Problem }) {
+export function Alert({ problem, children }: { problem: Problem; children?: ComponentChildren }) {
   return (
     <div class="alert" role="alert">
       <strong>{problem.message}</strong>
       {problem.next && <p>{problem.next}</p>}
+      {children}
     </div>
   );
 }

@@ -156,6 +156,8 @@ test('lookup works by number, hash and ID, and explains a miss', () =>
     await page.getByRole('searchbox').fill('nothing');
     await page.keyboard.press('Enter');
     await page.getByRole('alert').getByText('The newest 3,000 blocks are indexed.').waitFor();
+    await page.keyboard.press('Enter');
+    await page.waitForURL(/search\?text=nothing/);
   }));
 
 test('filters have their own URL and can be typed while blocks arrive', () =>
