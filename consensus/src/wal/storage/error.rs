@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
+use super::files::revert_rotation;
 use crate::lifecycle::panic_text;
 use crate::wal::LogError;
 
@@ -21,14 +22,24 @@ enum EnginePanic {
     Other(String),
 }
 
-/// Calls the engine and catches panics. The engine panics if a sync fails, and must not be used afterwards.
+/// Calls the engine and catches panics. The engine panics if a sync fails.
 pub(super) fn guarded<T>(
     folder: &Path,
     call: impl FnOnce() -> raft_engine::Result<T>,
 ) -> Result<T, LogError> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(result) => result.map_err(|error| engine_error(folder, error)),
-        Err(panic) => Err(LogError::failed(folder, parse_panic(panic_text(&*panic)))),
+        Err(panic) => Err(recover_from_panic(folder, panic_text(&*panic))),
+    }
+}
+
+/// Returns a shortage if the engine only lacked a descriptor to sync its directory. It has changed nothing in memory at
+/// that point, and its locks are not poisoned. After any other panic, the engine must not be used.
+pub(super) fn recover_from_panic(folder: &Path, text: &str) -> LogError {
+    let mut shortages = [ENFILE, EMFILE].into_iter().map(io::Error::from_raw_os_error);
+    match shortages.find(|error| text.ends_with(&format!("{error:?}"))) {
+        Some(error) if revert_rotation().is_ok() => io_error(folder, error),
+        _ => LogError::failed(folder, parse_panic(text)),
     }
 }
 
@@ -81,6 +92,6 @@ fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
-fn is_out_of_descriptors(error: &io::Error) -> bool {
+pub(super) fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }

@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `batch` | combines [`LogWrite`]s into one engine batch |
 //! | `error` | classifies failures of the engine and the file system |
-//! | `files` | detects a shortage of file descriptors |
+//! | `files` | handles a shortage of file descriptors |
 //! | `lost` | handles unreadable logs |
 //! | `marker` | detects whether the folder is the original or a copy |
 //! | `rewrite` | recovery after a failed sync |
@@ -54,10 +54,11 @@ use raft::eraftpb::Entry;
 use raft_engine::{Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 
 use self::batch::{Batch, Changes, Channel};
-use self::error::{engine_error, guarded, io_error};
+use self::error::{engine_error, guarded, io_error, recover_from_panic};
 use self::files::{CheckedFiles, Engine};
 use self::read::{read_channel, read_records, read_table};
 use self::snap_dir::{SnapDir, remove_folder};
+use crate::lifecycle::panic_text;
 use crate::wal::retire;
 use crate::wal::{Checkpoint, LogError, LogState, LogWrite, RetiredLogOrigin, Wal};
 
@@ -464,9 +465,10 @@ impl Maintenance {
         let Err(panicked) = catch_unwind(AssertUnwindSafe(|| self.engine.purge_expired_files())) else {
             return; // failed purges are retried at the next interval
         };
-        drop(panicked);
-        let error = LogError::failed(&self.folder, "the engine panicked while purging old files");
-        lock(&self.state).broken.get_or_insert(error);
+        let error = recover_from_panic(&self.folder, panic_text(&*panicked));
+        if !error.is_shortage() {
+            lock(&self.state).broken.get_or_insert(error);
+        }
     }
 
     /// Requests a restart once the disk accepts writes. An earlier restart would fail again.

@@ -632,29 +632,69 @@ fn failed_engine_requests_restart_once_disk_recovers() {
     assert_eq!(world.indexes("ch1"), (1..=41).collect::<Vec<_>>());
 }
 
-/// Runs in a child process, because all threads share the descriptors.
-#[test]
-fn write_without_descriptors_can_be_retried() {
+/// Runs the current test in a child process, because all threads share the descriptors. Returns false in the child.
+fn passes_in_child_with_few_descriptors(test: &str) -> bool {
     const CHILD: &str = "ORDAIN_FEW_DESCRIPTORS";
-    if std::env::var_os(CHILD).is_none() {
-        let output = std::process::Command::new("sh")
-            .args([
-                "-c",
-                "ulimit -n 64 && exec \"$0\" write_without_descriptors_can_be_retried",
-            ])
-            .arg(std::env::current_exe().unwrap())
-            .env(CHILD, "1")
-            .output()
-            .unwrap();
-        assert!(
-            String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"),
-            "{output:?}"
-        );
+    if std::env::var_os(CHILD).is_some() {
+        return false;
+    }
+    let output = std::process::Command::new("sh")
+        .args(["-c", "ulimit -n 64 && exec \"$0\" \"$1\""])
+        .arg(std::env::current_exe().unwrap())
+        .arg(test)
+        .env(CHILD, "1")
+        .output()
+        .unwrap();
+    assert!(
+        String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"),
+        "{output:?}"
+    );
+    true
+}
+
+fn take_all_descriptors() -> Vec<std::fs::File> {
+    std::iter::from_fn(|| std::fs::File::open("/dev/null").ok()).collect()
+}
+
+#[test]
+fn descriptor_shortage_during_rotation_loses_nothing() {
+    if passes_in_child_with_few_descriptors("descriptor_shortage_during_rotation_loses_nothing") {
         return;
     }
     let mut world = World::new();
     world.write("one", entries(1..=200, 1));
-    let mut taken: Vec<_> = std::iter::from_fn(|| std::fs::File::open("/dev/null").ok()).collect();
+    for file in 1..20 {
+        let writes = [(channel("one"), entries(200 * file + 1..=200 * file + 200, 1))];
+        let new_file = world
+            .folder()
+            .join(format!("{:016}.raftlog", world.files().len() + 1));
+        let log = world.log();
+        let written = std::thread::scope(|scope| {
+            let writer = scope.spawn(|| log.write(&writes));
+            while !new_file.exists() && !writer.is_finished() {
+                std::hint::spin_loop();
+            }
+            let _taken = take_all_descriptors();
+            writer.join().unwrap()
+        });
+        if let Err(error) = written {
+            assert!(matches!(error, LogError::OutOfDescriptors { .. }), "{error}");
+            assert!(!new_file.exists());
+            log.write(&writes).unwrap();
+        }
+    }
+    world.open().unwrap();
+    assert_eq!(world.indexes("one"), (1..=4000).collect::<Vec<_>>());
+}
+
+#[test]
+fn write_without_descriptors_can_be_retried() {
+    if passes_in_child_with_few_descriptors("write_without_descriptors_can_be_retried") {
+        return;
+    }
+    let mut world = World::new();
+    world.write("one", entries(1..=200, 1));
+    let mut taken = take_all_descriptors();
     let write = || world.log().write(&[(channel("one"), entries(201..=202, 1))]);
     assert!(write().is_err(), "the write should need a new file");
     while let Err(error) = write() {
