@@ -8,7 +8,7 @@ use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate, X509E
 
 use super::certificate::{
     Attribute, Issuer, Name, Purpose, Subject, Validity, authority_key_identifier, certify, extensions,
-    issue, to_system_time,
+    issue, new_serial, to_system_time,
 };
 use super::key::{KeyType, PrivateKey};
 use super::{CryptoError, SubjectSpec, der};
@@ -172,14 +172,15 @@ impl Authority {
         old: &X509Certificate<'_>,
         new_key: Option<&PrivateKey>,
     ) -> Result<(String, SystemTime), CryptoError> {
-        self.reissue(old, new_key, self.validity.until(self.expires_at))
+        self.reissue(old, new_key, new_serial(), self.validity.until(self.expires_at))
     }
 
-    /// Like [`renew`](Self::renew), with the given validity period.
+    /// Like [`renew`](Self::renew), with the given DER serial number and validity period.
     pub(super) fn reissue(
         &self,
         old: &X509Certificate<'_>,
         new_key: Option<&PrivateKey>,
+        serial: Vec<u8>,
         validity: Validity,
     ) -> Result<(String, SystemTime), CryptoError> {
         let extension = |extension: &X509Extension<'_>| {
@@ -205,7 +206,10 @@ impl Authority {
             public_key_info: new_key_info.as_deref().unwrap_or(old.public_key().raw),
             extensions: &extensions(&all),
         };
-        Ok((certify(&self.issuer(), &subject, validity)?, validity.not_after))
+        Ok((
+            certify(&self.issuer(), &subject, serial, validity)?,
+            validity.not_after,
+        ))
     }
 
     fn issuer(&self) -> Issuer<'_> {

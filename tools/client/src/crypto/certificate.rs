@@ -244,7 +244,12 @@ pub(super) fn issue(
         public_key_info: &key.public_key_info()?,
         extensions: &extensions(&purpose.extensions(&key.identifier(), Some(issuer.identifier))?),
     };
-    certify(issuer, &subject, validity)
+    certify(issuer, &subject, new_serial(), validity)
+}
+
+/// Returns a random serial number as a DER element.
+pub(super) fn new_serial() -> Vec<u8> {
+    der::unsigned(&rand::random::<[u8; 16]>())
 }
 
 /// The DER elements that describe a certificate's subject.
@@ -259,12 +264,13 @@ pub(super) struct Subject<'a> {
 pub(super) fn certify(
     issuer: &Issuer<'_>,
     subject: &Subject<'_>,
+    serial: Vec<u8>,
     validity: Validity,
 ) -> Result<String, CryptoError> {
     let algorithm = issuer.key.signature_algorithm();
     let to_sign = der::sequence(&[
         der::element(0xa0, &der::unsigned(&[2])),
-        der::unsigned(&rand::random::<[u8; 16]>()),
+        serial,
         algorithm.clone(),
         issuer.name.to_vec(),
         validity.encode()?,

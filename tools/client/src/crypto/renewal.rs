@@ -102,10 +102,12 @@ fn reissue(
 }
 
 /// Returns the CAs below `root` whose keys are available.
-pub(super) fn cas(root: &Path, now: SystemTime) -> impl Iterator<Item = Authority> {
+fn cas(root: &Path, now: SystemTime) -> impl Iterator<Item = Authority> {
+    ca_folders(root).filter_map(move |folder| Authority::open(&folder, &SubjectSpec::default(), now).ok())
+}
+
+pub(super) fn ca_folders(root: &Path) -> impl Iterator<Item = PathBuf> {
     let families = ["ordererOrganizations", "peerOrganizations"].map(|family| root.join(family));
     let organisations = families.into_iter().flat_map(fs::read_dir).flatten().flatten();
-    let folders =
-        organisations.flat_map(|organisation| ["ca", "tlsca"].map(|folder| organisation.path().join(folder)));
-    folders.filter_map(move |folder| Authority::open(&folder, &SubjectSpec::default(), now).ok())
+    organisations.flat_map(|organisation| ["ca", "tlsca"].map(|folder| organisation.path().join(folder)))
 }

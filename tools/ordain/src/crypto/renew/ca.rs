@@ -37,6 +37,7 @@ pub(super) fn renew(crypto: &Path, paths: &[PathBuf]) -> Result<Vec<Renewal>, Fa
             expires: end.to_string(),
         });
     }
+    output::warn(renewal.skipped());
     eprintln!("restart the nodes, then run on each channel: ordain config set-org-msp MSPID --org-msp DIR");
     Ok(renewals)
 }
@@ -72,8 +73,23 @@ mod tests {
     use std::time::Duration;
 
     use client::crypto::{KeyType, OrgKind, OrgSpec, make};
+    use configtx::identity::Certificate;
 
     use super::*;
+
+    #[test]
+    fn serial_number_is_kept_and_ca_without_key_is_reported() {
+        let (root, now) = (tempfile::tempdir().unwrap(), SystemTime::now());
+        let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::P256).with_node("o1", &[]);
+        let made = make(root.path(), &[org], now - Duration::from_hours(24)).unwrap();
+        fs::remove_file(root.path().join("ordererOrganizations/a.test/tlsca/priv_sk")).unwrap();
+        let mut renewal = CaRenewal::open(root.path(), now).unwrap();
+        assert!(matches!(renewal.skipped(), [only] if only.contains("tlsca")));
+        let old = fs::read_to_string(made[0].enrolment_certificate("o1.a.test")).unwrap();
+        let new = renewal.renew_file(&old).unwrap().unwrap().pem;
+        let [old, new] = [old, new].map(|pem| Certificate::from_pem(pem.as_bytes()).unwrap());
+        assert_eq!(old.serial(), new.serial());
+    }
 
     #[test]
     fn copies_converge_and_foreign_certificates_are_kept() {
