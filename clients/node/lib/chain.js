@@ -208,7 +208,7 @@ class Chain {
   async #check(previous, block, number, source) {
     const diverges = previous && !block.previousHash.equals(previous.hash());
     try {
-      if (block.number !== number || (diverges && this.trust.isBft)) {
+      if (block.number !== number || (diverges && !this.#mayProveFork(block))) {
         throw new UntrustedError(`block ${number} does not continue the chain that was followed`);
       }
       await this.trust.check(block, source);
@@ -223,6 +223,19 @@ class Chain {
         `the channel has two histories (a fork): block ${number} from ${source.address} ` +
           'does not continue the chain that was followed',
       );
+    }
+  }
+
+  /**
+   * Orderers also sign the blocks of other channels, and a single BFT member must not stop a client.
+   * @param {Block} block
+   */
+  #mayProveFork(block) {
+    try {
+      return !this.trust.isBft && block.channel() === this.signer.channel;
+    } catch (error) {
+      if (error instanceof RangeError) return false;
+      throw error;
     }
   }
 

@@ -160,7 +160,7 @@ class Chain:
         """Verifies the block that follows `previous`. After a fault, other orderers are tried. A fork is final."""
         diverges = previous is not None and block.previous_hash != previous.hash()
         try:
-            if block.number != number or (diverges and self.trust.is_bft):
+            if block.number != number or (diverges and not self._may_prove_fork(block)):
                 raise UntrustedError(f"block {number} does not continue the chain that was followed")
             self.trust.check(block, source)
         except (RefusedError, UnavailableError, UntrustedError) as error:
@@ -173,6 +173,13 @@ class Chain:
                 f"the channel has two histories (a fork): block {number} from {source.address} "
                 "does not continue the chain that was followed"
             )
+
+    def _may_prove_fork(self, block: Block) -> bool:
+        """Orderers also sign the blocks of other channels, and a single BFT member must not stop a client."""
+        try:
+            return not self.trust.is_bft and block.channel() == self.signer.channel
+        except ValueError:
+            return False
 
     def _is_avoided(self, orderer: Orderer) -> bool:
         return time.monotonic() < self._avoided_until.get(orderer, -math.inf)

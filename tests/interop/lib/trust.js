@@ -215,6 +215,16 @@ test('follow returns signer and time, and drops repeats', async (context) => {
   assert.ok(found[0].time.getFullYear() > 2020);
 });
 
+test('a block of another channel is not a fork', async (context) => {
+  const blocks = [raft[0], altered(raft[1], { previousHash: Buffer.alloc(32) })];
+  context.mock.method(Orderer.prototype, 'ping', async () => {});
+  context.mock.method(Orderer.prototype, 'deliver', () => blocks);
+  context.mock.method(Trust.prototype, 'check', async () => {});
+  const read = (channel) => clientWith(1, { channel }).follow(0).next();
+  await assert.rejects(read('raft-three'), /a fork/);
+  await assert.rejects(read('other'), { message: /^block 1 does not continue/ });
+});
+
 test('invalid arguments are rejected', async () => {
   const { client } = members([LOST]);
   for (const start of ['4', null, 1.5, -1]) await assert.rejects(client.follow(start).next(), /start must/);

@@ -251,6 +251,17 @@ class InterfaceTest(unittest.TestCase):
         self.assertIn("CN=User1@org1.vec.test", only.signer)
         self.assertTrue(only.time and only.time.year > 2020)
 
+    def test_block_of_another_channel_is_not_a_fork(self) -> None:
+        blocks = [RAFT[0], replace(RAFT[1], previous_hash=bytes(32))]
+        for channel, message in (("raft-three", "a fork"), ("other", "^block 1 does not continue")):
+            with (
+                patch.object(Orderer, "ping", lambda *_: None),
+                patch.object(Orderer, "deliver", lambda *_, **__: iter(blocks)),
+                patch.object(Trust, "check"),
+                client_with(channel=channel) as client,
+            ):
+                self.assertRaisesRegex(UntrustedError, message, list, client.follow())
+
     def test_invalid_arguments_are_rejected(self) -> None:
         with client_with() as client:
             for start in ("4", None, 1.5, True, -1):

@@ -170,6 +170,12 @@ impl BlockCopy {
         verifier.is_some_and(|verifier| verifier.bundle().orderer().has_signature_quorum())
     }
 
+    /// Fails if `block` is a validly signed next block of another history of the channel.
+    pub fn refuse_fork(&self, block: &SealedBlock) -> Result<(), sdk::Error> {
+        let verifier = self.verifier.as_ref();
+        verifier.map_or(Ok(()), |verifier| verifier.refuse_fork(block))
+    }
+
     /// Verifies `block` as the next one, and writes it. It is durable after [`sync`](Self::sync).
     pub fn append(&mut self, block: &SealedBlock) -> Result<(), AppendError> {
         match &mut self.verifier {

@@ -105,6 +105,23 @@ async fn invalid_block_is_read_from_another_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_signed_block_of_another_history_is_a_fork() {
+    let network = Network::start().await;
+    let [old, new] = ["old", "new"].map(|data| network.raft.clone().with_data(3, data).blocks);
+    let mixed = [&old[..2], &new[2..3], &old[3..]].concat();
+    network.serve(&SignedChain::without_signatures(&mixed, 2), &old);
+    network.assert_reads(&old);
+    network.serve(&mixed, &old);
+    for command in [
+        "deliver -c connection.json",
+        "backup -c connection.json -o fork.blocks",
+    ] {
+        let error = stderr(&ordain(network.folder.path(), command));
+        assert!(error.contains("(a fork): block 2"), "{command}: {error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn blocks_of_another_channel_are_not_read() {
     let network = Network::start().await;
     let real = network.raft.bft_from_genesis().with_data(6, "real").blocks;

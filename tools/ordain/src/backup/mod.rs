@@ -218,8 +218,8 @@ impl Nodes {
             "block {common} on this node differs from the block in the backup file"
         ))
         .hint(
-            "the backup belongs to another channel, or one of the blocks is forged; compare with another \
-             node, and start a new backup in a different file",
+            "the channel has two histories (a fork), the backup belongs to another channel, or one of the blocks \
+             is forged; compare with another node, and start a new backup in a different file",
         ))
     }
 
@@ -273,6 +273,10 @@ impl Nodes {
         proven: Option<&SealedBlock>,
         genesis: Option<&SealedBlock>,
     ) -> Result<(), Failure> {
+        // Before a migration to BFT, the quorum determines the history.
+        if proven.is_none() {
+            copy.refuse_fork(block)?;
+        }
         let mut written = Ok(());
         let mut append = |block: &SealedBlock| {
             check_genesis(genesis, block)?;

@@ -77,6 +77,7 @@ impl Blocks {
         let mut connections = vec![None; channel.targets.len()];
         connections[rotation.node()] = Some(connection);
         let reader = Reader {
+            caller_verifies: matches!(first, FirstBlock::Unverified(_)),
             position: match first {
                 FirstBlock::Cursor(position) => Some(position),
                 FirstBlock::Number(_) | FirstBlock::Unverified(_) | FirstBlock::Next => None,
@@ -212,6 +213,8 @@ struct Reader {
     /// The position where an earlier run stopped. Cleared once that block is verified.
     position: Option<CursorPosition>,
     check: Option<BlockVerifier>,
+    /// Whether the caller verifies Raft blocks. Only the caller can then distinguish a fork from an invalid block.
+    caller_verifies: bool,
     /// Header hash of the last delivered block.
     previous: Option<Hash>,
     trust_expires: Option<Instant>,
@@ -338,6 +341,7 @@ impl Reader {
         let is_bft = self.trust_expires.is_none();
         (diverges || self.contradicts_cursor(block))
             && !is_bft
+            && !self.caller_verifies
             && self.check.as_ref().is_none_or(|check| check.proves_fork(block))
     }
 
