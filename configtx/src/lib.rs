@@ -23,6 +23,7 @@
 //! | [`system`] | channel creation through a system channel |
 //! | [`join`] | validates join blocks |
 //! | [`compute_update`] | computes the update between two configs |
+//! | [`forced_recovery`] | binds the update of a forced recovery to a block |
 //! | [`genesis`] | profile -> genesis block |
 //! | [`identity`] | keys, certificates and MSPs: identities of signers |
 //! | [`policy`] | policies by path, evaluated over signatures |
@@ -51,6 +52,7 @@ pub mod decode;
 pub mod duration;
 pub mod encode;
 pub mod explain;
+pub mod forced_recovery;
 pub mod genesis;
 pub mod identity;
 pub mod join;

@@ -9,7 +9,7 @@ use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::session::{Login, Session};
 use super::show::ShowArgs;
-use super::{creation, file};
+use super::{creation, file, recovery};
 
 /// Show the changes in an update file or a plan, the signatures it requires, and the signatures it already has.
 #[derive(Debug, clap::Args)]
@@ -23,6 +23,9 @@ pub(super) struct Args {
     /// Config to compare the update with (JSON, protobuf or config block) instead of the current one.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Config blocks from `orderer ledger force-recovery`. They are verified against the connection file's genesis block.
+    #[arg(long, value_name = "FILE", conflicts_with = "config")]
+    history: Option<PathBuf>,
     #[command(flatten)]
     show: ShowArgs,
     #[command(flatten)]
@@ -32,6 +35,13 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let content = file::read(&self.file)?;
+        if let Some(history) = &self.history {
+            let (update, connection) = (file::update(&self.file, content)?, self.connection.resolve()?);
+            let current = Box::pin(recovery::review(&update, history, &connection)).await?;
+            let report = Report::new(&current, &update)?;
+            self.show.print(&report)?;
+            return self.show.finish(&report);
+        }
         if let Some(plan) = Plan::parse(&self.file, &content)? {
             return match &self.config {
                 Some(path) => Box::pin(plan.explain(&Source::File(path), &self.show)).await,

@@ -36,6 +36,7 @@ mod new_node;
 mod offer;
 mod plan;
 mod preflight;
+mod recovery;
 mod replace_ca;
 mod report;
 mod rotate;

@@ -14,7 +14,7 @@ use consensus::ConsenterMetadata;
 use ledger::disk::RealDisk;
 use ledger::{BlockReader, FabricBlocks};
 use protos::block::{self, Hash, SLOT_LAST_CONFIG};
-use protos::wire::common::Block;
+use protos::wire::common::{Block, BlockData};
 use protos::{BlockNumber, SealedBlock};
 
 use super::super::damaged;
@@ -52,6 +52,9 @@ pub(super) struct ChainEnd {
     ledger: BlockReader,
     /// The hashes of the added blocks, which end at `newest`.
     added: Vec<Hash>,
+    added_configs: Vec<Bytes>,
+    /// Whether the Raft log continues with a config block, which cannot be added.
+    pub(super) omits_logged_config: bool,
 }
 
 impl ChainEnd {
@@ -73,12 +76,31 @@ impl ChainEnd {
             config_block,
             ledger,
             added: Vec::new(),
+            added_configs: Vec::new(),
+            omits_logged_config: false,
         })
     }
 
     pub(super) fn metadata(&self) -> Result<ConsenterMetadata, Failure> {
         let metadata = block::orderer_metadata(&self.newest.decode()?)?.unwrap_or_default();
         Ok(ConsenterMetadata(metadata.consenter_metadata))
+    }
+
+    /// Returns all config blocks, oldest first. A pruned ledger keeps them and their predecessors.
+    pub(super) fn config_history(&self) -> Result<BlockData, Failure> {
+        let read = |number: BlockNumber| -> Result<SealedBlock, Failure> {
+            let found = self.ledger.get(number)?;
+            found.ok_or_else(|| damaged(format!("block {number} is missing from the ledger")))
+        };
+        let (mut data, mut next) = (Vec::new(), self.ledger.tip()?);
+        while let Some(later) = next {
+            let number = block::last_config(&later.decode()?)?.min(later.number());
+            data.push(read(number)?.bytes().clone());
+            next = number.0.checked_sub(1).map(BlockNumber).map(read).transpose()?;
+        }
+        data.reverse();
+        data.extend_from_slice(&self.added_configs);
+        Ok(BlockData { data })
     }
 
     /// Adds a signed block. Returns false if the chain already has it.
@@ -106,7 +128,11 @@ impl ChainEnd {
     /// Adds a block from the Raft log if it is the next one, because a lost leader may have acknowledged it. A config
     /// block is never added, since its Raft ids are unknown until it is applied.
     pub(super) fn add_logged(&mut self, block: Block, identity: &SigningIdentity) -> Result<bool, Failure> {
-        if verify_link(self.newest.header(), &block).is_err() || block::is_config_block(&block) {
+        if verify_link(self.newest.header(), &block).is_err() {
+            return Ok(false);
+        }
+        if block::is_config_block(&block) {
+            self.omits_logged_config = true;
             return Ok(false);
         }
         self.sign_and_add(block, self.metadata()?, identity)?;
@@ -135,6 +161,7 @@ impl ChainEnd {
         let (block, config) = self.verifier.check_for_storage(block)?;
         if let Some(config) = config {
             (self.config, self.config_block) = (config, block.number());
+            self.added_configs.push(block.bytes().clone());
         }
         self.added.push(*block.hash());
         self.newest = block;

@@ -60,7 +60,7 @@ pub(super) struct Arguments {
     /// be repeated
     #[arg(long, value_name = "PATH")]
     blocks: Vec<PathBuf>,
-    /// Write the unsigned update to FILE, and the config that it changes to FILE.config
+    /// Write the unsigned update to FILE, and the channel's config blocks to FILE.history
     #[arg(long, value_name = "FILE", group = "step")]
     output: Option<PathBuf>,
     /// A new consenter and its TLS certificate. May be repeated; the first must be this node [default: only this node]
@@ -104,19 +104,20 @@ struct Recovery<'a> {
 
 impl Recovery<'_> {
     fn draft(&self, file: &Path) -> Result<(), Failure> {
-        let end = self.survey(&self.node.ledgers.open_channel(self.channel)?)?;
+        let store = self.node.ledgers.open_channel(self.channel)?;
+        let end = self.survey(&store)?;
         let update = update::draft(&end, &self.arguments.consenter, &self.node.own)?;
-        let config = file.with_added_extension("config");
-        write(&config, &end.config.config().encode_to_vec())?;
+        let history = file.with_added_extension("history");
+        write(&history, &end.config_history()?.encode_to_vec())?;
         write(file, &update.unsigned())?;
-        let (file, config) = (file.display().to_string(), config.display().to_string());
+        let (file, history) = (file.display().to_string(), history.display().to_string());
         output::result(
             format_args!(
-                "wrote {file} and {config}; each administrator runs:\n  ordain config explain {file} --config \
-                 {config}\n  ordain config sign {file} --sign-as MSPID=DIR\nthen repeat this command with \
+                "wrote {file} and {history}; each administrator runs:\n  ordain config explain {file} --history \
+                 {history}\n  ordain config sign {file} --sign-as MSPID=DIR\nthen repeat this command with \
                  --update {file} instead of --output"
             ),
-            &json!({"written": file, "config": config, "height": end.newest.height().0}),
+            &json!({"written": file, "history": history, "height": end.newest.height().0}),
         )
     }
 
@@ -188,6 +189,12 @@ impl Recovery<'_> {
              Peers and clients that have a later block will stop; add their blocks with --blocks.",
             newest.0 - stored.0
         );
+        if end.omits_logged_config {
+            eprintln!(
+                "The raft log continues with a config update, which may have been acknowledged. It will be LOST with \
+                 the blocks after it; submit it again after the recovery."
+            );
+        }
         Ok(end)
     }
 

@@ -8,18 +8,16 @@ use cli::Failure;
 use client::config_edit::consenter::{TlsCertificates, set_consenters};
 use client::config_update::UpdateEnvelope;
 use client::connection::Address;
-use configtx::Bundle;
 use configtx::block_verify::accepts_signer;
 use configtx::compute_update::compute_update;
-use configtx::config_block::ConfigBlock;
 use configtx::consensus_metadata::ETCDRAFT;
 use configtx::identity::SigningIdentity;
 use configtx::validator::consenters::{address, check_update, entries};
 use configtx::validator::propose_config_update;
+use configtx::{Bundle, forced_recovery};
 use consensus::raft::RaftValidator;
 use consensus::raft::ledger_only::with_new_ids;
 use consensus::{ConfigChange, ConsenterMetadata, Member, Members, MetadataValidator as _, consenters};
-use prost::Message as _;
 use protos::address::host_port;
 use protos::{SealedBlock, block};
 
@@ -49,13 +47,8 @@ pub(super) fn read(file: &Path) -> Result<UpdateEnvelope, Failure> {
 
 /// Whether `block` is the config block of `update`.
 pub(super) fn is_in(update: &UpdateEnvelope, block: &SealedBlock) -> bool {
-    let config = block
-        .decode()
-        .ok()
-        .and_then(|block| ConfigBlock::read(&block).ok());
-    let last =
-        config.and_then(|config| UpdateEnvelope::from_bytes(config.last_update?.encode_to_vec().into()).ok());
-    last.is_some_and(|last| last.config_update() == update.config_update())
+    let decoded = block.decode();
+    decoded.is_ok_and(|block| forced_recovery::update_in(&block).as_ref() == Some(update.config_update()))
 }
 
 pub(super) fn addresses(config: &Bundle) -> String {
@@ -75,7 +68,8 @@ pub(super) fn draft(
         set_consenters(current.config().clone(), listed)?
     };
     check_consenters(current, &Bundle::new(channel.clone(), edited.clone())?, own)?;
-    let update = compute_update(channel.as_str(), current.config(), &edited)?;
+    let mut update = compute_update(channel.as_str(), current.config(), &edited)?;
+    forced_recovery::bind(&mut update, end.newest.number(), end.newest.hash());
     Ok(UpdateEnvelope::new(channel.clone(), &update))
 }
 
@@ -86,10 +80,10 @@ pub(super) fn append_config(
     identity: &SigningIdentity,
     own: &OwnKey,
 ) -> Result<(), Failure> {
+    check_last_kept(update, &end.newest)?;
     let next = propose_config_update(&end.config, update.data()).map_err(|error| {
-        Failure::new(format!("the channel refuses the update: {error}")).hint(
-            "`ordain config explain` lists missing signatures; if the config has changed, start again with --output",
-        )
+        Failure::new(format!("the channel refuses the update: {error}"))
+            .hint("`ordain config explain` lists missing signatures")
     })?;
     let next = next.bundle;
     check_consenters(&end.config, &next, own)?;
@@ -110,6 +104,22 @@ pub(super) fn append_config(
     let block = block::next(end.newest.number().next(), end.newest.hash(), vec![envelope]);
     let metadata = with_new_ids(&end.metadata()?, entries(&end.config).len(), entries(&next).len())?;
     end.sign_and_add(block, metadata, identity)
+}
+
+fn check_last_kept(update: &UpdateEnvelope, newest: &SealedBlock) -> Result<(), Failure> {
+    let (number, hash) = forced_recovery::last_kept(update.config_update()).ok_or_else(|| {
+        Failure::new("the update is not a forced recovery").hint("create the update with --output")
+    })?;
+    if (number, hash) == (newest.number(), *newest.hash()) {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "the update must follow block {number} with hash {}, but the chain ends at block {} with hash {}",
+        hex::encode(hash),
+        newest.number(),
+        hex::encode(newest.hash())
+    ))
+    .hint("pass the same --blocks as with --output; to keep other blocks, start again with --output"))
 }
 
 fn check_consenters(current: &Bundle, new: &Bundle, own: &OwnKey) -> Result<(), Failure> {
