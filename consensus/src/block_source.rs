@@ -55,6 +55,12 @@ pub trait BlockSource: Send + Sync {
 
     /// Compares the ledger with another consenter's ledger. Returns `None` if they match or no fork can be proven.
     fn find_fork(&self, other: Member) -> BoxFuture<'static, Option<Fork>>;
+
+    /// Returns the error that stops this chain if one of these consenters proves that the administrators have replaced
+    /// it in a forced recovery. The default implementation finds none.
+    fn find_forced_recovery(&self, _consenters: Vec<Member>) -> BoxFuture<'static, Option<WriteError>> {
+        Box::pin(std::future::ready(None))
+    }
 }
 
 /// Proof of a fork: two different, validly signed blocks with the same number.

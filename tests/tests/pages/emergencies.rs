@@ -34,15 +34,17 @@ fn force_recovery(book: &mut Runbook) {
     book.follow_on(&[2, 3], LOST, 1);
     book.follow_on(&[1], LOST, 2);
     book.follow(LOST, 3);
-    book.run("refused 'not satisfied' recover --update $UPDATE --yes");
+    book.run("refused 'not satisfied' recover --blocks $BACKUP --update $UPDATE --yes");
     book.follow_on(&[2], LOST, 3);
     book.run("refused 'not the first' recover --update $UPDATE --yes");
-    book.run("on_node 1; refused 'not a terminal' recover --update $UPDATE");
+    book.run("on_node 1; refused 'must follow block' recover --update $UPDATE --yes");
+    book.run("refused 'not a terminal' recover --blocks $BACKUP --update $UPDATE");
     book.follow(LOST, 4);
     book.verify(LOST, 5);
 }
 
 #[test]
+#[ignore = "needs faketime and openssl"]
 fn raft_recovers_from_expiry_and_a_lost_majority() {
     let mut book = recover_from_expiry("etcdraft", &[1, 2, 3]);
     book.run("on_node 1; systemctl stop orderer; on_node 2; order; ordain backup -o $BACKUP");
@@ -54,9 +56,26 @@ fn raft_recovers_from_expiry_and_a_lost_majority() {
 }
 
 #[test]
+#[ignore = "needs faketime and openssl"]
 fn bft_recovers_from_expiry_but_cannot_be_forced() {
     let mut book = recover_from_expiry("bft", &[1, 2, 3, 4]);
     book.run("systemctl stop orderer; refused 'not Raft' recover --output $UPDATE");
+}
+
+#[test]
+fn signers_are_warned_and_returning_majority_stops() {
+    let mut book = open(3);
+    book.run("found_consortium etcdraft; on_node 1; systemctl stop orderer; on_node 2; order");
+    book.run(
+        "ordain config set-endpoints $MSP_ID $NODE localhost:${NODE#*:} --yes; ordain backup -o $BACKUP",
+    );
+    book.run("on_node 1; recover --blocks $BACKUP --output $UPDATE; on_node 2");
+    book.run("until review 2>&1 | grep 'still ordering'; do sleep 0.2; done");
+    book.run("LC_ALL=C sed s/100ms/900ms/g $UPDATE.history > forged; refused 'cannot verify' review forged");
+    force_recovery(&mut book);
+    book.run("on_node 2; systemctl start orderer; on_node 3; systemctl start orderer");
+    book.run("until grep 'a fork.*forced recovery' $ROOT/org[23]/orderer1/orderer.log; do sleep 0.2; done");
+    book.run("on_node 1; order --orderer $NODE; orderer ledger verify");
 }
 
 #[test]

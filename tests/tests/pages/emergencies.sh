@@ -27,7 +27,7 @@ found_consortium() {
         ordain network init "$ROOT/org$count" --nodes "$node" --key p256 \
             --orderer-org "Orderer$count:o$count.test" --org "App$count:a$count.test"
         on_node $count
-        [ $count != 2 ] || outlive_ca "$NODE_DIR/tls/server" "$ORG_MSP/../tlsca"
+        [ $count != 2 ] || [ -z "${FAKETIME:-}" ] || outlive_ca "$NODE_DIR/tls/server" "$ORG_MSP/../tlsca"
         systemctl start orderer
         until grep -qs 'Beginning to serve' orderer1/orderer.log; do sleep 0.2; done
         members="$members --orderer-org $MSP_ID=$ORG_MSP --org App$count=$PWD/crypto/peerOrganizations/a$count.test/msp"
@@ -62,6 +62,9 @@ refused() {
         return 1
     fi
 }
+
+# review [HISTORY]
+review() { ordain config explain "$UPDATE" --history "${1:-$UPDATE.history}"; }
 
 # Makes node 2, which still has its old log, a consenter next to the recovered node 1.
 add_survivor_again() {

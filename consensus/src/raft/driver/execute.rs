@@ -46,6 +46,7 @@ impl Driver {
             Action::Forward { to, message } => self.forward(to, message),
             Action::Build(job) => self.io.builds.start(job),
             Action::SetPeers(peers) => {
+                self.peers.clone_from(&peers);
                 self.io.transport.set_peers(peers);
                 self.io.has_changed = true;
             }

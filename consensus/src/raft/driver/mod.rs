@@ -42,13 +42,16 @@ use crate::lifecycle::DriverExit;
 use crate::meter::ChainLoad;
 use crate::support::ConsenterSupport;
 use crate::ticket::TicketId;
-use crate::transport::ClusterMessage;
+use crate::transport::{ClusterMessage, Peer};
 use crate::wal::writer::Progress;
 use crate::wal::{LogWrite, SharedWal};
 
 mod execute;
 mod queries;
 mod query_results;
+
+/// Time between queries to silent members. It limits the connection attempts of a node with many channels.
+const SILENT_QUERY_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Driver {
     io: DriverIo<Event>,
@@ -60,6 +63,8 @@ pub(super) struct Driver {
     /// Start time of the oldest in-flight log write.
     written_at: Option<Instant>,
     queries: PeerQueries,
+    peers: Vec<Peer>,
+    next_silent_query: Instant,
     /// Blocks up to this one are being fetched.
     pulling_through: Option<BlockNumber>,
     submit_streams: watch::Receiver<BTreeMap<ConsenterId, u64>>,
@@ -97,6 +102,8 @@ impl Driver {
             timing,
             shared,
             written_at: None,
+            peers: Vec::new(),
+            next_silent_query: Instant::now(),
             pulling_through: None,
             streams_seen: BTreeMap::new(),
             unreachable: BTreeSet::new(),
@@ -122,6 +129,21 @@ impl Driver {
         self.io.has_changed = true;
         let leader = self.core.status().leader;
         self.is_refused = leader.is_some_and(|leader| self.io.transport.is_refused_by(leader));
+        self.query_silent_members();
+    }
+
+    /// A member that has continued the channel in a forced recovery sends no messages to its former majority.
+    fn query_silent_members(&mut self) {
+        if !self.core.leads() || Instant::now() < self.next_silent_query {
+            return;
+        }
+        let active = self.core.members().active;
+        let silent = self.peers.iter().filter(|peer| !active.contains(&peer.id));
+        let silent: Vec<_> = silent.cloned().collect();
+        if !silent.is_empty() {
+            self.next_silent_query = Instant::now() + SILENT_QUERY_INTERVAL;
+            self.queries.find_forced_recovery(silent);
+        }
     }
 
     /// Unmarked envelopes join this node's backlog. They are subject to the same limit, because they would otherwise

@@ -33,6 +33,8 @@ pub(super) enum QueryResult {
     Height(Option<Height>),
     /// Proof of a fork, if there is one.
     Fork(Option<Fork>),
+    /// The error that stops a chain which a forced recovery has replaced.
+    ForcedRecovery(Option<WriteError>),
     History(OlderBlocks),
 }
 
@@ -45,6 +47,7 @@ pub(super) struct PeerQueries {
     config: Option<BoxFuture<'static, QueryResult>>,
     height: Option<BoxFuture<'static, QueryResult>>,
     history: Option<BoxFuture<'static, QueryResult>>,
+    forced_recovery: Option<BoxFuture<'static, QueryResult>>,
     fork: Option<BoxFuture<'static, QueryResult>>,
 }
 
@@ -58,6 +61,7 @@ impl PeerQueries {
             config: None,
             height: None,
             history: None,
+            forced_recovery: None,
             fork: None,
         }
     }
@@ -142,6 +146,15 @@ impl PeerQueries {
         self.fork.get_or_insert_with(find);
     }
 
+    /// Does nothing if the query is running.
+    pub(super) fn find_forced_recovery(&mut self, members: Vec<Member>) {
+        let find = || {
+            let found = self.source.find_forced_recovery(members);
+            found.map(QueryResult::ForcedRecovery).boxed()
+        };
+        self.forced_recovery.get_or_insert_with(find);
+    }
+
     /// Waits for the next result. Remains pending while no query is running.
     pub(super) async fn next_result(&mut self) -> QueryResult {
         tokio::select! {
@@ -151,6 +164,7 @@ impl PeerQueries {
             response = poll_query(&mut self.height) => response,
             response = poll_query(&mut self.history) => response,
             response = poll_query(&mut self.fork) => response,
+            response = poll_query(&mut self.forced_recovery) => response,
         }
     }
 }

@@ -30,13 +30,18 @@ impl Driver {
                 }
             }
             QueryResult::Pulled(Err(error)) => self.fail(&error.into()),
-            QueryResult::CaughtUp(Err(error)) => self.step(Event::WriteFailed(error)),
+            QueryResult::CaughtUp(Err(error)) | QueryResult::ForcedRecovery(Some(error)) => {
+                self.step(Event::WriteFailed(error));
+            }
             QueryResult::NewestConfig(Some(block)) => {
                 let event = newest_config(&*self.io.support, &block);
                 self.step(event);
             }
-            // No result: the core repeats the query.
-            QueryResult::NewestConfig(None) | QueryResult::Height(None) | QueryResult::Fork(None) => {}
+            // No result: the query is repeated.
+            QueryResult::NewestConfig(None)
+            | QueryResult::Height(None)
+            | QueryResult::Fork(None)
+            | QueryResult::ForcedRecovery(None) => {}
             QueryResult::History(older) => self.step(Event::HistoryRead(older)),
             QueryResult::Height(Some(height)) => self.step(Event::HeightFetched(height)),
             QueryResult::Fork(Some(fork)) => {

@@ -20,7 +20,7 @@ use super::endpoints::{Endpoint, endpoint_of, endpoints};
 use super::link::{Link, with_timeout};
 use super::plan::{Goal, SourceError};
 use super::puller::Puller;
-use super::{Appender, fork, report};
+use super::{Appender, fork, report, superseded};
 use crate::cluster::TlsKey;
 
 /// A fetch has stalled after this many pull timeouts without a block. This leaves time to try several sources.
@@ -205,6 +205,19 @@ impl BlockSource for ChannelSource {
         let sources: Vec<_> = sources.into_iter().map(Arc::new).collect();
         let (ledger, limits) = (Arc::clone(&self.appender), self.puller.limits());
         async move { fork::find(&link?, &*ledger, &sources, limits).await.ok()? }.boxed()
+    }
+
+    fn find_forced_recovery(&self, consenters: Vec<Member>) -> BoxFuture<'static, Option<WriteError>> {
+        let Some(bundle) = self.appender.bundle() else {
+            return async { None }.boxed();
+        };
+        let listed = consenters.iter().filter_map(|one| endpoint_of(one, &bundle));
+        let (links, ledger) = (self.links(listed.collect()), Arc::clone(&self.appender));
+        async move {
+            let searches = links.iter().map(|link| superseded::find(link, &*ledger));
+            join_all(searches).await.into_iter().flatten().next()
+        }
+        .boxed()
     }
 }
 

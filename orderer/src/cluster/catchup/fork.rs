@@ -62,10 +62,15 @@ impl Search<'_> {
         Ok(newest.number())
     }
 
-    /// Compares the remote header, unverified, with the local one.
+    /// Compares the remote header, unverified, with the local one. A pruned block counts as equal, so that the search
+    /// continues among the later blocks.
     async fn differs(&self, number: BlockNumber) -> Result<bool, SourceError> {
-        let theirs = self.with_timeout(self.link.header(number)).await?;
-        Ok(theirs.hash() != self.own(number)?.hash())
+        let theirs = match self.with_timeout(self.link.header(number)).await {
+            Err(SourceError::NotFound) => return Ok(false),
+            theirs => theirs?,
+        };
+        let own = self.ledger.block(number).map_err(|error| unreadable(&error))?;
+        Ok(own.is_some_and(|own| own.hash() != theirs.hash()))
     }
 
     async fn prove(&self, number: BlockNumber) -> Result<Option<Fork>, SourceError> {

@@ -18,6 +18,7 @@
 //! | [`endpoints`] | the orderers that a config lists |
 //! | [`channel_source`] | [`consensus::BlockSource`] |
 //! | `fork` | detects and proves forks |
+//! | `superseded` | detects a forced recovery that has replaced this chain |
 //! | `migration` | proof for blocks from before a migration to BFT |
 //! | [`holder`] | finds other copies of blocks before pruning |
 //! | [`appender`] | [`Appender`]: the interface to the channel's ledger |
@@ -37,6 +38,7 @@ mod migration;
 pub mod plan;
 pub mod puller;
 pub(crate) mod report;
+mod superseded;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]

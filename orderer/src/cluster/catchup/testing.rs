@@ -328,6 +328,7 @@ async fn accept(mut incoming: Incoming, deliver: Deliver, connections: Arc<Mutex
 pub(crate) struct MemoryLedger {
     channel: ChannelId,
     kept: Mutex<(Vec<SealedBlock>, Option<Arc<Bundle>>)>,
+    pub(crate) pruned: Mutex<std::ops::Range<usize>>,
 }
 
 impl MemoryLedger {
@@ -335,6 +336,7 @@ impl MemoryLedger {
         Arc::new(Self {
             channel: ChannelId::parse("ch").unwrap(),
             kept: Mutex::default(),
+            pruned: Mutex::default(),
         })
     }
 
@@ -359,6 +361,7 @@ impl MemoryLedger {
         Arc::new(Self {
             channel: bundle.channel_id().clone(),
             kept: Mutex::new((blocks.to_vec(), Some(Arc::new(bundle)))),
+            pruned: Mutex::default(),
         })
     }
 
@@ -387,7 +390,8 @@ impl Appender for MemoryLedger {
 
     fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ledger::ReadError> {
         let index = usize::try_from(number.0).unwrap();
-        Ok(self.kept.lock().0.get(index).cloned())
+        let is_pruned = self.pruned.lock().contains(&index);
+        Ok(self.kept.lock().0.get(index).filter(|_| !is_pruned).cloned())
     }
 
     fn append(

@@ -151,6 +151,24 @@ async fn two_signed_blocks_of_one_number_prove_a_fork() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn fork_is_proven_on_a_pruned_ledger() {
+    let (_chain, orderers, own) = forked().await;
+    let ledger = MemoryLedger::holding(&own);
+    *ledger.pruned.lock() = 1..290;
+    let source = ChannelSource::new(puller(testing::orderer()), ledger);
+    let fork = in_time(source.find_fork(member(&orderers[0]))).await.unwrap();
+    assert_eq!(fork.number, BlockNumber(301));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forked_silent_member_does_not_stop_the_leader() {
+    let (_chain, orderers, own) = forked().await;
+    let source = ChannelSource::new(puller(testing::orderer()), MemoryLedger::holding(&own));
+    let silent = vec![member(&orderers[0])];
+    assert_eq!(in_time(source.find_forced_recovery(silent)).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pulling_forked_chain_fails_with_both_hashes() {
     let (chain, _orderers, own) = forked().await;
     let ledger = MemoryLedger::holding(&own);
