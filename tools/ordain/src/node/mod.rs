@@ -2,7 +2,7 @@
 
 mod can_stop;
 mod chart;
-mod quorum;
+pub(crate) mod quorum;
 
 use clap::Subcommand;
 use client::status::NodeAccess;

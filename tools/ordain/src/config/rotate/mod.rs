@@ -216,7 +216,8 @@ impl Rotation {
         for channel in node.outdated() {
             outdated.extend(Update::prepare(self, node, channel).await?.map(|_| channel));
         }
-        node.wait_until_spared(&outdated, self.timeout).await?;
+        node.wait_until_spared(&self.login.file, &outdated, self.timeout)
+            .await?;
         for channel in outdated {
             // Recompute the update, because the config may have changed during the wait.
             if let Some(update) = Update::prepare(self, node, channel).await? {

@@ -6,11 +6,13 @@ use client::connection::Target;
 use client::connection_file::{ConnectionFile, OrdererAddresses};
 use client::participation::keys::{ChannelKeys, KeyStatus};
 use client::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
+use client::status::{NodeAccess, NodeStatus, cluster_status};
 use configtx::identity::Certificate;
 use protos::ChannelId;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::connect::{NOTICE_DELAY, Wait};
+use crate::node::quorum::{SmallChannels, obstacle};
 use crate::{Failure, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -146,6 +148,7 @@ impl Node {
     /// quorum. Checks the channels to be updated, or all channels if a restart is needed.
     pub(super) async fn wait_until_spared(
         &self,
+        file: &ConnectionFile,
         to_update: &[&Channel],
         timeout: Duration,
     ) -> Result<(), Failure> {
@@ -156,7 +159,17 @@ impl Node {
             to_update
         };
         let what = format!("the channels of {} to have a quorum without it", self.address);
-        wait_for(&what, timeout, async || self.check(channels, is_spared).await).await
+        let names: Vec<_> = channels.iter().map(|channel| channel.id.as_str()).collect();
+        let access: Vec<_> = admins(file, &[])?
+            .into_iter()
+            .map(|(name, admin)| NodeAccess {
+                name,
+                operations: None,
+                admin: Some(admin),
+            })
+            .collect();
+        let check = async || check_quorums(cluster_status(&access).await.nodes, &self.address, &names);
+        wait_for(&what, timeout, check).await
     }
 
     /// Activates the new keys. A restart also loads new TLS keys.
@@ -171,7 +184,6 @@ impl Node {
     }
 
     pub(super) async fn wait_until_back(&self, timeout: Duration) -> Result<(), Failure> {
-        let all: Vec<_> = self.channels.iter().collect();
         let is_back = async || {
             let keys = self.admin.keys().await.map_err(|error| error.to_string())?;
             if keys.has_new_enrolment_key {
@@ -183,7 +195,7 @@ impl Node {
                     channel.id
                 ));
             }
-            self.check(&all, check_participation).await
+            self.check_channels().await
         };
         wait_for(
             &format!("{} to participate again", self.address),
@@ -201,18 +213,14 @@ impl Node {
             .is_ok_and(|keys| is_up_to_date(&keys, channel))
     }
 
-    async fn check(
-        &self,
-        channels: &[&Channel],
-        check: fn(&ChannelInfo) -> Result<(), String>,
-    ) -> Result<(), String> {
-        for channel in channels {
+    async fn check_channels(&self) -> Result<(), String> {
+        for channel in &self.channels {
             let info = self
                 .admin
                 .info(&channel.id)
                 .await
                 .map_err(|error| error.to_string());
-            let checked = info.and_then(|info| check(&info));
+            let checked = info.and_then(|info| check_participation(&info));
             checked.map_err(|reason| format!("{}: {reason}", channel.id))?;
         }
         Ok(())
@@ -244,24 +252,35 @@ async fn is_shown_at(address: &str, keys: &KeyStatus, file: &ConnectionFile) -> 
     Ok(own.is_some_and(|own| connection.server_certificate() == Some(own.der())))
 }
 
-/// Checks that the channel keeps its quorum without the node. Always succeeds if the node is not participating.
-fn is_spared(info: &ChannelInfo) -> Result<(), String> {
-    let Some(consensus) = &info.consensus else {
-        return Ok(());
-    };
-    if consensus.leader == 0 {
-        return Err("the channel has no leader".to_owned());
+/// Checks that `channels` keep their quorum without the node at `address`.
+fn check_quorums(mut nodes: Vec<NodeStatus>, address: &str, channels: &[&str]) -> Result<(), String> {
+    let own = nodes
+        .iter_mut()
+        .find(|node| node.node == address && node.answered());
+    let own = own.ok_or("its admin listener is not responding")?;
+    let mut reports = Vec::new();
+    for report in own.channels.iter_mut().map(|channel| &mut channel.said) {
+        // The old keys may be why the node is not ready. Its list of active members only needs a leader.
+        report.ready = report
+            .info
+            .consensus
+            .as_ref()
+            .is_some_and(|consensus| consensus.leader != 0);
+        if channels.contains(&report.info.name.as_str()) {
+            reports.push(report.clone());
+        }
     }
-    let others = consensus.members.iter().filter(|id| **id != consensus.id);
-    let (up, down): (Vec<u64>, Vec<u64>) = others.partition(|id| consensus.active.contains(id));
-    if up.len() >= consensus.quorum() || down.is_empty() {
-        return Ok(());
+    // The lists of active members decide about nodes that do not respond: see `lag`.
+    nodes.retain(NodeStatus::answered);
+    for report in reports {
+        if let Some(reason) = obstacle(&nodes, &[address], &report, SmallChannels::Interrupt) {
+            return Err(format!(
+                "{}: it would lose its quorum: {reason}",
+                report.info.name
+            ));
+        }
     }
-    let down: Vec<_> = down.into_iter().map(|id| consensus.name(id)).collect();
-    Err(format!(
-        "it would lose its quorum while {} is not active",
-        down.join(", ")
-    ))
+    Ok(())
 }
 
 fn check_participation(info: &ChannelInfo) -> Result<(), String> {
@@ -315,6 +334,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::node::quorum::tests::healthy;
 
     fn info(kind: &str, members: u64, leader: u64, active: &[u64]) -> ChannelInfo {
         let members: Vec<_> = (1..=members).collect();
@@ -329,7 +349,7 @@ mod tests {
     #[test]
     fn node_is_spared_when_enough_others_are_up() {
         for (kind, members, leader, active, expected) in [
-            ("etcdraft", 1, 1, &[][..], true),
+            ("etcdraft", 1, 1, &[1][..], true),
             ("etcdraft", 2, 1, &[1, 2], true),
             ("etcdraft", 3, 2, &[1, 2, 3], true),
             ("etcdraft", 3, 2, &[1, 2], false),
@@ -340,9 +360,20 @@ mod tests {
             ("BFT", 4, 2, &[1, 2, 3], false),
             ("BFT", 7, 2, &[1, 2, 3, 4, 5], false),
         ] {
-            let found = is_spared(&info(kind, members, leader, active));
+            let mut node = healthy(kind, members).remove(0);
+            node.channels[0].said.info = info(kind, members, leader, active);
+            let found = check_quorums(vec![node], "o-0", &["ch"]);
             assert_eq!(found.is_ok(), expected, "{kind} {members} {active:?}: {found:?}");
         }
+    }
+
+    #[test]
+    fn active_member_that_does_not_vote_blocks_other_nodes() {
+        let mut nodes = healthy("BFT", 4);
+        nodes[3].channels[0].said.ready = false;
+        assert!(check_quorums(nodes.clone(), "o-0", &["ch"]).is_err());
+        assert_eq!(check_quorums(nodes.clone(), "o-0", &["other"]), Ok(()));
+        assert_eq!(check_quorums(nodes.split_off(3), "o-3", &["ch"]), Ok(()));
     }
 
     #[test]

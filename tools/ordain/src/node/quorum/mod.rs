@@ -9,7 +9,7 @@ use client::status::{EXTERNAL, NodeStatus};
 
 /// The treatment of channels that have too few members to tolerate any failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum SmallChannels {
+pub(crate) enum SmallChannels {
     /// Never stop a member.
     Protect,
     /// Accept an outage, provided that all members are available now.
@@ -38,7 +38,8 @@ fn has_known_channels(node: &NodeStatus) -> bool {
     !node.channels.is_empty() || ["ready", "starting", "stopping"].contains(&node.state.as_str())
 }
 
-fn obstacle(
+/// Returns the reason why the channel of `report` needs the nodes in `stopping`.
+pub(crate) fn obstacle(
     nodes: &[NodeStatus],
     stopping: &[&str],
     report: &ChannelReadiness,
@@ -108,4 +109,4 @@ fn available(nodes: &[NodeStatus], excluded: &[&str], channel: &str, members: &[
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;

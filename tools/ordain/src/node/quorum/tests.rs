@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 
 /// Returns the reports of the healthy members `o-0`, `o-1` and so on.
-pub(in crate::node) fn healthy(kind: &str, count: u64) -> Vec<NodeStatus> {
+pub(crate) fn healthy(kind: &str, count: u64) -> Vec<NodeStatus> {
     let members: Vec<_> = (1..=count).collect();
     let node = |id: &u64| {
         let report = json!({
