@@ -17,7 +17,7 @@ use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
 use crate::Failure;
 use crate::config::{preflight, task};
 
-/// A plan has one step for each node of an organisation, and a review compares every pair of steps.
+/// A plan has one step for each node of an organisation, and a review keeps the config of every step in memory.
 const STEPS_MAX: usize = 64;
 
 pub(in crate::config) struct Sequence {
@@ -66,7 +66,16 @@ impl Sequence {
     /// not have been reviewed.
     pub(super) fn pending(&self, current: Bundle) -> Result<Vec<Step>, Failure> {
         let applied = self.applied(&current);
-        let (mut steps, mut before) = (Vec::<Step>::new(), Arc::new(current));
+        let is_hidden = |update: &UpdateEnvelope| update.applied_to(&current).is_ok();
+        if let Some(index) = self.updates[..applied].iter().position(is_hidden) {
+            return Err(Failure::new(format!(
+                "{} is pending, but precedes a step that is already applied",
+                self.name(index)
+            ))
+            .hint("the plan was edited; ask its author for a new copy"));
+        }
+        let start = root(&current);
+        let (mut steps, mut before) = (Vec::new(), Arc::new(current));
         for (index, update) in self.updates.iter().enumerate().skip(applied) {
             let name = self.name(index);
             let config = update.applied_to(&before).map_err(|error| {
@@ -75,10 +84,7 @@ impl Sequence {
                      plans only the remaining steps",
                 )
             })?;
-            if steps
-                .iter()
-                .any(|earlier| update.applied_to(&earlier.before).is_ok())
-            {
+            if !steps.is_empty() && !depends_on_changes(update, &start, &root(&before))? {
                 return Err(
                     Failure::new(format!("{name} could be submitted without the steps before it")).hint(
                         "do not sign this plan; ordain writes only plans whose order the nodes enforce",
@@ -97,10 +103,28 @@ impl Sequence {
     }
 }
 
+fn read_set(update: &UpdateEnvelope) -> Result<ConfigGroup, Failure> {
+    Ok(ConfigUpdate::decode(update.config_update().clone())?
+        .read_set
+        .unwrap_or_default())
+}
+
+/// Whether `update` reads every element that differs between `old` and `new`. Reading some of them is not enough,
+/// because the author may be able to change those without any other signature.
+fn depends_on_changes(
+    update: &UpdateEnvelope,
+    old: &ConfigGroup,
+    new: &ConfigGroup,
+) -> Result<bool, Failure> {
+    let given = read_set(update)?;
+    let mut required = given.clone();
+    require_changes(&mut required, old, new);
+    Ok(given == required)
+}
+
 /// Whether `current` has every element that `update` changes, with the same version and content.
 fn is_in_effect(update: &UpdateEnvelope, current: &Bundle) -> Result<bool, Failure> {
-    let read_set = ConfigUpdate::decode(update.config_update().clone())?.read_set;
-    let read_set = Tree::flatten(&read_set.unwrap_or_default())?;
+    let read_set = Tree::flatten(&read_set(update)?)?;
     let update = Update::read(update.data())?;
     let mut changed = update
         .write_set()
@@ -243,6 +267,26 @@ mod tests {
         );
         let error = pending(plan(), draft(&[count(99)]).latest).unwrap_err();
         assert!(error.contains("does not apply"), "{error}");
+    }
+
+    #[test]
+    fn step_that_needs_part_of_its_predecessor_is_rejected() {
+        let both = BatchChange {
+            timeout: timeout().timeout,
+            ..count(71)
+        };
+        let mut updates = draft(&[count(71), count(72)]).updates;
+        updates[0] = draft(&[both]).updates.remove(0);
+        let error = pending(updates, start()).unwrap_err();
+        assert!(error.contains("without the steps before it"), "{error}");
+    }
+
+    #[test]
+    fn appended_old_update_does_not_hide_pending_steps() {
+        let mut updates = draft(&[timeout(), count(71)]).updates;
+        updates.reverse();
+        let error = pending(updates, draft(&[timeout()]).latest).unwrap_err();
+        assert!(error.contains("step 1 of 2 is pending"), "{error}");
     }
 
     #[test]
