@@ -1,6 +1,5 @@
 //! `--sign-as`: the identities that sign an update.
 
-use std::borrow::Borrow;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -97,15 +96,6 @@ pub(super) fn sign_as(
     }
 }
 
-/// Signs with each administrator associated with `file` whose signature the update needs.
-pub(super) fn add_administrators(
-    update: &mut UpdateEnvelope,
-    file: &ConnectionFile,
-    current: &Bundle,
-) -> Result<(), Failure> {
-    add_needed(update, load_administrators(file, current), current)
-}
-
 /// Loads the administrators associated with `file` on demand. An administrator's directory may lack the key.
 pub(super) fn load_administrators(
     file: &ConnectionFile,
@@ -118,10 +108,10 @@ pub(super) fn load_administrators(
     found.into_iter().flatten().filter_map(|files| files.load().ok())
 }
 
-/// Signs with each of `identities` whose signature the update needs.
-pub(super) fn add_needed(
+/// Signs with each administrator associated with `file` whose signature the update needs.
+pub(super) fn add_administrators(
     update: &mut UpdateEnvelope,
-    identities: impl IntoIterator<Item = impl Borrow<SigningIdentity>>,
+    file: &ConnectionFile,
     current: &Bundle,
 ) -> Result<(), Failure> {
     // `None` if the update is complete or does not apply to the config; the caller reports the latter.
@@ -132,9 +122,9 @@ pub(super) fn add_needed(
     if missing(update).is_none() {
         return Ok(());
     }
-    for identity in identities {
+    for identity in load_administrators(file, current) {
         let mut signed = update.clone();
-        signed.try_sign(identity.borrow(), rand::random())?;
+        signed.try_sign(&identity, rand::random())?;
         if missing(&signed) != missing(update) {
             *update = signed;
         }

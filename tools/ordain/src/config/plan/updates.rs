@@ -1,6 +1,8 @@
 //! Reviews, signs and submits the config updates of a plan.
 
+use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use configtx::Bundle;
+use configtx::identity::SigningIdentity;
 use configtx::validator::consenters::{entries, quorum};
 use serde_json::{Value, json};
 
@@ -9,10 +11,10 @@ use super::sequence::{Draft, Sequence, Step};
 use super::{Plan, Signers, Source, Submission, open, within};
 use crate::config::preflight::{Access, Preflight};
 use crate::config::report::Report;
+use crate::config::send;
 use crate::config::session::Login;
 use crate::config::show::ShowArgs;
 use crate::config::task::ChangeArgs;
-use crate::config::{send, signers};
 use crate::{Failure, output};
 
 /// Signs a new plan, and then shows, writes or submits it.
@@ -84,7 +86,27 @@ fn sign(sequence: &mut Sequence, steps: &[Step], signers: &Signers<'_>) -> Resul
     // Only the later config identifies the administrator of a new member.
     let identities = signers.load(&last.before)?;
     for step in steps {
-        signers::add_needed(&mut sequence.updates[step.index], &identities, &step.before)?;
+        for identity in &identities {
+            add_signature(&mut sequence.updates[step.index], identity, &step.before)?;
+        }
+    }
+    Ok(())
+}
+
+/// Signs if a policy of `update` counts `identity`, even a satisfied policy: another signer can still invalidate its own
+/// signature.
+fn add_signature(
+    update: &mut UpdateEnvelope,
+    identity: &SigningIdentity,
+    config: &Bundle,
+) -> Result<(), Failure> {
+    let policies = |update: &UpdateEnvelope| {
+        ExplainedUpdate::new(config, update).map(|found| found.explanation.policies)
+    };
+    let mut signed = update.clone();
+    signed.try_sign(identity, rand::random())?;
+    if policies(&signed)? != policies(update)? {
+        *update = signed;
     }
     Ok(())
 }
