@@ -33,6 +33,7 @@ mod network;
 mod node;
 mod nodes;
 mod proof;
+mod shares;
 mod show;
 #[cfg(test)]
 mod signer;

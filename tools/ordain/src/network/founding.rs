@@ -6,8 +6,8 @@ use std::time::Duration;
 use client::config_change::changes;
 use client::config_change::tree::Tree;
 use client::genesis::{BatchSpec, Member, assemble};
+use configtx::Bundle;
 use configtx::validator::consenters::{entries, quorum};
-use configtx::{Bundle, bft};
 use devnet::arguments::ClusterConsensus;
 use devnet::network::{BATCH_TIMEOUT, connection_file, genesis_file, is_local};
 use protos::block::Hash;
@@ -19,7 +19,7 @@ use super::{DEFAULT_CHANNEL, read_member};
 use crate::channel::create::{check_replaceable, new_genesis, verified_config};
 use crate::channel::join_listed;
 use crate::deliver::read_block;
-use crate::{Failure, files, output};
+use crate::{Failure, files, output, shares};
 
 /// Create the genesis block of a channel from your organisation and the member files of the others.
 ///
@@ -216,20 +216,10 @@ fn describe(block: &SealedBlock, members: &[Member]) -> Result<(), Failure> {
         "channel {}: {kind}, needs {needed} of {total} nodes",
         config.channel_id()
     ))?;
-    let mut warnings = Vec::new();
+    let mut warnings = shares::warnings(&config);
     for Member { msp_id, nodes, .. } in members {
         let addresses: Vec<_> = nodes.iter().map(|node| node.address.to_string()).collect();
         output::step(format_args!("  {msp_id}  {}", addresses.join(", ")))?;
-        let count = nodes.len();
-        if config.orderer().is_bft() && count > bft::faulty_max(total) {
-            warnings.push(format!(
-                "{msp_id} runs {count} of {total} nodes, more than BFT tolerates as faulty"
-            ));
-        } else if total - count < needed {
-            warnings.push(format!(
-                "{msp_id} runs {count} of {total} nodes, so the channel stops without it"
-            ));
-        }
     }
     let nodes = members.iter().flat_map(|member| &member.nodes);
     if (1..total).contains(&nodes.filter(|node| is_local(&node.address)).count()) {

@@ -3,13 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use bytes::Bytes;
 use client::ConnectionFile;
 use client::crypto::{KeyType, ManifestOrg, OrgPaths};
 use client::genesis::{BatchSpec, ConsensusKind, Member, MemberNode};
 use configtx::identity::Certificate;
+use configtx::tree::{Content, Key};
+use configtx::{Bundle, keys};
 use devnet::network::{self, ChannelCapability, Issuer, NetworkSpec, connection_file};
 use devnet::shell;
 use protos::ChannelId;
+use protos::block::data_hash;
 use serde_json::json;
 
 use super::issued::{self, Pool};
@@ -115,6 +119,24 @@ pub(crate) fn read_member(path: &Path) -> Result<Member, Failure> {
     })
 }
 
+/// Returns the SHA-256 hash of a member's MSP, which covers all its CAs. The shortened hashes in a diff can be forged.
+pub(crate) fn fingerprint(config: &Bundle, msp_id: &str) -> String {
+    hex::encode(data_hash(msp_value(config, msp_id).map(|value| &value[..])))
+}
+
+/// Returns the serialized `msp.MSPConfig` of an X.509 organisation.
+pub(crate) fn msp_value<'a>(config: &'a Bundle, msp_id: &str) -> Option<&'a Bytes> {
+    let (path, _) = config.msps().orgs().find(|(_, msp)| msp.name() == msp_id)?;
+    match &config
+        .tree()
+        .get(&Key::value(format!("{path}/{}", keys::MSP)))?
+        .content
+    {
+        Content::Value(value) => Some(value),
+        _ => None,
+    }
+}
+
 /// The private directory of the operator's organisation.
 pub(super) struct Directory {
     pub(super) root: PathBuf,
@@ -189,7 +211,7 @@ impl Directory {
 
     fn export(&self) -> Result<(), Failure> {
         let member = self.member()?;
-        member.validate()?;
+        let fingerprint = fingerprint(&member.validate()?, &member.msp_id);
         let path = self.root.join(format!("{}.json", member.msp_id));
         files::replace(
             &path,
@@ -197,13 +219,15 @@ impl Directory {
             PUBLIC_MODE,
         )?;
         let text = format!(
-            "Send {} to every other organisation. Keep all other files private.\n\
+            "fingerprint of {}: {fingerprint}\n\
+             Send {} to every other organisation. Keep all other files private.\n\
              One of you then runs ordain network assemble or, for an existing channel, ordain config add-member.",
+            member.msp_id,
             path.display()
         );
         output::result(
             text,
-            &json!({"msp_id": member.msp_id, "member_file": path.to_string_lossy()}),
+            &json!({"msp_id": member.msp_id, "member_file": path.to_string_lossy(), "fingerprint": fingerprint}),
         )
     }
 }

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use super::crypto::OrgArg;
 use super::{Failure, output};
-pub(crate) use member::read_member;
+pub(crate) use member::{fingerprint, msp_value, read_member};
 use nodes::{Nodes, Ports};
 
 const DEFAULT_CHANNEL: &str = "mychannel";

@@ -7,10 +7,9 @@ use client::config_edit::consenter::{TlsCertificates, add_node, remove_consenter
 use client::config_edit::organisation::{Part, add_organisation, remove_organisation};
 use client::connection::Address;
 use client::genesis::Member;
-use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries};
 use configtx::{Bundle, keys};
-use protos::wire::common::{ConfigGroup, Consenter};
+use protos::wire::common::ConfigGroup;
 
 use super::sequence::{Draft, root};
 use super::{open, updates};
@@ -18,7 +17,7 @@ use crate::config::session::Login;
 use crate::config::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
 use crate::network::read_member;
-use crate::{Failure, output};
+use crate::{Failure, output, shares};
 
 /// Admit an organisation together with its nodes.
 ///
@@ -133,7 +132,12 @@ pub(super) fn remove(draft: &mut Draft, msp_id: &str) -> Result<(), Failure> {
     }
     let has_nodes = groups.iter().any(|(part, _)| *part == Part::Orderer);
     for entry in entries(draft.latest()) {
-        if has_nodes && leaves_with(draft.latest(), &entry, msp_id) {
+        // The leaving member must not be able to take another member's consenter with it.
+        if has_nodes
+            && shares::owners(draft.latest(), &entry)
+                .iter()
+                .all(|owner| owner == msp_id)
+        {
             let node: Address = address(&entry).parse()?;
             draft.step(|config| remove_consenter(config, &node))?;
         }
@@ -161,21 +165,4 @@ fn groups(config: &Bundle, msp_id: &str) -> Vec<(Part, String)> {
         .filter(|(_, _, id)| *id == msp_id)
         .map(|(part, name, _)| (part, name.clone()))
         .collect()
-}
-
-/// A Raft entry names no organisation. The CAs of the remaining members decide, because the leaving member can list any
-/// CA as its own.
-fn leaves_with(config: &Bundle, entry: &Consenter, msp_id: &str) -> bool {
-    if config.orderer().is_bft() {
-        return entry.msp_id == msp_id;
-    }
-    let remaining = config
-        .orderer()
-        .organizations
-        .values()
-        .filter(|org| org.msp_id != msp_id);
-    let mut cas = remaining
-        .filter_map(|org| config.msps().msp(&org.msp_id))
-        .flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));
-    !Certificate::from_pem(&entry.server_tls_cert).is_ok_and(|own| cas.any(|ca| own.is_signed_by(ca)))
 }

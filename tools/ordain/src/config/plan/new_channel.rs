@@ -17,11 +17,11 @@ use protos::{ChannelId, SealedBlock};
 use serde_json::{Value, json};
 
 use super::sequence::{Draft, root};
-use super::{Plan, Signers, Source, members, open, updates};
+use super::{Plan, Signers, Source, members, open};
 use crate::channel::create::{join_own_nodes, new_genesis, verified_config};
 use crate::config::session::Login;
 use crate::config::{Preflight, SignAs, send};
-use crate::{Failure, output, table};
+use crate::{Failure, output, shares, table};
 
 /// No protobuf message begins with a zero byte, so an approval cannot be reused as a signature of anything else.
 const APPROVAL_PREFIX: &str = "\0ordain channel plan 1\0";
@@ -157,9 +157,10 @@ impl NewChannel {
         };
         output::step(format_args!(
             "new channel {channel}, copied from {from}: {}\nmembers: {}\n{signatures}",
-            updates::size(&self.config),
+            shares::summary(&self.config),
             members.join(", ")
         ))?;
+        output::warn(&shares::warnings(&self.config));
         Ok(
             json!({"channel": channel.as_str(), "from": from.as_str(), "members": members, "changes": changes, "missing": missing}),
         )

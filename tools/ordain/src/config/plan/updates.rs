@@ -1,9 +1,10 @@
 //! Reviews, signs and submits the config updates of a plan.
 
+use client::config_change::facts::plain;
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
-use configtx::validator::consenters::{entries, quorum};
+use configtx::validator::consenters::{address, entries};
 use serde_json::{Value, json};
 
 use super::apply::{Outcome, apply};
@@ -15,7 +16,8 @@ use crate::config::send;
 use crate::config::session::Login;
 use crate::config::show::ShowArgs;
 use crate::config::task::ChangeArgs;
-use crate::{Failure, output};
+use crate::network::fingerprint;
+use crate::{Failure, output, shares};
 
 /// Signs a new plan, and then shows, writes or submits it.
 pub(in crate::config) async fn propose(
@@ -135,19 +137,45 @@ async fn check(
             .missing_signers()
             .map(|signers| format!("lacks signatures ({signers} can sign)"));
         let signatures = missing.as_deref().unwrap_or("signed");
-        overview.push(format!("{name}: leaves {}; {signatures}", size(&step.after)));
+        overview.push(format!(
+            "{name}: leaves {}; {signatures}",
+            shares::summary(&step.after)
+        ));
+        overview.extend(fingerprints(step));
         reports.push(report);
     }
     output::step(overview.join("\n"))?;
+    if let (Some(first), Some(last)) = (steps.first(), steps.last()) {
+        output::warn(&share_warnings(&first.before, &last.after));
+    }
     Ok(reports)
 }
 
-pub(super) fn size(config: &Bundle) -> String {
-    let (members, consenters) = (config.msps().msp_ids().count(), entries(config).len());
-    format!(
-        "{members} organisation(s), {consenters} consenter(s), quorum {}",
-        quorum(config)
-    )
+fn fingerprints(step: &Step) -> Vec<String> {
+    let added = step
+        .after
+        .msps()
+        .msp_ids()
+        .filter(|id| !step.before.msps().contains(id));
+    added
+        .map(|id| format!("  fingerprint of {}: {}", plain(id), fingerprint(&step.after, id)))
+        .collect()
+}
+
+fn share_warnings(before: &Bundle, after: &Bundle) -> Vec<String> {
+    let (known, mut warnings) = (shares::warnings(before), shares::warnings(after));
+    warnings.retain(|warning| !known.contains(warning));
+    for entry in entries(after) {
+        let owners = shares::owners(before, &entry);
+        for removed in owners.iter().filter(|owner| !after.msps().contains(owner)) {
+            warnings.push(plain(&format!(
+                "consenter {} stays although {removed} leaves, because another member also lists its TLS CA; if \
+                 {removed} runs that node, remove it with ordain config remove-consenter",
+                address(&entry)
+            )));
+        }
+    }
+    warnings
 }
 
 /// Submits the pending steps, provided that all of them have their signatures.

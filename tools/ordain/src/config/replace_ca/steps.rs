@@ -5,9 +5,8 @@ use client::config_edit::bft_consenter::{self, Enrolment};
 use client::config_edit::consenter::{TlsChange, rotate_certificates};
 use client::config_edit::msp::set_msp;
 use client::connection::Address;
-use configtx::tree::{Content, Key};
+use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
-use configtx::{Bundle, keys};
 use prost::Message as _;
 use protos::wire::common::Consenter;
 use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier, MspConfig};
@@ -15,6 +14,7 @@ use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier, MspConfig};
 use super::staging::{Ca, Staging};
 use crate::Failure;
 use crate::config::plan::sequence::Draft;
+use crate::network::msp_value;
 
 fn group_path<'a>(config: &'a Bundle, msp_id: &str) -> &'a str {
     let found = config.msps().orgs().find(|(_, msp)| msp.name() == msp_id);
@@ -22,8 +22,7 @@ fn group_path<'a>(config: &'a Bundle, msp_id: &str) -> &'a str {
 }
 
 pub(super) fn settings(config: &Bundle, msp_id: &str) -> Result<FabricMspConfig, Failure> {
-    let key = Key::value(format!("{}/{}", group_path(config, msp_id), keys::MSP));
-    let Some(Content::Value(value)) = config.tree().get(&key).map(|element| &element.content) else {
+    let Some(value) = msp_value(config, msp_id) else {
         return Err(Failure::new(format!(
             "{msp_id} has no X.509 MSP in channel {}",
             config.channel_id()
