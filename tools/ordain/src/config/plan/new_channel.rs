@@ -5,14 +5,17 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use client::ConnectionFile;
 use client::config_change::changes;
 use client::config_change::facts::plain;
 use client::config_change::tree::Tree;
+use configtx::genesis::genesis_block_like;
 use configtx::policy::SignedData;
 use configtx::{Bundle, keys};
+use protos::envelope::Opened;
 use protos::{ChannelId, SealedBlock};
 use serde_json::{Value, json};
 
@@ -48,7 +51,8 @@ pub(crate) async fn plan_channel(
     sign_as: &[SignAs],
 ) -> Result<(), Failure> {
     let login = Login::new(file, false);
-    let genesis = derive(&open(&login, &from).await?.1, channel, without)?;
+    let draft = derive(&open(&login, &from).await?.1, channel, without)?;
+    let genesis = new_genesis(draft.latest(), channel)?;
     let plan = Plan::NewChannel(Box::new(NewChannel::new(from, genesis.bytes().clone())?));
     plan.sign(
         path,
@@ -59,12 +63,22 @@ pub(crate) async fn plan_channel(
     .await
 }
 
-fn derive(existing: &Bundle, channel: &ChannelId, without: &[String]) -> Result<SealedBlock, Failure> {
+fn derive(existing: &Bundle, channel: &ChannelId, without: &[String]) -> Result<Draft, Failure> {
     let mut draft = Draft::new(Bundle::new(channel.clone(), existing.config().clone())?);
     for msp_id in without {
         members::remove(&mut draft, msp_id)?;
     }
-    new_genesis(draft.latest(), channel)
+    Ok(draft)
+}
+
+/// Returns the genesis block for `config` with the nonce and time of `given`, which are all that its author may choose.
+fn rebuild(given: &SealedBlock, config: &Bundle) -> Option<SealedBlock> {
+    let envelope = Opened::open(given.decode().ok()?.data?.data.pop()?).ok()?;
+    let nonce = envelope.signature_header().ok()?.nonce[..].try_into().ok()?;
+    let seconds = u64::try_from(envelope.channel_header.timestamp?.seconds).ok()?;
+    let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))?;
+    let block = genesis_block_like(config.config(), config.channel_id().as_str(), nonce, time);
+    SealedBlock::seal(&block).ok()
 }
 
 impl NewChannel {
@@ -119,8 +133,8 @@ impl NewChannel {
             .filter(|id| !self.config.msps().contains(id));
         let omitted: Vec<_> = omitted.map(str::to_owned).collect();
         let expected = derive(existing, self.config.channel_id(), &omitted)?;
-        let has_same_metadata = expected.decode()?.metadata == self.genesis.decode()?.metadata;
-        if !has_same_metadata || verified_config(&expected)?.config() != self.config.config() {
+        if rebuild(&self.genesis, expected.latest()).is_none_or(|block| block.bytes() != self.genesis.bytes())
+        {
             return Err(Failure::new(format!(
                 "the new channel is not a copy of the current config of {}",
                 self.from
@@ -150,19 +164,20 @@ impl NewChannel {
         }
         let members: Vec<_> = self.config.msps().msp_ids().map(plain).collect();
         let missing = Vec::from_iter(self.missing(existing));
+        let hash = hex::encode(self.genesis.hash());
         let signatures = if missing.is_empty() {
             "signed by all members".to_owned()
         } else {
             format!("needs the signatures of {}", missing.join(", "))
         };
         output::step(format_args!(
-            "new channel {channel}, copied from {from}: {}\nmembers: {}\n{signatures}",
+            "new channel {channel}, copied from {from}: {}\nmembers: {}\ngenesis hash: {hash}\n{signatures}",
             shares::summary(&self.config),
             members.join(", ")
         ))?;
         output::warn(&shares::warnings(&self.config));
         Ok(
-            json!({"channel": channel.as_str(), "from": from.as_str(), "members": members, "changes": changes, "missing": missing}),
+            json!({"channel": channel.as_str(), "from": from.as_str(), "members": members, "changes": changes, "missing": missing, "hash": hash}),
         )
     }
 
