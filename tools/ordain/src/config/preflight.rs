@@ -1,5 +1,7 @@
 //! Checks the result of a config update. Every command runs this check before it writes or sends an update.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -11,6 +13,7 @@ use client::{ConnectionFile, administrators};
 use configtx::bundle::BundleError;
 use configtx::validator::consenters::{entries, quorum};
 use configtx::{Bundle, StructureError, known_good};
+use protos::ChannelId;
 use protos::wire::common::Config;
 
 use super::session::Session;
@@ -44,10 +47,13 @@ impl Preflight {
     ) -> Result<(), Failure> {
         let new = new_config(current, update.applied_to(current)?)?;
         check_entries(current, &new, update)?;
-        output::warn(&check_update(current, &new, SystemTime::now()).map_err(|error| refusal(&error))?);
+        warn_once(
+            update.channel(),
+            &check_update(current, &new, SystemTime::now()).map_err(|error| refusal(&error))?,
+        );
         let mut impact = Impact::new(current, &new, update, &access.identities(update));
         Box::pin(access.check_nodes(current, &new, &mut impact)).await?;
-        self.decide(&impact)
+        self.decide(update.channel(), &impact)
     }
 
     /// Like [`check`](Self::check), for a command that uses only admin listeners.
@@ -70,19 +76,28 @@ impl Preflight {
         output::warn(&[format!(
             "cannot check the update against the channel's config: {cause}"
         )]);
-        self.decide(&Impact::without_config(update))
+        self.decide(update.channel(), &Impact::without_config(update))
     }
 
-    fn decide(self, impact: &Impact) -> Result<(), Failure> {
-        output::warn(&impact.warnings);
+    fn decide(self, channel: &ChannelId, impact: &Impact) -> Result<(), Failure> {
+        warn_once(channel, &impact.warnings);
         if self.allow_lockout || impact.lockouts.is_empty() {
-            output::warn(&impact.lockouts);
+            warn_once(channel, &impact.lockouts);
             return Ok(());
         }
         let list = impact.lockouts.join("\n  - ");
         Err(Failure::new(format!("the update would lock out members of the channel:\n  - {list}"))
             .hint("correct the update, or pass --allow-lockout if this is intended; a config block cannot be undone"))
     }
+}
+
+/// Prints the warnings that are new for `channel`. A step of a plan is checked in the review, and again when it is sent.
+pub(super) fn warn_once(channel: &ChannelId, warnings: &[String]) {
+    static PRINTED: Mutex<BTreeSet<(ChannelId, String)>> = Mutex::new(BTreeSet::new());
+    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut new = warnings.to_vec();
+    new.retain(|warning| printed.insert((channel.clone(), warning.clone())));
+    output::warn(&new);
 }
 
 /// Fails if nodes of this version could not run `config`.

@@ -6,12 +6,13 @@ use configtx::block_verify::verify_content;
 use protos::{ChannelId, SealedBlock};
 
 use super::within;
+use crate::Failure;
 use crate::channel::create::verified_config;
 use crate::channel::verified_config::endpoints;
+use crate::config::preflight::warn_once;
 use crate::config::session::{Login, Session};
 use crate::connect::{is_same_address, lists, sdk_client};
 use crate::deliver::read_block;
-use crate::{Failure, output};
 
 /// Connects to `channel`, which need not be the channel of the connection file, and returns its current config.
 pub(in crate::config) async fn open(
@@ -65,10 +66,13 @@ async fn verify(session: &Session, block: &SealedBlock) -> Result<(), Failure> {
         return Ok(());
     }
     if file.genesis.is_none() {
-        output::warn(&[format!(
-            "the config from {node} is not verified: the connection file has no genesis block of {}",
-            file.channel
-        )]);
+        warn_once(
+            session.signer.channel(),
+            &[format!(
+                "the config from {node} is not verified: the connection file has no genesis block of {}",
+                file.channel
+            )],
+        );
         return Ok(());
     }
     verify_content(&block.decode()?)?;
