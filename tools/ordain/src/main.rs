@@ -12,6 +12,7 @@ mod backup;
 mod bench;
 mod block;
 mod broadcast;
+mod ca_chain;
 mod channel;
 mod config;
 mod connect;

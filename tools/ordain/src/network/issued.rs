@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use client::crypto::node_ous_yaml;
@@ -13,26 +14,18 @@ use devnet::network::genesis_file;
 
 use super::member::{Directory, PUBLIC_MODE};
 use crate::crypto::certificate_files;
-use crate::{Failure, files};
+use crate::{Failure, ca_chain, files};
 
-const PEM_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-/// Longer than any real hierarchy. It also ends a cycle of CAs that have signed each other.
-const CHAIN_MAX: usize = 8;
 const REISSUE: &str = "have one CA sign all requests of a directory, with the requested subjects and extensions; nothing was changed";
 
 /// Certificates in any order.
-pub(super) struct Pool(Vec<Certificate>);
+pub(super) struct Pool(Vec<Arc<Certificate>>);
 
 impl Pool {
     pub(super) fn read(paths: Vec<PathBuf>) -> Result<Self, Failure> {
-        let mut found = Vec::new();
+        let mut found: Vec<Arc<Certificate>> = Vec::new();
         for path in certificate_files(paths)? {
-            let text = Certificate::pem_text(&files::read(&path)?).unwrap_or_default();
-            for (start, _) in text.match_indices(PEM_BEGIN) {
-                let certificate = Certificate::from_pem(&text.as_bytes()[start..]);
-                found
-                    .push(certificate.map_err(|error| Failure::new(format!("{}: {error}", path.display())))?);
-            }
+            found.extend(ca_chain::read(&path)?);
         }
         // A reissued certificate takes precedence.
         found.sort_by_key(|certificate| std::cmp::Reverse(certificate.valid_from()));
@@ -41,21 +34,12 @@ impl Pool {
 
     /// Returns the CAs of `leaf` as PEM, from its issuer to the root.
     pub(super) fn chain(&self, leaf: &Certificate) -> Result<Vec<String>, Failure> {
-        let (mut chain, mut last) = (Vec::new(), leaf);
-        while chain.len() < CHAIN_MAX
-            && let Some(ca) = self.0.iter().find(|ca| last.is_signed_by(ca))
-        {
-            chain.push(ca.to_pem());
-            if ca.is_signed_by(ca) {
-                return Ok(chain);
-            }
-            last = ca;
-        }
-        Err(
-            Failure::new(format!("the certificate of the CA {} is missing", last.issuer())).hint(
+        let chain = ca_chain::issuers(&self.0, leaf).map_err(|failure| {
+            failure.hint(
                 "pass the certificates of all CAs up to the root to ordain network export --certificates",
-            ),
-        )
+            )
+        })?;
+        Ok(chain.iter().map(|ca| ca.to_pem()).collect())
     }
 
     /// Pairs the key in a file with the certificate that was issued for `request`.

@@ -9,9 +9,13 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `staging` | the new CAs and certificates, and their installation |
+//! | `staging` | the organisation's certificate files, and their replacements |
+//! | `ca` | an old CA, its successor and the reissued certificates |
+//! | `install` | the changes to one file |
 //! | `steps` | the config updates |
 
+mod ca;
+mod install;
 mod staging;
 mod steps;
 
@@ -31,7 +35,8 @@ use super::task::ChangeArgs;
 use crate::channel::create::verified_config;
 use crate::connect::ConnectionArgs;
 use crate::{Failure, admin_tls, output};
-use staging::{Staging, Trust};
+use install::Trust;
+use staging::Staging;
 
 /// Replace an organisation's signing CA and TLS CA in all its channels, without downtime.
 ///
@@ -85,7 +90,7 @@ impl Args {
         }
         let configs = configs(&login, &msp_id, self.channels).await?;
         if self.apply.is_none() && !self.finish {
-            staging::create(&self.dir, &steps::settings(&configs[0], &msp_id)?)?;
+            staging::create(&self.dir, steps::settings(&configs[0], &msp_id)?)?;
         }
         let staging = Staging::open(&self.dir, msp_id, &configs)?;
         let replacement = Replacement {

@@ -1,78 +1,42 @@
 //! The directory `new-ca`, which holds the new certificates until the channels accept them.
-//!
-//! ```text
-//! new-ca/ca, new-ca/tlsca     the signing CA and the TLS CA, each with:
-//!   ca.pem, priv_sk           the new CA; an external CA provides no key
-//!   issued/*.pem              the reissued certificates, which are matched by key
-//!   replaced.crt              the old CA
-//! ```
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
-use bytes::Bytes;
-use client::config_change::certificate;
-use client::crypto::{reissue_under, successor_ca};
 use configtx::Bundle;
 use configtx::identity::Certificate;
 use prost::Message as _;
 use protos::wire::msp::{FabricMspConfig, SerializedIdentity};
 
+use super::ca::{self, Ca, OLD_CA};
+use super::install::{self, Trust};
 use crate::crypto::certificate_files;
-use crate::{Failure, files, output};
+use crate::{Failure, ca_chain, files, output};
 
 const STAGING: &str = "new-ca";
-const OLD_CA: &str = "replaced.crt";
-const NEW_CA: &str = "ca.pem";
-const KEY: &str = "priv_sk";
 /// Certificates in other directories are for TLS. The issuer does not decide this, because one CA can serve both purposes.
-const SIGNING_DIRECTORIES: [&str; 4] = ["ca", "cacerts", "signcerts", "admincerts"];
-const PEM_END: &str = "-----END CERTIFICATE-----";
-const FILE_MODE: u32 = 0o644;
-const KEY_MODE: u32 = 0o600;
+const SIGNING_DIRECTORIES: [&str; 5] = ["ca", "cacerts", "intermediatecerts", "signcerts", "admincerts"];
 
 pub(super) struct Staging {
     pub(super) msp_id: String,
     pub(super) signing: Ca,
     pub(super) tls: Ca,
     directory: PathBuf,
-}
-
-/// An old CA and its successor.
-pub(super) struct Ca {
-    directory: PathBuf,
-    old: Certificate,
-    new: Certificate,
-    issued: Vec<Certificate>,
     /// The organisation's files with CA certificates.
     trust_files: Vec<PathBuf>,
-    /// The organisation's files with valid certificates of the old CA, and their new content.
-    outdated_files: Vec<(PathBuf, Bytes)>,
-}
-
-/// The CAs that a file of trusted CAs lists.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Trust {
-    Both,
-    New,
+    /// The organisation's files with valid certificates of an old CA, and their replacements.
+    outdated_files: Vec<(PathBuf, Arc<Certificate>)>,
 }
 
 /// Creates the CAs that the staging directory below `root` lacks.
-pub(super) fn create(root: &Path, msp: &FabricMspConfig) -> Result<(), Failure> {
-    for (name, roots) in [("ca", &msp.root_certs), ("tlsca", &msp.tls_root_certs)] {
-        let directory = root.join(STAGING).join(name);
-        let old = roots.first().ok_or_else(|| {
-            Failure::new(format!("{} has no TLS CA", msp.name))
-                .hint("change its CA with ordain config set-org-msp")
-        })?;
-        if !directory.join(NEW_CA).exists() {
-            successor_ca(&Certificate::from_pem(old)?, &msp.name, SystemTime::now())?.write(&directory)?;
-            output::step(format_args!("created a CA in {}", directory.display()))?;
-        }
-        if !directory.join(OLD_CA).exists() {
-            files::replace(&directory.join(OLD_CA), old, FILE_MODE)?;
-        }
+pub(super) fn create(root: &Path, msp: FabricMspConfig) -> Result<(), Failure> {
+    for (name, cas) in [
+        ("ca", [msp.root_certs, msp.intermediate_certs]),
+        ("tlsca", [msp.tls_root_certs, msp.tls_intermediate_certs]),
+    ] {
+        ca::create(&root.join(STAGING).join(name), &msp.name, &cas.concat())?;
     }
     Ok(())
 }
@@ -88,46 +52,69 @@ impl Staging {
             ))
             .hint("start one with ordain config replace-ca, or specify the directory with --dir"));
         }
-        let (mut signing, mut tls) = (
-            Ca::open(directory.join("ca"))?,
-            Ca::open(directory.join("tlsca"))?,
-        );
+        let mut staging = Self {
+            msp_id,
+            signing: Ca::open(directory.join("ca"))?,
+            tls: Ca::open(directory.join("tlsca"))?,
+            directory,
+            trust_files: Vec::new(),
+            outdated_files: Vec::new(),
+        };
         for file in certificate_files(vec![root.to_owned()])? {
-            if file.ancestors().any(|parent| parent.join(OLD_CA).exists()) {
-                continue;
-            }
-            let Ok(found) = Certificate::from_pem(&files::read(&file)?) else {
-                continue;
-            };
-            let parent = file.parent().unwrap_or(root);
-            let is_signing = SIGNING_DIRECTORIES.iter().any(|name| parent.ends_with(name));
-            let ca = if is_signing { &mut signing } else { &mut tls };
-            if found.is_ca() {
-                ca.trust_files.push(file);
-            } else if found.is_signed_by(&ca.old) {
-                let is_rejected =
-                    is_signing && !configs.iter().all(|config| accepts(config, &msp_id, &found));
-                if is_rejected || found.expires_at() < SystemTime::now() {
-                    output::warn(&[format!(
-                        "{} is revoked, expired or invalid, and is not replaced",
-                        file.display()
-                    )]);
-                } else {
-                    ca.stage(file, &found)?;
-                }
+            if !file.ancestors().any(|parent| parent.join(OLD_CA).exists()) {
+                staging.add(file, configs)?;
             }
         }
-        Ok(Self {
-            msp_id,
-            signing,
-            tls,
-            directory,
-        })
+        Ok(staging)
+    }
+
+    fn add(&mut self, file: PathBuf, configs: &[Bundle]) -> Result<(), Failure> {
+        let text = Certificate::pem_text(&files::read(&file)?).unwrap_or_default();
+        let first = ca_chain::blocks(&text).next().unwrap_or_default();
+        let Ok(found) = Certificate::from_pem(first.as_bytes()) else {
+            return Ok(());
+        };
+        let ca = if is_signing(&file) {
+            &mut self.signing
+        } else {
+            &mut self.tls
+        };
+        if found.is_ca() {
+            self.trust_files.push(file);
+        } else if found.is_signed_by(&ca.old[0]) {
+            let is_rejected = is_signing(&file)
+                && configs
+                    .iter()
+                    .any(|config| validate(config, &self.msp_id, &found).is_err());
+            if is_rejected || found.expires_at() < SystemTime::now() {
+                output::warn(&[format!(
+                    "{} is revoked, expired or invalid, and is not replaced",
+                    file.display()
+                )]);
+            } else {
+                let new = ca.stage(&file, &found)?;
+                self.outdated_files.push((file, new));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if installing the enrolment certificates would lock their holders out of a channel with `config`.
+    pub(super) fn require_accepted(&self, config: &Bundle) -> Result<(), Failure> {
+        for (file, new) in self.outdated_files.iter().filter(|(file, _)| is_signing(file)) {
+            validate(config, &self.msp_id, new).map_err(|cause| {
+                Failure::new(format!(
+                    "the replacement for {} would be invalid: {cause}",
+                    file.display()
+                ))
+                .hint("delete it from new-ca/ca/issued, and have it issued again")
+            })?;
+        }
+        Ok(())
     }
 
     pub(super) fn require_installed(&self) -> Result<(), Failure> {
-        let mut outdated = self.signing.outdated_files.iter().chain(&self.tls.outdated_files);
-        outdated.next().map_or(Ok(()), |(file, _)| {
+        self.outdated_files.first().map_or(Ok(()), |(file, _)| {
             Err(
                 Failure::new(format!("{} is still from an old CA", file.display()))
                     .hint("first run ordain config replace-ca --apply with the signed plan"),
@@ -137,15 +124,30 @@ impl Staging {
 
     /// Replaces the organisation's files. A local MSP validates only its own certificate, so it never needs both CAs.
     pub(super) fn install(&self, tls: Trust) -> Result<(), Failure> {
-        self.tls.install(tls)?;
-        self.signing.install(Trust::New)
+        for file in &self.trust_files {
+            if is_signing(file) {
+                install::trusted(&self.signing, file, Trust::New)?;
+            } else {
+                install::trusted(&self.tls, file, tls)?;
+            }
+        }
+        for (file, new) in &self.outdated_files {
+            let new = std::slice::from_ref(new);
+            if is_signing(file) {
+                install::leaf(&self.signing, file, new)?;
+            } else {
+                // The other side may trust only the root.
+                install::leaf(&self.tls, file, &[new, self.tls.split_new().0].concat())?;
+            }
+        }
+        Ok(())
     }
 
     /// Renames the directory, so that the next replacement creates other CAs. It may hold the only copy of the keys.
     pub(super) fn close(&self) -> Result<(), Failure> {
         let archive = self
             .directory
-            .with_file_name(format!("ca-{}", hex::encode(self.signing.new.serial())));
+            .with_file_name(format!("ca-{}", ca::id(&self.signing.new[0])));
         fs::rename(&self.directory, &archive).map_err(|error| Failure::file(&archive, &error))?;
         output::step(format_args!(
             "the CAs of {} are replaced; {} has a copy of the new CAs",
@@ -155,128 +157,15 @@ impl Staging {
     }
 }
 
-fn accepts(config: &Bundle, msp_id: &str, certificate: &Certificate) -> bool {
+fn is_signing(file: &Path) -> bool {
+    file.parent()
+        .is_some_and(|parent| SIGNING_DIRECTORIES.iter().any(|name| parent.ends_with(name)))
+}
+
+fn validate(config: &Bundle, msp_id: &str, certificate: &Certificate) -> Result<(), Failure> {
     let identity = SerializedIdentity {
         mspid: msp_id.to_owned(),
         id_bytes: certificate.to_pem().into(),
     };
-    config
-        .identify(&identity.encode_to_vec())
-        .is_ok_and(|identity| identity.validate().is_ok())
-}
-
-fn read(file: &Path) -> Result<Certificate, Failure> {
-    Certificate::from_pem(&files::read(file)?)
-        .map_err(|error| Failure::new(format!("{} is not a certificate: {error}", file.display())))
-}
-
-impl Ca {
-    fn open(directory: PathBuf) -> Result<Self, Failure> {
-        let (old, new) = (read(&directory.join(OLD_CA))?, read(&directory.join(NEW_CA))?);
-        if old.public_key() == new.public_key() {
-            return Err(Failure::new(format!(
-                "the CA in {} has the key of the old CA",
-                directory.display()
-            ))
-            .hint("install a renewed CA certificate with ordain config set-org-msp"));
-        }
-        let issued = directory.join("issued");
-        fs::create_dir_all(&issued).map_err(|error| Failure::file(&issued, &error))?;
-        let issued = certificate_files(vec![issued])?;
-        Ok(Self {
-            issued: issued.iter().map(|file| read(file)).collect::<Result<_, _>>()?,
-            trust_files: Vec::new(),
-            outdated_files: Vec::new(),
-            directory,
-            old,
-            new,
-        })
-    }
-
-    pub(super) fn new_pem(&self) -> Bytes {
-        self.new.to_pem().into()
-    }
-
-    /// Whether `pem` is a certificate of the old CA itself, possibly a renewed one.
-    pub(super) fn is_old(&self, pem: &[u8]) -> bool {
-        Certificate::from_pem(pem).is_ok_and(|found| found.public_key() == self.old.public_key())
-    }
-
-    /// Whether the old CA has issued `pem`.
-    pub(super) fn is_outdated(&self, pem: &[u8]) -> bool {
-        Certificate::from_pem(pem).is_ok_and(|found| found.is_signed_by(&self.old))
-    }
-
-    /// Returns the new certificate for the key in `pem`, or `None` if the old CA has not issued `pem`.
-    pub(super) fn replacement(&self, pem: &[u8]) -> Result<Option<Bytes>, Failure> {
-        if !self.is_outdated(pem) {
-            return Ok(None);
-        }
-        let found = self.find(&Certificate::from_pem(pem)?).ok_or_else(|| {
-            Failure::new(format!("{} has no replacement for {}", self.directory.join("issued").display(), certificate::line(pem)))
-                .hint("copy the certificates of that node or user below --dir or, with an external CA, add one for the same key")
-        })?;
-        Ok(Some(found.to_pem().into()))
-    }
-
-    fn find(&self, old: &Certificate) -> Option<&Certificate> {
-        self.issued.iter().find(|new| {
-            new.public_key() == old.public_key()
-                && new.organizational_units() == old.organizational_units()
-                && new.is_signed_by(&self.new)
-        })
-    }
-
-    fn stage(&mut self, file: PathBuf, old: &Certificate) -> Result<(), Failure> {
-        if self.find(old).is_none() && self.directory.join(KEY).exists() {
-            let pem = reissue_under(&self.directory, old, SystemTime::now())?;
-            let new = Certificate::from_pem(pem.as_bytes())?;
-            let staged = self
-                .directory
-                .join(format!("issued/{}.pem", hex::encode(new.serial())));
-            files::replace(&staged, pem.as_bytes(), FILE_MODE)?;
-            output::step(format_args!("issued a replacement for {}", file.display()))?;
-            self.issued.push(new);
-        }
-        let new = self.replacement(old.to_pem().as_bytes())?;
-        self.outdated_files.extend(new.map(|new| (file, new)));
-        Ok(())
-    }
-
-    fn install(&self, trust: Trust) -> Result<(), Failure> {
-        for file in &self.trust_files {
-            if let Some(text) = self.with_trust(files::text(&files::read(file)?)?, trust) {
-                self.install_key(file)?;
-                files::replace(file, text.as_bytes(), FILE_MODE)?;
-            }
-        }
-        self.outdated_files
-            .iter()
-            .try_for_each(|(file, new)| files::replace(file, new, FILE_MODE))
-    }
-
-    /// Returns `None` unless `bundle` has the old CA. The new CA comes first, since some readers use one certificate.
-    fn with_trust(&self, bundle: &str, trust: Trust) -> Option<String> {
-        let new = self.new.to_pem();
-        let mut blocks: Vec<_> = bundle.split_inclusive(PEM_END).map(str::trim).collect();
-        let position = blocks.iter().position(|block| self.is_old(block.as_bytes()))?;
-        if !blocks.contains(&new.trim()) {
-            blocks.insert(position, new.trim());
-        }
-        blocks.retain(|block| !block.is_empty() && (trust == Trust::Both || !self.is_old(block.as_bytes())));
-        Some(blocks.join("\n") + "\n")
-    }
-
-    /// Replaces the key beside a CA's certificate, if there is one, so that the new CA issues from now on.
-    fn install_key(&self, certificate: &Path) -> Result<(), Failure> {
-        let (staged, key) = (self.directory.join(KEY), certificate.with_file_name(KEY));
-        if !staged.exists() || !key.exists() {
-            return Ok(());
-        }
-        let backup = key.with_extension(format!("{}.old", hex::encode(self.old.serial())));
-        if !backup.exists() {
-            files::replace(&backup, &files::read(&key)?, KEY_MODE)?;
-        }
-        files::replace(&key, &files::read(&staged)?, KEY_MODE)
-    }
+    Ok(config.identify(&identity.encode_to_vec())?.validate()?)
 }

@@ -11,7 +11,8 @@ use prost::Message as _;
 use protos::wire::common::Consenter;
 use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier, MspConfig};
 
-use super::staging::{Ca, Staging};
+use super::ca::{Ca, is_among};
+use super::staging::Staging;
 use crate::Failure;
 use crate::config::plan::sequence::Draft;
 use crate::network::msp_value;
@@ -44,11 +45,9 @@ fn change_msp(config: Bundle, msp: &FabricMspConfig) -> Result<Draft, Failure> {
 
 /// Adds the new CAs, and then replaces the certificates of one consenter after another.
 pub(super) fn add(staging: &Staging, config: Bundle) -> Result<Draft, Failure> {
-    let Staging { signing, tls, .. } = staging;
+    let signing = &staging.signing;
     let mut msp = settings(&config, &staging.msp_id)?;
-    require_single_roots(staging, &msp)?;
-    insert(&mut msp.root_certs, signing.new_pem());
-    insert(&mut msp.tls_root_certs, tls.new_pem());
+    add_cas(staging, &mut msp)?;
     for admin in msp.admins.clone() {
         if let Some(reissued) = signing.replacement(&admin)? {
             insert(&mut msp.admins, reissued);
@@ -58,7 +57,7 @@ pub(super) fn add(staging: &Staging, config: Bundle) -> Result<Draft, Failure> {
         insert(
             &mut msp.organizational_unit_identifiers,
             FabricOuIdentifier {
-                certificate: signing.new_pem(),
+                certificate: signing.new[0].to_pem().into(),
                 ..unit
             },
         );
@@ -76,6 +75,7 @@ pub(super) fn add(staging: &Staging, config: Bundle) -> Result<Draft, Failure> {
         }
     }
     let mut draft = change_msp(config, &msp)?;
+    staging.require_accepted(draft.latest())?;
     for entry in entries(draft.latest()) {
         update_consenter(&mut draft, staging, entry)?;
     }
@@ -88,20 +88,41 @@ fn insert<T: PartialEq>(list: &mut Vec<T>, item: T) {
     }
 }
 
-/// With further CAs, removing the role bindings could give their identities new roles.
-fn require_single_roots(staging: &Staging, msp: &FabricMspConfig) -> Result<(), Failure> {
-    let has_other =
-        |ca: &Ca, roots: &[Bytes]| roots.iter().any(|pem| !ca.is_old(pem) && *pem != ca.new_pem());
-    if has_other(&staging.signing, &msp.root_certs)
-        || has_other(&staging.tls, &msp.tls_root_certs)
-        || !msp.intermediate_certs.is_empty()
-        || !msp.tls_intermediate_certs.is_empty()
-    {
-        return Err(Failure::new(format!(
-            "{} has intermediate CAs, or root CAs that are not in new-ca",
-            msp.name
-        ))
-        .hint("finish any other replacement first, or change the CAs with ordain config set-org-msp"));
+/// Pairs each replacement with the MSP's intermediate CAs and roots of the same kind.
+fn ca_lists<'a>(
+    staging: &'a Staging,
+    msp: &'a mut FabricMspConfig,
+) -> [(&'a Ca, [&'a mut Vec<Bytes>; 2]); 2] {
+    [
+        (
+            &staging.signing,
+            [&mut msp.intermediate_certs, &mut msp.root_certs],
+        ),
+        (
+            &staging.tls,
+            [&mut msp.tls_intermediate_certs, &mut msp.tls_root_certs],
+        ),
+    ]
+}
+
+fn add_cas(staging: &Staging, msp: &mut FabricMspConfig) -> Result<(), Failure> {
+    for (ca, lists) in ca_lists(staging, msp) {
+        let (intermediates, root) = ca.split_new();
+        for (list, new) in std::iter::zip(lists, [intermediates, root]) {
+            // Removing the role bindings could give the identities of a further CA new roles.
+            if list
+                .iter()
+                .any(|pem| !is_among(&ca.old, pem) && !is_among(&ca.new, pem))
+            {
+                return Err(Failure::new(format!("{} has a CA that is not in new-ca", staging.msp_id))
+                    .hint("finish any other replacement first, or change the CAs with ordain config set-org-msp"));
+            }
+            for one in new {
+                if !list.iter().any(|pem| is_among(std::slice::from_ref(one), pem)) {
+                    list.push(one.to_pem().into());
+                }
+            }
+        }
     }
     Ok(())
 }
@@ -125,28 +146,36 @@ fn update_consenter(draft: &mut Draft, staging: &Staging, entry: Consenter) -> R
     }
 }
 
+/// Fails unless the whole plan is applied. A signer may have removed steps from the file.
 pub(super) fn require_added(staging: &Staging, config: &Bundle) -> Result<(), Failure> {
-    let msp = settings(config, &staging.msp_id)?;
-    if msp.root_certs.contains(&staging.signing.new_pem())
-        && msp.tls_root_certs.contains(&staging.tls.new_pem())
-    {
-        return Ok(());
+    let current = settings(config, &staging.msp_id)?;
+    let mut complete = current.clone();
+    add_cas(staging, &mut complete)?;
+    let is_outdated = |entry: &Consenter| {
+        staging.tls.is_outdated(&entry.client_tls_cert)
+            || staging.tls.is_outdated(&entry.server_tls_cert)
+            || staging.signing.is_outdated(&entry.identity)
+    };
+    if current == complete && !entries(config).iter().any(is_outdated) {
+        return staging.require_accepted(config);
     }
     Err(Failure::new(format!(
-        "channel {} does not have the new CAs",
+        "channel {} lacks some of the new certificates; plan the remaining steps with ordain config replace-ca --output FILE",
         config.channel_id()
-    ))
-    .hint("plan the remaining steps with ordain config replace-ca --output FILE"))
+    )))
 }
 
 pub(super) fn remove(staging: &Staging, config: Bundle) -> Result<Draft, Failure> {
     require_added(staging, &config)?;
-    let Staging { signing, tls, .. } = staging;
+    let signing = &staging.signing;
     let mut msp = settings(&config, &staging.msp_id)?;
-    msp.root_certs.retain(|pem| !signing.is_old(pem));
-    msp.tls_root_certs.retain(|pem| !tls.is_old(pem));
+    for (ca, lists) in ca_lists(staging, &mut msp) {
+        for list in lists {
+            list.retain(|pem| !ca.is_retired(pem));
+        }
+    }
     msp.admins.retain(|pem| !signing.is_outdated(pem));
     msp.organizational_unit_identifiers
-        .retain(|unit| !signing.is_old(&unit.certificate));
+        .retain(|unit| !signing.is_retired(&unit.certificate));
     change_msp(config, &msp)
 }
