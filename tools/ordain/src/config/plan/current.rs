@@ -1,5 +1,6 @@
 //! Reads the current config of a channel from a source that the operator can trust.
 
+use client::config_update::FetchedConfig;
 use client::connection_file::OrdererAddresses;
 use configtx::Bundle;
 use configtx::block_verify::verify_content;
@@ -24,23 +25,24 @@ pub(in crate::config) async fn open(
         login.file.channel = channel.to_string();
         login.file.genesis = None;
     }
-    match Box::pin(read(login.clone())).await {
+    let (session, current) = match Box::pin(read(login.clone())).await {
         Err(failure) => Box::pin(read_from_founders(login))
             .await
-            .ok_or_else(|| within(&format!("cannot read channel {channel}"), failure)),
-        opened => opened,
-    }
-}
-
-async fn read(login: Login) -> Result<(Session, Bundle), Failure> {
-    let session = Session::log_in(login).await?;
-    let current = session.config().await?;
-    verify(&session, &current.block).await?;
+            .ok_or_else(|| within(&format!("cannot read channel {channel}"), failure))?,
+        Ok(opened) => opened,
+    };
     Ok((session, current.bundle))
 }
 
+async fn read(login: Login) -> Result<(Session, FetchedConfig), Failure> {
+    let session = Session::log_in(login).await?;
+    let current = session.config().await?;
+    verify(&session, &current.block).await?;
+    Ok((session, current))
+}
+
 /// Uses the endpoints in the genesis block, because the nodes of a new member serve no blocks while they only follow.
-async fn read_from_founders(mut login: Login) -> Option<(Session, Bundle)> {
+pub(in crate::config) async fn read_from_founders(mut login: Login) -> Option<(Session, FetchedConfig)> {
     let file = &mut login.file;
     let saved = format!("{}.block", file.channel);
     let genesis = read_block(file.genesis.get_or_insert(saved.into())).ok()?;

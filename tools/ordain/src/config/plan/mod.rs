@@ -35,7 +35,7 @@ use super::signers::{self, SignAs};
 use crate::channel::create::verified_config;
 use crate::deliver::read_block;
 use crate::{Failure, output};
-pub(super) use current::open;
+pub(super) use current::{open, read_from_founders};
 use new_channel::NewChannel;
 use sequence::Sequence;
 
