@@ -156,7 +156,14 @@ pub(crate) async fn join_own_nodes(
     let admins: Vec<_> = nodes.iter().map(|node| node.admin.clone()).collect();
     join_checks::check(genesis.bytes(), &admins, Some(file)).await?;
     let path = PathBuf::from(format!("{channel}.block"));
-    check_replaceable(&path, channel).map_err(|failure| failure.hint("move that file away"))?;
+    // Clients verify a channel with this file, and the plan's author chooses the name.
+    if path.exists() && !read_block(&path).is_ok_and(|saved| saved.hash() == genesis.hash()) {
+        return Err(Failure::new(format!(
+            "{} exists and is not the genesis block of this plan",
+            path.display()
+        ))
+        .hint("if you no longer use that channel, move the file away"));
+    }
     write_block(&path, &genesis.decode()?)?;
     output::step(format_args!("genesis block: {}", path.display()))?;
     for node in &nodes {
