@@ -4,9 +4,21 @@ use tests::fixture::page::{self, Shell};
 
 use crate::runbook::{Runbook, free_address};
 
+const PAGE: &str = include_str!("../../../docs/operating/consortium.md");
+
 #[test]
 fn tutorial_founds_a_channel_between_two_organisations() {
-    let mut text = include_str!("../../../docs/operating/consortium.md").to_owned();
+    follow(PAGE.split_once("## With your own CA").unwrap().0);
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn tutorial_continues_with_an_external_ca() {
+    follow(PAGE);
+}
+
+fn follow(page: &str) {
+    let mut text = page.to_owned();
     for address in ["127.0.0.1:7050", "127.0.0.1:7060", "127.0.0.1:7070"] {
         text = text.replace(address, &free_address());
     }
@@ -17,28 +29,41 @@ fn tutorial_founds_a_channel_between_two_organisations() {
     }
 }
 
-fn run(command: &str) {
+fn run(command: &str) -> Runbook {
     let mut book = Runbook::open("consortium.md", 4);
     book.run(include_str!("consortium.sh"));
     book.run(command);
+    book
+}
+
+/// Moves to other intermediate CAs of the same root, to generated roots, and to a longer chain.
+fn replace_external_cas(consensus: &str) {
+    let mut book = run(&format!("external_ca {consensus}"));
+    book.run("cd ../b; stage_cas root; replace_cas 2");
+    book.run("replace_cas 1");
+    book.run("stage_cas_of_another_root; replace_cas 3");
 }
 
 #[test]
+#[ignore = "needs jq"]
 fn manipulated_genesis_blocks_are_refused() {
     run("manipulated_blocks");
 }
 
 #[test]
+#[ignore = "needs jq"]
 fn invalid_and_conflicting_member_files_are_refused() {
     run("manipulated_member_files");
 }
 
 #[test]
-fn raft_orders_with_an_external_intermediate_ca() {
-    run("external_ca etcdraft");
+#[ignore = "needs jq and openssl"]
+fn raft_member_uses_and_replaces_intermediate_cas() {
+    replace_external_cas("etcdraft");
 }
 
 #[test]
-fn bft_orders_with_an_external_intermediate_ca() {
-    run("external_ca bft");
+#[ignore = "needs jq and openssl"]
+fn bft_member_uses_and_replaces_intermediate_cas() {
+    replace_external_cas("bft");
 }

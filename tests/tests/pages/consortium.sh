@@ -1,3 +1,5 @@
+export ORDERER_GENERAL_CERTRELOADINTERVAL=200ms
+
 # member DIRECTORY MSPID POSITIONS [FLAG]: creates an organisation with the addresses at these positions in NODES.
 member() { ordain network init-member "$1" --org "$2:$1.test" --nodes "$(echo "$NODES" | cut -d , -f "$3")" ${4:-}; }
 
@@ -114,4 +116,48 @@ external_ca() {
     ordain config sign ../update
     ordain config submit ../update --yes
     ordain deliver > blocks.json
+}
+
+# stage_cas PARENT: new intermediate CAs sign the requests again.
+stage_cas() {
+    for kind in ca tlsca; do
+        new_ca "$1-$kind" -CA "../$1.pem" -CAkey "../$1.key"
+        mkdir -p new-ca/$kind/issued
+        cat "../$1.pem" "../$1-$kind.pem" > new-ca/$kind/ca.pem
+        for request in requests/"$kind"/*.csr; do issue "$1-$kind" "$request"; done
+        mv requests/"$kind"/*.pem new-ca/$kind/issued
+    done
+}
+
+# replace_cas CHAIN_LENGTH
+replace_cas() {
+    rm -rf ../old-user
+    cp -r crypto/*/*/users/User1*/msp ../old-user
+    ordain config replace-ca --output ../plan
+    jq '.steps |= .[:1]' ../plan > ../truncated
+    ordain config submit ../truncated --yes
+    if ordain config replace-ca --apply ../truncated --yes --timeout 2s; then return 1; fi
+    diff -r crypto/*/*/users/User1*/msp ../old-user
+    (cd ../a && ordain config sign ../plan)
+    ordain config replace-ca --apply ../plan --yes
+    for node in 1 2; do
+        on_node $node
+        systemctl restart orderer
+        until ordain status --once > status.log 2>&1; do sleep 0.2; done
+    done
+    ordain config replace-ca --finish --yes
+    order
+    ordain config fetch --msp ../old-user 2>&1 | grep FORBIDDEN
+    ordain network export
+    jq -e --argjson n "$1" '[.ca, .tls_ca | length] == [$n, $n]' B.json
+    [ "$(cat orderer1/msp/*cacerts/* orderer1/msp/*intermediatecerts/* | grep -c BEGIN)" = $((2 * $1)) ]
+    jq -j '.tls_ca[0]' B.json | cmp - orderer1/tls/ca.crt
+    jq -j '.ca[0]' B.json | cmp - "orderer1/msp/$(sed -n 's/.*Certificate: //p' orderer1/msp/config.yaml | uniq)"
+}
+
+stage_cas_of_another_root() {
+    new_ca other-root
+    new_ca policy -CA ../other-root.pem -CAkey ../other-root.key
+    cat ../other-root.pem >> ../policy.pem
+    stage_cas policy
 }

@@ -50,8 +50,16 @@ fn under_load(book: &mut Runbook, procedure: impl FnOnce(&mut Runbook)) {
 fn change_members(consensus: &str) {
     let mut book = consortium("members.md", consensus);
     under_load(&mut book, |book| {
-        book.run("start_member 4 6-7");
-        follow_as(book, &[1], ADMIT, 1);
+        let created = book.run("start_member 4 6-7");
+        let fingerprint = created
+            .lines()
+            .find(|line| line.starts_with("fingerprint"))
+            .unwrap();
+        let review = book.follow(ADMIT, 1);
+        assert!(
+            review.contains(fingerprint) && review.contains("Org4MSP 2)"),
+            "{review}"
+        );
         follow_as(book, &[2], SIGN, 0);
         // Two signatures would suffice for the first step.
         book.run("refused 'signatures are missing' config submit $PLAN --yes");
@@ -59,10 +67,16 @@ fn change_members(consensus: &str) {
         follow_as(book, &[1], ADMIT, 3);
         book.run("ordain config add-member $MEMBER --dry-run | grep 'step 2 of 2'");
         follow_as(book, &[4], ADMIT, 4);
+        book.run("ordain config fetch");
+        book.follow(ADMIT, 5);
         book.run("order");
+        if consensus == "etcdraft" {
+            book.run("claim_leaving_nodes");
+        }
 
         follow_as(book, &[1], CREATE, 1);
         book.run("refused 'signatures are missing' config submit $PLAN --yes");
+        book.run("with_previous_hash > forged; refused 'not a copy' config sign forged");
         follow_as(book, &[2, 4], SIGN, 0);
         follow_as(book, &[1, 1, 2, 4], CREATE, 3);
         book.run("order --channel second");
@@ -72,7 +86,13 @@ fn change_members(consensus: &str) {
 
         follow_as(book, &[1], REMOVE, 1);
         follow_as(book, &[2, 3], SIGN, 0);
-        follow_as(book, &[2, 1], REMOVE, 3);
+        let removal = book.follow(REMOVE, 3);
+        assert_eq!(
+            removal.matches("of 6 consenters, down from").count(),
+            1,
+            "{removal}"
+        );
+        follow_as(book, &[1], REMOVE, 3);
         book.run("refused 'no member Org4MSP' config remove-member Org4MSP --dry-run");
         book.run("refused 'not a copy' config sign ../third.plan");
     });
@@ -89,7 +109,7 @@ fn admit_to_second_channel(book: &mut Runbook) {
 }
 
 fn replace_ca(book: &mut Runbook) {
-    book.run("as_member 1; cp -rL crypto/*/*/users/User1*/msp ../old-user");
+    book.run("as_member 1; cp -rL crypto/*/*/users/User1*/msp ../old-user; add_application");
     book.run("ordain channel create second --plan $PLAN --without Org3MSP");
     book.run("as_member 2; ordain config sign $PLAN; ordain config submit $PLAN --yes");
     book.run("as_member 1; ordain config submit $PLAN --yes; order --channel second");
@@ -113,7 +133,7 @@ fn replace_ca(book: &mut Runbook) {
             "refused FORBIDDEN config fetch --channel {channel} --msp ../old-user"
         ));
     }
-    book.run("ordain backup -o verified.blocks");
+    book.run("check_application; ordain backup -o verified.blocks");
 }
 
 #[test]
@@ -127,12 +147,17 @@ fn bft_members_change_under_load() {
 }
 
 #[test]
-fn ca_is_replaced_in_two_channels_under_load() {
-    for consensus in ["etcdraft", "bft"] {
-        let mut book = consortium("replace-ca.md", consensus);
-        replace_ca(&mut book);
-        book.finish();
-    }
+fn raft_ca_is_replaced_in_two_channels_under_load() {
+    let mut book = consortium("replace-ca.md", "etcdraft");
+    replace_ca(&mut book);
+    book.finish();
+}
+
+#[test]
+fn bft_ca_is_replaced_in_two_channels_under_load() {
+    let mut book = consortium("replace-ca.md", "bft");
+    replace_ca(&mut book);
+    book.finish();
 }
 
 #[test]

@@ -3,6 +3,7 @@ ROOT=$PWD
 PLAN=$ROOT/change.plan
 MEMBER=$ROOT/org4/Org4MSP.json
 GENESIS=$ROOT/mychannel.block
+export ORDERER_GENERAL_CERTRELOADINTERVAL=200ms
 
 as_member() { cd "$ROOT/org$1"; }
 
@@ -37,4 +38,33 @@ refused() {
         cat refused.log
         return 1
     fi
+}
+
+# Keys beside and inside certificate files, which a CA replacement must keep.
+add_application() {
+    mkdir app
+    cp crypto/*/*/users/User1*/tls/ca.crt crypto/*/*/users/User1*/msp/keystore/priv_sk app
+    cat crypto/*/*/users/User1*/tls/client.* > app/both.pem
+}
+
+check_application() {
+    cmp crypto/*/*/users/User1*/msp/keystore/priv_sk app/priv_sk
+    cat crypto/*/*/users/User1*/tls/client.* | cmp - app/both.pem
+}
+
+# Another member lists the TLS CA of the leaving member as its own.
+claim_leaving_nodes() {
+    as_member 3
+    cp -r crypto/*/*/msp ../claiming
+    cp ../org4/orderer1/tls/ca.crt ../claiming/tlscacerts
+    ordain config set-org-msp Org3MSP --org-msp ../claiming --yes
+    ordain config remove-member Org4MSP --dry-run 2>&1 | grep 'stays although Org4MSP leaves'
+    ordain config set-org-msp Org3MSP --org-msp crypto/*/*/msp --yes
+}
+
+# Prints the plan for a channel with a previous hash in its genesis block.
+with_previous_hash() {
+    block=$(sed -n 's/.*"genesis": "\(.*\)".*/\1/p' "$PLAN" | base64 -d | ordain decode --type common.Block |
+        sed 's/"previous_hash": *[^, ]*/"previous_hash": "AAAA"/' | ordain encode --type common.Block | base64 | tr -d '\n')
+    echo "{\"plan\": \"channel/1\", \"from\": \"mychannel\", \"genesis\": \"$block\", \"signatures\": []}"
 }
