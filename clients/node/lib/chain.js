@@ -71,8 +71,8 @@ class Chain {
    */
   async #newerConfig(known) {
     await this.#survey(true);
-    const claims = this.orderers.map((orderer) => ({ orderer, number: this.trust.reportedConfig(orderer) }));
-    for (const { orderer, number } of claims.filter((one) => one.number > known).sort((a, b) => b.number - a.number)) {
+    for (const { node: orderer, lastConfig: number } of this.trust.configClaims()) {
+      if (number <= known) break;
       try {
         const block = await orderer.block(seek(this.signer, number, number, true), SILENCE);
         await this.trust.check(block, orderer);

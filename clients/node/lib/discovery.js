@@ -36,7 +36,7 @@ class Discovery {
     this.#known = new Map(this.#selection.used.map((address) => [address, new Orderer(address, file)]));
     /** Changes in place. */
     this.orderers = [...this.#known.values()];
-    this.#config = file.genesis && new Endpoints(file.genesis);
+    this.#config = file.genesis && new Endpoints(file.genesis, file.addresses);
     this.#newerConfig = newerConfig;
   }
 
@@ -69,12 +69,22 @@ class Discovery {
 
   async #check() {
     await this.#reload();
+    const before = this.#selection.used;
+    await this.#learn();
+    // The endpoints of the genesis block may include former members.
+    if (!this.#selection.isConfirmed && this.#selection.used !== before) await this.#learn();
+  }
+
+  async #learn() {
     if (!this.#config) return;
     this.#selection.observe(this.#config);
-    const block = await this.#newerConfig(this.#config.number).catch(() => undefined);
-    if (block) {
-      this.#config = new Endpoints(block);
+    try {
+      const block = await this.#newerConfig(this.#config.number);
+      if (block) this.#config = new Endpoints(block, this.file.addresses);
       this.#selection.observe(this.#config);
+      this.#selection.isConfirmed = true;
+    } catch {
+      // The known config may lead to orderers that respond.
     }
     this.#selection.update(this.#config, await this.#responding(this.#selection.candidates(this.#config), this.file));
     this.#apply();
@@ -105,9 +115,12 @@ class Discovery {
   #settings(address, file) {
     const { tls } = file;
     if (!tls) return file;
-    const added = this.#config?.cas(address).filter((ca) => !tls.ca.includes(ca)) ?? [];
-    const serverName = file.addresses.includes(address) ? tls.serverName : undefined;
-    return { ...file, tls: { ...tls, ca: Buffer.from([tls.ca, ...added].join('\n')), serverName } };
+    const [isListed, learned] = [file.addresses.includes(address), this.#config?.cas(address) ?? []];
+    // The file's CAs may belong to another member. Without any CA, Node.js would use public ones.
+    const isExclusive = !isListed && this.#config?.isBft && learned.length > 0;
+    const cas = isExclusive ? learned : [tls.ca, ...learned.filter((ca) => !tls.ca.includes(ca))];
+    const serverName = isListed ? tls.serverName : undefined;
+    return { ...file, tls: { ...tls, ca: Buffer.from(cas.join('\n')), serverName } };
   }
 
   /** @param {string[]} addresses @param {Connection} file */

@@ -1,16 +1,27 @@
 'use strict';
-// Decides which orderers a client uses, and which CAs it trusts for each (docs/applications.md).
+// Decides which orderers a client uses, and which CAs it trusts for each (docs/spec/clients.md).
+//
+// Responses count as votes. An organisation edits its endpoints and CAs alone, so only the consenters, on which the
+// organisations have agreed, determine how many endpoints it gets.
 
 const { parseAddress } = require('./connection-file.js');
-const { bftEntries, channelAddresses, ordererOrgs } = require('./messages.js');
+const { bftEntries, channelAddresses, ordererOrgs, raftEntries } = require('./messages.js');
 
 /** @typedef {import('./messages.js').Message} Message */
+/** @typedef {{ id: Buffer, offered: string[], cas: Buffer[] }} Offer An orderer organisation's endpoints and CAs. */
 
-/** Limits the connections that one organisation can cause by editing its own endpoints. */
+/** Limits the work that one organisation can cause by editing its own endpoints. */
 const ORG_ENDPOINTS_MAX = 32;
 
 /** @param {string} address */
 const key = (address) => address.toLowerCase().replace(/^localhost:/, '127.0.0.1:');
+
+/** @param {Buffer} host @param {number} port */
+const consenterKey = (host, port) =>
+  key(host.includes(':') && !host.includes('[') ? `[${host}]:${port}` : `${host}:${port}`);
+
+/** @param {string} address */
+const hostOf = (address) => key(address).replace(/:\d+$/, '');
 
 /** @param {Message} addresses */
 function parse(addresses) {
@@ -33,44 +44,82 @@ class Endpoints {
   /** @type {Buffer[]} Empty on BFT, where no organisation may vouch for another's node. */
   #sharedCas = [];
 
-  /** @param {import('./messages.js').Block} block */
-  constructor(block) {
+  /** @param {import('./messages.js').Block} block @param {string[]} listed The addresses in the file. */
+  constructor(block, listed) {
     const orgs = ordererOrgs(block).map(({ msp, endpoints }) => ({
       id: msp.bytes(1),
       offered: parse(endpoints),
       cas: [...msp.all(9), ...msp.all(10)],
     }));
-    const consenters = bftEntries(block);
+    const [bft, raft] = [bftEntries(block), raftEntries(block)];
     this.number = block.number;
-    this.consenters = consenters.length;
-    if (consenters.length) {
-      this.#addConsenters(new Set(consenters), orgs);
-      return;
+    this.isBft = bft.length > 0;
+    this.consenters = bft.length || raft.length;
+    if (this.isBft) {
+      this.#addOnePerConsenter(new Set(bft), orgs);
+    } else {
+      const known = [...listed.map(key), ...raft.map((one) => consenterKey(one.bytes(1), one.uint32(2)))];
+      this.#addShares(known, orgs, parse(channelAddresses(block)));
     }
-    this.#sharedCas = orgs.flatMap((org) => org.cas);
-    const offered = orgs.flatMap((org) => org.offered);
-    for (const address of offered.length ? offered : parse(channelAddresses(block)))
-      this.#add(address, this.#sharedCas);
   }
 
   /**
-   * Takes one endpoint for each consenter, because responses count as votes.
-   * @param {Set<Message>} consenters
-   * @param {{ id: Buffer, offered: string[], cas: Buffer[] }[]} orgs
+   * Takes the `known` nodes. Raft consenters name no organisation, so other endpoints only fill an equal share.
+   * @param {string[]} known
+   * @param {Offer[]} orgs
+   * @param {string[]} channelWide
    */
-  #addConsenters(consenters, orgs) {
-    // Prefers the consenter's own address, and then its host.
-    for (const parts of [2, 1, 0]) {
+  #addShares(known, orgs, channelWide) {
+    this.#sharedCas = orgs.flatMap((org) => org.cas);
+    const share = Math.ceil(Math.max(this.consenters, 1) / orgs.length);
+    const addresses = orgs.flatMap(({ offered }) => {
+      const nodes = offered.filter((one) => known.includes(key(one)));
+      return [...nodes, ...offered.filter((one) => !nodes.includes(one))].slice(0, Math.max(share, nodes.length));
+    });
+    if (orgs.some((org) => !org.offered.length)) addresses.push(...channelWide);
+    for (const address of addresses) this.#add(address, this.#sharedCas);
+  }
+
+  /**
+   * Prefers a consenter's own address, and then its host, since it may have a separate cluster listener.
+   * @param {Set<Message>} consenters
+   * @param {Offer[]} orgs
+   */
+  #addOnePerConsenter(consenters, orgs) {
+    for (const part of [key, hostOf, () => '']) {
+      const settled = new Set(this.#cas.keys());
       for (const consenter of consenters) {
-        const prefix = [`${consenter.bytes(2)}:`, `${consenter.uint32(3)}/`].slice(0, parts).join('');
+        const wanted = part(consenterKey(consenter.bytes(2), consenter.uint32(3)));
+        const fits = (/** @type {string} */ address) => part(address) === wanted;
         const own = orgs.filter((org) => org.id.equals(consenter.bytes(4)));
-        if (
-          own.some(({ offered, cas }) => offered.some((one) => `${one}/`.startsWith(prefix) && this.#add(one, cas)))
-        ) {
+        if (own.some(({ offered, cas }) => this.#claim(offered.filter(fits), cas, settled))) {
           consenters.delete(consenter);
         }
       }
     }
+  }
+
+  /**
+   * Takes one address. Equally good claims share it and its single vote, so that none locks out the owner.
+   * @param {string[]} addresses
+   * @param {Buffer[]} cas
+   * @param {Set<string>} settled The addresses with better claims.
+   */
+  #claim(addresses, cas, settled) {
+    if (addresses.some((address) => this.#add(address, cas))) return true;
+    const open = addresses.filter((address) => !settled.has(key(address)));
+    const contested = open.find((address) => cas.some((ca) => !this.cas(address).some((other) => other.equals(ca))));
+    if (contested) this.#cas.set(key(contested), [...this.cas(contested), ...cas]);
+    return contested !== undefined;
+  }
+
+  /**
+   * Whether the addresses lead to most nodes. Raft nodes may share the address of a load balancer.
+   * @param {string[]} addresses
+   */
+  hasMajority(addresses) {
+    const nodes = this.isBft ? this.consenters : Math.min(this.consenters, this.addresses.length);
+    return 2 * new Set(addresses.filter((address) => this.has(address)).map(key)).size > nodes;
   }
 
   /** @param {string} address @param {Buffer[]} cas */
@@ -97,8 +146,10 @@ class Endpoints {
 
 /** The addresses that a client uses. */
 class Selection {
+  /** Whether the orderers have ever reported their config. */
+  isConfirmed = false;
   #listed;
-  /** The listed addresses that no config has had, such as those of proxies and followers. */
+  /** The listed addresses in use that no config has had, such as those of proxies and followers. */
   #private;
 
   /** @param {string[]} listed */
@@ -119,13 +170,20 @@ class Selection {
     return !this.#private.length || (this.#private.length < this.#listed.length && config.number > 0);
   }
 
+  /** @param {Endpoints} config */
+  #remaining(config) {
+    return this.used.filter((address) => config.has(address) || this.#private.includes(address));
+  }
+
   /**
    * The addresses to probe before an update.
    * @param {Endpoints} config
    */
   candidates(config) {
     const unused = config.addresses.filter((one) => this.#follows(config) && !this.used.map(key).includes(key(one)));
-    return config.consenters && unused.length ? [...unused, ...this.#private] : unused;
+    // A file with an address for every BFT consenter stays in use while its proxies respond.
+    const isComplete = config.isBft && this.#remaining(config).length === config.consenters;
+    return isComplete && unused.length ? [...unused, ...this.#private] : unused;
   }
 
   /**
@@ -134,15 +192,16 @@ class Selection {
    * @param {string[]} responding
    */
   update(config, responding) {
-    if (responding.some((address) => !config.has(address))) {
+    let used = this.#remaining(config);
+    if (responding.length && responding.every((address) => config.has(address))) {
       // A private address may lead to a BFT member, which would then have two votes.
-      this.used = this.#listed;
-      return;
+      used = [...used.filter((address) => !config.isBft || config.has(address)), ...responding];
     }
-    const kept = config.consenters && responding.length ? [] : this.#private;
-    const used = [...this.used.filter((address) => config.has(address) || kept.includes(address)), ...responding];
-    const members = used.filter((address) => config.has(address)).length;
-    if (this.#follows(config) && 2 * members > Math.max(config.addresses.length, config.consenters)) this.used = used;
+    // Otherwise a former member in the genesis block could be the only orderer that responds.
+    const witnesses = this.isConfirmed ? used : responding;
+    if (!this.#follows(config) || !config.hasMajority(witnesses)) return;
+    this.used = used;
+    this.#private = this.#private.filter((address) => used.includes(address));
   }
 }
 

@@ -272,6 +272,16 @@ function bftEntries(configBlock) {
 }
 
 /**
+ * Each `etcdraft.Consenter`; empty unless the channel uses Raft.
+ * @param {Block} configBlock
+ */
+function raftEntries(configBlock) {
+  const consensus = ordererValue(configBlock, 'ConsensusType');
+  const listed = consensus.bytes(1).toString() === 'etcdraft' ? consensus.message(2).all(1) : [];
+  return listed.map((content) => new Message(content));
+}
+
+/**
  * The `msp.FabricMSPConfig` of each orderer organisation.
  * @param {Block} configBlock
  */
@@ -352,6 +362,7 @@ module.exports = {
   encode,
   ordererMsps,
   ordererOrgs,
+  raftEntries,
   sha256,
   statusName,
   withHeight,

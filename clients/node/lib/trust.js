@@ -59,15 +59,21 @@ class Trust {
 
   /** The greatest number of BFT consenters that a node currently reports, without verification. */
   get claimedConsenters() {
-    return Math.max(0, ...[...this.#reported.values()].map(({ consenters }) => consenters)) || this.#mostConsenters;
+    return Math.max(0, ...this.#reports().map(({ consenters }) => consenters)) || this.#mostConsenters;
   }
 
-  /**
-   * The number of the config block that a node has last reported, without verification.
-   * @param {Node} node
-   */
-  reportedConfig(node) {
-    return this.#reported.get(node)?.lastConfig ?? 0;
+  /** Each node with its config's block number, newest first. Omits numbers that no correct node has reached. */
+  configClaims() {
+    const claims = this.#reports().sort((a, b) => b.lastConfig - a.lastConfig);
+    const reached = claims.slice(0, this.witnesses).at(-1)?.lastConfig ?? 0;
+    return claims.filter(({ lastConfig }) => lastConfig <= reached);
+  }
+
+  #reports() {
+    return this.#nodes.flatMap((node) => {
+      const report = this.#reported.get(node);
+      return report ? [{ node, ...report }] : [];
+    });
   }
 
   /**
@@ -160,6 +166,12 @@ class Trust {
     if (config.number !== number || !config.isConfig()) {
       throw new UntrustedError(`block ${number} is referenced as a config block but is not one`);
     }
+    if (number > 0) {
+      // Keeps a faulty member from inventing one config after another.
+      await this.#confirm(config, source).catch((error) => {
+        if (!(error instanceof UnavailableError)) throw error;
+      });
+    }
     await this.#prove(config, source, proven);
     return proven.get(number);
   }
@@ -209,8 +221,9 @@ class Trust {
    */
   async #confirm(block, source) {
     const needed = this.witnesses;
-    let [same, other] = [1, 0];
-    const others = this.#nodes.filter((node) => node !== source && needed > 1);
+    // A member that has changed its endpoint must not vote at both addresses.
+    let [same, other] = [Number(this.#nodes.includes(source) || !this.isBft), 0];
+    const others = this.#nodes.filter((node) => node !== source && needed > same);
     await new Promise((resolve) => {
       const requests = others.map(async (node) => {
         if ((await this.#fetch(node, block.number)).hash().equals(block.hash())) same += 1;

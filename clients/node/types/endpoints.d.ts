@@ -1,12 +1,26 @@
 export type Message = import("./messages.js").Message;
+/**
+ * An orderer organisation's endpoints and CAs.
+ */
+export type Offer = {
+    id: Buffer;
+    offered: string[];
+    cas: Buffer[];
+};
 /** The orderer endpoints of a verified config block. */
 export class Endpoints {
-    /** @param {import('./messages.js').Block} block */
-    constructor(block: import("./messages.js").Block);
+    /** @param {import('./messages.js').Block} block @param {string[]} listed The addresses in the file. */
+    constructor(block: import("./messages.js").Block, listed: string[]);
     /** @type {string[]} */
     addresses: string[];
     number: number;
+    isBft: boolean;
     consenters: number;
+    /**
+     * Whether the addresses lead to most nodes. Raft nodes may share the address of a load balancer.
+     * @param {string[]} addresses
+     */
+    hasMajority(addresses: string[]): boolean;
     /** @param {string} address */
     has(address: string): boolean;
     /**
@@ -20,6 +34,8 @@ export class Endpoints {
 export class Selection {
     /** @param {string[]} listed */
     constructor(listed: string[]);
+    /** Whether the orderers have ever reported their config. */
+    isConfirmed: boolean;
     used: string[];
     /** @param {Endpoints} config */
     observe(config: Endpoints): void;

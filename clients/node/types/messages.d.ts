@@ -115,6 +115,11 @@ export function ordererOrgs(configBlock: Block): {
     msp: Message;
     endpoints: Message;
 }[];
+/**
+ * Each `etcdraft.Consenter`; empty unless the channel uses Raft.
+ * @param {Block} configBlock
+ */
+export function raftEntries(configBlock: Block): Message[];
 /** @param {...Uint8Array} parts */
 export function sha256(...parts: Uint8Array[]): NonSharedBuffer;
 /**

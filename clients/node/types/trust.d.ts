@@ -20,11 +20,12 @@ export class Trust<Node> {
     get witnesses(): number;
     /** The greatest number of BFT consenters that a node currently reports, without verification. */
     get claimedConsenters(): number;
-    /**
-     * The number of the config block that a node has last reported, without verification.
-     * @param {Node} node
-     */
-    reportedConfig(node: Node): number;
+    /** Each node with its config's block number, newest first. Omits numbers that no correct node has reached. */
+    configClaims(): {
+        lastConfig: number;
+        consenters: number;
+        node: Node;
+    }[];
     /**
      * Reads the config that a node's newest block refers to.
      * @param {Node} node

@@ -66,8 +66,8 @@ class Chain:
     def _newer_config(self, known: int) -> Block | None:
         """Returns a verified config block after block `known`. A single orderer cannot hide one."""
         self._survey(best_effort=True)
-        for orderer in sorted(self.orderers, key=self.trust.reported_config, reverse=True):
-            if (number := self.trust.reported_config(orderer)) > known:
+        for orderer, number in self.trust.config_claims():
+            if number > known:
                 with suppress(ClientError):
                     self.trust.check(block := self._fetch(orderer, number), orderer)
                     if block.number == number and block.is_config():

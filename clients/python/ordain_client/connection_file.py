@@ -88,7 +88,13 @@ class ConnectionFile:
         """Returns a copy with further PEM CAs."""
         if not self.tls_pems or not (added := [ca for ca in cas if ca not in self.tls_pems[0]]):
             return self
-        pems = (b"\n".join([self.tls_pems[0], *added]), *self.tls_pems[1:])
+        return self.only_trusting([self.tls_pems[0], *added])
+
+    def only_trusting(self, cas: list[bytes]) -> ConnectionFile:
+        """Returns a copy with other PEM CAs. Keeps the CAs if there are none, because gRPC would use public ones."""
+        if not self.tls_pems or not cas:
+            return self
+        pems = (b"\n".join(cas), *self.tls_pems[1:])
         return replace(self, credentials=grpc.ssl_channel_credentials(*pems), tls_pems=pems)
 
     def connection_advice(self) -> str:

@@ -35,7 +35,7 @@ class Discovery:
         """Changes in place."""
         self._probing: set[Orderer] = set()
         self._selection = Selection(list(self._known))
-        self._config = Endpoints(file.genesis) if file.genesis else None
+        self._config = Endpoints(file.genesis, file.addresses) if file.genesis else None
         self._newer_config = newer_config
         self._first: Future[None] | None = None
         self._first_until = self._due = -math.inf
@@ -69,7 +69,11 @@ class Discovery:
         try:
             self._reload()
             if self._config:
+                before = self._selection.used
                 self._learn(self._config)
+                # The endpoints of the genesis block may include former members.
+                if not self._selection.is_confirmed and self._selection.used != before:
+                    self._learn(self._config)
         finally:
             self._due = time.monotonic() + INTERVAL
 
@@ -77,8 +81,9 @@ class Discovery:
         self._selection.observe(config)
         with suppress(ClientError, ValueError):
             if block := self._newer_config(config.number):
-                config = self._config = Endpoints(block)
+                config = self._config = Endpoints(block, self.file.addresses)
                 self._selection.observe(config)
+            self._selection.is_confirmed = True
         self._selection.update(config, self._responding(self._selection.candidates(config), self.file))
         self._apply()
 
@@ -103,8 +108,13 @@ class Discovery:
             self.orderers[:] = [self._known[address] for address in used]
 
     def _settings(self, address: str, file: ConnectionFile) -> ConnectionFile:
-        file = file.also_trusting(self._config.cas(address) if self._config else [])
-        return file if address in file.addresses else replace(file, server_name=None)
+        if not (config := self._config):
+            return file
+        if address in file.addresses:
+            return file.also_trusting(config.cas(address))
+        # The file's CAs may belong to another member.
+        trusting = file.only_trusting if config.is_bft else file.also_trusting
+        return replace(trusting(config.cas(address)), server_name=None)
 
     def _responding(self, addresses: list[str], file: ConnectionFile) -> list[str]:
         probes = {address: spawn(partial(self._probe, address, file)) for address in addresses}

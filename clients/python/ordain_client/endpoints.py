@@ -1,14 +1,20 @@
-"""Decides which orderers a client uses, and which CAs it trusts for each (docs/applications.md)."""
+"""Decides which orderers a client uses, and which CAs it trusts for each (docs/spec/clients.md).
+
+Responses count as votes. An organisation edits its endpoints and CAs alone, so only the consenters, on which the
+organisations have agreed, determine how many endpoints it gets.
+"""
 
 from __future__ import annotations
 
+import math
 from contextlib import suppress
+from typing import NamedTuple
 
 from .connection_file import parse_address
-from .messages import Block, Message, bft_entries, channel_addresses, orderer_orgs
+from .messages import Block, Message, bft_entries, channel_addresses, orderer_orgs, raft_entries
 
 ORG_ENDPOINTS_MAX = 32
-"""Limits the connections that one organisation can cause by editing its own endpoints."""
+"""Limits the work that one organisation can cause by editing its own endpoints."""
 
 
 def _key(address: str) -> str:
@@ -24,33 +30,69 @@ def _parse(addresses: Message) -> list[str]:
     return valid[:ORG_ENDPOINTS_MAX]
 
 
-class Endpoints:
-    """The orderer endpoints of a verified config block."""
+def _consenter_key(host: str, port: int) -> str:
+    return _key(f"[{host}]:{port}" if ":" in host and "[" not in host else f"{host}:{port}")
 
-    def __init__(self, block: Block) -> None:
+
+class Offer(NamedTuple):
+    """The endpoints and TLS CAs of an orderer organisation."""
+
+    msp_id: bytes
+    addresses: list[str]
+    cas: list[bytes]
+
+
+class Endpoints:
+    """The orderer endpoints of a verified config block. `listed` are the addresses in the connection file."""
+
+    def __init__(self, block: Block, listed: list[str]) -> None:
         self.number = block.number
         self.addresses: list[str] = []
         self._cas: dict[str, list[bytes]] = {}
-        orgs = [(msp.bytes(1), _parse(offered), msp.all(9) + msp.all(10)) for msp, offered in orderer_orgs(block)]
-        consenters = bft_entries(block)
-        self.consenters = len(consenters)
+        offers = [Offer(msp.bytes(1), _parse(own), msp.all(9) + msp.all(10)) for msp, own in orderer_orgs(block)]
+        bft, raft = bft_entries(block), raft_entries(block)
+        self.is_bft, self.consenters = bool(bft), len(bft or raft)
         # On BFT, no organisation may vouch for another's node.
-        self._shared_cas = [] if consenters else [ca for _, _, cas in orgs for ca in cas]
-        if consenters:
-            self._add_consenters(consenters, orgs)
-            return
-        for address in [one for _, offered, _ in orgs for one in offered] or _parse(channel_addresses(block)):
+        self._shared_cas = [] if bft else [ca for offer in offers for ca in offer.cas]
+        if bft:
+            self._add_one_per_consenter(bft, offers)
+        else:
+            known = {*map(_key, listed), *(_consenter_key(one.text(1), one.uint32(2)) for one in raft)}
+            self._add_shares(known, offers, _parse(channel_addresses(block)))
+
+    def _add_shares(self, known: set[str], offers: list[Offer], channel_wide: list[str]) -> None:
+        """Takes the `known` nodes. Raft consenters name no organisation, so other endpoints fill an equal share."""
+        addresses = []
+        for offer in offers:
+            share = math.ceil(max(self.consenters, 1) / len(offers))
+            nodes = [one for one in offer.addresses if _key(one) in known]
+            addresses += nodes + [one for one in offer.addresses if one not in nodes][: max(share - len(nodes), 0)]
+        if not all(offer.addresses for offer in offers):
+            addresses += channel_wide
+        for address in addresses:
             self._add(address, self._shared_cas)
 
-    def _add_consenters(self, consenters: list[Message], orgs: list[tuple[bytes, list[str], list[bytes]]]) -> None:
-        """Takes one endpoint for each consenter, because responses count as votes."""
-        # Prefers the consenter's own address, and then its host.
-        for pattern in ("{host}:{port}/", "{host}:", ""):
+    def _add_one_per_consenter(self, consenters: list[Message], offers: list[Offer]) -> None:
+        """Prefers a consenter's own address, and then its host, since it may have a separate cluster listener."""
+        for parts in (2, 1, 0):
+            settled = set(self._cas)
             for consenter in list(consenters):
-                prefix = pattern.format(host=consenter.text(2), port=consenter.uint32(3))
-                own = [(one, cas) for msp_id, offered, cas in orgs if msp_id == consenter.bytes(4) for one in offered]
-                if any(f"{address}/".startswith(prefix) and self._add(address, cas) for address, cas in own):
-                    consenters.remove(consenter)
+                wanted = _consenter_key(consenter.text(2), consenter.uint32(3)).rsplit(":", 1)[:parts]
+                for offer in offers:
+                    fitting = [one for one in offer.addresses if _key(one).rsplit(":", 1)[:parts] == wanted]
+                    if offer.msp_id == consenter.bytes(4) and self._claim(fitting, offer.cas, settled):
+                        consenters.remove(consenter)
+                        break
+
+    def _claim(self, addresses: list[str], cas: list[bytes], settled: set[str]) -> bool:
+        """Takes one address. Equally good claims share it and its single vote, so that none locks out the owner."""
+        if any(self._add(address, cas) for address in addresses):
+            return True
+        for key in map(_key, addresses):
+            if key not in settled and not set(cas) <= set(self._cas[key]):
+                self._cas[key] = self._cas[key] + cas
+                return True
+        return False
 
     def _add(self, address: str, cas: list[bytes]) -> bool:
         if address in self:
@@ -58,6 +100,11 @@ class Endpoints:
         self.addresses.append(address)
         self._cas[_key(address)] = cas
         return True
+
+    def has_majority(self, addresses: list[str]) -> bool:
+        """Whether the addresses lead to most nodes. Raft nodes may share the address of a load balancer."""
+        nodes = self.consenters if self.is_bft else min(self.consenters, len(self.addresses))
+        return 2 * len(self._cas.keys() & map(_key, addresses)) > nodes
 
     def __contains__(self, address: str) -> bool:
         return _key(address) in self._cas
@@ -72,8 +119,10 @@ class Selection:
 
     def __init__(self, listed: list[str]) -> None:
         self.used = self._listed = listed
+        self.is_confirmed = False
+        """Whether the orderers have ever reported their config."""
         self._private = listed
-        """The listed addresses that no config has had, such as those of proxies and followers."""
+        """The listed addresses in use that no config has had, such as those of proxies and followers."""
 
     def observe(self, config: Endpoints) -> None:
         """Records which listed addresses are endpoints."""
@@ -83,19 +132,23 @@ class Selection:
         """A file with only private addresses describes another route. A file with any may be newer than block 0."""
         return not self._private or (len(self._private) < len(self._listed) and config.number > 0)
 
+    def _remaining(self, config: Endpoints) -> list[str]:
+        return [address for address in self.used if address in config or address in self._private]
+
     def candidates(self, config: Endpoints) -> list[str]:
         """The addresses to probe before an update."""
         unused = [one for one in config.addresses if self._follows(config) and _key(one) not in map(_key, self.used)]
-        return unused + self._private if config.consenters and unused else unused
+        # A file with an address for every BFT consenter stays in use while its proxies respond.
+        is_complete = config.is_bft and len(self._remaining(config)) == config.consenters
+        return unused + self._private if is_complete and unused else unused
 
     def update(self, config: Endpoints, responding: list[str]) -> None:
         """Adds the endpoints that respond and drops the removed ones, if that leaves a majority of the nodes."""
-        if any(address not in config for address in responding):
+        used = self._remaining(config)
+        if responding and all(address in config for address in responding):
             # A private address may lead to a BFT member, which would then have two votes.
-            self.used = self._listed
-            return
-        kept = [] if config.consenters and responding else self._private
-        used = [address for address in self.used if address in config or address in kept] + responding
-        members = sum(address in config for address in used)
-        if self._follows(config) and 2 * members > max(len(config.addresses), config.consenters):
-            self.used = used
+            used = [address for address in used if not config.is_bft or address in config] + responding
+        # Otherwise a former member in the genesis block could be the only orderer that responds.
+        witnesses = used if self.is_confirmed else responding
+        if self._follows(config) and config.has_majority(witnesses):
+            self.used, self._private = used, [address for address in self._private if address in used]

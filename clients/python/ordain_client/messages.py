@@ -215,6 +215,12 @@ def bft_entries(config_block: Block) -> list[Message]:
     return list(map(Message, _orderer_value(config_block, "Orderers").all(1)))
 
 
+def raft_entries(config_block: Block) -> list[Message]:
+    """Each `etcdraft.Consenter`; empty unless the channel uses Raft."""
+    consensus = _orderer_value(config_block, "ConsensusType")
+    return list(map(Message, consensus.message(2).all(1))) if consensus.text(1) == "etcdraft" else []
+
+
 def orderer_msps(config_block: Block) -> list[Message]:
     """The `msp.FabricMSPConfig` of each orderer organisation."""
     return [msp for msp, _ in orderer_orgs(config_block)]

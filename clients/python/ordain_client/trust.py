@@ -53,11 +53,16 @@ class Trust(Generic[Node]):
     @property
     def claimed_consenters(self) -> int:
         """The greatest number of BFT consenters that a node currently reports, without verification."""
-        return max((count for _, count in self._reported.copy().values()), default=0) or self._most_consenters
+        return max((count for _, count in self._reports().values()), default=0) or self._most_consenters
 
-    def reported_config(self, node: Node) -> int:
-        """The number of the config block that a node has last reported, without verification."""
-        return self._reported.get(node, (0, 0))[0]
+    def config_claims(self) -> list[tuple[Node, int]]:
+        """Each node with its config's block number, newest first. Omits numbers that no correct node has reached."""
+        claims = sorted(((node, number) for node, (number, _) in self._reports().items()), key=lambda one: -one[1])
+        reached = min((number for _, number in claims[: self.witnesses]), default=0)
+        return [(node, number) for node, number in claims if number <= reached]
+
+    def _reports(self) -> dict[Node, tuple[int, int]]:
+        return {node: self._reported[node] for node in list(self._nodes) if node in self._reported}
 
     def observe(self, node: Node, newest: Block) -> None:
         """Reads the config that a node's newest block refers to."""
@@ -89,6 +94,7 @@ class Trust(Generic[Node]):
                 config = self._fetch(source, number)
                 if config.number != number or not config.is_config():
                     raise UntrustedError(f"block {number} is referenced as a config block but is not one")
+                self._reject_if_outvoted(config, source)
                 unproven.append((config, self._signing_config(config, source)))
             for each, number in reversed(unproven):
                 self._prove(each, None if number is None else proven[number], source)
@@ -98,6 +104,14 @@ class Trust(Generic[Node]):
                     proven[each.number] = ChannelConfig(each)
         except ValueError as error:
             raise UntrustedError(f"block {block.number} cannot be verified: {error}") from error
+
+    def _reject_if_outvoted(self, config: Block, source: Node) -> None:
+        """Keeps a faulty member from inventing one config after another."""
+        if not config.has_its_data():
+            raise UntrustedError(f"block {config.number} does not match the data hash in its header")
+        if config.number:
+            with suppress(UnavailableError):
+                self._confirm(config, source)
 
     def _remember(self, block: Block) -> None:
         with self._lock:
@@ -159,9 +173,11 @@ class Trust(Generic[Node]):
 
     def _confirm(self, block: Block, source: Node) -> None:
         """Waits until f + 1 nodes, including `source`, have the block."""
-        needed, same, other = self.witnesses, 1, 0
+        nodes, needed = list(self._nodes), self.witnesses
+        # A member that has changed its endpoint must not vote at both addresses.
+        same, other = int(source in nodes or not self.is_bft), 0
         hashes: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        others = [node for node in self._nodes if node != source and needed > 1]
+        others = [node for node in nodes if node != source and needed > same]
         for node in others:
             threading.Thread(target=self._report_hash, args=(node, block.number, hashes), daemon=True).start()
         for _ in others:

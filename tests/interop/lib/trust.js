@@ -8,6 +8,7 @@ const { join } = require('node:path');
 const { test } = require('node:test');
 const { Client, RefusedError, UnknownOutcomeError } = require('../../../clients/node/lib/index.js');
 const { Block, Message, bftConsenters, encode, sha256 } = require('../../../clients/node/lib/messages.js');
+const { Endpoints, Selection } = require('../../../clients/node/lib/endpoints.js');
 const { Orderer } = require('../../../clients/node/lib/orderer.js');
 const { Chain } = require('../../../clients/node/lib/chain.js');
 const { Answer, Disposition, Text } = require('../../../clients/node/lib/statuses.js');
@@ -106,6 +107,74 @@ test('a block before a migration needs two of four', async () => {
 test('a block after a gap needs two of four', async () => {
   const others = bft.map((block) => altered(block, { previousHash: Buffer.alloc(32) }));
   await assert.rejects(trust(bft, others, bft[0]).check(bft[3], 0), /1 orderers confirm/);
+});
+
+test('a former endpoint gives no second vote', async () => {
+  const others = [bft[0], ...bft.slice(1).map((block) => altered(block, { previousHash: Buffer.alloc(32) }))];
+  const believing = new Trust([0, 1, 2, 3], bft[0], async (node, number) => (node > 0 ? others : bft)[number]);
+  await assert.rejects(believing.check(bft[3], -1), /orderers confirm/);
+});
+
+test('invented configs are not followed', async () => {
+  const fetched = [];
+  const invent = (number) => {
+    fetched.push(number);
+    return altered(bft[0], { number, lastConfig: number - 1 });
+  };
+  const believing = new Trust([0, 1, 2, 3], bft[0], async (node, number) => (node ? bft[1] : invent(number)));
+  await assert.rejects(believing.check(invent(99), 0), { name: 'UntrustedError' });
+  assert.deepEqual(fetched, [99, 98]);
+  await believing.observe(0, invent(99));
+  await believing.observe(1, bft[0]);
+  assert.equal(believing.configClaims()[0].node, 1);
+});
+
+const at = (ports) => [...ports].map((port) => `node:${port}`);
+
+/** Each digit is an address. Each word in `offered` is an organisation, whose MSP ID and CA are its index. */
+function endpoints(kind, consenters, offered) {
+  const value = (name, content) => encode({ 3: encode({ 1: name, 2: encode({ 2: content }) }) });
+  const group = (name, parts) => encode({ 2: encode({ 1: name, 2: Buffer.concat(parts) }) });
+  const repeated = (items) => Buffer.concat(items.map((item) => encode({ 1: item })));
+  const orgs = offered.split(' ').map((ports, org) => {
+    const msp = value('MSP', encode({ 2: encode({ 1: `${org}`, 9: `${org}` }) }));
+    return group(`${org}`, [msp, value('Endpoints', repeated(at(ports)))]);
+  });
+  const ports = [...consenters].map(Number);
+  const metadata = repeated(ports.map((port) => encode({ 1: 'node', 2: port })));
+  const mapping = repeated(ports.map((port, org) => encode({ 2: 'node', 3: port, 4: `${org}` })));
+  const values = [value('ConsensusType', encode({ 1: kind, 2: metadata })), value('Orderers', mapping)];
+  const config = encode({ 1: encode({ 2: group('Orderer', [...orgs, ...values]) }) });
+  return new Endpoints(altered(configBlock(config), { number: 1 }), []);
+}
+
+test('an organisation gets one vote and displaces nobody', () => {
+  for (const [kind, consenters, offered, expected, cas] of [
+    ['etcdraft', '123', '45671 2 3', '123', '012'],
+    ['etcdraft', '789', '1456 2 3', '123', '012'],
+    ['BFT', '1234', '256 2 3 4', '2345', '1'],
+    ['BFT', '6789', '21 2 3 4', '234', '01'],
+  ]) {
+    const config = endpoints(kind, consenters, offered);
+    assert.deepEqual([config.addresses, config.cas('node:2').join('')], [at(expected), cas]);
+  }
+});
+
+test('a former member cannot capture the selection', () => {
+  for (const [kind, listed, isConfirmed, rounds, expected] of [
+    ['BFT', '1239', true, ['1234 1234', '1245 123459'], '1245'],
+    ['BFT', '19', true, ['1234 12349'], '1234'],
+    ['etcdraft', '1', false, ['123 3'], '1'],
+  ]) {
+    const selection = Object.assign(new Selection(at(listed)), { isConfirmed });
+    for (const [nodes, reachable] of rounds.map((round) => round.split(' '))) {
+      const config = endpoints(kind, nodes, [...nodes].join(' '));
+      selection.observe(config);
+      const responding = selection.candidates(config).filter((one) => at(reachable).includes(one));
+      selection.update(config, responding);
+    }
+    assert.deepEqual(selection.used, at(expected));
+  }
 });
 
 test('the last running member needs hash links', async () => {

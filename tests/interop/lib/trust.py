@@ -23,6 +23,7 @@ from ordain_client import (
 )
 from ordain_client.chain import Chain
 from ordain_client.config import ChannelConfig
+from ordain_client.endpoints import Endpoints, Selection
 from ordain_client.messages import Block, Message, bft_consenters, encode
 from ordain_client.orderer import Orderer
 from ordain_client.signer import read_identity
@@ -102,6 +103,26 @@ class TrustTest(unittest.TestCase):
         with self.assertRaisesRegex(UntrustedError, "1 orderers confirm"):
             trust(BFT, others, BFT[0]).check(BFT[3], 0)
 
+    def test_former_endpoint_gives_no_second_vote(self) -> None:
+        others = [BFT[0], *(replace(block, previous_hash=bytes(32)) for block in BFT[1:])]
+        believing = Trust(range(4), BFT[0], lambda node, number: (others if node > 0 else BFT)[number])
+        self.assertRaisesRegex(UntrustedError, "orderers confirm", believing.check, BFT[3], -1)
+
+    def test_invented_configs_are_not_followed(self) -> None:
+        fetched = []
+
+        def fetch(node: int, number: int) -> Block:
+            if node:
+                return BFT[1]
+            fetched.append(number)
+            return replace(BFT[0], number=number, last_config=number - 1)
+
+        believing = Trust(range(4), BFT[0], fetch)
+        self.assertRaises(UntrustedError, believing.check, fetch(0, 99), 0)
+        self.assertEqual(fetched, [99, 98])
+        believing.learn({0: fetch(0, 99), 1: BFT[0]}, 4)
+        self.assertEqual(believing.config_claims(), [(1, 0)])
+
     def test_last_running_member_needs_hash_links(self) -> None:
         served = list(BFT)
 
@@ -143,6 +164,55 @@ class EncodingTest(unittest.TestCase):
         self.assertEqual(Message(encode({1: 7}) + encode({1: b""})).number(1), 7)
         for unbalanced in ("1b", "1c1b"):
             self.assertRaises(ValueError, Message, bytes.fromhex(unbalanced))
+
+
+def at(ports: str) -> list[str]:
+    return [f"node:{port}" for port in ports]
+
+
+def endpoints(kind: str, consenters: str, offered: str) -> Endpoints:
+    """Each digit is an address. Each word in `offered` is an organisation, whose MSP ID and CA are its index."""
+
+    def value(name: str, content: bytes) -> bytes:
+        return encode({3: encode({1: name, 2: encode({2: content})})})
+
+    group = raft = bft = b""
+    for org, (port, ports) in enumerate(zip(consenters, offered.split(), strict=True)):
+        msp = value("MSP", encode({2: encode({1: str(org), 9: str(org)})}))
+        addresses = value("Endpoints", b"".join(encode({1: one}) for one in at(ports)))
+        group += encode({2: encode({1: str(org), 2: msp + addresses})})
+        raft += encode({1: encode({1: "node", 2: int(port)})})
+        bft += encode({1: encode({2: "node", 3: int(port), 4: str(org)})})
+    group += value("ConsensusType", encode({1: kind, 2: raft})) + value("Orderers", bft)
+    config = encode({1: encode({2: encode({2: encode({1: "Orderer", 2: group})})})})
+    return Endpoints(replace(config_block(config), number=1), [])
+
+
+class EndpointsTest(unittest.TestCase):
+    def test_organisation_gets_one_vote_and_displaces_nobody(self) -> None:
+        for kind, consenters, offered, expected, cas in [
+            ("etcdraft", "123", "45671 2 3", "123", b"012"),
+            ("etcdraft", "789", "1456 2 3", "123", b"012"),
+            ("BFT", "1234", "256 2 3 4", "2345", b"1"),
+            ("BFT", "6789", "21 2 3 4", "234", b"01"),
+        ]:
+            with self.subTest(offered):
+                config = endpoints(kind, consenters, offered)
+                self.assertEqual((config.addresses, b"".join(config.cas("node:2"))), (at(expected), cas))
+
+    def test_former_member_cannot_capture_the_selection(self) -> None:
+        for kind, listed, is_confirmed, rounds, expected in [
+            ("BFT", "1239", True, [("1234", "1234"), ("1245", "123459")], "1245"),
+            ("BFT", "19", True, [("1234", "12349")], "1234"),
+            ("etcdraft", "1", False, [("123", "3")], "1"),
+        ]:
+            selection = Selection(at(listed))
+            selection.is_confirmed = is_confirmed
+            for nodes, reachable in rounds:
+                selection.observe(config := endpoints(kind, nodes, " ".join(nodes)))
+                selection.update(config, [one for one in selection.candidates(config) if one in at(reachable)])
+            with self.subTest(listed):
+                self.assertEqual(selection.used, at(expected))
 
 
 FORBIDDEN, PAUSED = Answer(Disposition.INVALID, "forbidden", 403), Answer(Disposition.RETRY, "intake is paused")
