@@ -57,6 +57,7 @@ mod write_monitor;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use ledger::LedgerFactory;
 use supervisor::TaskFailure;
 
 use crate::LOGGER;
@@ -79,6 +80,9 @@ const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long ledgers may take to close.
 const WRITERS_STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long the index may take to flush.
+const INDEX_FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long startup waits for an unreachable HSM. Long enough that systemd's restart limit is never reached.
 const HSM_WAIT_TIMEOUT: Duration = Duration::from_mins(5);
@@ -158,7 +162,7 @@ pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
             operations.expose(Arc::new(move || metrics.render()));
         }
         let Some(node) = prepare_with_retries(config, &metrics, &mut signals).await? else {
-            return Ok((Weak::new(), operations, None));
+            return Ok((None, operations, None));
         };
         operations.serving(&node);
         let running = Arc::new(node.running(&operations));
@@ -172,14 +176,16 @@ pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
             failure = supervisor::first_failure() => Some(failure),
         };
         operations.stopping(failure.as_ref());
-        let context = Arc::downgrade(node.manager().node());
+        let storage = (Arc::downgrade(node.manager().node()), node.manager().ledgers());
         node.stop().await;
-        Ok::<_, RunError>((context, operations, failure))
+        Ok::<_, RunError>((Some(storage), operations, failure))
     });
     // The tasks own the channels. When the channels are dropped, their writers close the ledgers.
     runtime.shutdown_timeout(RUNTIME_STOP_TIMEOUT);
-    let (context, operations, failure) = served?;
-    wait_for_writers(&context);
+    let (storage, operations, failure) = served?;
+    if let Some((context, ledgers)) = storage {
+        close_ledgers(&context, ledgers);
+    }
     operations.stop();
     failure.map_or(Ok(()), |failure| Err(RunError::Task(failure)))
 }
@@ -211,9 +217,21 @@ async fn prepare_with_retries(
 
 /// Waits until every ledger is closed, so that the next start has nothing to repair. A ledger on a hung disk is
 /// abandoned; its acknowledged blocks are already durable.
-fn wait_for_writers(context: &Weak<NodeContext>) {
+fn close_ledgers(context: &Weak<NodeContext>, ledgers: Arc<LedgerFactory>) {
+    wait_until(WRITERS_STOP_TIMEOUT, || context.strong_count() == 0);
+    // Dropping the factory flushes the index, which only now has the newest blocks. Without these entries, the next
+    // start would take a corrupt last block for an incomplete write.
+    let flush = std::thread::Builder::new().spawn(move || drop(ledgers));
+    if let Ok(flush) = flush
+        && context.strong_count() == 0
+    {
+        wait_until(INDEX_FLUSH_TIMEOUT, || flush.is_finished());
+    }
+}
+
+fn wait_until(timeout: Duration, is_done: impl Fn() -> bool) {
     let started_at = Instant::now();
-    while context.strong_count() > 0 && started_at.elapsed() < WRITERS_STOP_TIMEOUT {
+    while !is_done() && started_at.elapsed() < timeout {
         std::thread::sleep(Duration::from_millis(2));
     }
 }

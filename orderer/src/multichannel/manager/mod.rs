@@ -76,6 +76,10 @@ impl Manager {
         self.channels.load().get(channel).cloned()
     }
 
+    pub(crate) fn ledgers(&self) -> Arc<LedgerFactory> {
+        Arc::clone(&self.ledgers)
+    }
+
     /// Returns a snapshot of all channels, for repeated lookups.
     pub fn channels(&self) -> Arc<Channels> {
         self.channels.load_full()
