@@ -13,7 +13,7 @@ use crate::finding;
 /// How often the listeners' TLS files are reloaded, and expiry is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Lists the certificates of a channel's client and config, and those of all listeners.
+/// Lists the certificates of a channel's client, relays and config, and those of all listeners.
 pub(super) fn list(channel: &Channel) -> Vec<ExpiringCertificate> {
     let mut all = channel.member.submitter().client().certificates();
     for (name, acceptor) in Acceptor::registered() {
@@ -25,6 +25,7 @@ pub(super) fn list(channel: &Channel) -> Vec<ExpiringCertificate> {
     {
         all.extend(loaded.certificates(&tls.ca, tls.certificate.as_ref().unwrap_or(&tls.ca)));
     }
+    all.extend_from_slice(&channel.relay.cas);
     let config = channel.member.replica().position().borrow().config.clone();
     all.extend(in_configs([&*config]));
     all
@@ -40,13 +41,16 @@ pub(super) fn findings(name: &str, channel: &Channel) -> Vec<Finding> {
             finding::warning("agent_certificate_expires", &location, found.what, next)
         });
     }
+    let restart =
+        |what: &str| finding::warning("agent_restart_required", &location, what, "restart the agent");
     if channel.member.submitter().client().is_signer_outdated() {
-        let what = "the signing certificate was replaced on disk, but the agent still signs with the old one";
-        findings.push(finding::warning(
-            "agent_restart_required",
-            location,
-            what,
-            "restart the agent",
+        findings.push(restart(
+            "the signing certificate was replaced on disk, but the agent still signs with the old one",
+        ));
+    }
+    if channel.relay.has_outdated_cas() {
+        findings.push(restart(
+            "the CAs for metered services were replaced on disk, but the agent still uses the old ones",
         ));
     }
     findings

@@ -79,6 +79,28 @@ fn replaced_certificates_are_reloaded_or_need_a_restart() {
 }
 
 #[test]
+fn relay_cas_are_reported_as_loaded() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let mut members = Members::new();
+    runtime.block_on(members.start());
+    let file = members.settings("bank").connection.with_file_name("back-end.pem");
+    let write = |until| {
+        let trusted = testca::Authority::new("ca").issue_between("back-end", 2020, until);
+        std::fs::write(&file, trusted.certificate).expect("a file");
+    };
+    write(2021);
+    let mut bank = members.agent("bank");
+    bank.append_settings(&format!("\nRelay:\n  TLS:\n    RootCAs: [{}]\n", file.display()));
+    bank.launch();
+    bank.wait_until_ready();
+    write(2099);
+    let findings = String::from_utf8(bank.run(&["doctor", "--json"]).stdout).expect("text");
+    for text in ["back-end.pem", "agent_restart_required"] {
+        assert!(findings.contains(text), "{findings}");
+    }
+}
+
+#[test]
 fn agent_outlives_its_only_listed_orderer() {
     let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::with_nodes(3);

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use configtx::consensus_metadata::{Consenters, consenters_of};
 use configtx::identity::Certificate;
-use configtx::validator::consenters::{address, identity_faults};
+use configtx::validator::consenters::{address, entries, identity_faults};
 use configtx::{Bundle, bft};
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -77,8 +77,27 @@ pub async fn findings(
         oversized_new_view(config)
             .map(|what| Finding::new(Severity::Ok, Code::NewViewTooLarge, &location, what)),
     );
+    findings.extend(
+        entries(config)
+            .iter()
+            .filter_map(|entry| enrolment_note(entry, channel, now)),
+    );
     findings.push(check_quorum(location, good, quorum, consenters.len()));
     findings
+}
+
+/// Only a note, because a BFT member can renew its enrolment certificate without showing it to the others.
+fn enrolment_note(entry: &BftConsenter, channel: &ChannelId, now: SystemTime) -> Option<Finding> {
+    let certificate = Certificate::from_pem(&entry.identity).ok()?;
+    let listed = ExpiringCertificate::from_der(Role::Consenter, String::new(), certificate.der())?;
+    listed.remaining(now + WARNING_TIME).is_none().then(|| {
+        let what = format!(
+            "its enrolment certificate in the config is valid until {}; only the node's operator can see whether it \
+             was renewed",
+            listed.end()
+        );
+        Finding::ok(format!("consenter {} of {channel}", address(entry)), what)
+    })
 }
 
 /// Returns the address of each BFT consenter whose enrolment certificate is invalid or does not belong to its node,

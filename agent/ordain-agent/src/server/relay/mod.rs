@@ -33,7 +33,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http_server::tls::roots;
 use relayer::channel::ChannelError;
+use sdk::tls::expiry::{ExpiringCertificate, authorities};
 use services::member::Member;
 use services::modules::{relay, setup};
 use supervisor::Task;
@@ -57,6 +59,18 @@ pub(crate) struct Relay {
     gateways: Arc<Gateways>,
     /// Error messages for the components that failed to start.
     errors: Vec<String>,
+    /// The CAs for back ends and suppliers, as loaded at the start.
+    pub(super) cas: Vec<ExpiringCertificate>,
+}
+
+fn read_cas(config: &RelayConfig) -> Vec<ExpiringCertificate> {
+    let files = config.root_cas.iter().chain(&config.supplier_root_cas);
+    files
+        .flat_map(|file| {
+            let trusted = roots::read(std::slice::from_ref(file)).unwrap_or_default();
+            authorities(&file.display().to_string(), &trusted)
+        })
+        .collect()
 }
 
 impl Relay {
@@ -98,7 +112,13 @@ impl Relay {
             miner: miner.ok(),
             gateways,
             errors,
+            cas: read_cas(config),
         }
+    }
+
+    /// Whether the CA files have changed since the start.
+    pub(super) fn has_outdated_cas(&self) -> bool {
+        read_cas(&self.config) != self.cas
     }
 
     /// Gateways stop first, since they still send requests. Served requests are on disk when this returns.
