@@ -155,7 +155,24 @@ pub(crate) async fn join_own_nodes(
     }
     let admins: Vec<_> = nodes.iter().map(|node| node.admin.clone()).collect();
     join_checks::check(genesis.bytes(), &admins, Some(file)).await?;
-    let path = PathBuf::from(format!("{channel}.block"));
+    save_channel_files(file, channel, genesis)?;
+    for node in &nodes {
+        if !node.has_joined {
+            join(node, genesis).await?;
+        }
+        output::step(format_args!("{} has joined {channel}", node.address))?;
+    }
+    Ok(nodes.into_iter().map(|node| node.address).collect())
+}
+
+/// Saves the block where `--channel` finds it, and a connection file for applications.
+fn save_channel_files(
+    file: &ConnectionFile,
+    channel: &ChannelId,
+    genesis: &SealedBlock,
+) -> Result<(), Failure> {
+    let first = file.genesis.clone().unwrap_or_default();
+    let path = first.with_file_name(format!("{channel}.block"));
     // Clients verify a channel with this file, and the plan's author chooses the name.
     if path.exists() && !read_block(&path).is_ok_and(|saved| saved.hash() == genesis.hash()) {
         return Err(Failure::new(format!(
@@ -166,13 +183,15 @@ pub(crate) async fn join_own_nodes(
     }
     write_block(&path, &genesis.decode()?)?;
     output::step(format_args!("genesis block: {}", path.display()))?;
-    for node in &nodes {
-        if !node.has_joined {
-            join(node, genesis).await?;
-        }
-        output::step(format_args!("{} has joined {channel}", node.address))?;
+    // The paths in `file` are relative to the working directory.
+    let connection = PathBuf::from(format!("connection-{channel}.json"));
+    if connection.exists() {
+        return Ok(());
     }
-    Ok(nodes.into_iter().map(|node| node.address).collect())
+    let mut file = file.for_channel(channel.as_str());
+    file.genesis = Some(path);
+    file.write(&connection)?;
+    output::step(format_args!("connection file: {}", connection.display()))
 }
 
 async fn create_by_request(

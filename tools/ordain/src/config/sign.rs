@@ -141,7 +141,7 @@ async fn sign(
 
 /// Fetches the config of the update's channel, as the nodes' administrator if the connection's identity cannot read it.
 async fn fetch_config(mut login: Login, update: &UpdateEnvelope) -> Result<(Session, Bundle), Failure> {
-    login.file.channel = update.channel().to_string();
+    login.file = login.file.for_channel(update.channel().as_str());
     let fetch = async |login| {
         let session = Session::log_in(login).await?;
         let current = session.config().await?.bundle;

@@ -21,10 +21,7 @@ pub(in crate::config) async fn open(
     channel: &ChannelId,
 ) -> Result<(Session, Bundle), Failure> {
     let mut login = login.clone();
-    if login.file.channel != channel.as_str() {
-        login.file.channel = channel.to_string();
-        login.file.genesis = None;
-    }
+    login.file = login.file.for_channel(channel.as_str());
     let (session, current) = match Box::pin(read(login.clone())).await {
         Err(failure) => Box::pin(read_from_founders(login))
             .await

@@ -49,7 +49,7 @@ impl Update {
 
     async fn compute(rotation: &Rotation, node: &Node, channel: &Channel) -> Result<Option<Self>, Failure> {
         let mut login = rotation.login.clone();
-        login.file.channel = channel.id.to_string();
+        login.file = login.file.for_channel(channel.id.as_str());
         // Try this node last, because the update makes it stop serving the channel.
         login.file.orderers.sort_by_key(|one| one.address == node.address);
         let session = Session::log_in(login).await?;
