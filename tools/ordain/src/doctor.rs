@@ -17,6 +17,7 @@ use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
 use protos::ChannelId;
 
+use super::channel::verified_config::config_from_founders;
 use super::connect::Wait;
 use super::nodes::{Nodes, NodesArgs};
 use super::table::has_colors;
@@ -181,13 +182,18 @@ async fn newest_config(
     };
     let delivered = tokio::time::timeout(CONFIG_TIMEOUT, delivered_config(file, channel)).await;
     let delivered = delivered.unwrap_or_else(|_| Err(format!("no block received within {CONFIG_TIMEOUT:?}")));
-    delivered.map_err(|error| format!("{reason}; {error}"))
+    match delivered {
+        Ok(config) => Ok(config),
+        Err(error) => Box::pin(config_from_founders(&file.for_channel(name)))
+            .await
+            .ok_or_else(|| format!("{reason}; {error}")),
+    }
 }
 
 async fn delivered_config(file: &ConnectionFile, channel: ChannelId) -> Result<Bundle, String> {
     let identity = file.signing_identity().map_err(|error| error.to_string())?;
     let signer = EnvelopeSigner::new(Arc::new(identity), channel);
-    let targets = crate::connect::targets(file)
+    let targets = crate::connect::targets(&file.for_channel(signer.channel().as_str()))
         .await
         .map_err(|error| error.to_string())?;
     let reached = crate::connect::connect_to_read(&targets, &signer).await;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use client::administrators;
-use client::connection::Address;
+use client::connection::{Address, Target};
 use client::connection_file::{ConnectionFile, TlsFiles};
 use client::operations::OperationsClient;
 use client::participation::AdminClient;
@@ -12,7 +12,8 @@ use client::status::{ClusterStatus, NodeAccess, cluster_status};
 use client::tls::ClientTls;
 use client::tls::expiry::ExpiringCertificate;
 
-use super::connect::{TlsArgs, connection_file, lenient_client};
+use super::channel::verified_config::{config_from_founders, endpoints};
+use super::connect::{TlsArgs, connection_file, lenient_client, tls_for};
 use super::{Failure, admin_tls};
 
 #[derive(Debug, Args)]
@@ -42,6 +43,22 @@ pub(super) struct Nodes {
     pub(super) file: Option<ConnectionFile>,
 }
 
+/// Asks the endpoints in the channel's config. Returns `None` if `file` lacks the access.
+async fn check_quorum(status: &mut ClusterStatus, file: &ConnectionFile) -> Option<()> {
+    let config = config_from_founders(file).await?;
+    let tls = tls_for(file, &config).ok()?.map(ClientTls::without_server_name);
+    let targets: Vec<_> = endpoints(&config)
+        .iter()
+        .filter_map(|address| address.parse().ok())
+        .map(|address| Target {
+            address,
+            tls: tls.clone(),
+        })
+        .collect();
+    status.probe_quorum(&config, &targets, &file.signer().ok()?).await;
+    Some(())
+}
+
 impl Nodes {
     /// Returns the listeners that a connection file names.
     pub(super) fn from_file(file: &ConnectionFile) -> Result<Self, Failure> {
@@ -58,6 +75,9 @@ impl Nodes {
                 status
                     .probe_external(&self.access, &client.targets().await, client.signer())
                     .await;
+            }
+            for channel in status.followed_channels() {
+                Box::pin(check_quorum(&mut status, &file.for_channel(&channel))).await;
             }
             status.expect_channel(&file.channel);
         }

@@ -105,6 +105,30 @@ def own_node_down(network: Consortium) -> None:
         network.succeed(command.format(running.ids[0]))
 
 
+def second_channel(network: Consortium) -> None:
+    network.succeed("channel create second --plan ../second.plan")
+    for org in network.nodes.keys() - {0}:
+        network.succeed_as(org, "config sign ../second.plan")
+    for org in network.nodes:
+        network.succeed_as(org, "config submit ../second.plan --yes")
+    network.until("status --once", 0, "all well")
+    network.nodes[0].kill()
+    for selection in ["--channel second", "-c connection-second.json"]:
+        network.until(f"deliver {selection}", 0, "")
+
+
+def follower(network: Consortium) -> None:
+    network.succeed(f"config remove-consenter 127.0.0.1:{network.ports[0]} --output ../removal")
+    for org in network.nodes.keys() - {0}:
+        network.succeed_as(org, "config sign ../removal")
+    network.succeed_as(1, "config submit ../removal --yes")
+    network.until("status --once", 0, "follower")
+    for org in network.nodes.keys() - {0, 1}:
+        network.nodes[org].kill()
+    network.until("status --once", 3, "no quorum")
+    network.until("doctor", 3, "restore the quorum")
+
+
 def new_cas(network: Consortium) -> None:
     """Running libraries outlive all CAs that they started with, including that of their own identity."""
     running = Clients(network)
@@ -151,7 +175,8 @@ def certificates(network: Consortium) -> None:
 
 
 def main(consensus: str, *names: str) -> None:
-    cases = {case.__name__: case for case in [health, own_node_down, new_cas, rejoin, certificates]}
+    every = [health, own_node_down, second_channel, follower, new_cas, rejoin, certificates]
+    cases = {case.__name__: case for case in every}
     for name in names or cases:
         with ExitStack() as cleanup:
             cases[name](Consortium(Path(os.environ["INTEROP_FOLDER"], f"{consensus}-{name}"), consensus, cleanup))

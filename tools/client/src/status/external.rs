@@ -1,5 +1,9 @@
 //! The status of other organisations' nodes, as any client of the channel sees it.
 
+use std::collections::BTreeSet;
+
+use configtx::validator::consenters::entries;
+use configtx::{Bundle, bft};
 use futures::future::join_all;
 use sdk::blocks::{BlockSource, ReadError};
 use sdk::deliver::{DeliverError, DeliverService};
@@ -29,6 +33,45 @@ impl ClusterStatus {
         join_all(probes).await;
         self.verdict = self.nodes.iter().map(node_verdict).max().unwrap_or(Verdict::Well);
     }
+
+    /// Returns the channels that the listed nodes only follow. A follower cannot tell an idle channel from a halted one.
+    pub fn followed_channels(&self) -> BTreeSet<String> {
+        let with_relation = |relation: &str| -> BTreeSet<String> {
+            let channels = self.nodes.iter().flat_map(|node| &node.channels);
+            let matching = channels.filter(|channel| channel.said.info.consensus_relation == relation);
+            matching.map(|channel| channel.said.info.name.clone()).collect()
+        };
+        &with_relation("follower") - &with_relation("consenter")
+    }
+
+    /// Reports a problem unless enough of the `endpoints` in `config` are ordering the signer's channel.
+    pub async fn probe_quorum(&mut self, config: &Bundle, endpoints: &[Target], signer: &EnvelopeSigner) {
+        let source = BlockSource::new(endpoints, signer.clone(), DeliverService::Orderer);
+        let tips = join_all((0..endpoints.len()).map(|index| source.tip(index))).await;
+        // This operator may have no route or no read access. A follower without any source reports that itself.
+        if tips.iter().all(Result::is_err) {
+            return;
+        }
+        let ordering = tips.iter().flatten().filter(|tip| tip.is_fresh).count();
+        let needed = match entries(config).len() {
+            consenters if config.orderer().has_signature_quorum() => bft::quorum(consenters),
+            // A Raft node reports a missing leader only in a larger cluster (`docs/spec/behaviour.md` §5.8).
+            2 => 2,
+            _ => 1,
+        };
+        if ordering >= needed.min(endpoints.len()) {
+            return;
+        }
+        let message = format!(
+            "the channel has no quorum: {ordering} of its {} endpoints are ordering; next: run ordain doctor, and \
+             notify the consenters' operators",
+            endpoints.len()
+        );
+        for node in &mut self.nodes {
+            node.add_problem(signer.channel().as_str(), not_ordering(message.clone()));
+        }
+        self.verdict = self.verdict.max(Verdict::NotReady);
+    }
 }
 
 async fn probe(status: &mut NodeStatus, source: &BlockSource, has_own: bool) {
@@ -48,13 +91,17 @@ async fn probe(status: &mut NodeStatus, source: &BlockSource, has_own: bool) {
             status.note = Some("not checked, because this identity may not read the channel".to_owned());
         }
         Err(error) if !error.is_not_found() => *status = NodeStatus::unreachable(&status.node, error.to_string()),
-        Ok(_) | Err(_) => status.reasons.push(Reason {
-            code: "not_ordering".to_owned(),
-            message: format!(
-                "the node is not ordering {}; next: check that the channel has a quorum, and notify the node's operator",
-                source.channel()
-            ),
-            blocking: true,
-        }),
+        Ok(_) | Err(_) => status.reasons.push(not_ordering(format!(
+            "the node is not ordering {}; next: check that the channel has a quorum, and notify the node's operator",
+            source.channel()
+        ))),
+    }
+}
+
+fn not_ordering(message: String) -> Reason {
+    Reason {
+        code: "not_ordering".to_owned(),
+        message,
+        blocking: true,
     }
 }

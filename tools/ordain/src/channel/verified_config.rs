@@ -14,6 +14,7 @@ use protos::SealedBlock;
 use tokio::time::timeout;
 
 use crate::connect::{in_turn, lists, sdk_client};
+use crate::deliver::read_block;
 use crate::output;
 
 /// Time limit for finding and verifying the newest config.
@@ -60,6 +61,25 @@ async fn newest(file: &ConnectionFile) -> Option<SealedBlock> {
     timeout(TIMEOUT, fetch).await.ok()?
 }
 
+/// Returns the newest config by way of the endpoints in the genesis block, because followers serve no blocks.
+pub(crate) async fn config_from_founders(file: &ConnectionFile) -> Option<Bundle> {
+    let config = |block: SealedBlock| Bundle::from_block(&block.decode().ok()?).ok();
+    let genesis = config(read_block(file.genesis.as_ref()?).ok()?)?;
+    let file = ConnectionFile {
+        orderers: as_orderers(&genesis),
+        ..file.clone()
+    };
+    config(newest(&file).await?)
+}
+
+fn as_orderers(config: &Bundle) -> Vec<OrdererAddresses> {
+    let orderer = |address| OrdererAddresses {
+        address,
+        ..OrdererAddresses::default()
+    };
+    endpoints(config).into_iter().map(orderer).collect()
+}
+
 /// Asks the orderers that the joining node would ask, since a new member's file may list only that node.
 async fn ask_endpoints(config: &Bundle, mut file: ConnectionFile) -> Option<SealedBlock> {
     let others: Vec<_> = endpoints(config)
@@ -69,11 +89,7 @@ async fn ask_endpoints(config: &Bundle, mut file: ConnectionFile) -> Option<Seal
     if others.is_empty() {
         return None;
     }
-    let orderer = |address| OrdererAddresses {
-        address,
-        ..OrdererAddresses::default()
-    };
-    file.orderers = endpoints(config).into_iter().map(orderer).collect();
+    file.orderers = as_orderers(config);
     let found = newest(&file).await;
     if found.is_none() && are_untrusted(&others, config, &file).await {
         output::warn(&[format!(
