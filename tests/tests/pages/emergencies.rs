@@ -63,6 +63,20 @@ fn bft_recovers_from_expiry_but_cannot_be_forced() {
 }
 
 #[test]
+#[ignore = "needs faketime and openssl"]
+fn majority_is_replaced_while_the_cas_are_expired() {
+    let mut book = open(3);
+    book.run("long_ago found_consortium etcdraft");
+    book.follow_on(&[1, 2, 3], LOST, 1);
+    book.follow_on(&[1, 2], EXPIRED, 1);
+    book.run("orderer ledger export $CHANNEL -o $BACKUP");
+    book.follow(LOST, 2);
+    book.follow_on(&[1, 2], LOST, 3);
+    book.follow(LOST, 4);
+    book.verify(LOST, 5);
+}
+
+#[test]
 fn signers_are_warned_and_returning_majority_stops() {
     let mut book = open(3);
     book.run("found_consortium etcdraft; on_node 1; systemctl stop orderer; on_node 2; order");

@@ -128,8 +128,10 @@ fn check_consenters(current: &Bundle, new: &Bundle, own: &OwnKey) -> Result<(), 
             .hint("if the consenters still have their keys, follow docs/operating/recover.md"));
     }
     let now = SystemTime::now();
+    // All consenters count as existing ones: their number is not limited, and their CAs cannot be renewed before the
+    // channel orders again.
     RaftValidator.validate(&ConfigChange {
-        old: None,
+        old: Some(new),
         new,
         members: &Members::default(),
         now,
