@@ -2,7 +2,9 @@
 
 import sys
 import urllib.request
+from typing import Any
 
+from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
 # Names used by dashboards and alerts for Fabric. Expected after a join, without load.
@@ -19,22 +21,22 @@ EXPECTED = {
 }
 
 
-def fetch(url):
+def fetch(url: str) -> str:
     with urllib.request.urlopen(url, timeout=20) as answer:
         kind = answer.headers["Content-Type"]
         assert kind.startswith("text/plain"), f"Content-Type is {kind}"
-        return answer.read().decode()
+        return str(answer.read(), "utf-8")
 
 
-def families_of(text):
-    families = {}
+def families_of(text: str) -> dict[str, Metric]:
+    families: dict[str, Metric] = {}
     for family in text_string_to_metric_families(text):
         assert family.name not in families, f"{family.name} appears twice"
         families[family.name] = family
     return families
 
 
-def check_samples(family):
+def check_samples(family: Metric) -> None:
     names = {
         "counter": {family.name, family.name + "_total"},
         "gauge": {family.name},
@@ -53,25 +55,25 @@ def check_samples(family):
         check_histogram(family)
 
 
-def check_histogram(family):
+def check_histogram(family: Metric) -> None:
     """Buckets only grow, and the last one is the count."""
-    rows = {}
+    rows: dict[str, dict[str, Any]] = {}
     for sample in family.samples:
         labels = {name: value for name, value in sample.labels.items() if name != "le"}
-        row = rows.setdefault(tuple(sorted(labels.items())), {"buckets": [], "count": None})
+        row = rows.setdefault(str(sorted(labels.items())), {"buckets": [], "count": None})
         if sample.name.endswith("_bucket"):
             row["buckets"].append((float(sample.labels["le"]), sample.value))
         elif sample.name.endswith("_count"):
             row["count"] = sample.value
-    for labels, row in rows.items():
+    for series, row in rows.items():
         buckets = sorted(row["buckets"])
-        assert buckets[-1][0] == float("inf"), f"{family.name} {labels} has no +Inf"
+        assert buckets[-1][0] == float("inf"), f"{family.name} {series} has no +Inf"
         values = [value for _, value in buckets]
-        assert values == sorted(values), f"{family.name} {labels} shrinks"
-        assert values[-1] == row["count"], f"{family.name} {labels}: {values[-1]} of {row['count']}"
+        assert values == sorted(values), f"{family.name} {series} shrinks"
+        assert values[-1] == row["count"], f"{family.name} {series}: {values[-1]} of {row['count']}"
 
 
-def main(url):
+def main(url: str) -> None:
     first, second = families_of(fetch(url)), families_of(fetch(url))
     for name, kind in EXPECTED.items():
         assert name in first, f"there is no {name}"

@@ -22,7 +22,7 @@ works "the node's own certificate is accepted" curl --silent --show-error --fail
     --cacert "$ca" --cert "$node_tls/server.crt" --key "$node_tls/server.key" "$url"
 
 for version in 1.2 1.3; do
-    only=(--tlsv$version --tls-max $version)
+    only=("--tlsv$version" --tls-max "$version")
     refused_with "without a certificate, TLS $version" "${only[@]}"
     # Org1 is a channel member but has no admin access.
     user=$orgs/org1.example.com/users/User1@org1.example.com/tls

@@ -341,13 +341,14 @@ class InterfaceTest(unittest.TestCase):
         self.assertRaisesRegex(TypeError, "patience", Client, "file", patience="5")
 
     def test_invalid_connection_file_names_the_field(self) -> None:
-        for changes, expected in [
+        cases: list[tuple[dict[str, object], str]] = [
             ({"channel": "My channel"}, "channel"),
             ({"orderers": ["127.0.0.1:1"]}, "must be an object"),
             ({"orderers": [{"address": "127.0.0.1"}]}, "HOST:PORT"),
             ({"tls": {"ca": str(MSP / "../tls/ca.crt"), "key": str(MSP / "../tls/client.key")}}, "together"),
             ({"genesis": __file__}, "not a genesis block"),
-        ]:
+        ]
+        for changes, expected in cases:
             self.assertRaisesRegex(FileError, expected, client_with, **changes)
 
     def test_unknown_field_causes_only_a_warning(self) -> None:
