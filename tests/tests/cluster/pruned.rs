@@ -109,10 +109,9 @@ async fn continues_with_archives(spec: ClusterSpec) {
     cluster.stop(&cluster.all());
     ended_with(0, &cluster.ledger_tool(0, &["export", "fixture", "-o", "export"]));
     assert!(read(&cluster, "backup") == read(&cluster, "export"));
-    assert_has(
-        &ended_with(0, &cluster.ledger_tool(0, &["verify"])),
-        "the channel is pruned",
-    );
+    let report = ended_with(0, &cluster.ledger_tool(0, &["verify"]));
+    assert_has(&report, "the channel is pruned");
+    assert!(!report.contains("does not belong"), "{report}");
 }
 
 pub(crate) async fn killed_raft_members_serve_whole_chain_from_archives() {
