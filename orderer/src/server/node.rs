@@ -90,9 +90,7 @@ impl Node {
         let cluster_error = |source| RunError::ClusterTls(Box::new(source));
         let own = own_pairs(&config.general)?;
         let cluster = Cluster::new(&config.general, &own, Arc::clone(&metrics)).map_err(cluster_error)?;
-        let sign_time = metrics.families().ordain.host.hsm_sign_time.clone();
-        let identity = local_msp::load_observed(&config.general, move |time| sign_time.observe_time(time));
-        let identity = Arc::new(identity?);
+        let identity = load_identity(config, &metrics)?;
         let puller = Puller::load(&config.general, &own, Arc::clone(&identity)).map_err(cluster_error)?;
         let serving = watch::Sender::new(false);
         foreign::refuse(config)?;
@@ -106,9 +104,7 @@ impl Node {
             cluster: Arc::clone(&cluster),
             puller: Arc::clone(&puller),
         };
-        let name = format!("{}/{}", identity.msp_id(), identity.certificate().common_name());
-        let tracing = config.general.tracing.as_ref();
-        let telemetry = tracing.map(|settings| Telemetry::start(settings, name));
+        let telemetry = start_telemetry(config, &identity);
         let common = Common {
             metrics: Arc::clone(&metrics),
             telemetry: telemetry.clone(),
@@ -153,12 +149,8 @@ impl Node {
             manager: Arc::downgrade(&manager),
         });
         let admin = start_admin(config, &manager, Arc::clone(&keys), stop.clone()).await?;
-        let listeners = [Some(&grpc), orderers.as_ref(), Some(&admin)];
-        let listeners = listeners
-            .into_iter()
-            .flatten()
-            .map(|one| (one.name, one.acceptor.clone()))
-            .collect();
+        let listeners = [&grpc].into_iter().chain(&orderers).chain([&admin]);
+        let listeners = listeners.map(|one| (one.name, one.acceptor.clone())).collect();
         let certificates = Arc::new(LoadedCertificates::new(config, &manager, &cluster, listeners));
         expiry::start(Arc::clone(&certificates), own.client.clone());
         let sources = GaugeSources {
@@ -299,6 +291,17 @@ fn start_maintenance(config: &Config, manager: &Arc<Manager>) {
     manager.start_reopening();
     repair::start(manager, config.ledger.check_rate);
     retention::start(manager, config.ledger.check_rate);
+}
+
+fn load_identity(config: &Config, metrics: &Metrics) -> Result<Arc<SigningIdentity>, RunError> {
+    let sign_time = metrics.families().ordain.host.hsm_sign_time.clone();
+    let identity = local_msp::load_observed(&config.general, move |time| sign_time.observe_time(time))?;
+    Ok(Arc::new(identity))
+}
+
+fn start_telemetry(config: &Config, identity: &SigningIdentity) -> Option<Telemetry> {
+    let name = format!("{}/{}", identity.msp_id(), identity.certificate().common_name());
+    Some(Telemetry::start(config.general.tracing.as_ref()?, name))
 }
 
 fn open_manager(

@@ -670,12 +670,12 @@ fn descriptor_shortage_during_rotation_loses_nothing() {
             .join(format!("{:016}.raftlog", world.files().len() + 1));
         let log = world.log();
         let written = std::thread::scope(|scope| {
-            let writer = scope.spawn(|| log.write(&writes));
-            while !new_file.exists() && !writer.is_finished() {
+            let thread = scope.spawn(|| log.write(&writes));
+            while !new_file.exists() && !thread.is_finished() {
                 std::hint::spin_loop();
             }
             let _taken = take_all_descriptors();
-            writer.join().unwrap()
+            thread.join().unwrap()
         });
         if let Err(error) = written {
             assert!(matches!(error, LogError::OutOfDescriptors { .. }), "{error}");

@@ -166,13 +166,13 @@ impl Network<'_> {
         if let Some(path) = parts.iter().find(|path| path.symlink_metadata().is_ok()) {
             return Err(NetworkError::Exists { path: path.clone() });
         }
-        let made = make();
-        if made.is_err() {
+        let result = make();
+        if result.is_err() {
             for path in &parts {
                 remove(path);
             }
         }
-        made
+        result
     }
 
     fn make(&self, system: Option<&SystemSpec>, now: SystemTime) -> Result<(), NetworkError> {

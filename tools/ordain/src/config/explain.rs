@@ -36,7 +36,7 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let content = file::read(&self.file)?;
         if let Some(history) = &self.history {
-            let (update, connection) = (file::update(&self.file, content)?, self.connection.resolve()?);
+            let (update, connection) = (file::update(&self.file, &content)?, self.connection.resolve()?);
             let current = Box::pin(recovery::review(&update, history, &connection)).await?;
             let report = Report::new(&current, &update)?;
             self.show.print(&report)?;
@@ -51,7 +51,7 @@ impl Args {
                 }
             };
         }
-        let update = file::update(&self.file, content)?;
+        let update = file::update(&self.file, &content)?;
         if let Some(summary) = creation::Summary::new(&update) {
             return output::result(summary.text, &summary.json);
         }

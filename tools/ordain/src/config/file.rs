@@ -101,7 +101,7 @@ pub(super) fn organisation(path: &Path, part: Part) -> Result<ConfigGroup, Failu
         .ok_or_else(|| failed(&format!("/{}/{parent} is empty", tree::ROOT)))
 }
 
-pub(super) fn update(path: &Path, bytes: Bytes) -> Result<UpdateEnvelope, Failure> {
+pub(super) fn update(path: &Path, bytes: &Bytes) -> Result<UpdateEnvelope, Failure> {
     UpdateEnvelope::from_bytes(bytes.clone()).map_err(|error| {
         let failure = Failure::new(format!("{} is not a config update: {error}", path.display()));
         if is_bare_update(bytes.clone()) {
@@ -110,7 +110,7 @@ pub(super) fn update(path: &Path, bytes: Bytes) -> Result<UpdateEnvelope, Failur
                  ordain config diff instead, or see ordain encode --help for how to wrap it",
             )
         } else {
-            files::explained(failure, &bytes)
+            files::explained(failure, bytes)
         }
     })
 }

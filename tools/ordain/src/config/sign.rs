@@ -56,7 +56,7 @@ impl Args {
         if self.channel_config.is_some() {
             return Err(Failure::usage("--channel-config applies only to a plan").hint("omit it"));
         }
-        let mut update = file::update(&self.file, content)?;
+        let mut update = file::update(&self.file, &content)?;
         let sender = Box::pin(sign(&mut update, &self.sign_as, self.connection, self.preflight)).await?;
         let sealed = update.try_seal(&sender, rand::random(), SystemTime::now())?;
         file::write(&self.file, &sealed)?;

@@ -53,7 +53,7 @@ impl Args {
             };
             return Box::pin(plan.submit(&Login::resolve(self.connection)?, &how)).await;
         }
-        let update = file::update(&self.file, content)?;
+        let update = file::update(&self.file, &content)?;
         if let Some(summary) = creation::Summary::new(&update) {
             return Box::pin(self.create(&update, summary)).await;
         }

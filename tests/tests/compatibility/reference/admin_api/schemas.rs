@@ -52,14 +52,14 @@ fn object(body: &str, is_camel_case: bool) -> Value {
             above.extend([line, "\n"]);
             continue;
         }
-        let (field, rust) = line.trim_start_matches("pub ").split_once(": ").expect("a field");
+        let (field, rust_type) = line.trim_start_matches("pub ").split_once(": ").expect("a field");
         let name = match above.split_once("rename = \"") {
             Some((_, rest)) => rest.split('"').next().expect("a name").to_owned(),
             None if is_camel_case => camel_case(field),
             None => field.to_owned(),
         };
         let is_required = !above.contains("skip_serializing_if");
-        let mut schema = of_type(rust.trim_end_matches(','), is_required);
+        let mut schema = of_type(rust_type.trim_end_matches(','), is_required);
         schema["description"] = comment_above(&above).into();
         assert_ne!(schema["description"], "", "{line} has no doc comment");
         required.extend(is_required.then(|| name.clone()));
