@@ -38,9 +38,9 @@ pub fn add(
 ) -> Result<Config, EditError> {
     change(config, |members| {
         members.refuse_taken(address)?;
-        let id = members.list.iter().map(|member| member.id).max();
+        let ids: Vec<_> = members.list.iter().map(|member| member.id).collect();
         members.list.push(Consenter {
-            id: id.unwrap_or_default() + 1,
+            id: next_id(&ids),
             host: address.host().to_owned(),
             port: address.port().into(),
             msp_id: enrolment.msp_id.clone(),
@@ -138,6 +138,15 @@ pub fn derive_block_validation(config: Config) -> Result<Config, EditError> {
     change(config, |_| Ok(()))
 }
 
+/// Returns the first free id after the highest one. Ids wrap around, and 0 is invalid.
+fn next_id(taken: &[u32]) -> u32 {
+    let mut id = taken.iter().copied().max().unwrap_or_default();
+    while id == 0 || taken.contains(&id) {
+        id = id.wrapping_add(1);
+    }
+    id
+}
+
 type Members = ConsenterList<Consenter>;
 
 impl Members {
@@ -203,4 +212,16 @@ fn set_members(mut config: Config, consenter_mapping: Vec<Consenter>) -> Result<
     let policy = bft::block_validation_policy(&consenter_mapping);
     Group::orderer(&mut config)?.set(keys::ORDERERS, &Orderers { consenter_mapping });
     set_policy(config, keys::BLOCK_VALIDATION_PATH, policy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::next_id;
+
+    #[test]
+    fn next_id_follows_the_highest_and_wraps_around() {
+        assert_eq!(next_id(&[]), 1);
+        assert_eq!(next_id(&[1, 4]), 5);
+        assert_eq!(next_id(&[1, u32::MAX]), 2);
+    }
 }
