@@ -24,8 +24,8 @@ pub struct Limits {
     /// Follower runs that a leader tracks in one term; at least one per member. A leader that forgot a run could order
     /// its envelopes twice, so it ends its term instead.
     pub runs: usize,
-    /// Leadership transfers per config, after which the envelope that requires them is dropped. Otherwise two members
-    /// that are both to be removed would transfer leadership forever.
+    /// Leadership transfers per config, after which a leader drops its own update that requires them, or steps down for a
+    /// forwarded one. Otherwise two members that are both to be removed would transfer leadership forever.
     pub transfers: u32,
     /// Bytes of committed entries that raft hands over at a time.
     pub committed_bytes: usize,

@@ -449,6 +449,11 @@ impl Proposer<'_> {
                 leading.queue.push_front(queued);
                 return false;
             }
+            if queued.own.is_none() {
+                // The sender would not learn of a drop. It forwards the update again to the next leader.
+                self.node.step_down();
+                return false;
+            }
             let reason = "the config update changes the leader's own membership, and no other consenter can take over leadership";
             self.drop_queued(&queued, reason.to_owned(), ctx);
             return true;

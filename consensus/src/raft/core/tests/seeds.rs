@@ -84,3 +84,21 @@ fn competing_self_removals_do_not_transfer_leadership_forever() {
     assert!(outcomes.contains(&Some(Ok(BlockNumber(1)))), "{outcomes:?}");
     world.assert_no_fork();
 }
+
+#[test]
+fn forwarded_removal_of_the_leader_survives_failed_transfers() {
+    // One of the two followers is the leader's first choice.
+    for down in 0..2 {
+        let mut world = World::with_members(&[1, 2, 3]);
+        world.limits.transfers = 1;
+        world.start_all();
+        let leader = world.elect();
+        world.tick(2);
+        let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
+        let sender = rest[1 - down];
+        world.crash(rest[down]);
+        let ticket = world.reconfigure(sender, consenters(&rest), "remove");
+        world.tick(10 * ELECTION);
+        assert_eq!(world.ticket_outcome(sender, ticket), Some(Ok(BlockNumber(1))));
+    }
+}
