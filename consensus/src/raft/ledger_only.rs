@@ -143,7 +143,7 @@ pub fn with_new_ids(
 
 /// Returns the write that lets member `id` vote until a leader sends it entries, or `None` if the member needs no
 /// permission. The term, the vote and any entries that could prevent a wrong vote are kept.
-pub(super) fn allow_vote(log: &LogState, id: ConsenterId, tip: &Tip) -> Option<LogWrite> {
+pub fn allow_vote(log: &LogState, id: ConsenterId, tip: &Tip) -> Option<LogWrite> {
     if tip.metadata.consenter_ids == [id.0] {
         return waits_for_removed_peer(log, id, tip).then(|| new_log(id, tip));
     }

@@ -44,6 +44,11 @@ impl Votes {
         self.losses.insert(node, Loss::Unknown(id));
     }
 
+    /// Records that an operator has allowed `node` to vote without its log.
+    pub fn allowed(&mut self, node: usize) {
+        self.losses.remove(&node);
+    }
+
     /// Records that `node` has written an entry or a checkpoint to its log.
     pub fn has_log(&mut self, node: usize) {
         if matches!(self.losses.get(&node), Some(Loss::Unknown(_))) {

@@ -74,6 +74,12 @@ impl World<Raft> {
         !self.active_memberships().iter().flatten().any(considers_new) && !(0..NODES).any(is_replaced_leader)
     }
 
+    /// A loss under an earlier id does not count.
+    pub(super) fn has_lost_log_as(&self, node: usize, id: ConsenterId) -> bool {
+        let state = &self.nodes[node].state;
+        state.has_lost_log && state.lost_id >= Some(id)
+    }
+
     pub(super) fn considers_new(&self, node: usize, id: ConsenterId) -> bool {
         let seen = &self.nodes[node].state.seen;
         id.0 >= seen.known_from && !seen.ids.contains(&id)

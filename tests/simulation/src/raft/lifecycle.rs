@@ -100,6 +100,9 @@ impl World<Raft> {
         self.state(run).follow_reason = None;
         // The next start finds the join block in the ledger.
         self.nodes[node].state.joins_late = false;
+        if std::mem::take(&mut self.nodes[node].state.is_vote_allowed) {
+            self.allow_vote(run)?;
+        }
         let opened = self
             .load_start(run)
             .and_then(|start| Ok((start, self.wal(node).open().map_err(violation)?.0)));
@@ -135,7 +138,7 @@ impl World<Raft> {
     }
 
     /// Runs the production startup code on the node's ledger and log.
-    fn load_start(&mut self, run: Run) -> SimResult<Start> {
+    pub(super) fn load_start(&mut self, run: Run) -> SimResult<Start> {
         let (seed, incarnation) = (self.rng.next_u64(), self.rng.next_u64());
         let settings = StartSettings {
             tick_override: None,

@@ -12,7 +12,7 @@
 //! | `queries`, `catch_up`, `sources` | requests between nodes outside Raft, and the nodes that receive them |
 //! | `clients`, `limits` | the SDK's broadcast streams; message size limits |
 //! | `faults`, `assumptions` | data loss; the only restrictions on faults |
-//! | `operator` | config updates and multi-step operations |
+//! | `operator`, `removal` | config updates and multi-step operations; the runbook for an interrupted removal |
 //! | `quorum` | the choice of the healthy quorum |
 //! | `scenarios` | liveness scenarios and final checks after healing |
 //! | `format` | trace lines |
@@ -32,6 +32,7 @@ mod operator;
 mod options;
 mod queries;
 mod quorum;
+mod removal;
 mod scenarios;
 mod sources;
 mod transport;
@@ -82,6 +83,8 @@ pub struct Raft {
     /// again.
     lost_logs: BTreeMap<usize, ConsenterId>,
     requested: Vec<Request>,
+    /// Since when an interrupted removal has needed `allow-vote`.
+    halted_at: Option<Micros>,
     one_leader: OneLeader,
     same_voters: SameVoters,
     same_commits: SameCommits,
@@ -135,6 +138,7 @@ impl Protocol for Raft {
             founders: order[..common.members].to_vec(),
             lost_logs: BTreeMap::new(),
             requested: Vec::new(),
+            halted_at: None,
             one_leader: OneLeader::default(),
             same_voters: SameVoters::default(),
             same_commits: SameCommits::default(),
@@ -256,7 +260,7 @@ impl Protocol for Raft {
     }
 
     fn repair(world: &mut World<Self>) -> SimResult {
-        world.restart_removed_voter();
+        world.complete_interrupted_removal();
         world.rejoin_stranded_node(&(0..NODES).collect::<Vec<_>>())?;
         world.replace_lost_member()
     }

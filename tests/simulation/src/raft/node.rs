@@ -58,6 +58,8 @@ pub struct NodeState {
     pub(super) is_previous_release: bool,
     /// The last time in the quorum phase at which the leader was cut off from the node or had a slow disk.
     pub(super) delayed_at: Option<Micros>,
+    /// The operator runs `allow-vote` before the next core opens.
+    pub(super) is_vote_allowed: bool,
 }
 
 impl NodeState {

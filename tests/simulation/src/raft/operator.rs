@@ -166,20 +166,6 @@ impl World<Raft> {
         self.request_through_any(change, &others)
     }
 
-    /// A removed member leaves after `EvictionSuspicion`. If the others then have no leader, the operator restarts it.
-    pub(super) fn restart_removed_voter(&mut self) {
-        if (0..NODES)
-            .filter_map(|node| self.member_of(node))
-            .any(|member| member.core.leads())
-        {
-            return;
-        }
-        let has_left = |node: &usize| self.member_of(*node).is_none() && self.is_removed_voter(*node);
-        if let Some(node) = (0..NODES).find(has_left) {
-            self.crash(node);
-        }
-    }
-
     pub(super) fn request_through_any(&mut self, change: Change, nodes: &[usize]) -> SimResult {
         self.rng
             .try_pick(nodes)

@@ -18,7 +18,7 @@ impl World<Raft> {
         if !added.is_empty() {
             return Ok(added);
         }
-        self.restart_removed_voter();
+        self.complete_interrupted_removal();
         let stranded = self.stranded(&quorum);
         let needed = self
             .highest_outside_source(&stranded)
@@ -49,7 +49,7 @@ impl World<Raft> {
     }
 
     /// A removed member that has become a follower is as good as down.
-    fn has_left(&self, node: usize) -> bool {
+    pub(super) fn has_left(&self, node: usize) -> bool {
         let newest = self.active_memberships().into_iter().next().unwrap_or_default();
         self.refuses_deliver(node) && newest.iter().all(|(member, _)| *member != node)
     }
@@ -82,12 +82,15 @@ impl World<Raft> {
             let is_new = complete.iter().any(|voter| self.considers_new(*voter, id));
             is_new || self.nodes[node].state.voter_id == Some(id)
         };
+        let has_lost_log = |&(node, id): &(usize, ConsenterId)| self.has_lost_log_as(node, id);
         let rank = |node: &usize| {
             (
                 self.has_left(*node),
                 !complete.contains(node),
                 !members.iter().any(|member| member.0 == *node && may_vote(member)),
-                self.nodes[*node].state.has_lost_log,
+                members
+                    .iter()
+                    .any(|member| member.0 == *node && has_lost_log(member)),
                 !quorum.contains(node),
             )
         };

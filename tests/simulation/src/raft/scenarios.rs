@@ -33,6 +33,7 @@ impl World<Raft> {
             for node in self.members() {
                 self.expect_progress(&[node], &[])?;
             }
+            self.settle("after progress on each member")?;
         }
         let scenarios = self.protocol.options.scenarios;
         if scenarios.add_member {

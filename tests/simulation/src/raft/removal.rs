@@ -1,0 +1,62 @@
+//! The operator's procedure for a removal that faults have interrupted (`docs/operating/recover.md`).
+
+use consensus::raft::ledger_only::allow_vote;
+use consensus::wal::Wal as _;
+
+use super::scenarios::PROGRESS_TIMEOUT;
+use super::{NODES, Raft};
+use crate::kernel::{Material, Run, SimResult, World, violation};
+
+impl World<Raft> {
+    pub(super) fn complete_interrupted_removal(&mut self) {
+        let halted_at = self.protocol.halted_at.take().unwrap_or(self.now);
+        if (0..NODES)
+            .filter_map(|node| self.member_of(node))
+            .any(|member| member.core.leads())
+        {
+            return;
+        }
+        // A removed member leaves after `EvictionSuspicion`, and votes again after a restart.
+        let may_vote_again = |node: &usize| self.member_of(*node).is_none() && self.is_removed_voter(*node);
+        if let Some(node) = (0..NODES).find(may_vote_again) {
+            self.crash(node);
+        } else if let Some(node) = self.member_that_needs_permission() {
+            if self.now < halted_at + PROGRESS_TIMEOUT {
+                self.protocol.halted_at = Some(halted_at);
+            } else {
+                self.nodes[node].state.is_vote_allowed = true;
+                self.crash(node);
+            }
+        }
+    }
+
+    /// Returns a member only if the removed node has left and a loss of data leaves the others one vote short.
+    fn member_that_needs_permission(&self) -> Option<usize> {
+        let [remaining, previous] = &self.active_memberships()[..] else {
+            return None;
+        };
+        let &(removed, _) = previous.iter().find(|(node, _)| self.has_left(*node))?;
+        if let [(only, _)] = remaining[..] {
+            return self.nodes[removed].state.has_removed_channel.then_some(only);
+        }
+        let is_one_short = self.complete_members(remaining).len() == previous.len() / 2;
+        let lost = remaining
+            .iter()
+            .filter(|(node, id)| is_one_short && self.has_lost_log_as(*node, *id));
+        lost.map(|(node, _)| *node)
+            .min_by_key(|node| !self.quorum.contains(node))
+    }
+
+    /// Does what `orderer ledger allow-vote` does.
+    pub(super) fn allow_vote(&mut self, run: Run) -> SimResult {
+        let start = self.load_start(run)?;
+        let Some(write) = allow_vote(&start.log, start.id, &start.tip) else {
+            return Ok(());
+        };
+        self.log(run.node, || "is allowed to vote");
+        self.nodes[run.node].state.record_synced(&write);
+        self.protocol.votes.allowed(run.node);
+        let writes = [(Material::get().channel.clone(), write)];
+        self.wal(run.node).write(&writes).map_err(violation)
+    }
+}
