@@ -18,7 +18,7 @@ mod loaded;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use sdk::tls::expiry::ExpiryWarnings;
+use sdk::tls::expiry::{ExpiringCertificate, ExpiryWarnings, Role};
 use supervisor::Task;
 
 use crate::LOGGER;
@@ -35,6 +35,15 @@ pub(super) fn start(loaded: Arc<LoadedCertificates>, client: Option<Arc<OwnPair>
         tracing::info!(target: LOGGER, "The {own} expires on {}", own.end());
     }
     let mut warnings = ExpiryWarnings::new(loaded.config.general.cluster.certificate_warning_time);
+    let mut warn = move |all: &[ExpiringCertificate]| {
+        for warning in warnings.due(all, SystemTime::now()) {
+            tracing::warn!(target: LOGGER, "{warning}");
+        }
+    };
+    // Other consenters may have renewed the certificates that the configs list, so their warnings wait for the first check.
+    let mut known = loaded.list();
+    known.retain(|certificate| certificate.role != Role::Consenter);
+    warn(&known);
     Task::permanent("certificate expiry").spawn(async move {
         loop {
             if let Some(client) = &client {
@@ -44,9 +53,7 @@ pub(super) fn start(loaded: Arc<LoadedCertificates>, client: Option<Arc<OwnPair>
             let Ok(all) = tokio::task::spawn_blocking(move || source.list()).await else {
                 return; // the runtime is shutting down
             };
-            for warning in warnings.due(&all, SystemTime::now()) {
-                tracing::warn!(target: LOGGER, "{warning}");
-            }
+            warn(&all);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
