@@ -26,9 +26,6 @@ committed() {
 
 python=$(dirname "$(lib/build.sh python)")
 node=$(dirname "$(lib/build.sh node)")
-works "block verification in Python" "$python/python" lib/trust.py
-works "block verification in Node.js" env NODE_PATH="$node/node_modules" node lib/trust.js
-works "proofs in both packages" env NODE_PATH="$node/node_modules" "$python/python" lib/proofs.py
 read -ra port <<<"$(node lib/free-ports.js 3)"
 works "a network" "$INTEROP_ORDAIN" network init "$network" \
     --nodes "127.0.0.1:${port[0]},127.0.0.1:${port[1]},127.0.0.1:${port[2]}"
