@@ -39,7 +39,8 @@ for curve in P-224 P-256 P-384 P-521 secp256k1; do
     identity $curve -algorithm EC -pkeyopt ec_paramgen_curve:$curve
 done
 identity RSA -algorithm RSA
-variant pruned 'file.orderers.length = 1'
+# With the genesis block, a client would learn of the second node, which keeps its blocks.
+variant pruned 'file.orderers.length = 1; delete file.genesis'
 works "the join" timeout 30 bash -c "until '$INTEROP_ORDAIN' channel join -c '$network/connection.json'; do sleep 0.2; done"
 for _ in 1 2 3 4 5 6; do
     printf '%5000s\n' x | "$INTEROP_ORDAIN" broadcast -c "$network/connection.json" --acknowledge committed
