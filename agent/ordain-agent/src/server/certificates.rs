@@ -13,7 +13,7 @@ use crate::finding;
 /// How often the listeners' TLS files are reloaded, and expiry is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Lists the certificates of a channel's client, relays and config, and those of all listeners.
+/// Lists the certificates of a channel's client, relays and config, and of all listeners.
 pub(super) fn list(channel: &Channel) -> Vec<ExpiringCertificate> {
     let mut all = channel.member.submitter().client().certificates();
     for (name, acceptor) in Acceptor::registered() {

@@ -54,7 +54,7 @@ pub(super) struct InitMember {
 #[command(after_long_help = "Example:
   ordain network export --certificates issued ca-chain.pem")]
 pub(super) struct Export {
-    /// The certificates for all signing requests, and those of the CAs up to the roots: PEM or DER files, or directories
+    /// The certificates for all signing requests, and for the CAs up to the roots: PEM or DER files, or directories
     /// with *.pem and *.crt files.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     certificates: Vec<PathBuf>,

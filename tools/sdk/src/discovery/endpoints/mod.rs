@@ -202,7 +202,7 @@ pub(super) struct Selection {
     pub(super) listed: Vec<Address>,
     /// Whether the orderers have ever reported their config.
     pub(super) is_confirmed: bool,
-    /// The listed addresses in use that no config has had, such as those of proxies and followers.
+    /// The listed addresses in use that no config has had, such as proxy and follower addresses.
     private: Vec<Address>,
     /// Never empty.
     pub(super) used: Vec<Address>,
