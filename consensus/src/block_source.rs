@@ -97,7 +97,7 @@ pub struct Heights {
     /// consenters.
     pub endpoints: Vec<Height>,
     /// Heights of the queried consenters, in query order: `None` if there was no response, 0 if the consenter does not
-    /// have the channel.
+    /// have the channel or only follows it.
     pub consenters: Vec<Option<Height>>,
 }
 

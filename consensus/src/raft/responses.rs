@@ -42,6 +42,8 @@ impl From<ChannelStatus> for Event {
 #[derive(Clone, Debug)]
 pub struct ChannelQuery {
     pub others: Vec<Member>,
+    /// The first `founders` of `others` are consenters of the genesis block.
+    founders: usize,
     /// Hash of block 1 in this node's former ledger, if it had one.
     pub first: Option<Hash>,
 }
@@ -51,6 +53,7 @@ impl ChannelQuery {
     /// `None` if there is no orderer to query, in which case the channel is new.
     pub fn new(support: &(impl ChannelState + ?Sized), first: Option<Hash>, former: &Bytes) -> Option<Self> {
         let mut others = active_config(support).map_or(Vec::new(), |config| config.consenters);
+        let mut founders = others.len();
         let former = RaftMetadata::read(former, Severity::Commit).map_or(Vec::new(), |read| read.consenters);
         for consenter in former {
             if !others.contains(&consenter) {
@@ -60,9 +63,14 @@ impl ChannelQuery {
         let mut others = Member::from_raft_entries(&others);
         while let Some(own) = support.own_index(&others) {
             others.remove(own);
+            founders -= usize::from(own < founders);
         }
         let is_needed = first.is_some() || !others.is_empty() || has_several_endpoints(support);
-        is_needed.then_some(Self { others, first })
+        is_needed.then_some(Self {
+            others,
+            founders,
+            first,
+        })
     }
 
     /// Whether [`evaluate`](Self::evaluate) needs the other orderers' hashes of block 1.
@@ -81,7 +89,20 @@ impl ChannelQuery {
             let is_known = first_blocks.contains(&first);
             return (!first_blocks.is_empty()).then_some(ChannelStatus::HasBlocks { is_known });
         }
-        have_no_blocks(heights).then_some(ChannelStatus::New)
+        self.is_recreated(heights).then_some(ChannelStatus::New)
+    }
+
+    /// Whether all other consenters have responded, and a majority of the genesis block's consenters has only that block.
+    /// Height 0 does not count towards the majority, because a follower reports it even if it has blocks.
+    fn is_recreated(&self, heights: &Heights) -> bool {
+        let founders = heights.consenters.iter().take(self.founders);
+        let new = founders.filter(|height| **height == Some(NEW)).count();
+        heights.consenters.iter().all(Option::is_some) && self.is_majority_with(new)
+    }
+
+    /// Whether this node and `others` further nodes are a majority of the genesis block's consenters.
+    fn is_majority_with(&self, others: usize) -> bool {
+        2 * (others + 1) > self.founders + 1
     }
 
     /// Whether a majority, including this node, has height 1 and none is higher.
@@ -91,13 +112,12 @@ impl ChannelQuery {
         // One node may have responded at both of its addresses.
         let endpoints = new(&mut heights.endpoints.iter().copied());
         let consenters = new(&mut heights.consenters.iter().flatten().copied());
-        let members = self.others.len() + 1;
         let has_more = heights.told().any(|height| height > NEW);
-        !has_more && 1 + endpoints.max(consenters) > members / 2
+        !has_more && self.is_majority_with(endpoints.max(consenters))
     }
 
     pub(super) fn waits_for(&self, heights: &Heights) -> String {
-        let who = if self.first.is_some() {
+        let who = if self.first.is_some() && heights.consenters.contains(&None) {
             "all other consenters"
         } else {
             "a majority of the consenters"
@@ -128,14 +148,6 @@ impl ChannelQuery {
             endpoints.join(" ")
         )
     }
-}
-
-/// Whether all other consenters have responded, and none has more than the genesis block.
-fn have_no_blocks(heights: &Heights) -> bool {
-    heights
-        .consenters
-        .iter()
-        .all(|height| height.is_some_and(|height| height <= NEW))
 }
 
 /// Builds the event that reports a completed fetch.
@@ -222,7 +234,11 @@ mod tests {
 
     fn question(members: usize, first: Option<Hash>) -> ChannelQuery {
         let others = consenters(members - 1);
-        ChannelQuery { others, first }
+        ChannelQuery {
+            others,
+            founders: members - 1,
+            first,
+        }
     }
 
     #[test]
@@ -262,6 +278,28 @@ mod tests {
         ] {
             let found = question.evaluate(&reported, shown);
             assert_eq!(found, expected, "{reported:?}, {shown:?}");
+        }
+    }
+
+    #[test]
+    fn removed_channel_is_recreated_only_with_a_majority_of_founders() {
+        for (founders, reported, is_new) in [
+            (1, [0, 0], false),
+            (1, [0, 1], false),
+            (1, [1, 0], true),
+            (2, [0, 0], false),
+            (0, [0, 0], true),
+        ] {
+            let question = ChannelQuery {
+                founders,
+                ..question(3, Some([7; 32]))
+            };
+            let found = question.evaluate(&heights(&[], &reported.map(Some)), &[]);
+            assert_eq!(
+                found,
+                is_new.then_some(ChannelStatus::New),
+                "{founders}, {reported:?}"
+            );
         }
     }
 

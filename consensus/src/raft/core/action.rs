@@ -75,8 +75,8 @@ pub enum Action {
     CheckIfNew,
     /// Check whether the other consenters still have the channel. If any has a block 1, report
     /// [`Event::ChannelHasBlocks`](super::Event::ChannelHasBlocks), with `is_known` set if one such block has the hash
-    /// `first`. If all other consenters in the current config and in `members` respond with only the genesis block,
-    /// report [`Event::ChannelIsNew`](super::Event::ChannelIsNew).
+    /// `first`. If all other consenters in the current config and in `members` respond without one, and a majority
+    /// has the genesis block, report [`Event::ChannelIsNew`](super::Event::ChannelIsNew).
     CheckIfRemoved {
         /// Header hash of block 1 in this node's former ledger.
         first: Hash,

@@ -5,7 +5,7 @@
 //! | the others | this member |
 //! |---|---|
 //! | continued: one of them has this member's block 1 | continues its log, and fetches the blocks up to its checkpoint |
-//! | all removed the channel too: none has a block | creates the log of a new channel, in a term above all it has voted in |
+//! | all removed the channel too: none has a block, and a majority has joined again | creates the log of a new channel, in a term above all it has voted in |
 //! | created another chain from the same genesis block | drops the log, keeps term and vote, and starts as a new member |
 //! | do not all respond | waits, since either choice could be wrong |
 //!

@@ -186,7 +186,8 @@ impl RaftCore {
             VotingStatus::CheckingIfRemoved => {
                 "the channel was previously removed from this node: the node will rejoin once another \
                  consenter has the channel's earlier blocks, or all other consenters report that they have \
-                 no blocks"
+                 no blocks and a majority has joined again; if the consenters have changed, remove the channel \
+                 and join with the newest config block"
             }
             VotingStatus::WithoutLog => {
                 "the channel has blocks, but this member has no log: it will participate as soon as there is a leader"
