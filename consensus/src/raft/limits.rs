@@ -19,8 +19,9 @@ pub struct Limits {
     pub unsynced_bytes: usize,
     /// `Ready`s that wait for the disk. Each heartbeat adds one. A leader pauses at half of it.
     pub held_readies: usize,
-    /// Bytes that a leader queues per sender: twice what a correct member has in flight. The sender retransmits the rest.
-    pub forwarded_bytes: usize,
+    /// A leader queues, per sender, this many times the bytes that a member may have pending. The margin covers the
+    /// queue's overhead and envelopes that the sender has given up. The sender retransmits the rest.
+    pub forwarded_factor: usize,
     /// Follower runs that a leader tracks in one term; at least one per member. A leader that forgot a run could order
     /// its envelopes twice, so it ends its term instead.
     pub runs: usize,
@@ -58,7 +59,7 @@ impl Default for Limits {
             backlog_bytes: 64 << 20,
             unsynced_bytes: 64 << 20,
             held_readies: 8192,
-            forwarded_bytes: 64 << 20,
+            forwarded_factor: 4,
             runs: 1 << 16,
             transfers: 5,
             committed_bytes: 16 << 20,

@@ -143,6 +143,12 @@ impl View<'_> {
         }
     }
 
+    pub(super) fn pending_bytes_max(&self) -> usize {
+        // A single member waits only for its own disk, so more would only add latency.
+        let most = self.limits.pending_bytes / if self.node.is_single_voter() { 2 } else { 1 };
+        most.max(2 * self.config.batch.limits.preferred_max_bytes())
+    }
+
     pub(super) fn resend_ticks(&self) -> u64 {
         2 * self.clock.election
     }

@@ -237,7 +237,7 @@ impl Leadership {
         let has_capacity = leading
             .forwarded_bytes
             .get(&from)
-            .is_none_or(|bytes| *bytes < view.limits.forwarded_bytes);
+            .is_none_or(|bytes| *bytes < view.limits.forwarded_factor * view.pending_bytes_max());
         if has_capacity && leading.accept_mark(from, mark, &submission) {
             let position = if view.members.ids().contains(&from) {
                 leading.queue.len()

@@ -123,13 +123,7 @@ impl RaftCore {
     /// Whether envelopes forwarded by other implementations are accepted. Also true during shutdown, since their
     /// clients have already received a response.
     pub fn has_capacity(&self) -> bool {
-        self.pending.bytes() < self.pending_bytes_max()
-    }
-
-    fn pending_bytes_max(&self) -> usize {
-        // A single member waits only for its own disk, so more would only add latency.
-        let most = self.settings.limits.pending_bytes / if self.node.is_single_voter() { 2 } else { 1 };
-        most.max(2 * self.config.batch.limits.preferred_max_bytes())
+        self.pending.bytes() < view!(self).pending_bytes_max()
     }
 
     pub fn intake(&self) -> Intake {

@@ -181,7 +181,7 @@ fn draw_limits(rng: &mut Rng) -> Limits {
         (&mut limits.checks, 4),
         (&mut limits.unsynced_bytes, 20_000),
         (&mut limits.held_readies, 8),
-        (&mut limits.forwarded_bytes, 40_000),
+        (&mut limits.forwarded_factor, 2),
     ] {
         *limit = rng.pick(&[1, small, *limit, *limit]);
     }

@@ -85,3 +85,20 @@ fn leader_ends_its_term_instead_of_forgetting_a_run() {
     }
     assert!(!world.core(leader).leads());
 }
+
+#[test]
+fn paused_leader_queues_all_that_a_member_may_have_pending() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    (world.limits.pending_bytes, world.limits.forwarded_factor) = (1, 1);
+    world.start_all();
+    let (leader, follower) = (world.elect(), world.follower());
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = true;
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "pauses the leader");
+    for name in ["a", "b", "c"] {
+        world.submit(follower, name);
+    }
+    world.tick(1);
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = false;
+    world.tick(3);
+    assert_eq!(world.names(leader), [["config"], ["a"], ["b"], ["c"]]);
+}
