@@ -293,7 +293,7 @@ pub(super) struct Proposer<'a> {
     pub(super) leadership: &'a mut Leadership,
     pub(super) node: &'a mut Node,
     pub(super) pending: &'a mut PendingQueue,
-    pub(super) tracker: &'a PeerTracker,
+    pub(super) tracker: &'a mut PeerTracker,
     pub(super) clock: &'a Clock,
     pub(super) log: &'a LogWrites,
     pub(super) apply: &'a ApplyState,
@@ -494,8 +494,7 @@ impl Proposer<'_> {
         if leading.transfer_at.is_none_or(|at| now >= at + interval) && self.node.transferee().is_none() {
             leading.transfer_at = Some(now);
             self.leadership.transfers += 1;
-            if let Some(to) = self.tracker.successor(view!(self)) {
-                ctx.notice(Notice::TransferringLeadership { to });
+            if let Some(to) = self.tracker.next_offer(view!(self), ctx) {
                 self.node.transfer(to);
             }
         }

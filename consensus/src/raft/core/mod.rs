@@ -314,7 +314,7 @@ impl RaftCore {
             leadership: &mut self.leadership,
             node: &mut self.node,
             pending: &mut self.pending,
-            tracker: &self.tracker,
+            tracker: &mut self.tracker,
             clock: &self.clock,
             log: &self.log,
             apply: &self.apply,

@@ -17,7 +17,7 @@ use crate::transport::Peer;
 pub(super) struct PeerTracker {
     pub(super) lag: Lag,
     /// The member to which this leader has last offered leadership.
-    pub(super) offered_to: Option<ConsenterId>,
+    offered_to: Option<ConsenterId>,
     /// None before the first [`Action::SetPeers`].
     peers: Option<Vec<Peer>>,
     /// A member that was being removed when the core started.
@@ -157,6 +157,14 @@ impl PeerTracker {
                 std::cmp::Reverse(id.0.wrapping_sub(first)),
             )
         })
+    }
+
+    /// Chooses and announces the member to which leadership is transferred next.
+    pub(super) fn next_offer(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> Option<ConsenterId> {
+        let to = self.successor(view)?;
+        self.offered_to = Some(to);
+        ctx.notice(Notice::TransferringLeadership { to });
+        Some(to)
     }
 
     /// Periodically compares this node's ledger with the ledger of a member whose messages contradict committed

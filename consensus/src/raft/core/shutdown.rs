@@ -2,7 +2,7 @@
 
 use super::context::{StepContext, view};
 use super::event::ActiveConfig;
-use super::{Action, Notice, RaftCore};
+use super::{Action, RaftCore};
 use crate::chain::{Ended, Submission};
 use crate::support::WriteError;
 use crate::wal::{LogWrite, Loss};
@@ -72,9 +72,7 @@ impl RaftCore {
         if !self.node.leads() || self.node.transferee().is_some() {
             return;
         }
-        if let Some(to) = self.tracker.successor(view!(self)) {
-            ctx.notice(Notice::TransferringLeadership { to });
-            self.tracker.offered_to = Some(to);
+        if let Some(to) = self.tracker.next_offer(view!(self), ctx) {
             self.node.transfer(to);
         }
     }

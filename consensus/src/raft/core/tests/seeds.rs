@@ -102,3 +102,14 @@ fn forwarded_removal_of_the_leader_survives_failed_transfers() {
         assert_eq!(world.ticket_outcome(sender, ticket), Some(Ok(BlockNumber(1))));
     }
 }
+
+#[test]
+fn leader_that_removes_itself_tries_another_successor() {
+    let mut world = World::running(&[1, 2, 3]);
+    let leader = world.elect();
+    let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
+    world.reconfigure(leader, consenters(&rest), "remove");
+    let (_, first, ..) = world.wire.pop_back().unwrap();
+    world.tick(2 * ELECTION);
+    assert_eq!(world.leader(), rest.into_iter().find(|id| *id != first));
+}
