@@ -30,7 +30,8 @@ impl World<Raft> {
         }
     }
 
-    /// Returns a member only if the removed node has left and a loss of data leaves the others one vote short.
+    /// Returns a member only if the removed node has left and the others are one vote short. The member has lost data, or
+    /// has not caught up and cannot learn that it is new.
     fn member_that_needs_permission(&self) -> Option<usize> {
         let [remaining, previous] = &self.active_memberships()[..] else {
             return None;
@@ -39,11 +40,21 @@ impl World<Raft> {
         if let [(only, _)] = remaining[..] {
             return self.nodes[removed].state.has_removed_channel.then_some(only);
         }
-        let is_one_short = self.complete_members(remaining).len() == previous.len() / 2;
-        let lost = remaining
+        let complete = self.complete_members(remaining);
+        if complete.len() != previous.len() / 2 {
+            return None;
+        }
+        let may_have_voted = |node: usize, id| {
+            let is_new = complete
+                .iter()
+                .chain([&node])
+                .any(|other| self.considers_new(*other, id));
+            self.has_lost_log_as(node, id) || (self.nodes[node].state.voter_id != Some(id) && !is_new)
+        };
+        remaining
             .iter()
-            .filter(|(node, id)| is_one_short && self.has_lost_log_as(*node, *id));
-        lost.map(|(node, _)| *node)
+            .filter(|(node, id)| may_have_voted(*node, *id))
+            .map(|(node, _)| *node)
             .min_by_key(|node| !self.quorum.contains(node))
     }
 
