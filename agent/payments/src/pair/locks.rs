@@ -38,10 +38,7 @@ impl Pair {
                 let Ok(hash) = Hash::try_from(&lock.hash[..]) else {
                     continue;
                 };
-                let is_incoming = lock.from() != self.ledger.part();
-                let (_, seen) = found
-                    .entry(hash)
-                    .or_insert_with(|| (self.lock_status(lock, is_incoming), 0));
+                let (_, seen) = found.entry(hash).or_insert_with(|| (self.lock_status(lock), 0));
                 *seen += 1;
             }
         }
@@ -52,13 +49,13 @@ impl Pair {
         locks.collect()
     }
 
-    fn lock_status(&self, lock: &Lock, is_incoming: bool) -> LockStatus {
+    pub(crate) fn lock_status(&self, lock: &Lock) -> LockStatus {
         let record = self.record();
         let params = record.params.as_ref();
         let asset = params.and_then(|params| params.assets.get(lock.asset as usize));
         let onward = record.onward.iter().find(|onward| onward.hash == lock.hash);
         LockStatus {
-            is_incoming,
+            is_incoming: lock.from() != self.ledger.part(),
             is_everywhere: false,
             asset: asset.cloned().unwrap_or_default(),
             amount: lock.amount,

@@ -11,7 +11,7 @@ use state::fold::{Writes, key};
 use state::modules::settlement::states::{Id, sub_id};
 use state::store::StoreError;
 use state::wire::settlement::adjudicator_event::Kind;
-use state::wire::settlement::{AdjudicatorEvent, Concluded, ShownSub, Signed, SubState};
+use state::wire::settlement::{AdjudicatorEvent, Concluded, LedgerState, ShownSub, Signed, SubState};
 
 /// Number of events read at a time.
 const PAGE: usize = 256;
@@ -54,7 +54,10 @@ impl ChannelTask {
                 Kind::Concluded(concluded) => payments.extend(self.unacknowledged(&payout, concluded)?),
                 Kind::LockDecided(lock) if lock.to == self.pair.record().part => {
                     let hash = Hash::try_from(&lock.hash[..]).ok();
-                    payments.extend(hash.and_then(|hash| self.paid_invoice(&hash, &locks)));
+                    payments.extend(hash.and_then(|hash| match locks.get(&hash) {
+                        Some(status) => self.paid_invoice(&hash, status),
+                        None => self.unconfirmed_invoice(&hash, &payout),
+                    }));
                 }
                 _ => {}
             }
@@ -69,6 +72,15 @@ impl ChannelTask {
             effects,
         )
         .await
+    }
+
+    /// Returns the payment of an invoice that is settled only in a state that no guard has confirmed. A guard collects
+    /// such an invoice with the preceding state, which still has the lock.
+    fn unconfirmed_invoice(&self, hash: &Hash, payout: &Payout) -> Option<ReceivedPayment> {
+        let paid = LedgerState::decode(payout.state.as_ref()?.body.clone()).ok()?;
+        let lock = paid.locks.iter().find(|lock| lock.hash == hash[..])?;
+        self.paid_invoice(hash, &self.pair.lock_status(lock))
+            .filter(|payment| self.early.contains(payment))
     }
 
     /// Returns the payments in half-signed states that were paid out.

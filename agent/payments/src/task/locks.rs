@@ -107,10 +107,8 @@ impl ChannelTask {
             };
             *about = known;
         }
-        let before = self.pair.locks();
-        let mut effects = self.take(commands, &context);
-        effects.locks_before.clone_from(&before);
-        let may_count = worst(before, &self.pair.locks());
+        let effects = self.take(commands, &context);
+        let may_count = worst(effects.locks_before.clone(), &self.pair.locks());
         registry.set(&self.id, self.is_usable(), may_count);
         effects
     }

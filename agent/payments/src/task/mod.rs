@@ -116,7 +116,7 @@ struct Effects {
     steps: Steps,
     /// Payments that take effect in this step.
     received: Vec<ReceivedPayment>,
-    /// The locks before this step, if the step involved locks.
+    /// The locks before this step. The partner's signature can settle a lock even while lock changes are refused.
     locks_before: BTreeMap<Hash, LockStatus>,
     stopped: Vec<oneshot::Sender<()>>,
     is_opened: bool,
@@ -222,7 +222,10 @@ impl ChannelTask {
 
     /// Handles the commands in order. Their effects are not stored or sent yet.
     fn take(&mut self, commands: &mut Vec<Command>, context: &PairContext) -> Effects {
-        let mut effects = Effects::default();
+        let mut effects = Effects {
+            locks_before: self.pair.locks(),
+            ..Effects::default()
+        };
         if self.backoff_until.is_some_and(|until| Instant::now() >= until) {
             self.backoff_until = None;
         }

@@ -136,19 +136,18 @@ impl ChannelTask {
                 })
             }
             change @ Change::SettleLock(_) if request.part == record.part => {
-                self.paid_invoice(&hash_of(change)?, locks)
+                let hash = hash_of(change)?;
+                self.paid_invoice(&hash, locks.get(&hash)?)
             }
             _ => None,
         }
     }
 
     /// Returns the payment that collecting a lock makes to this member.
-    pub(super) fn paid_invoice(
-        &self,
-        hash: &Hash,
-        locks: &BTreeMap<Hash, LockStatus>,
-    ) -> Option<ReceivedPayment> {
-        let lock = locks.get(hash).filter(|lock| lock.is_incoming)?;
+    pub(super) fn paid_invoice(&self, hash: &Hash, lock: &LockStatus) -> Option<ReceivedPayment> {
+        if !lock.is_incoming {
+            return None;
+        }
         // A forwarded payment has no invoice.
         self.payments.receivable(hash).ok()??;
         Some(ReceivedPayment {

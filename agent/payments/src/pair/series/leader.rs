@@ -252,6 +252,8 @@ impl Series {
             version: refuse.version + 1,
             ..self.complete.clone()
         };
+        // After a restart, only the half-signed state has the follower's requests.
+        self.wait_again(self.record.half.clone().unwrap_or_default().changes);
         self.skip_refused(&refuse.refused);
         self.record.void = Some(self.half_signed(&void, Vec::new()));
         Step {
@@ -261,15 +263,10 @@ impl Series {
         }
     }
 
-    /// Marks requests that the follower has refused.
+    /// Marks the queued requests that the follower has refused. The half-signed state keeps its verdicts, because the
+    /// follower can still register it.
     fn skip_refused(&mut self, refused: &[Request]) {
-        let in_half = self.record.half.iter_mut().flat_map(|half| &mut half.changes);
-        let all = self
-            .record
-            .open
-            .iter_mut()
-            .chain(&mut self.follower_requests)
-            .chain(in_half);
+        let all = self.record.open.iter_mut().chain(&mut self.follower_requests);
         for request in all {
             let is_it = |other: &&Request| other.part == request.part && other.number == request.number;
             match refused.iter().find(is_it).map(Request::verdict) {

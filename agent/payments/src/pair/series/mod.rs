@@ -348,8 +348,8 @@ fn read(record: &Record, body: &Bytes) -> Option<LedgerState> {
     })
 }
 
-/// Decodes the half-signed state from its bytes. The state cannot be recomputed, because a refusal alters the verdicts
-/// of the state's changes.
+/// Decodes the half-signed state from its bytes. The state cannot be recomputed, because in the records of 0.2.0 a
+/// refusal has altered the verdicts of the state's changes.
 fn half_signed(record: &Record, complete: &LedgerState) -> Option<LedgerState> {
     let half = record.half.as_ref()?;
     let mut state = read(record, &half.state.as_ref()?.body)?;

@@ -3,6 +3,7 @@
 mod cleanup;
 mod closing;
 mod gate;
+mod invoices;
 mod offers;
 mod restored;
 mod swaps;
