@@ -8,6 +8,7 @@ use services::member::ReceivedPayment;
 use services::modules::settlement::states::Id;
 use services::modules::{asset, relay};
 use services::preimages::Hash;
+use services::wire::settlement::Signed;
 use tracing::info;
 
 use super::chain::{Chain, DOLLAR, EURO, FRANC, GOLD, YEN};
@@ -33,6 +34,8 @@ pub(super) struct Books {
     pub(super) invoices: Vec<(Hash, u64)>,
     /// The application's channels that the agent has agreed to watch.
     pub(super) watched: BTreeSet<Id>,
+    /// The application's states that the agent has confirmed.
+    pub(super) published: Vec<Signed>,
     /// The number of accounts whose last transfer has succeeded.
     pub(super) unblocked: usize,
     /// Whether the agent's records, including its log of payments, were replaced by an old copy.

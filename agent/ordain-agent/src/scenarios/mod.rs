@@ -21,6 +21,7 @@
 //! - At most one orderer is faulty at a time, and it forges or censors only on a BFT channel. Two orderers have all blocks.
 //! - In the last two minutes of a dispute window, the member's agent runs, or all but k - 1 of its guards do, where k
 //!   is the number of required confirmations. Claims and the channels of applications need the member's agent.
+//! - An application sends its signature on an exchange only after its agent has confirmed the state.
 //! - Records are rolled back or restored only if the member has a guard, and the guard keeps its own records. If a
 //!   guard may lack the newest state, all guards run when the rolled-back agent starts.
 //!
@@ -56,6 +57,7 @@ mod trace;
 mod world;
 
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use coverage::Coverage;
 use network::Networks;
@@ -87,7 +89,12 @@ const LONG_RUN: &str = "cargo test -p ordain-agent --lib scenarios::many_seeds -
 /// Returns the number of payments that the member has received, or a description of the failure.
 fn run(networks: &Networks, coverage: &Coverage, plan: &Plan) -> Result<usize, String> {
     let (seed, trace) = (plan.setting.seed, Trace::default());
-    let outcome = trace.capture(|| World::new(networks, &plan.setting, trace.clone(), coverage).run(plan));
+    let scenario =
+        AssertUnwindSafe(|| World::new(networks, &plan.setting, trace.clone(), coverage).run(plan));
+    // A panic must not hide the trace or the remaining seeds.
+    let outcome = trace
+        .capture(|| catch_unwind(scenario))
+        .unwrap_or_else(|_| Err("the scenario has panicked".to_owned()));
     outcome.map_err(|failure| {
         let setting = &plan.setting;
         format!("{setting:?}\n{trace}\nseed {seed}: {failure}")

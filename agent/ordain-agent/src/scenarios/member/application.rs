@@ -81,12 +81,13 @@ impl User {
         let request = v1::PublishStateRequest {
             channel: channel(),
             id: hex::encode(id),
-            state: Some(state),
+            state: Some(state.clone()),
         };
         self.api.run("Watcher/PublishState", &request).await?;
         let mut books = self.books.lock();
         books.asset(asset).uncertain -= income;
         books.asset(asset).income += income;
+        books.published.push(state);
         Ok(())
     }
 

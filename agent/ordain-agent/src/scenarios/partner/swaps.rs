@@ -27,6 +27,8 @@ pub(super) struct Swap {
     update: Update,
     /// All complete states.
     states: Vec<Signed>,
+    /// The states whose signature the application has not sent, because its agent has not confirmed them.
+    unsent: Vec<Signed>,
 }
 
 impl Swap {
@@ -42,6 +44,7 @@ impl Swap {
                 ..Update::default()
             },
             states: Vec::new(),
+            unsent: Vec::new(),
         }
     }
 
@@ -162,7 +165,29 @@ impl Partner {
         let next = swap.after_exchange(swap.agreement.state_or_first(swap.states.last()));
         let signed = application::sign(&self.tag, STATE, next.encode_to_vec());
         swap.states.push(signed.clone());
+        swap.unsent.push(signed.clone());
         Some((next.id, signed))
+    }
+
+    pub(in crate::scenarios) fn receive_countersigned(&mut self, state: &Signed) {
+        for swap in &mut self.swaps {
+            swap.unsent.retain(|unsent| unsent != state);
+        }
+    }
+
+    /// Returns the complete states that the partner has received or can read on a ledger.
+    fn known_states<'a>(&self, swap: &'a Swap) -> Vec<&'a Signed> {
+        let halves = self.halves(swap);
+        let is_public = |state: &Signed| {
+            halves
+                .iter()
+                .flatten()
+                .any(|half| half.registered() == Some(state))
+        };
+        swap.states
+            .iter()
+            .filter(|state| !swap.unsent.contains(state) || is_public(state))
+            .collect()
     }
 
     pub(super) fn receive_swap(&mut self, message: Bytes) {
@@ -211,22 +236,23 @@ impl Partner {
     /// Closes the newest swap channel on one ledger, with any state.
     pub(super) fn close_swap(&mut self) {
         if let Some(swap) = self.swaps.last() {
+            let states = self.known_states(swap);
             let (ledger, state) = (
                 self.random.random_range(0..2),
-                self.random.random_range(0..=swap.states.len()),
+                self.random.random_range(0..=states.len()),
             );
-            self.register_swap(swap, ledger, swap.states.get(state));
+            self.register_swap(swap, ledger, states.get(state).copied());
         }
     }
 
     /// In the last beat of the window, registers the newest state only on the ledger on which the partner gains.
     pub(super) fn pursue_swaps(&self) {
         for swap in &self.swaps {
-            let [gaining, _] = self.halves(swap);
+            let ([gaining, _], newest) = (self.halves(swap), self.known_states(swap).pop());
             if gaining.and_then(|half| half.dispute).is_some_and(|dispute| {
-                dispute.end == self.ledgers[0].beat() && dispute.state.as_ref() != swap.states.last()
+                dispute.end == self.ledgers[0].beat() && dispute.state.as_ref() != newest
             }) {
-                self.register_swap(swap, 0, swap.states.last());
+                self.register_swap(swap, 0, newest);
             }
         }
     }
