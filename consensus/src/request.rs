@@ -11,7 +11,8 @@ use protos::TxId;
 use protos::block::Hash;
 use protos::envelope::Opened;
 use protos::hash::Sha256;
-use protos::wire::common::HeaderType;
+use protos::limits::{contents, fields};
+use protos::wire::common::{HeaderType, SignatureHeader};
 
 use crate::chain::{Submission, SubmissionKind};
 
@@ -70,6 +71,13 @@ impl CreatorCache {
     }
 }
 
+/// The first field of `common.ChannelHeader`.
+#[derive(Message)]
+struct ChannelHeaderType {
+    #[prost(int32, tag = "1")]
+    value: i32,
+}
+
 /// The fields that identify a request.
 enum Identity {
     Normal {
@@ -84,8 +92,25 @@ enum Identity {
 }
 
 impl Identity {
+    /// Skips the fields that do not identify a request, because every node calls this for every ordered envelope.
     fn from_entry(entry: &Bytes) -> Option<Self> {
-        Self::from_opened(&Opened::open(entry.clone()).ok()?)
+        let payload = contents(entry, 1).last()?;
+        let (mut channel_header, mut signature_header) = (&[][..], &[][..]);
+        // Protobuf merges repeated headers, and keeps the last value of each field.
+        for field in contents(payload, 1).flat_map(fields).flatten() {
+            match field.number {
+                1 => channel_header = field.content?,
+                2 => signature_header = field.content?,
+                _ => {}
+            }
+        }
+        if channel_header.is_empty() {
+            return None;
+        }
+        if ChannelHeaderType::decode(channel_header).ok()?.value == HeaderType::Config as i32 {
+            return Self::from_opened(&Opened::open(entry.clone()).ok()?);
+        }
+        Self::from_signature_header(entry.slice_ref(signature_header))
     }
 
     fn from_opened(request: &Opened) -> Option<Self> {
@@ -93,7 +118,11 @@ impl Identity {
             let update = outline::last_update(request.data.clone()).ok()??;
             return Self::from_update(update.encode_to_vec().into());
         }
-        let signer = request.signature_header().ok()?;
+        Self::from_signature_header(request.signature_header.clone())
+    }
+
+    fn from_signature_header(header: Bytes) -> Option<Self> {
+        let signer = SignatureHeader::decode(header).ok()?;
         Some(Self::Normal {
             creator: signer.creator,
             nonce: signer.nonce,
@@ -238,6 +267,41 @@ mod tests {
         let ids = identities.each_ref().map(|identity| identity.id(&mut creators));
         assert_eq!(std::collections::BTreeSet::from(ids).len(), identities.len());
         assert_eq!(ids, identities.map(|one| one.id(&mut CreatorCache::default())));
+    }
+
+    #[test]
+    fn entry_and_opened_envelope_have_the_same_id() {
+        let field = |number: u8, parts: &[&[u8]]| {
+            let content = parts.concat();
+            [
+                &[(number << 3) | 2, u8::try_from(content.len()).unwrap()],
+                &content[..],
+            ]
+            .concat()
+        };
+        let signer = |nonce: &[u8]| field(2, &[&field(1, &[b"creator"]), &field(2, &[nonce])]);
+        let first = field(1, &[&field(1, &[&[8, 1, 8, 3]]), &signer(b"a")]);
+        let second = field(1, &[&signer(b"b"), &signer(b"c")]);
+        let envelope = [
+            field(1, &[&first]),
+            field(1, &[&first, &second]),
+            field(2, &[b"s"]),
+        ]
+        .concat();
+        let (mut creators, mut readable) = (CreatorCache::default(), 0);
+        for (at, byte) in (0..envelope.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let entry = Bytes::from([&envelope[..at], &[byte], &envelope[at + 1..]].concat());
+            let id = RequestId::from_entry(&entry);
+            if let Ok(opened) = Opened::open(entry) {
+                assert_eq!(
+                    id,
+                    RequestId::from_opened(&opened, &mut creators),
+                    "{byte} at {at}"
+                );
+                readable += usize::from(id.is_some());
+            }
+        }
+        assert!(readable > 1000, "{readable}");
     }
 
     #[test]
