@@ -109,6 +109,11 @@ impl Receiver {
         !self.pending.is_empty()
     }
 
+    /// The total size of the envelopes in the pending batch.
+    pub fn pending_bytes(&self) -> usize {
+        self.pending_bytes
+    }
+
     /// Changes the limits. They apply to the pending batch when the next envelope is added.
     pub fn set_limits(&mut self, limits: BatchLimits) {
         self.limits = limits;

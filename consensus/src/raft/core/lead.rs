@@ -29,6 +29,10 @@ use crate::ticket::TimerToken;
 use crate::transport::{ForwardMark, PLACEHOLDER_SEQ};
 use crate::wal::VoterChange;
 
+/// A batch is cut early only when it has this fraction of the bytes in flight. Under a steady load, that spreads the
+/// blocks evenly over a round trip without a clock.
+const EARLY_CUTS_PER_ROUND_TRIP: usize = 4;
+
 /// An envelope in the leader's queue.
 #[derive(Debug)]
 pub(super) struct QueuedEnvelope {
@@ -67,8 +71,8 @@ struct LeaderState {
     /// Bytes in `queue`, by sender.
     forwarded_bytes: BTreeMap<ConsenterId, usize>,
     blocks: BlockQueue,
-    /// Indexes of blocks that are proposed and not committed.
-    proposed: VecDeque<u64>,
+    /// The blocks that are not committed yet.
+    proposed: VecDeque<ProposedBlock>,
     /// Index of the config block or membership change that is not applied yet.
     change_at: Option<u64>,
     /// The last sequence number accepted, per sender and run.
@@ -80,6 +84,12 @@ struct LeaderState {
     is_overdue: bool,
     /// When leadership was last offered.
     transfer_at: Option<u64>,
+}
+
+#[derive(Debug)]
+struct ProposedBlock {
+    index: u64,
+    bytes: usize,
 }
 
 impl LeaderState {
@@ -324,7 +334,11 @@ impl Proposer<'_> {
     /// Drops committed blocks and applied changes from the list of those in flight.
     fn follow_progress(&self, leading: &mut LeaderState) {
         let commit = self.node.commit();
-        while leading.proposed.front().is_some_and(|index| *index <= commit) {
+        while leading
+            .proposed
+            .front()
+            .is_some_and(|block| block.index <= commit)
+        {
             leading.proposed.pop_front();
         }
         let is_done = |index: u64| self.apply.index() >= index && !self.apply.awaits_config();
@@ -364,15 +378,23 @@ impl Proposer<'_> {
             && self.members.next_change(self.node.voters()).is_none()
     }
 
+    /// With `CutWhenIdle`, a batch is cut while the leader waits at most for its followers.
+    fn may_cut_early(&self, leading: &LeaderState) -> bool {
+        let is_next_share = || {
+            let in_flight: usize = leading.proposed.iter().map(|block| block.bytes).sum();
+            leading.cutter.pending_bytes() >= in_flight / EARLY_CUTS_PER_ROUND_TRIP
+        };
+        self.config.batch.cut_when_idle
+            && leading.blocks.is_empty()
+            && (leading.proposed.is_empty() || (self.log.is_synced() && is_next_share()))
+    }
+
     fn drain(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) {
         let mut checks = 0;
         while self.may_order(leading) && checks < self.settings.limits.checks {
-            if std::mem::take(&mut leading.is_overdue) {
-                leading.cut();
-                continue;
-            }
             let Some(mut queued) = leading.queue.pop_front() else {
-                if self.config.batch.cut_when_idle && leading.in_flight() == 0 {
+                // An overdue batch is filled first, because a small block occupies the window as long as a full one.
+                if leading.is_overdue || self.may_cut_early(leading) {
                     leading.cut();
                 }
                 return;
@@ -420,6 +442,7 @@ impl Proposer<'_> {
             return true;
         }
         let ordered = leading.cutter.ordered(queued.envelope);
+        leading.is_overdue &= ordered.pending;
         for batch in ordered.batches {
             leading.blocks.push(batch, SubmissionKind::Normal);
         }
@@ -470,12 +493,13 @@ impl Proposer<'_> {
         let Some((block, kind)) = leading.blocks.pop_built() else {
             return;
         };
+        let bytes = block.len();
         let Some(index) = self.node.propose(block) else {
             // The batch is lost, so no later block may link to its block. The nodes that own its envelopes forward them
             // to the next leader.
             return self.node.step_down();
         };
-        leading.proposed.push_back(index);
+        leading.proposed.push_back(ProposedBlock { index, bytes });
         if kind == SubmissionKind::Config {
             leading.change_at = Some(index);
         }

@@ -223,6 +223,27 @@ fn cut_when_idle_batches_only_while_a_block_is_in_flight() {
 }
 
 #[test]
+fn cut_when_idle_does_not_wait_for_distant_followers() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    (world.batch, world.cut_when_idle) = (100, true);
+    world.start_all();
+    world.elect();
+    let leader = world.leader().unwrap();
+    world.cut.extend([1, 2, 3].map(|other| (other, leader)));
+    for count in 0..50 {
+        world.submit(leader, &format!("e{count}"));
+        world.run();
+    }
+    let node = &world.core(leader).node;
+    assert_eq!(node.last_index() - node.commit(), 5);
+    world.cut.clear();
+    world.tick(3);
+    let sizes: Vec<_> = world.names(leader).iter().map(Vec::len).collect();
+    assert!(sizes[0] < sizes[4], "{sizes:?}");
+    assert_eq!(sizes.iter().sum::<usize>(), 50);
+}
+
+#[test]
 fn proposals_respect_in_flight_block_limit() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
