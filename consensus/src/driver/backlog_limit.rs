@@ -18,6 +18,8 @@ pub(crate) struct BacklogState {
     /// Whether the backlog fills two batches. A smaller backlog may be waiting for the batch timer, so it is neither
     /// measured nor limited.
     pub(crate) fills_two_batches: bool,
+    /// Whether the backlog fills all blocks that the protocol can have in flight, and the next one.
+    pub(crate) fills_pipeline: bool,
 }
 
 /// Repeatedly measures how long the chain takes to order its backlog. A stalled chain keeps its last limit.
@@ -30,7 +32,8 @@ pub(crate) struct BacklogLimit {
 
 impl BacklogLimit {
     pub(crate) fn admits(&self, state: BacklogState) -> bool {
-        !state.fills_two_batches || self.pending_max.is_none_or(|max| u128::from(state.pending) < max)
+        let has_capacity = |max| u128::from(state.pending) < max && !state.fills_pipeline;
+        !state.fills_two_batches || self.pending_max.is_none_or(has_capacity)
     }
 
     pub(crate) fn update(&mut self, state: BacklogState, now: Instant) {
@@ -56,6 +59,7 @@ mod tests {
     /// An overloaded chain.
     struct Chain {
         limit: BacklogLimit,
+        pipeline: u64,
         now: Instant,
         pending: u64,
         ordered: u64,
@@ -65,6 +69,7 @@ mod tests {
         fn new() -> Self {
             Self {
                 limit: BacklogLimit::default(),
+                pipeline: CAPACITY,
                 now: Instant::now(),
                 pending: 0,
                 ordered: 0,
@@ -76,6 +81,7 @@ mod tests {
                 pending: self.pending,
                 ordered: self.ordered,
                 fills_two_batches: self.pending >= 2 * BATCH,
+                fills_pipeline: self.pending >= self.pipeline,
             }
         }
 
@@ -100,6 +106,15 @@ mod tests {
         assert_eq!(chain.run(30, 500), 500);
         assert_eq!(chain.run(3, 2_000), 2_000);
         assert_eq!(chain.run(60, 100), 100);
+    }
+
+    #[test]
+    fn backlog_does_not_exceed_the_pipeline() {
+        let mut chain = Chain {
+            pipeline: 6 * BATCH,
+            ..Chain::new()
+        };
+        assert_eq!(chain.run(30, 500), 6 * BATCH);
     }
 
     #[test]

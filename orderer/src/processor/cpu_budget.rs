@@ -17,7 +17,7 @@ const BURST: Duration = Duration::from_secs(2);
 /// A budget runs one job at a time for each this many cores.
 const CORES_PER_JOB: usize = 4;
 
-static CORES: LazyLock<usize> =
+pub(crate) static CORES: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
 
 /// A token bucket of CPU time. Work is charged afterwards, and a debt delays the next work.

@@ -155,6 +155,8 @@ impl BftCore {
             ordered: self.pool.ordered(),
             fills_two_batches: own.count / 2 >= config.batch_count_max
                 || own.bytes / 2 >= config.batch_bytes_max,
+            // A member must also hold the requests that others have in flight, or it verifies them in the proposal.
+            fills_pipeline: false,
         }
     }
 

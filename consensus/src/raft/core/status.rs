@@ -97,11 +97,15 @@ impl RaftCore {
     /// Counts only this node's envelopes, because each node has its own backlog.
     pub(crate) fn backlog(&self) -> BacklogState {
         let (count, limits) = (self.pending.len(), self.config.batch.limits);
+        let batches =
+            (count / limits.max_message_count()).max(self.pending.bytes() / limits.preferred_max_bytes());
+        // A follower's envelopes need a second round trip.
+        let in_flight_max = self.settings.appends_max * if self.leads() { 1 } else { 2 };
         BacklogState {
             pending: count as u64,
             ordered: self.pending.end() - count as u64,
-            fills_two_batches: count / 2 >= limits.max_message_count()
-                || self.pending.bytes() / 2 >= limits.preferred_max_bytes(),
+            fills_two_batches: batches >= 2,
+            fills_pipeline: batches.min(count) > in_flight_max,
         }
     }
 

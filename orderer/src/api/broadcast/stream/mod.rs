@@ -27,12 +27,13 @@ use crate::codec::{self, MessageStream, ReplyBody, ReplySink};
 use crate::config::Acknowledge;
 use crate::metrics::Call;
 use crate::multichannel::intake::{CheckError, CheckedBatch, Enqueued, PendingCheck, Refusal};
+use crate::processor::cpu_budget::CORES;
 use crate::tasks::RunningTask;
 use crate::telemetry::TraceParent;
 
 /// Maximum number of responses queued for a slow client; each may cover a whole batch.
 const REPLIES_MAX: usize = 16;
-/// Maximum number of batches being validated.
+/// Maximum number of batches being validated. More than one per core would only wait.
 const BATCHES_MAX: usize = 8;
 
 /// The state of one Broadcast call.
@@ -112,7 +113,7 @@ impl Stream {
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
     {
-        let (batch_sender, batches) = mpsc::channel(BATCHES_MAX);
+        let (batch_sender, batches) = mpsc::channel(BATCHES_MAX.min(*CORES));
         // Bounded indirectly by the read stage's memory limit. With a separate bound, a client that reads no responses
         // could block the ordering of its envelopes and pin their memory.
         let (response_sender, responses) = mpsc::unbounded_channel();
