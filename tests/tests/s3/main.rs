@@ -171,9 +171,6 @@ async fn memory_stays_flat_while_blocks_are_archived_and_read_back() {
     let mut spec =
         archiving_at(ClusterSpec::with_members(1), server.address()).with_ledger("Retain", "64 MB");
     spec.batch.max_message_count = 1;
-    // glibc retains freed memory for each thread that has read a part, and the number of such threads varies.
-    spec.variables
-        .push(("MALLOC_ARENA_MAX".to_owned(), "1".to_owned()));
     let mut cluster = Cluster::start(&spec).await;
     let (signer, started_at) = (cluster.signer(), Instant::now());
     let peak = |cluster: &Cluster| memory::peak_bytes(cluster.members[0].node.id());

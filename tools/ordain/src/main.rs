@@ -48,6 +48,9 @@ use clap::{Parser, Subcommand};
 
 use cli::{Failure, convention, output, prompt, table};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Create identities and channels, change configs, submit envelopes, read and verify blocks, run benchmarks.
 #[derive(Debug, Parser)]
 #[command(
