@@ -9,7 +9,9 @@ use protos::ChannelId;
 use protos::wire::common::{Block, Consenter};
 use protos::wire::etcdraft;
 
-use super::{BatchSpec, ConsensusKind, Member, MemberError, bft_options, default_profile, review};
+use super::{
+    BatchSpec, ConsensusKind, Member, MemberError, bft_options, default_profile, review, tune_for_long_links,
+};
 use crate::config_edit::organisation::Part;
 
 /// Returns the genesis block of a Raft or BFT channel. The bytes depend only on the arguments, and not on the order of
@@ -49,12 +51,13 @@ fn reviewed_block(
     members: &[&Member],
 ) -> Result<Block, MemberError> {
     let organizations = |part| members.iter().map(|member| member.organization(part)).collect();
-    let profile = default_profile(
+    let mut profile = default_profile(
         consensus(kind, members)?,
         batch,
         organizations(Part::Orderer),
         organizations(Part::Application),
     );
+    tune_for_long_links(&mut profile.orderer);
     // Clocks differ between members, so the block has the date of the newest certificate.
     let mut time = SystemTime::UNIX_EPOCH;
     for member in members {

@@ -6,6 +6,7 @@
 
 mod consensus;
 mod founding;
+mod long_links;
 mod member;
 mod review;
 #[cfg(test)]
@@ -33,6 +34,8 @@ use sdk::atomic_file::AtomicFile;
 pub(crate) use consensus::bft_options;
 pub use consensus::{BftConsenterSpec, ConsensusKind, ConsensusSpec, ConsenterSpec};
 pub use founding::assemble;
+#[doc(hidden)]
+pub use long_links::tune_for_long_links;
 pub use member::{Member, MemberError, MemberNode};
 pub use review::review;
 

@@ -229,6 +229,7 @@ impl Network<'_> {
                 ..etcdraft::Options::default()
             });
         }
+        genesis::tune_for_long_links(&mut profile.orderer);
         if let Some(system) = system {
             let members = profile.application.take().unwrap_or_default().organizations;
             profile.consortiums = Some([(system.consortium.clone(), members)].into());

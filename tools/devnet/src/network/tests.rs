@@ -1,6 +1,8 @@
 use client::connection_file::ConnectionFile;
 use client::crypto::{KeyType, OrgKind};
 use client::tls::holds_for;
+use configtx::Severity;
+use configtx::consensus_metadata::RaftMetadata;
 use configtx::identity::{Certificate, MspLevel};
 use configtx::join::check_join_block;
 use protos::SealedBlock;
@@ -92,6 +94,16 @@ fn fabric_2_channel_requires_no_newer_features() {
     let block = SealedBlock::from_bytes(fs::read(genesis_file(folder.path())).unwrap().into()).unwrap();
     let config = check_join_block(&block.decode().unwrap()).unwrap();
     assert_eq!(config.capabilities().msp_level(), MspLevel::V1_4_3);
+}
+
+#[test]
+fn raft_window_lasts_for_a_long_round_trip() {
+    let folder = tempfile::tempdir().unwrap();
+    make(folder.path(), &spec(&["localhost"]), SystemTime::now()).unwrap();
+    let block = SealedBlock::from_bytes(fs::read(genesis_file(folder.path())).unwrap().into()).unwrap();
+    let config = check_join_block(&block.decode().unwrap()).unwrap();
+    let raft = RaftMetadata::read(&config.orderer().consensus_type.metadata, Severity::Commit).unwrap();
+    assert!((BATCH_TIMEOUT * raft.options.inflight_blocks_max).as_millis() >= 300);
 }
 
 #[test]
