@@ -198,6 +198,16 @@ impl OperationsClient {
         Err(refused(status, &body))
     }
 
+    /// Returns the node's metrics in the Prometheus text format.
+    pub(crate) async fn metrics(&self) -> Result<String, AdminError> {
+        let request = self.http.request(Method::GET, format!("{}/metrics", self.base));
+        let (status, body) = answer(request, &self.base).await?;
+        if !status.is_success() {
+            return Err(refused(status, &body));
+        }
+        Ok(String::from_utf8_lossy(&body).into_owned())
+    }
+
     /// Sends a GET request. A response with status 503 has a regular body and is parsed normally.
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, AdminError> {
         let request = self.http.request(Method::GET, format!("{}{path}", self.base));

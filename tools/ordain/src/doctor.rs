@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use client::ConnectionFile;
 use client::config_update;
 use client::consenters::RunningNodes;
+use client::diagnostics::throughput::Activity;
 use client::diagnostics::{Code, Diagnosis, Finding, certificates, channel, config, nodes};
 use client::envelope::EnvelopeSigner;
 use client::participation::BlockChoice;
@@ -15,6 +16,7 @@ use client::tls::ClientTls;
 use client::tls::expiry::in_configs;
 use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
+use futures::future::join_all;
 use protos::ChannelId;
 
 use super::channel::verified_config::config_from_founders;
@@ -96,8 +98,13 @@ async fn check_channels(
         .iter()
         .zip(&status.nodes)
         .filter(|(_, node)| node.answered());
+    let activity = join_all(
+        reachable
+            .clone()
+            .map(|(access, node)| Activity::measure(access, node)),
+    );
     let reachable: Vec<_> = reachable.map(|(access, _)| access.clone()).collect();
-    let running = RunningNodes::ask(&reachable).await;
+    let (running, activity) = tokio::join!(RunningNodes::ask(&reachable), activity);
     let (expiring, mut solo, mut findings) = (nodes::expiring(status), Vec::new(), Vec::new());
     let mut relied_on = nodes.certificates();
     let mut channels = by_channel(&nodes.access, status);
@@ -112,6 +119,7 @@ async fn check_channels(
                 findings
                     .extend(channel::findings(&config, tls, SystemTime::now(), &expiring, &running).await);
                 findings.extend(config::findings(&config));
+                findings.extend(activity.iter().flatten().find_map(|node| node.finding(&config)));
             }
             Err(reason) => findings.push(Finding::warning(
                 Code::ConfigUnavailable,

@@ -186,4 +186,6 @@ codes! {
         organisations must remove it and add it again",
     /// The settings of an MSP invalidate the identities of one of its CAs.
     CaUnusable => "correct the MSP directory, and run ordain config set-org-msp",
+    /// A channel's in-flight or batch limit is reached under the current load.
+    ThroughputLimited,
 }

@@ -16,6 +16,7 @@
 //! | [`config`] | unsafe entries and unusable MSPs in a config, and the findings of `policies` |
 //! | `history` | channels whose full history is not available from any node |
 //! | [`policies`] | policies that name unknown organisations, and a size limit that blocks updates |
+//! | `throughput` | settings that limit a busy channel |
 //! | [`dial`] | a TLS handshake that reports an invalid certificate instead of failing |
 //!
 //! All checks are read-only.
@@ -30,6 +31,8 @@ mod finding;
 mod history;
 pub mod nodes;
 pub mod policies;
+#[doc(hidden)]
+pub mod throughput;
 
 pub use code::Code;
 pub use finding::{Diagnosis, Finding, Severity};
