@@ -71,6 +71,7 @@ pub use consenter::{
     ConfigChange, Consenter, ConsenterMetadata, HandleChainError, Members, MetadataError, MetadataValidator,
     NotAvailable, RemovedChain,
 };
+pub use driver::backlog_limit::{BacklogLimit, BacklogState};
 pub use driver::builds::BuildJob;
 pub use lifecycle::Lifecycle;
 pub use member::{Member, MemberIdentity, Membership};

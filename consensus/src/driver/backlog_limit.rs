@@ -11,8 +11,8 @@ const BACKLOG_TIME: Duration = Duration::from_secs(1);
 
 /// Envelope counts that describe a core's progress.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct BacklogState {
-    pub(crate) pending: u64,
+pub struct BacklogState {
+    pub pending: u64,
     /// Total number of envelopes ordered since startup.
     pub(crate) ordered: u64,
     /// Whether the backlog fills two batches. A smaller backlog may be waiting for the batch timer, so it is neither
@@ -24,19 +24,19 @@ pub(crate) struct BacklogState {
 
 /// Repeatedly measures how long the chain takes to order its backlog. A stalled chain keeps its last limit.
 #[derive(Debug, Default)]
-pub(crate) struct BacklogLimit {
+pub struct BacklogLimit {
     pending_max: Option<u128>,
     /// The start of the current measurement.
     start: Option<(Instant, BacklogState)>,
 }
 
 impl BacklogLimit {
-    pub(crate) fn admits(&self, state: BacklogState) -> bool {
+    pub fn admits(&self, state: BacklogState) -> bool {
         let has_capacity = |max| u128::from(state.pending) < max && !state.fills_pipeline;
         !state.fills_two_batches || self.pending_max.is_none_or(has_capacity)
     }
 
-    pub(crate) fn update(&mut self, state: BacklogState, now: Instant) {
+    pub fn update(&mut self, state: BacklogState, now: Instant) {
         if let Some((started_at, before)) = self.start {
             let ordered = state.ordered.saturating_sub(before.ordered);
             if ordered < before.pending && state.fills_two_batches {

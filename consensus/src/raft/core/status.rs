@@ -95,7 +95,7 @@ impl RaftCore {
     }
 
     /// Counts only this node's envelopes, because each node has its own backlog.
-    pub(crate) fn backlog(&self) -> BacklogState {
+    pub fn backlog(&self) -> BacklogState {
         let (count, limits) = (self.pending.len(), self.config.batch.limits);
         let batches =
             (count / limits.max_message_count()).max(self.pending.bytes() / limits.preferred_max_bytes());

@@ -50,8 +50,8 @@ use protos::ConfigSeq;
 
 use super::Bug;
 use super::kernel::{
-    Fault, LinkEvent, Material, Micros, Node, Protocol, RESERVED_ENVELOPES, Rng, Run, SimResult, World,
-    violation,
+    Fault, LinkEvent, Material, Member, Micros, Node, Protocol, RESERVED_ENVELOPES, Rng, Run, SimResult,
+    World, violation,
 };
 use adversary::Adversary;
 use cache::Cache;
@@ -251,9 +251,12 @@ impl Protocol for Bft {
         Some(checks.rules().sequence)
     }
 
-    fn submit(core: &BftCore, ticket: TicketId, submission: Submission) -> SimResult<Option<Event>> {
+    fn submit(member: &Member<Self>, ticket: TicketId, submission: Submission) -> SimResult<Option<Event>> {
         let request = Request::new(submission).map_err(violation)?;
-        Ok(core.accepts().then_some(Event::Submitted { ticket, request }))
+        Ok(member
+            .core
+            .accepts()
+            .then_some(Event::Submitted { ticket, request }))
     }
 
     fn update_config(world: &mut World<Self>) -> SimResult {

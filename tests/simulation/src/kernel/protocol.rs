@@ -8,7 +8,7 @@ use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, Submission};
 use protos::ConfigSeq;
 
-use super::{Fault, LinkEvent, Micros, Rng, Run, SimResult, World};
+use super::{Fault, LinkEvent, Member, Micros, Rng, Run, SimResult, World};
 use crate::Bug;
 
 /// An event that every core understands.
@@ -67,7 +67,11 @@ pub trait Protocol: Sized + 'static {
     /// Validates a client's envelope. Returns the sequence of the config that admits it.
     fn admit(process: &Self::Process, envelope: &Bytes) -> Option<ConfigSeq>;
     /// Returns the event that submits an envelope, or `None` if the core is not accepting submissions.
-    fn submit(core: &Self::Core, ticket: TicketId, submission: Submission) -> SimResult<Option<Self::Event>>;
+    fn submit(
+        member: &Member<Self>,
+        ticket: TicketId,
+        submission: Submission,
+    ) -> SimResult<Option<Self::Event>>;
     /// Runs when an honest node has accepted a submission, before its core processes it.
     fn on_accepted(_world: &mut World<Self>, _run: Run, _ticket: TicketId, _envelope: Bytes) -> SimResult {
         Ok(())

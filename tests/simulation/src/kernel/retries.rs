@@ -194,7 +194,7 @@ impl<P: Protocol> World<P> {
         process.last_ticket += 1;
         let ticket = TicketId(process.last_ticket);
         self.retries.tickets.insert((process.run, ticket), copy);
-        Ok(P::submit(&member.core, ticket, submission)?.map(|event| (process.run, event)))
+        Ok(P::submit(member, ticket, submission)?.map(|event| (process.run, event)))
     }
 
     pub fn place(&mut self, run: Run, ticket: TicketId, placement: Placement) {

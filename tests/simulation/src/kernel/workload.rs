@@ -94,7 +94,7 @@ impl<P: Protocol> World<P> {
         let entry = submission.envelope.entry().clone();
         let (kind, identity) = (submission.kind, identity(&entry));
         let ticket = TicketId(*last_ticket + 1);
-        let Some(event) = P::submit(&member.core, ticket, submission)? else {
+        let Some(event) = P::submit(member, ticket, submission)? else {
             return Ok(false);
         };
         *last_ticket = ticket.0;

@@ -25,6 +25,7 @@ impl From<Input> for Event {
 
 impl World<Raft> {
     pub(super) fn step_core(&mut self, run: Run, event: Event) -> SimResult<Vec<Action>> {
+        let now = self.now;
         let mut actions = Vec::new();
         let Some(Process {
             member: Some(member),
@@ -35,6 +36,7 @@ impl World<Raft> {
             return Ok(actions);
         };
         member.core.step(event, &state.checks, &mut actions);
+        member.measure_backlog(now);
         let status = member.core.status();
         let committed = member.core.committed_entry();
         let voters = member.core.election_voters().map(<[_]>::to_vec);

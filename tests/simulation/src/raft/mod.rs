@@ -10,13 +10,14 @@
 //! | `node`, `wal`, `lifecycle` | a node's state and log; starting, joining and leaving |
 //! | `driver`, `block_writer`, `transport` | executing the core's actions |
 //! | `queries`, `catch_up`, `sources` | requests between nodes outside Raft, and the nodes that receive them |
-//! | `clients`, `limits` | the SDK's broadcast streams; message size limits |
+//! | `clients`, `admission`, `limits` | the SDK's broadcast streams; backpressure; message size limits |
 //! | `faults`, `assumptions` | data loss; the only restrictions on faults |
 //! | `operator`, `removal` | config updates and multi-step operations; the runbook for an interrupted removal |
 //! | `quorum` | the choice of the healthy quorum |
 //! | `scenarios` | liveness scenarios and final checks after healing |
 //! | `format` | trace lines |
 
+mod admission;
 mod assumptions;
 mod block_writer;
 mod catch_up;
@@ -41,7 +42,7 @@ mod wal;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use consensus::raft::core::{Action, Event, Intake, RaftCore};
+use consensus::raft::core::{Action, Event, RaftCore};
 use consensus::ticket::TicketId;
 use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, Submission};
@@ -50,7 +51,7 @@ use protos::{ConfigSeq, ConsenterId};
 
 use super::Bug;
 use super::kernel::{
-    Fault, Invariants, LinkEvent, Material, Micros, Node, Protocol, Rng, Run, SimResult, World,
+    Fault, Invariants, LinkEvent, Material, Member, Micros, Node, Protocol, Rng, Run, SimResult, World,
 };
 use crate::invariants::acknowledged::Acknowledged;
 use crate::invariants::durable_first::DurableFirst;
@@ -198,9 +199,10 @@ impl Protocol for Raft {
         Some(rules.bundle().sequence())
     }
 
-    fn submit(core: &RaftCore, ticket: TicketId, submission: Submission) -> SimResult<Option<Event>> {
-        let accepts = core.accepts() && core.intake() == Intake::Open;
-        Ok(accepts.then_some(Event::Submitted { ticket, submission }))
+    fn submit(member: &Member<Self>, ticket: TicketId, submission: Submission) -> SimResult<Option<Event>> {
+        Ok(member
+            .accepts()
+            .then_some(Event::Submitted { ticket, submission }))
     }
 
     fn on_accepted(world: &mut World<Self>, run: Run, ticket: TicketId, envelope: Bytes) -> SimResult {

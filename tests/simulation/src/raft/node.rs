@@ -9,7 +9,7 @@ use consensus::raft::{ChannelState, first_block_metadata, read_block_metadata};
 use consensus::support::BlockReadError;
 use consensus::ticket::TicketId;
 use consensus::wal::{LogWrite, Participants};
-use consensus::{BatchConfig, ConsenterMetadata, Member};
+use consensus::{BacklogLimit, BatchConfig, ConsenterMetadata, Member};
 use ledger::disk::SimDisk;
 use ledger::index::MemoryIndex;
 use ledger::{BlockStore, LedgerFactory, LedgerOptions};
@@ -108,6 +108,7 @@ pub struct MemberState {
     pub(super) catch_up: Option<BlockNumber>,
     pub(super) channel_query: Option<ChannelQuery>,
     pub(super) accepted_at: BTreeMap<TicketId, Micros>,
+    pub(super) backlog_limit: BacklogLimit,
 }
 
 impl ProcessState {

@@ -6,7 +6,6 @@ use client::config_edit::consenter::{
     TlsCertificates, TlsChange, add_consenter, remove_consenter, rotate_certificates,
 };
 use consensus::Submission;
-use consensus::raft::core::Intake;
 use protos::wire::common::Config;
 use protos::wire::etcdraft::Consenter;
 
@@ -174,8 +173,7 @@ impl World<Raft> {
 
     /// Computes an update to the newest config and submits it to the node `through`.
     fn request(&mut self, change: Change, through: usize) -> SimResult {
-        let accepts = |member: &Member<Raft>| member.core.accepts() && member.core.intake() == Intake::Open;
-        if !self.member_of(through).is_some_and(accepts) {
+        if !self.member_of(through).is_some_and(Member::<Raft>::accepts) {
             return Ok(());
         }
         let Some(config) = self
