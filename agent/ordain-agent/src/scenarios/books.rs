@@ -34,8 +34,10 @@ pub(super) struct Books {
     pub(super) invoices: Vec<(Hash, u64)>,
     /// The application's channels that the agent has agreed to watch.
     pub(super) watched: BTreeSet<Id>,
-    /// The application's states that the agent has confirmed.
-    pub(super) published: Vec<Signed>,
+    /// The payments to the application that the agent has confirmed. They count if their channel is ever opened.
+    pub(super) published_payments: Vec<(Id, u64)>,
+    /// The confirmed states of the application's swap channels, on their way to the partner.
+    pub(super) published_exchanges: Vec<Signed>,
     /// The number of accounts whose last transfer has succeeded.
     pub(super) unblocked: usize,
     /// Whether the agent's records, including its log of payments, were replaced by an old copy.

@@ -21,7 +21,8 @@
 //! - At most one orderer is faulty at a time, and it forges or censors only on a BFT channel. Two orderers have all blocks.
 //! - In the last two minutes of a dispute window, the member's agent runs, or all but k - 1 of its guards do, where k
 //!   is the number of required confirmations. Claims and the channels of applications need the member's agent.
-//! - An application sends its signature on an exchange only after its agent has confirmed the state.
+//! - An application sends its signature on an exchange only after its agent has confirmed the state. It relies on
+//!   a confirmed payment only if the payment channel is opened.
 //! - Records are rolled back or restored only if the member has a guard, and the guard keeps its own records. If a
 //!   guard may lack the newest state, all guards run when the rolled-back agent starts.
 //!

@@ -11,6 +11,8 @@ use services::wire::settlement::{Close, Closer, Params, Part, Signed};
 
 use super::{Done, User, channel};
 use crate::api::v1;
+use crate::scenarios::books::RATE;
+use crate::scenarios::chain::{EURO, FRANC};
 use crate::scenarios::network::{MEMBER, PARTNER, key};
 
 /// Signs for the partner as the leader, and for the application as the follower.
@@ -71,24 +73,30 @@ impl User {
             .await
     }
 
-    /// Books the income of a state once the agent has confirmed that state.
-    pub(in crate::scenarios) async fn publish(
-        self,
-        (id, state): (Id, Signed),
-        asset: &'static str,
-        income: u64,
-    ) -> Done {
+    pub(in crate::scenarios) async fn publish_payment(self, (id, state): (Id, Signed), amount: u64) -> Done {
+        self.publish(&id, state).await?;
+        let mut books = self.books.lock();
+        books.asset(EURO).uncertain -= amount;
+        books.published_payments.push((id, amount));
+        Ok(())
+    }
+
+    pub(in crate::scenarios) async fn publish_exchange(self, (id, state): (Id, Signed)) -> Done {
+        self.publish(&id, state.clone()).await?;
+        let mut books = self.books.lock();
+        books.asset(FRANC).uncertain -= RATE;
+        books.asset(FRANC).income += RATE;
+        books.published_exchanges.push(state);
+        Ok(())
+    }
+
+    async fn publish(&self, id: &Id, state: Signed) -> Done {
         let request = v1::PublishStateRequest {
             channel: channel(),
             id: hex::encode(id),
-            state: Some(state.clone()),
+            state: Some(state),
         };
-        self.api.run("Watcher/PublishState", &request).await?;
-        let mut books = self.books.lock();
-        books.asset(asset).uncertain -= income;
-        books.asset(asset).income += income;
-        books.published.push(state);
-        Ok(())
+        self.api.run("Watcher/PublishState", &request).await
     }
 
     /// Takes the next step towards the payout of a watched channel.

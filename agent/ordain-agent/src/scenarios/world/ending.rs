@@ -132,9 +132,13 @@ impl World {
 
     /// An agent reports the payments of a payout before it deletes the record.
     fn has_seen_payouts(&self) -> bool {
-        let member = self.member().member();
-        let was_opened = |id: &Id| !member.replica().events_about(id, 0, 1).unwrap().is_empty();
-        !member.payments().ids().iter().any(was_opened)
+        let ids = self.member().member().payments().ids();
+        !ids.iter().any(|id| self.was_opened(id))
+    }
+
+    fn was_opened(&self, id: &Id) -> bool {
+        let events = self.member().member().replica().events_about(id, 0, 1);
+        !events.unwrap().is_empty()
     }
 
     fn open_channels(&self) -> Vec<Id> {
@@ -152,9 +156,12 @@ impl World {
         for connection in self.around.switch.transcripts() {
             self.around.coverage.note_connection(&connection);
         }
-        self.around
-            .books
-            .lock()
-            .audit(&chains.iter().map(|chain| &**chain).collect::<Vec<_>>())
+        let mut books = self.around.books.lock();
+        for (id, amount) in std::mem::take(&mut books.published_payments) {
+            if self.was_opened(&id) {
+                books.asset(EURO).income += amount;
+            }
+        }
+        books.audit(&chains.iter().map(|chain| &**chain).collect::<Vec<_>>())
     }
 }

@@ -81,14 +81,14 @@ impl World {
                 let amount = self.random.random_range(200..1000);
                 if let Some(state) = self.partner.pay_custom(|id| books.watched.contains(id), amount) {
                     books.asset(EURO).uncertain += amount;
-                    member.spawn(|user| user.publish(state, EURO, amount));
+                    member.spawn(|user| user.publish_payment(state, amount));
                 }
             }
             Custom::Exchange => {
                 if let Some(state) = self.partner.exchange_custom(|id| books.watched.contains(id)) {
                     books.asset(YEN).expenses += 1;
                     books.asset(FRANC).uncertain += RATE;
-                    member.spawn(|user| user.publish(state, FRANC, RATE));
+                    member.spawn(|user| user.publish_exchange(state));
                 }
             }
         }

@@ -159,7 +159,7 @@ impl World {
         for (hash, amount) in self.around.books.lock().invoices.drain(..) {
             self.partner.pay_invoice(hash, amount);
         }
-        for state in self.around.books.lock().published.drain(..) {
+        for state in self.around.books.lock().published_exchanges.drain(..) {
             self.partner.receive_countersigned(&state);
         }
         if self.now < self.pressure_until && self.now.as_secs() > second {
