@@ -42,6 +42,9 @@ impl Series {
         if !self.is_signed_by_other(&propose.state, &propose.signature) {
             return Step::default(); // not signed by the leader
         }
+        if propose.is_void && !propose.changes.is_empty() {
+            return Step::default(); // the changes would be reported, although a void state applies none
+        }
         let expected = if propose.is_void {
             self.void(version).ok_or_else(Vec::new)
         } else {

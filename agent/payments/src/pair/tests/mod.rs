@@ -408,3 +408,21 @@ fn legacy_request_record_still_decodes() {
     assert_eq!((read.number, read.verdict()), (3, Verdict::Poor));
     assert!(matches!(read.change, Some(Change::Pay(pay)) if pay.amount == 9));
 }
+
+#[test]
+fn changes_attached_to_a_void_state_are_not_reported() {
+    let mut line = Line::new();
+    line.refuses = true;
+    line.want(0, pay(1), 1);
+    line.deliver(0, 1);
+    line.deliver(0, 1);
+    let [(_, _, Kind::Propose(void))] = &mut line.wire[..] else {
+        panic!("the leader must answer the refusal with a proposal");
+    };
+    assert!(void.is_void);
+    void.changes.push(request(Part::Leader, 1, pay(1000)));
+    line.deliver(0, 1);
+    assert_eq!(line.reported[1], Reported::new());
+    line.settle();
+    assert_eq!(line.balances(), [49, 51]);
+}
