@@ -151,13 +151,6 @@ impl Payments {
     pub fn received_until(&self) -> watch::Receiver<u64> {
         self.0.received_log.0.readable.subscribe()
     }
-
-    /// Returns the payments that were received before the payment channel was open.
-    pub(super) fn early_payments(&self, id: &Id) -> Result<Vec<ReceivedPayment>, StoreError> {
-        let (store, key) = (&self.0.store, early_key(id));
-        let found = store.get(&key)?;
-        found.map_or(Ok(Vec::new()), |value| decode(store, &key, &value))
-    }
 }
 
 /// Returns the record key for payments received before the payment channel is open.

@@ -152,6 +152,22 @@ impl Pair {
         &self.ledger.complete
     }
 
+    /// Returns the version of the newest complete state of the payment channel or a sub-channel.
+    pub(crate) fn version(&self, sub: Option<&Id>) -> u64 {
+        self.series(sub).map_or(0, |series| series.complete.version)
+    }
+
+    /// Returns the changes of the refused state, until the void state that replaces it is complete.
+    pub(crate) fn refused_changes(&self, sub: Option<&Id>) -> &[Request] {
+        let voiding = self.series(sub).filter(|series| series.record.void.is_some());
+        let half = voiding.and_then(|series| series.record.half.as_ref());
+        half.map(|half| &half.changes[..]).unwrap_or_default()
+    }
+
+    fn series(&self, sub: Option<&Id>) -> Option<&Series> {
+        sub.map_or(Some(&self.ledger), |id| self.subs.get(id))
+    }
+
     /// Returns the state that only this member has signed so far, if any. That state is also enforceable.
     pub fn half(&self) -> Option<&LedgerState> {
         self.ledger.half.as_ref()

@@ -1,5 +1,5 @@
 //! Reports the payments that only a payout completes: invoices whose locks the ordering channel decides, and payments
-//! in a proposed state that the partner registered without returning its signature.
+//! in a proposed state that the partner registered without returning its signature, or that no guard has confirmed.
 
 use prost::Message as _;
 
@@ -33,6 +33,12 @@ struct Payout {
 }
 
 impl Payout {
+    /// Returns the registered state of a payment channel, unless a final state has replaced it.
+    fn ledger(&self) -> Option<LedgerState> {
+        let state = LedgerState::decode(self.state.as_ref()?.body.clone()).ok()?;
+        (state.version == self.version).then_some(state)
+    }
+
     /// Returns the half-signed state of a record, if that state was paid out.
     fn paid_half<'a>(&self, record: &'a Record) -> Option<&'a Half> {
         let half = record.half.as_ref()?;
@@ -41,11 +47,12 @@ impl Payout {
 }
 
 impl ChannelTask {
-    pub(super) async fn report_collected(&self, effects: &mut Effects) -> Result<(), StoreError> {
+    pub(super) async fn report_collected(&mut self, effects: &mut Effects) -> Result<(), StoreError> {
         if !self.pair.is_over() && effects.removal.is_none() {
             return Ok(());
         }
         let (payout, cursor) = (self.payout(&self.id)?, cursor_key(&self.id));
+        self.report_paid_early(&payout, effects).await?;
         let mut next: u64 = self.payments.0.store.read(&cursor)?.unwrap_or(0);
         let (locks, mut payments) = (self.pair.locks(), Vec::new());
         for (number, kind) in &payout.events {
@@ -74,13 +81,45 @@ impl ChannelTask {
         .await
     }
 
+    /// Reports the waiting payments that a payout with older states than the newest contains.
+    async fn report_paid_early(&mut self, payout: &Payout, effects: &mut Effects) -> Result<(), StoreError> {
+        if self.early.is_empty() || payout.events.is_empty() || self.handle.guarded.is_old_copy() {
+            return Ok(());
+        }
+        let mut subs = Vec::new();
+        for sub in payout.ledger().unwrap_or_default().subs {
+            let id = sub_id(&self.id, &sub);
+            let version = self.payout(&id)?.version;
+            subs.push((id, version));
+        }
+        let (paid, unpaid): (Vec<_>, Vec<_>) = self
+            .early
+            .iter()
+            .cloned()
+            .partition(|payment| payment.is_paid(payout.version, &subs));
+        if !paid.is_empty() {
+            let payments = paid
+                .into_iter()
+                .map(|payment| payment.into_received(&self.id))
+                .collect();
+            self.report(payments, self.early_record(unpaid.clone()), effects)
+                .await?;
+            self.early = unpaid;
+        }
+        Ok(())
+    }
+
     /// Returns the payment of an invoice that is settled only in a state that no guard has confirmed. A guard collects
     /// such an invoice with the preceding state, which still has the lock.
     fn unconfirmed_invoice(&self, hash: &Hash, payout: &Payout) -> Option<ReceivedPayment> {
-        let paid = LedgerState::decode(payout.state.as_ref()?.body.clone()).ok()?;
+        let paid = payout.ledger()?;
         let lock = paid.locks.iter().find(|lock| lock.hash == hash[..])?;
         self.paid_invoice(hash, &self.pair.lock_status(lock))
-            .filter(|payment| self.early.contains(payment))
+            .filter(|payment| {
+                self.early
+                    .iter()
+                    .any(|early| early.clone().into_received(&self.id) == *payment)
+            })
     }
 
     /// Returns the payments in half-signed states that were paid out.

@@ -9,6 +9,7 @@
 
 mod admission;
 mod collected;
+mod early;
 mod locks;
 mod received;
 
@@ -31,6 +32,7 @@ use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{Newest, PairMessage, Recall, Request};
 use admission::{Admitted, Blocked};
+use early::{EarlyPayment, EarlyPayments};
 use locks::Verification;
 use state::fold::Writes;
 use state::modules::settlement::states::Id;
@@ -101,7 +103,7 @@ struct ChannelTask {
     /// Callers with requests in sub-channels, by id.
     sub_callers: BTreeMap<Id, Callers>,
     /// Incoming payments that take effect once the payment channel is open and a guard has confirmed them.
-    early: Vec<ReceivedPayment>,
+    early: Vec<EarlyPayment>,
     /// Partner messages that are waiting for admission.
     deferred: Vec<Command>,
     /// Some partner messages were dropped because `deferred` was full.
@@ -114,6 +116,8 @@ struct ChannelTask {
 #[derive(Default)]
 struct Effects {
     steps: Steps,
+    /// Payments in the states that this step completes or voids.
+    incoming: Vec<EarlyPayment>,
     /// Payments that take effect in this step.
     received: Vec<ReceivedPayment>,
     /// The locks before this step. The partner's signature can settle a lock even while lock changes are refused.
@@ -147,9 +151,9 @@ pub(super) async fn run(
 
 /// Starts guarding, and resumes the stored payment channel.
 async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box<Pair>) -> ChannelTask {
-    let early = payments.early_payments(&id).unwrap_or_else(|error| {
+    let early: Option<EarlyPayments> = payments.0.store.read(&early_key(&id)).unwrap_or_else(|error| {
         tracing::error!("payment channel {}: {error}", hex::encode(&id));
-        Vec::new()
+        None
     });
     let ledger = pair.record().complete.as_ref();
     if let Err(error) = handle.guarded.begin(ledger, &pair.shown_subs()).await {
@@ -170,7 +174,7 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
         is_compared: false,
         callers: Callers::default(),
         sub_callers: BTreeMap::new(),
-        early,
+        early: early.unwrap_or_default().payments,
         deferred: Vec::new(),
         has_dropped: false,
         is_removal_requested: false,
@@ -234,7 +238,7 @@ impl ChannelTask {
             match command {
                 Command::Request(request) => self.request(*request),
                 Command::PeerMessage(message) => match &admitted {
-                    Some(admitted) => effects.steps.add(self.receive(*message, context, admitted)),
+                    Some(admitted) => self.receive(*message, context, admitted, &mut effects),
                     None => self.defer(message),
                 },
                 Command::Connected => {
@@ -263,12 +267,25 @@ impl ChannelTask {
         effects
     }
 
-    fn receive(&mut self, message: PeerMessage, context: &PairContext, _admitted: &Admitted) -> Steps {
+    fn receive(
+        &mut self,
+        message: PeerMessage,
+        context: &PairContext,
+        _admitted: &Admitted,
+        effects: &mut Effects,
+    ) {
         let PeerMessage { sub, kind } = message;
         if matches!(&kind, Kind::Refuse(refuse) if refuse.refused.is_empty()) {
             self.backoff_until = Some(Instant::now() + RETRY_DELAY);
         }
-        self.pair.received(sub.as_ref(), kind, context)
+        let sub = sub.as_ref();
+        let refused = self.pair.refused_changes(sub).to_vec();
+        let steps = self.pair.received(sub, kind, context);
+        let step = sub.map_or(Some(&steps.ledger), |id| steps.subs.get(id));
+        if let Some(step) = step.filter(|step| step.is_newer) {
+            self.note_incoming(sub, &step.decided, &refused, effects);
+        }
+        effects.steps.add(steps);
     }
 
     fn propose(&mut self, context: &PairContext, _admitted: &Admitted) -> Steps {

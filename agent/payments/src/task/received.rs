@@ -4,21 +4,51 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use prost::Message as _;
+
 use super::admission::Blocked;
+use super::early::{EarlyPayment, EarlyPayments};
 use super::{ChannelTask, EARLY_MAX, Effects};
 use crate::ReceivedPayment;
 use crate::pair::LockStatus;
 use crate::pair::changes::hash_of;
 use crate::preimages::Hash;
-use crate::received::{WriteGuard, early_key, encode};
+use crate::received::{WriteGuard, early_key};
 use crate::watch::duties::is_older;
 use crate::wire::payments::Request;
 use crate::wire::payments::request::Change;
 use state::fold::Writes;
 use state::modules::settlement::payment_channel;
+use state::modules::settlement::states::Id;
 use state::store::StoreError;
 
 impl ChannelTask {
+    /// Notes the payments of the state that has just become complete. The partner can register a voided state until
+    /// a guard has the void state, so its payments are noted too.
+    pub(super) fn note_incoming(
+        &self,
+        sub: Option<&Id>,
+        decided: &[Request],
+        voided: &[Request],
+        effects: &mut Effects,
+    ) {
+        let newest = self.pair.version(sub);
+        for (requests, version) in [(voided, newest - 1), (decided, newest)] {
+            let payments = requests
+                .iter()
+                .filter_map(|request| self.received(request, &effects.locks_before));
+            effects.incoming.extend(payments.map(|payment| EarlyPayment {
+                asset: payment.asset,
+                amount: payment.amount,
+                reference: payment.reference,
+                version: Some(version),
+                is_voided: version < newest,
+                sub: sub.cloned(),
+                parent_version: self.pair.complete().version,
+            }));
+        }
+    }
+
     /// Adds the new payments to `writes`. The payments take effect with that write, unless they must wait for the
     /// opening or for a guard. Requests are decided only in a step that has passed admission.
     pub(super) fn note_received(&mut self, effects: &mut Effects, writes: &mut Writes) -> Option<WriteGuard> {
@@ -28,24 +58,14 @@ impl ChannelTask {
             writes.insert(early_key(&self.id), None);
             return None;
         }
-        let steps = &effects.steps;
-        let decided = steps.subs.values().flat_map(|step| &step.decided);
-        let decided = steps.ledger.decided.iter().chain(decided);
-        let new: Vec<_> = decided
-            .filter_map(|request| self.received(request, &effects.locks_before))
-            .collect();
+        let new = std::mem::take(&mut effects.incoming);
         if new.is_empty() {
             return None;
         }
         let is_open = self.handle.is_open.load(Ordering::Relaxed);
         if is_open && self.early.is_empty() && !self.handle.guarded.needs_confirmation() {
-            effects.received = new;
-            return Some(
-                self.payments
-                    .0
-                    .received_log
-                    .begin(&self.id, &effects.received, writes),
-            );
+            effects.received = self.in_newest_states(new);
+            return self.append(&effects.received, writes);
         }
         // In an open payment channel, the next state waits for the guard's confirmation, so the buffer cannot grow
         // without bound.
@@ -55,8 +75,25 @@ impl ChannelTask {
             EARLY_MAX.saturating_sub(self.early.len())
         };
         self.early.extend(new.into_iter().take(capacity));
-        writes.insert(early_key(&self.id), Some(encode(&self.id, &self.early)));
+        writes.extend(self.early_record(self.early.clone()));
         None
+    }
+
+    pub(super) fn early_record(&self, payments: Vec<EarlyPayment>) -> Writes {
+        let record = EarlyPayments {
+            id: self.id.clone(),
+            payments,
+        };
+        Writes::from([(early_key(&self.id), Some(record.encode_to_vec()))])
+    }
+
+    fn in_newest_states(&self, payments: Vec<EarlyPayment>) -> Vec<ReceivedPayment> {
+        let valid = payments.into_iter().filter(|payment| !payment.is_voided);
+        valid.map(|payment| payment.into_received(&self.id)).collect()
+    }
+
+    fn append(&self, payments: &[ReceivedPayment], writes: &mut Writes) -> Option<WriteGuard> {
+        (!payments.is_empty()).then(|| self.payments.0.received_log.begin(&self.id, payments, writes))
     }
 
     /// Reports the buffered payments if they have taken effect.
@@ -67,7 +104,8 @@ impl ChannelTask {
         {
             return Ok(());
         }
-        let payments = std::mem::take(&mut self.early);
+        let early = std::mem::take(&mut self.early);
+        let payments = self.in_newest_states(early);
         self.report(payments, Writes::from([(early_key(&self.id), None)]), effects)
             .await
     }
@@ -79,11 +117,7 @@ impl ChannelTask {
         mut writes: Writes,
         effects: &mut Effects,
     ) -> Result<(), StoreError> {
-        let _receiving = self
-            .payments
-            .0
-            .received_log
-            .begin(&self.id, &payments, &mut writes);
+        let _receiving = self.append(&payments, &mut writes);
         self.payments.0.store.write(writes).await?;
         effects.received.extend(payments);
         Ok(())

@@ -1,4 +1,4 @@
-//! Tests that Bob, the leader, reports a paid invoice once, however he collects its lock.
+//! Tests that Bob reports a paid invoice or a direct payment once, however he collects it.
 
 use super::*;
 use crate::ReceivedPayment;
@@ -54,9 +54,9 @@ fn paid_invoice(pair: &Pair) -> ReceivedPayment {
 async fn reports_after_payout(
     mut chain: Chain,
     pair: &Pair,
-    side: &Side,
+    record: &Record,
     state: &LedgerState,
-    unreported: &[ReceivedPayment],
+    unreported: Vec<u8>,
 ) -> Vec<(u64, ReceivedPayment)> {
     let closed = pair.register(&mut chain, Some(Part::Follower), Some(state), Vec::new());
     assert_eq!([closed, reveal(&mut chain, SECRET)], [Code::Ok; 2]);
@@ -65,9 +65,9 @@ async fn reports_after_payout(
     let (_orderer, address) = orderer(&chain).await;
     let (bob, id) = (Bob::start(address, chain.sealed(), &[]).await, pair.id());
     bob.store_invoice(60).await;
-    let early = Writes::from([(early_key(&id), Some(encode(&id, unreported)))]);
+    let early = Writes::from([(early_key(&id), Some(unreported))]);
     bob.payments.0.store.write(early).await.unwrap();
-    bob.payments.add(side.record().clone());
+    bob.payments.add(record.clone());
     bob.payments.send_command(&id, Command::Gone).await;
     until(|| bob.payments.ids().is_empty()).await;
     let reports = bob.payments.received_from(0, 9).unwrap();
@@ -99,7 +99,7 @@ async fn invoice_in_a_state_that_is_refused_and_then_registered_is_reported() {
         ..Refuse::default()
     };
     side.received(None, pair_message::Kind::Refuse(refuse), &PairContext::default());
-    let reports = reports_after_payout(chain, &pair, &side, side.half().unwrap(), &[]).await;
+    let reports = reports_after_payout(chain, &pair, side.record(), side.half().unwrap(), Vec::new()).await;
     assert_eq!(reports, [(0, paid_invoice(&pair))]);
 }
 
@@ -109,8 +109,82 @@ async fn settled_invoice_that_is_collected_with_its_lock_is_reported_once() {
         let (chain, pair, mut side) = settling();
         let (locked, kind) = (side.complete().clone(), countersignature(&pair, &side));
         side.received(None, kind, &PairContext::default());
-        let unreported = vec![paid_invoice(&pair); count];
-        let reports = reports_after_payout(chain, &pair, &side, &locked, &unreported).await;
+        let unreported = encode(&pair.id(), &vec![paid_invoice(&pair); count]);
+        let reports = reports_after_payout(chain, &pair, side.record(), &locked, unreported).await;
         assert_eq!(reports, vec![(0, paid_invoice(&pair)); count]);
+    }
+}
+
+/// Returns Bob's record and waiting payments after these messages. They wait because he has not seen the opening.
+async fn waiting_after(pair: &Pair, record: Record, messages: Vec<pair_message::Kind>) -> (Record, Vec<u8>) {
+    let (chain, id) = (signed().0, pair.id());
+    let (_orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[(pair, record)]).await;
+    bob.store_invoice(60).await;
+    for kind in messages {
+        let command = Command::PeerMessage(Box::new(PeerMessage { sub: None, kind }));
+        bob.payments.send_command(&id, command).await;
+    }
+    let store = &bob.payments.0.store;
+    until(|| store.get(&early_key(&id)).unwrap().is_some()).await;
+    assert!(bob.is_running(&id).await);
+    let record = store.read(&record_key(&id)).unwrap().unwrap();
+    let waiting = store.get(&early_key(&id)).unwrap().unwrap();
+    bob.tasks.end().await;
+    (record, waiting)
+}
+
+#[tokio::test]
+async fn payout_reports_only_the_waiting_payments_that_it_contains() {
+    let (_, pair) = signed();
+    let (mut states, mut messages) = (vec![pair.params.first_state()], Vec::new());
+    for number in 1..=3 {
+        let changes = vec![Request {
+            number,
+            change: Some(Change::Pay(Pay {
+                amount: number,
+                ..Pay::default()
+            })),
+            ..Request::default()
+        }];
+        let state = next_state(states.last().unwrap(), &changes).unwrap();
+        let signed = pair.sign(LEDGER_STATE, &state);
+        states.push(state);
+        messages.push(pair_message::Kind::Propose(Propose {
+            state: signed.body,
+            signature: signed.leader,
+            changes,
+            is_void: false,
+        }));
+    }
+    let (record, waiting) = waiting_after(&pair, follower(&pair), messages).await;
+    for state in &states[1..] {
+        let reports = reports_after_payout(opened().0, &pair, &record, state, waiting.clone()).await;
+        let amounts: Vec<_> = reports.iter().map(|(_, payment)| payment.amount).collect();
+        assert_eq!(amounts, (1..=state.version).collect::<Vec<_>>());
+    }
+}
+
+#[tokio::test]
+async fn invoice_in_a_voided_state_is_reported_once_whichever_state_is_paid_out() {
+    let (_, pair, side) = settling();
+    let void = LedgerState {
+        version: 3,
+        ..side.complete().clone()
+    };
+    let messages = vec![
+        pair_message::Kind::Refuse(Refuse {
+            version: 2,
+            ..Refuse::default()
+        }),
+        pair_message::Kind::Sign(Sign {
+            version: 3,
+            signature: pair.sign(LEDGER_STATE, &void).follower,
+        }),
+    ];
+    let (record, waiting) = waiting_after(&pair, side.record().clone(), messages).await;
+    for state in [side.complete(), side.half().unwrap(), &void] {
+        let reports = reports_after_payout(settling().0, &pair, &record, state, waiting.clone()).await;
+        assert_eq!(reports, [(0, paid_invoice(&pair))]);
     }
 }
