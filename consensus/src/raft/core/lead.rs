@@ -82,6 +82,8 @@ struct LeaderState {
     timer: Option<TimerToken>,
     /// The batch timer expired, and the batch is not proposed yet.
     is_overdue: bool,
+    /// The batch is cut as soon as `queue` is empty.
+    is_flushing: bool,
     /// When leadership was last offered.
     transfer_at: Option<u64>,
 }
@@ -107,6 +109,7 @@ impl LeaderState {
             admitted: RequestIndex::default(),
             timer: None,
             is_overdue: false,
+            is_flushing: false,
             transfer_at: None,
         }
     }
@@ -185,10 +188,10 @@ impl Leadership {
         })
     }
 
-    /// Cuts the pending batch without waiting for the timer.
+    /// Orders the queued envelopes without waiting for the timer.
     pub(super) fn flush_now(&mut self) {
         if let Some(leading) = &mut self.leading {
-            leading.is_overdue = leading.cutter.is_pending();
+            leading.is_flushing = true;
         }
     }
 
@@ -394,7 +397,8 @@ impl Proposer<'_> {
         while self.may_order(leading) && checks < self.settings.limits.checks {
             let Some(mut queued) = leading.queue.pop_front() else {
                 // An overdue batch is filled first, because a small block occupies the window as long as a full one.
-                if leading.is_overdue || self.may_cut_early(leading) {
+                let is_due = std::mem::take(&mut leading.is_flushing) || leading.is_overdue;
+                if is_due || self.may_cut_early(leading) {
                     leading.cut();
                 }
                 return;

@@ -244,6 +244,20 @@ fn cut_when_idle_does_not_wait_for_distant_followers() {
 }
 
 #[test]
+fn shutdown_with_a_full_window_does_not_wait_for_the_timer() {
+    let mut world = World::with_members(&[1]);
+    world.batch = 3;
+    world.start_all();
+    world.elect();
+    for count in 0..20 {
+        world.submit(1, &format!("e{count}"));
+    }
+    world.halt(1);
+    world.run();
+    assert_eq!(world.names(1).concat().len(), 20);
+}
+
+#[test]
 fn proposals_respect_in_flight_block_limit() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
