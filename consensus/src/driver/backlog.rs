@@ -52,6 +52,10 @@ impl<T: MailboxItem> Backlog<T> {
         self.offers.is_empty() && self.submissions.len() == 0
     }
 
+    pub(crate) fn has_unread_offers(&self) -> bool {
+        !self.mailbox.is_empty()
+    }
+
     /// Receives at least one offer, unless the mailbox is closed and empty. Call only while the backlog is empty.
     /// Cancel safe.
     pub(crate) async fn fill(&mut self) {

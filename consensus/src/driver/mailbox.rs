@@ -103,6 +103,10 @@ impl<T> MailboxReceiver<T> {
         self.receiver.recv_many(offers, count_max).await;
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.receiver.is_empty()
+    }
+
     /// Returns a queued offer without waiting.
     pub(crate) fn try_recv(&mut self) -> Option<Offer<T>> {
         self.receiver.try_recv().ok()

@@ -75,6 +75,8 @@ pub(super) struct Driver {
     unsent: BTreeMap<ConsenterId, Vec<u64>>,
     /// Whether the leader refused this node at the last tick.
     is_refused: bool,
+    /// Unmarked envelopes were received since the mailbox was last read.
+    is_local_turn: bool,
     /// Events caused by executing actions.
     follow_ups: Vec<Event>,
     actions: Vec<Action>,
@@ -109,6 +111,7 @@ impl Driver {
             unreachable: BTreeSet::new(),
             unsent: BTreeMap::new(),
             is_refused: false,
+            is_local_turn: false,
             follow_ups: Vec::new(),
             actions: first,
             received: Vec::new(),
@@ -146,10 +149,11 @@ impl Driver {
         }
     }
 
-    /// Unmarked envelopes join this node's backlog. They are subject to the same limit, because they would otherwise
-    /// starve local clients.
+    /// Unmarked envelopes join this node's backlog. They share its limit and take turns with the mailbox, because they
+    /// would otherwise starve local clients.
     fn accepts_unmarked(&self) -> bool {
-        self.core.has_capacity() && self.io.backlog_limit.admits(self.backlog())
+        let must_wait = self.is_local_turn && self.io.backlog.has_unread_offers();
+        !must_wait && self.core.has_capacity() && self.io.backlog_limit.admits(self.backlog())
     }
 
     fn receive(&mut self) {
@@ -162,6 +166,7 @@ impl Driver {
         while self.io.exit.is_none()
             && let Some((from, message)) = received.pop()
         {
+            self.is_local_turn |= matches!(message, ClusterMessage::Submit { mark: None, .. });
             self.step(Event::Received { from, message });
         }
         self.received = received; // reuse the allocation, and keep unprocessed messages for shutdown
@@ -284,6 +289,7 @@ impl ClusterDriver for Driver {
             Ok(()) = self.submit_streams.changed() => self.streams_changed(),
             response = self.queries.next_result() => self.query_done(response),
             () = self.io.backlog.fill(), if wants_more => {
+                self.is_local_turn = false;
                 if self.io.backlog.is_empty() {
                     self.step(Event::AllSubmitted);
                 }

@@ -10,6 +10,7 @@ use crate::chain::{Ended, EnqueueError, Phase};
 use crate::testing::chains::{self, assert_exactly_once, assert_found, names, until};
 use crate::testing::normal;
 use crate::ticket::Outcome;
+use crate::transport::ClusterMessage;
 
 /// Submits `names` through a node, and waits for their outcomes.
 async fn submit(world: &World, id: u64, names: Vec<String>) -> Vec<Outcome> {
@@ -56,6 +57,26 @@ async fn ten_thousand_envelopes_through_three_nodes_are_ordered_once() {
         assert_found(&world.blocks(1), names, &outcomes);
     }
     assert!(height > 10_000 / BATCH_LEN as usize);
+}
+
+#[tokio::test]
+async fn unmarked_envelopes_do_not_starve_local_clients() {
+    let world = World::started(3);
+    let leader = world.leader().await;
+    for name in names("remote", 2000) {
+        let submission = normal(&name, 100, 0);
+        let message = ClusterMessage::Submit {
+            envelope: submission.envelope,
+            config_seq: submission.config_seq,
+            mark: None,
+        };
+        world
+            .chain(leader)
+            .receive(ConsenterId(leader % 3 + 1), message)
+            .unwrap();
+    }
+    let block = submit(&world, leader, names("local", 1)).await.remove(0).unwrap();
+    assert!(block.0 * u64::from(BATCH_LEN) < 1000, "{block}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
