@@ -95,7 +95,7 @@ General:
     Acknowledge: accepted
     # How long an envelope waits while there is no leader. Default: 1.5 election timeouts, at most 5 s.
     LeaderWait:
-    # Whether to cut a block immediately when no other block is in flight, instead of waiting for BatchTimeout.
+    # Whether to cut a block as soon as the leader is idle, instead of waiting for BatchTimeout.
     CutWhenIdle: false
 
   # Exports traces of individual envelopes to an OpenTelemetry collector. Disabled unless Endpoint is set.
