@@ -322,6 +322,7 @@ impl Series {
         for request in changes.iter().filter(|request| request.part != self.record.part) {
             if let Some(Change::AddLock(lock)) = &request.change
                 && !lock.route.is_empty()
+                && !request.is_refused()
             {
                 self.record.onward.push(Onward {
                     hash: lock.hash.clone(),

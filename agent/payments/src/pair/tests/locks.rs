@@ -304,3 +304,18 @@ fn lock_in_refused_state_stays_enforceable_after_restart() {
     line.resume(0);
     assert_eq!(line.members[0].locks(), before);
 }
+
+#[test]
+fn route_of_a_refused_lock_is_not_stored() {
+    let mut line = with_lock(0);
+    let repeated = Change::AddLock(Box::new(AddLock {
+        amount: 4,
+        hash: Bytes::copy_from_slice(&hash(&SECRET)),
+        expiry: 60,
+        route: vec!["carol".to_owned()],
+        ..AddLock::default()
+    }));
+    let contexts = line.outside.clone();
+    assert_ne!(verdict(&mut line, 0, repeated, contexts), Verdict::default());
+    assert_eq!(line.members[1].record().onward, []);
+}
