@@ -67,7 +67,11 @@ impl LockAction {
             return give_back(why);
         }
         if !lock.route.is_empty() {
-            return Self::PassOn;
+            // A second lock could release the preimage, and the forwarded amount would be reported as received.
+            return match facts.invoice {
+                Some(_) => give_back("the route continues beyond the payee"),
+                None => Self::PassOn,
+            };
         }
         match &facts.invoice {
             None => give_back("the invoice is unknown to the payee or has expired; request a new invoice"),
@@ -127,6 +131,15 @@ mod tests {
             is_refund(&too_late),
             "the preimage may come too late into a block"
         );
+    }
+
+    #[test]
+    fn payee_does_not_forward_its_own_invoice() {
+        let facts = Facts {
+            invoice: Some(("eur".to_owned(), 5)),
+            ..facts(10)
+        };
+        assert!(is_refund(&LockAction::of(&lock(60, &["carol"]), &facts)));
     }
 
     #[test]
