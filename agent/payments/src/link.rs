@@ -155,7 +155,8 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
 
 fn read(frame: Option<io::Result<BytesMut>>) -> io::Result<Frame> {
     let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)??;
-    Frame::decode(frame.freeze()).map_err(|error| wrong(&error.to_string()))
+    // Decoding a slice copies the fields. Otherwise each queued request could keep a whole frame in memory.
+    Frame::decode(&frame[..]).map_err(|error| wrong(&error.to_string()))
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> PeerConnection<S> {

@@ -25,6 +25,8 @@ pub(crate) const REASON_BYTES_MAX: usize = 200;
 pub(crate) const ROUTE_MAX: usize = 8;
 /// Maximum length of a member name in a route, which is the length of an account in hexadecimal.
 pub(crate) const NAME_BYTES_MAX: usize = 64;
+/// Length of the result of [`sub_nonce`].
+const NONCE_BYTES: usize = 1 + size_of::<u64>();
 
 impl Request {
     /// Returns whether the request is skipped and has no effect.
@@ -57,7 +59,9 @@ pub(super) fn is_well_formed(change: &Change, assets: usize) -> bool {
             let sums = first.and_then(Balances::sums);
             sums.is_some_and(|sums| sums.iter().any(|sum| *sum > 0))
         }
-        Change::SettleSub(settle) => settle.last.as_ref().is_none_or(|last| last.is_for(assets)),
+        Change::SettleSub(settle) => {
+            settle.nonce.len() <= NONCE_BYTES && settle.last.as_ref().is_none_or(|last| last.is_for(assets))
+        }
     }
 }
 

@@ -153,3 +153,15 @@ fn settlement_with_half_signed_state_is_refused() {
         assert_eq!(matches!(&steps.ledger.send[..], [Kind::Sign(_)]), is_signed);
     }
 }
+
+#[test]
+fn request_with_an_oversized_nonce_is_not_stored() {
+    let sub = Sub {
+        nonce: vec![0; 1000].into(),
+        first: None,
+    };
+    let requests = vec![request(Part::Follower, 1, settle(&sub))];
+    let mut leader = pair(Part::Leader);
+    leader.received(None, Kind::Ask(Ask { requests }), &PairContext::default());
+    assert_eq!(leader.record().half, None);
+}
