@@ -62,19 +62,22 @@ impl Payments {
 
     /// Moves a sub-channel's funds back into the payment channel's balances.
     pub async fn settle_sub(&self, id: &Id, sub: &Id) -> Result<(), PaymentError> {
-        let state = self.handle(id)?.family.borrow().state();
-        let found = state.subs.into_iter().find(|locked| sub_id(id, locked) == *sub);
+        let handle = self.handle(id)?;
+        let find = || {
+            let state = handle.family.borrow().state();
+            state.subs.into_iter().find(|locked| sub_id(id, locked) == *sub)
+        };
         let settle = SettleSub {
-            nonce: found.ok_or(RequestError::NoSub)?.nonce,
+            nonce: find().ok_or(RequestError::NoSub)?.nonce,
             last: None,
         };
         match self
             .request_change(id, None, Change::SettleSub(Box::new(settle)))
             .await
         {
-            // The partner may have settled the sub-channel first.
-            Ok(_) | Err(PaymentError::PassedOver(Verdict::Unknown)) => Ok(()),
-            Err(error) => Err(error),
+            // The partner may have settled the sub-channel first. Verdicts are unsigned, so the state decides.
+            Err(PaymentError::PassedOver(Verdict::Unknown)) if find().is_none() => Ok(()),
+            result => result.map(drop),
         }
     }
 }

@@ -7,7 +7,6 @@ use crate::received::{early_key, encode};
 use crate::task::{Command, PeerMessage};
 use crate::wire::payments::{Refuse, SettleLock, Sign};
 use ::state::modules::settlement::testing::reveal;
-use ::state::wire::settlement::LedgerState;
 
 /// Opens a payment channel in which Alice has locked 5 euros, and Bob has proposed to settle the lock.
 fn settling() -> (Chain, Pair, Side) {

@@ -24,7 +24,9 @@ use super::*;
 use crate::pair::next_state;
 use crate::preimages::{Preimage, hash};
 use crate::wire::payments::request::Change;
-use crate::wire::payments::{AddLock, Decline, PairMessage, Pay, Propose, Receivable, Request, pair_message};
+use crate::wire::payments::{
+    AddLock, Decline, PairMessage, Pay, Propose, Receivable, Request, Verdict, pair_message,
+};
 use crate::{Parts, Payments, Terms, record_key};
 use ::state::account::AccountKey;
 use ::state::crash::disk::Trouble;
@@ -35,6 +37,7 @@ use ::state::replica::{BlockApplier, Replica};
 use ::state::store::Store;
 use ::state::submit::Submitter;
 use ::state::testing::{EURO, MATERIAL, client, until};
+use ::state::wire::settlement::LedgerState;
 
 const SECRET: Preimage = [7; 32];
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -213,7 +216,12 @@ fn first_state(pair: &Pair, change: Change) -> PairMessage {
         change: Some(change),
         ..Request::default()
     }];
-    let state = next_state(&pair.params.first_state(), &changes).unwrap();
+    proposal(pair, &pair.params.first_state(), changes)
+}
+
+/// Builds Alice's proposal of the state that follows `complete`.
+fn proposal(pair: &Pair, complete: &LedgerState, changes: Vec<Request>) -> PairMessage {
+    let state = next_state(complete, &changes).unwrap();
     let signed = pair.sign(LEDGER_STATE, &state);
     let propose = Propose {
         state: signed.body,
@@ -347,5 +355,35 @@ async fn idle_channel_task_has_small_future() {
     let task = bob.payments.add_channel(follower(&pair), Vec::new()).unwrap();
     let bytes = size_of_val(&task);
     assert!(bytes <= 1024, "{bytes} bytes");
+    bob.tasks.end().await;
+}
+
+#[tokio::test]
+async fn sub_channel_that_the_partner_calls_unknown_is_not_reported_as_settled() {
+    let (chain, pair) = opened();
+    let (id, mut state) = (pair.id(), pair.state(1, 5, 5));
+    state.subs.push(Sub {
+        nonce: vec![0; 9].into(),
+        first: each(5, 5),
+    });
+    let record = Record {
+        complete: Some(pair.sign(LEDGER_STATE, &state)),
+        ..follower(&pair)
+    };
+    let (_orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[(&pair, record)]).await;
+    let stored = || -> Record { bob.payments.0.store.read(&record_key(&id)).unwrap().unwrap() };
+    let refuse = async {
+        until(|| !stored().open.is_empty()).await;
+        let mut changes = stored().open;
+        changes[0].set_verdict(Verdict::Unknown);
+        bob.receive(&alice(), proposal(&pair, &state, changes)).await;
+    };
+    let sub = sub_id(&id, &state.subs[0]);
+    let (settled, ()) = tokio::join!(bob.payments.settle_sub(&id, &sub), refuse);
+    assert!(matches!(
+        settled,
+        Err(crate::PaymentError::PassedOver(Verdict::Unknown))
+    ));
     bob.tasks.end().await;
 }
