@@ -183,8 +183,15 @@ impl ChannelTask {
             return None;
         }
         // A forwarded payment has no invoice.
-        self.payments.receivable(hash).ok()??;
-        Some(ReceivedPayment {
+        let is_payee = match self.payments.receivable(hash) {
+            Ok(invoice) => invoice.is_some(),
+            Err(error) => {
+                tracing::warn!("cannot read the invoice {}: {error}", hex::encode(hash));
+                // Only a lock with a route is forwarded, but a restored record may lack the route.
+                lock.route.is_empty() && !self.pair.record().is_restored
+            }
+        };
+        is_payee.then(|| ReceivedPayment {
             id: self.id.clone(),
             asset: lock.asset.clone(),
             amount: lock.amount,

@@ -187,3 +187,17 @@ async fn invoice_in_a_voided_state_is_reported_once_whichever_state_is_paid_out(
         assert_eq!(reports, [(0, paid_invoice(&pair))]);
     }
 }
+
+#[tokio::test]
+async fn settled_invoice_that_cannot_be_read_is_reported() {
+    let (chain, pair, side) = settling();
+    let (_orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[(&pair, side.record().clone())]).await;
+    let corrupt = Writes::from([([&b"invoice/"[..], &hash(&SECRET)].concat(), Some(vec![0xff]))]);
+    bob.payments.0.store.write(corrupt).await.unwrap();
+    let kind = countersignature(&pair, &side);
+    let command = Command::PeerMessage(Box::new(PeerMessage { sub: None, kind }));
+    bob.payments.send_command(&pair.id(), command).await;
+    until(|| bob.payments.received_from(0, 9).unwrap() == [(0, paid_invoice(&pair))]).await;
+    bob.tasks.end().await;
+}
