@@ -7,7 +7,12 @@ use configtx::bft::{self, BftOptionsError};
 use configtx::duration::GoDuration;
 use protos::{BlockNumber, ConfigSeq, ConsenterId};
 
+use crate::bft::core::TICK;
 use crate::member::Member;
+
+/// Lower bound of the timeouts that replace a leader. A timeout of one tick expires at the next tick, however recently
+/// it was restarted, so no leader could meet it.
+const LEADER_TIMEOUT_MIN: Duration = TICK.saturating_mul(2);
 
 /// The members and options defined by one config.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,11 +79,11 @@ impl BftConfig {
             },
             pool_size: saturated(options.request_pool_size),
             forward_timeout: duration(&options.request_forward_timeout),
-            complain_timeout: duration(&options.request_complain_timeout),
+            complain_timeout: duration(&options.request_complain_timeout).max(LEADER_TIMEOUT_MIN),
             remove_timeout: duration(&options.request_auto_remove_timeout),
             resend_interval: duration(&options.view_change_resend_interval),
             view_change_timeout: duration(&options.view_change_timeout),
-            heartbeat_timeout: duration(&options.leader_heartbeat_timeout),
+            heartbeat_timeout: duration(&options.leader_heartbeat_timeout).max(LEADER_TIMEOUT_MIN),
             heartbeat_count: options.leader_heartbeat_count,
             collect_timeout: duration(&options.collect_timeout),
             syncs_on_start: options.sync_on_start,

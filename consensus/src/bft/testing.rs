@@ -3,8 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use configtx::Bundle;
 use prost::Message;
-use protos::wire::common::{self, ChannelHeader, Header, HeaderType, Payload, SignatureHeader};
+use protos::wire::common::{
+    self, Block, ChannelHeader, ConfigGroup, Header, HeaderType, Payload, SignatureHeader,
+};
+use protos::wire::orderer::ConsensusType;
+use protos::wire::orderer::smartbft::Options;
 use protos::wire::smartbftprotos::{Proposal, Signature, ViewMetadata};
 use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope, block};
 
@@ -14,6 +19,7 @@ use crate::bft::signature::sign_block;
 use crate::consenter::Members;
 use crate::member::{Member, MemberIdentity};
 use crate::support::{Keys, Revalidate, RevalidateError};
+use crate::testing::vector;
 
 /// Fake keys for the member with this id. A signature consists of the id and the message.
 pub(super) struct TestKeys(pub(super) u64);
@@ -111,6 +117,30 @@ pub(super) fn config(ids: impl IntoIterator<Item = u64>) -> BftConfig {
     }
 }
 
+pub(super) fn bft_four() -> Bundle {
+    Bundle::from_block(&Block::decode(vector("blocks/bft-four.block")).unwrap()).unwrap()
+}
+
+/// Returns the config produced by applying `change` to the orderer group.
+pub(super) fn changed(change: impl FnOnce(&mut ConfigGroup)) -> Bundle {
+    let current = bft_four();
+    let mut config = current.config().clone();
+    let root = config.channel_group.as_mut().unwrap();
+    change(root.groups.get_mut("Orderer").unwrap());
+    Bundle::new(current.channel_id().clone(), config).unwrap()
+}
+
+pub(super) fn with_options(change: impl FnOnce(&mut Options)) -> Bundle {
+    changed(|orderer| {
+        let value = orderer.values.get_mut("ConsensusType").unwrap();
+        let mut consensus = ConsensusType::decode(value.value.clone()).unwrap();
+        let mut options = Options::decode(consensus.metadata.clone()).unwrap();
+        change(&mut options);
+        consensus.metadata = options.encode_to_vec().into();
+        value.value = consensus.encode_to_vec().into();
+    })
+}
+
 /// A block entry that carries `name`.
 pub(super) fn entry(kind: HeaderType, name: &'static str) -> Bytes {
     let channel_header = ChannelHeader {
@@ -170,7 +200,7 @@ pub(super) fn genesis() -> Decision {
 }
 
 /// Returns the Raft config block after `last` that migrates the channel to BFT.
-pub(super) fn raft_config(last: &common::Block) -> common::Block {
+pub(super) fn raft_config(last: &Block) -> Block {
     let last = last.header.as_ref().unwrap();
     let number = BlockNumber(last.number).next();
     let entries = vec![entry(HeaderType::Config, "to BFT")];

@@ -2,6 +2,7 @@
 
 use super::world::*;
 use crate::BuildJob as _;
+use crate::bft::testing::with_options;
 
 #[test]
 fn leader_that_delays_every_block_is_replaced() {
@@ -30,6 +31,26 @@ fn leader_that_delays_every_block_is_replaced() {
         view > 0,
         "the leader has ordered {blocks} requests in 10 minutes, and still leads view 0"
     );
+}
+
+#[test]
+fn prompt_leader_is_kept_under_the_shortest_timeouts() {
+    let bundle = with_options(|options| {
+        options.request_forward_timeout = "1ms".to_owned();
+        options.request_complain_timeout = "1ms".to_owned();
+        options.leader_heartbeat_timeout = "1ms".to_owned();
+    });
+    let shortest = BftConfig::new(&bundle, BlockNumber(0), Vec::new(), None).unwrap();
+    let mut world = World::with(&BftConfig {
+        complain_timeout: shortest.complain_timeout,
+        heartbeat_timeout: shortest.heartbeat_timeout,
+        ..config(1..=4)
+    });
+    for id in 1..=4 {
+        world.submit(id, request("directly before a tick"));
+    }
+    world.ticks(2 * SECOND);
+    assert_eq!((world.node(2).height(), world.core(2).view().view), (2, 0));
 }
 
 /// A channel whose clients keep a number of requests pending.
