@@ -39,11 +39,17 @@ impl BacklogLimit {
     pub fn update(&mut self, state: BacklogState, now: Instant) {
         if let Some((started_at, before)) = self.start {
             let ordered = state.ordered.saturating_sub(before.ordered);
+            let elapsed = now - started_at;
+            let measured =
+                || (u128::from(ordered) * BACKLOG_TIME.as_micros()).checked_div(elapsed.as_micros());
             if ordered < before.pending && state.fills_two_batches {
+                // The first measurement can take long, for example if a restart has restored a large backlog.
+                if self.pending_max.is_none() && ordered > 0 && elapsed > BACKLOG_TIME {
+                    self.pending_max = measured();
+                }
                 return;
             }
-            let elapsed = (now - started_at).as_micros();
-            self.pending_max = (u128::from(ordered) * BACKLOG_TIME.as_micros()).checked_div(elapsed);
+            self.pending_max = measured();
         }
         self.start = state.fills_two_batches.then_some((now, state));
     }
@@ -127,6 +133,13 @@ mod tests {
                 .update(chain.state(), chain.now + Duration::from_millis(millis));
         }
         assert_eq!(chain.limit.pending_max, Some(1_000));
+    }
+
+    #[test]
+    fn limit_applies_before_the_first_backlog_is_ordered() {
+        let mut chain = Chain::new();
+        assert_eq!(chain.run(5, 0), CAPACITY);
+        assert!(chain.run(30, 100) < CAPACITY / 2);
     }
 
     #[test]
