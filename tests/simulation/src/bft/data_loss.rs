@@ -158,6 +158,9 @@ impl World<Bft> {
     pub(super) fn check_opened(&mut self, node: usize, is_silent: bool) -> SimResult {
         self.protocol.invariants.one_vote.restarted(node);
         if is_silent {
+            if self.is_faulty(node) {
+                self.protocol.invariants.one_vote.discarded_log(node);
+            }
             return self.begin_silence(node);
         }
         if let Some(loss) = &mut self.nodes[node].state.loss {

@@ -30,6 +30,8 @@ struct Voter {
     forgotten: Votes,
     /// The lowest view that the member may still vote in.
     left: u64,
+    /// The highest sequence of a last decision in the member's view data.
+    left_after: u64,
     /// The log shows that data was lost.
     is_log_lost: bool,
     /// The member has seen a forgotten signature in this run.
@@ -79,7 +81,7 @@ impl OneVote {
                 voter.vote(Kind::Commit, view, vote.seq, &vote.digest)
             }
             Content::ViewData(signed) => ViewData::decode(signed.raw_view_data.clone())
-                .map(|data| voter.left = voter.left.max(data.next_view))
+                .map(|data| voter.leave(data))
                 .map_err(|error| format!("sends unreadable view data: {error}")),
             _ => return Ok(false),
         };
@@ -106,6 +108,14 @@ impl OneVote {
             is_log_lost: is_evident,
             ..Voter::default()
         };
+    }
+
+    /// Records that `node` has started without the records of a log that it had found to be incomplete. The view data
+    /// that it sent before it detected the loss is now [lost](Self::lost_log) too.
+    pub fn discarded_log(&mut self, node: usize) {
+        let voter = self.voter(node);
+        let bound = (std::mem::take(&mut voter.left), voter.left_after + 2);
+        voter.binding.left_before_loss.push(bound);
     }
 
     /// Records that `node` has stored a block while it was committed to `view`.
@@ -205,6 +215,12 @@ impl OneVote {
 }
 
 impl Voter {
+    fn leave(&mut self, data: ViewData) {
+        let last = ViewMetadata::decode(data.last_decision.unwrap_or_default().metadata);
+        self.left = self.left.max(data.next_view);
+        self.left_after = self.left_after.max(last.unwrap_or_default().latest_sequence);
+    }
+
     fn vote(&mut self, kind: Kind, view: u64, sequence: u64, digest: &str) -> Result<(), Violation> {
         if let Some(first) = self.binding.digests.get(&(kind, view, sequence)) {
             if first == digest {
@@ -263,7 +279,7 @@ pub fn counts_in(commit: &Commit) -> u64 {
 mod tests {
     use protos::BlockNumber;
     use protos::wire::common::Metadata;
-    use protos::wire::smartbftprotos::{Prepare, Signature, SignedViewData};
+    use protos::wire::smartbftprotos::{Prepare, Proposal, Signature, SignedViewData};
 
     use super::*;
 
@@ -305,6 +321,23 @@ mod tests {
             votes.voter(0).left = 3;
             votes.lost_log(0, decided, true);
             votes.resumed(0);
+            assert_eq!(votes.sent(0, &prepare(2, "a")).is_ok(), may_vote);
+        }
+    }
+
+    #[test]
+    fn view_data_of_a_discarded_log_binds_while_it_can_count() {
+        for (decided, may_vote) in [(5, false), (4, true)] {
+            let mut votes = OneVote::default();
+            votes.voter(0).leave(ViewData {
+                next_view: 3,
+                last_decision: Some(Proposal {
+                    metadata: after(decided).encode_to_vec().into(),
+                    ..Proposal::default()
+                }),
+                ..ViewData::default()
+            });
+            votes.discarded_log(0);
             assert_eq!(votes.sent(0, &prepare(2, "a")).is_ok(), may_vote);
         }
     }
