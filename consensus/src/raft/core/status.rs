@@ -101,11 +101,16 @@ impl RaftCore {
             (count / limits.max_message_count()).max(self.pending.bytes() / limits.preferred_max_bytes());
         // A follower's envelopes need a second round trip.
         let in_flight_max = self.settings.appends_max * if self.leads() { 1 } else { 2 };
+        // Unmarked envelopes are not retransmitted, so lost ones would occupy the pipeline until they expire.
+        let retransmits = self
+            .node
+            .leader()
+            .is_none_or(|leader| self.forwarding.takes_marks(leader));
         BacklogState {
             pending: count as u64,
             ordered: self.pending.end() - count as u64,
             fills_two_batches: batches >= 2,
-            fills_pipeline: batches.min(count) > in_flight_max,
+            fills_pipeline: retransmits && batches.min(count) > in_flight_max,
         }
     }
 

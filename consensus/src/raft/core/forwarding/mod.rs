@@ -191,6 +191,10 @@ impl Forwarder {
         self.retransmit(view, pending, to, ctx);
     }
 
+    pub(super) fn takes_marks(&self, member: ConsenterId) -> bool {
+        !self.plain.contains(&member)
+    }
+
     /// Called on each tick.
     pub(super) fn retransmit_if_late(
         &mut self,
@@ -218,7 +222,7 @@ impl Forwarder {
             return;
         }
         self.timer.waited = 0;
-        let takes_marks = !self.plain.contains(&to);
+        let takes_marks = self.takes_marks(to);
         let mut previous = None;
         for (number, waiting) in pending.numbered() {
             if takes_marks {

@@ -258,6 +258,19 @@ fn shutdown_with_a_full_window_does_not_wait_for_the_timer() {
 }
 
 #[test]
+fn envelopes_lost_on_the_way_to_fabric_do_not_fill_the_pipeline() {
+    for supports_marks in [true, false] {
+        let mut world = World::running(&[1, 2, 3]);
+        let (leader, follower) = (world.leader().unwrap(), world.follower());
+        world.open_stream(follower, leader, supports_marks);
+        for count in 0..20 {
+            world.submit(follower, &format!("e{count}"));
+        }
+        assert_eq!(world.core(follower).backlog().fills_pipeline, supports_marks);
+    }
+}
+
+#[test]
 fn proposals_respect_in_flight_block_limit() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
