@@ -59,6 +59,8 @@ pub(super) struct Leadership {
     transfers: u32,
     /// Batch timers armed so far.
     timers: u64,
+    /// The node is stopping, so a batch is cut as soon as the queue is empty.
+    is_flushing: bool,
 }
 
 #[derive(Debug)]
@@ -82,8 +84,6 @@ struct LeaderState {
     timer: Option<TimerToken>,
     /// The batch timer expired, and the batch is not proposed yet.
     is_overdue: bool,
-    /// The batch is cut as soon as `queue` is empty.
-    is_flushing: bool,
     /// When leadership was last offered.
     transfer_at: Option<u64>,
 }
@@ -109,7 +109,6 @@ impl LeaderState {
             admitted: RequestIndex::default(),
             timer: None,
             is_overdue: false,
-            is_flushing: false,
             transfer_at: None,
         }
     }
@@ -188,11 +187,9 @@ impl Leadership {
         })
     }
 
-    /// Orders the queued envelopes without waiting for the timer.
-    pub(super) fn flush_now(&mut self) {
-        if let Some(leading) = &mut self.leading {
-            leading.is_flushing = true;
-        }
+    /// Orders all further envelopes without waiting for the timer.
+    pub(super) fn start_flushing(&mut self) {
+        self.is_flushing = true;
     }
 
     /// Applies the batch limits of the current config. A new config resets the count of transfers.
@@ -396,12 +393,7 @@ impl Proposer<'_> {
         let mut checks = 0;
         while self.may_order(leading) && checks < self.settings.limits.checks {
             let Some(mut queued) = leading.queue.pop_front() else {
-                // An overdue batch is filled first, because a small block occupies the window as long as a full one.
-                let is_due = std::mem::take(&mut leading.is_flushing) || leading.is_overdue;
-                if is_due || self.may_cut_early(leading) {
-                    leading.cut();
-                }
-                return;
+                break;
             };
             if let Some(sender) = queued.sender.take() {
                 *leading.forwarded_bytes.entry(sender).or_default() -= queued.bytes();
@@ -419,6 +411,12 @@ impl Proposer<'_> {
                 }
                 Err(error) => self.drop_queued(&queued, error.reason, ctx),
             }
+        }
+        // An overdue batch was filled first, because a small block occupies the window as long as a full one.
+        let skips_timer =
+            leading.queue.is_empty() && (self.leadership.is_flushing || self.may_cut_early(leading));
+        if (leading.is_overdue || skips_timer) && self.may_order(leading) {
+            leading.cut();
         }
     }
 

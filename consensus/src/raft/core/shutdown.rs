@@ -32,7 +32,7 @@ impl RaftCore {
     /// Cuts the pending batch immediately, since no more submissions follow.
     pub(super) fn finish(&mut self) {
         self.state = RunState::Halting;
-        self.leadership.flush_now();
+        self.leadership.start_flushing();
     }
 
     /// Called on each tick to stop the core at the deadline. A leader first transfers leadership, and gets extra time

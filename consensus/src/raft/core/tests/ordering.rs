@@ -271,6 +271,36 @@ fn envelopes_lost_on_the_way_to_fabric_do_not_fill_the_pipeline() {
 }
 
 #[test]
+fn envelope_forwarded_during_shutdown_does_not_wait_for_the_timer() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    world.batch = 3;
+    world.start_all();
+    let (leader, follower) = (world.elect(), world.follower());
+    world.submit(leader, "early");
+    world.halt(leader);
+    world.submit(follower, "late");
+    world.run();
+    assert_eq!(world.names(leader).concat(), ["early", "late"]);
+}
+
+#[test]
+fn overdue_batch_does_not_wait_for_invalid_envelopes() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    (world.batch, world.limits.checks) = (3, 1);
+    world.start_all();
+    let (leader, follower) = (world.elect(), world.follower());
+    let term = world.core(leader).node.term();
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "update");
+    for number in 1..200 {
+        let name = if number == 1 { "good" } else { "bad" };
+        world.forward((follower, leader), name, Some((term, number, follower)));
+    }
+    world.run();
+    world.fire(leader);
+    assert_eq!(world.names(leader).concat(), ["config", "good"]);
+}
+
+#[test]
 fn proposals_respect_in_flight_block_limit() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
