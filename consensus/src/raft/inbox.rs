@@ -108,6 +108,10 @@ impl Inbox {
         }
     }
 
+    pub(super) fn has_unmarked(&self) -> bool {
+        !self.lock().unmarked.messages.is_empty()
+    }
+
     /// Waits for messages; envelopes without a mark count only if they are `wanted`.
     pub(super) async fn ready(&self, wanted: bool) {
         while self.lock().is_empty(wanted) {

@@ -75,8 +75,8 @@ pub(super) struct Driver {
     unsent: BTreeMap<ConsenterId, Vec<u64>>,
     /// Whether the leader refused this node at the last tick.
     is_refused: bool,
-    /// Unmarked envelopes were received since the mailbox was last read.
-    is_local_turn: bool,
+    /// The number of local submissions that may precede the next unmarked envelopes.
+    local_turn: usize,
     /// Events caused by executing actions.
     follow_ups: Vec<Event>,
     actions: Vec<Action>,
@@ -111,7 +111,7 @@ impl Driver {
             unreachable: BTreeSet::new(),
             unsent: BTreeMap::new(),
             is_refused: false,
-            is_local_turn: false,
+            local_turn: 0,
             follow_ups: Vec::new(),
             actions: first,
             received: Vec::new(),
@@ -149,10 +149,11 @@ impl Driver {
         }
     }
 
-    /// Unmarked envelopes join this node's backlog. They share its limit and take turns with the mailbox, because they
-    /// would otherwise starve local clients.
+    /// Unmarked envelopes join this node's backlog. They share its limit and take turns with the mailbox, so that
+    /// neither source starves the other.
     fn accepts_unmarked(&self) -> bool {
-        let must_wait = self.is_local_turn && self.io.backlog.has_unread_offers();
+        let has_local = !self.io.backlog.is_empty() || self.io.backlog.has_unread_offers();
+        let must_wait = self.local_turn > 0 && has_local && self.core.accepts();
         !must_wait && self.core.has_capacity() && self.io.backlog_limit.admits(self.backlog())
     }
 
@@ -162,11 +163,13 @@ impl Driver {
             .protocol
             .inbox
             .take(&mut received, self.accepts_unmarked());
+        let is_unmarked =
+            |(_, message): &&InboxMessage| matches!(message, ClusterMessage::Submit { mark: None, .. });
+        self.local_turn = self.local_turn.max(received.iter().filter(is_unmarked).count());
         received.reverse();
         while self.io.exit.is_none()
             && let Some((from, message)) = received.pop()
         {
-            self.is_local_turn |= matches!(message, ClusterMessage::Submit { mark: None, .. });
             self.step(Event::Received { from, message });
         }
         self.received = received; // reuse the allocation, and keep unprocessed messages for shutdown
@@ -289,7 +292,6 @@ impl ClusterDriver for Driver {
             Ok(()) = self.submit_streams.changed() => self.streams_changed(),
             response = self.queries.next_result() => self.query_done(response),
             () = self.io.backlog.fill(), if wants_more => {
-                self.is_local_turn = false;
                 if self.io.backlog.is_empty() {
                     self.step(Event::AllSubmitted);
                 }
@@ -303,10 +305,12 @@ impl ClusterDriver for Driver {
     }
 
     fn accepts(&self) -> bool {
-        self.core.accepts() && self.io.backlog_limit.admits(self.backlog())
+        let has_turn = self.local_turn > 0 || !self.shared.protocol.inbox.has_unmarked();
+        has_turn && self.core.accepts() && self.io.backlog_limit.admits(self.backlog())
     }
 
     fn submit(&mut self, ticket: TicketId, submission: Submission) {
+        self.local_turn = self.local_turn.saturating_sub(1);
         self.step(Event::Submitted { ticket, submission });
     }
 

@@ -60,9 +60,15 @@ async fn ten_thousand_envelopes_through_three_nodes_are_ordered_once() {
 }
 
 #[tokio::test]
-async fn unmarked_envelopes_do_not_starve_local_clients() {
+async fn unmarked_envelopes_and_local_clients_take_turns() {
     let world = World::started(3);
     let leader = world.leader().await;
+    // The two sources compete only after the backlog limit has measured the rate.
+    let before = submit(&world, leader, names("warm-up", 5000))
+        .await
+        .pop()
+        .unwrap()
+        .unwrap();
     for name in names("remote", 2000) {
         let submission = normal(&name, 100, 0);
         let message = ClusterMessage::Submit {
@@ -75,8 +81,10 @@ async fn unmarked_envelopes_do_not_starve_local_clients() {
             .receive(ConsenterId(leader % 3 + 1), message)
             .unwrap();
     }
-    let block = submit(&world, leader, names("local", 1)).await.remove(0).unwrap();
-    assert!(block.0 * u64::from(BATCH_LEN) < 1000, "{block}");
+    let outcomes = submit(&world, leader, names("local", 2000)).await;
+    let position = |index: usize| (outcomes[index].clone().unwrap().0 - before.0) * u64::from(BATCH_LEN);
+    let (first, last) = (position(0), position(1999));
+    assert!(first < 1000 && last > 3500, "{first}, {last}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
