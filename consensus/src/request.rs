@@ -6,13 +6,13 @@ use std::fmt;
 
 use bytes::Bytes;
 use configtx::outline;
-use prost::Message;
+use prost::{DecodeError, Message};
 use protos::TxId;
 use protos::block::Hash;
 use protos::envelope::Opened;
 use protos::hash::Sha256;
-use protos::limits::{contents, fields};
-use protos::wire::common::{HeaderType, SignatureHeader};
+use protos::limits::{Field, contents, fields};
+use protos::wire::common::HeaderType;
 
 use crate::chain::{Submission, SubmissionKind};
 
@@ -79,10 +79,10 @@ struct ChannelHeaderType {
 }
 
 /// The fields that identify a request.
-enum Identity {
+enum Identity<'a> {
     Normal {
-        creator: Bytes,
-        nonce: Bytes,
+        creator: &'a [u8],
+        nonce: &'a [u8],
     },
     /// Each member wraps and signs the same config update separately, so only the update identifies the request.
     Config {
@@ -91,42 +91,52 @@ enum Identity {
     },
 }
 
-impl Identity {
-    /// Skips the fields that do not identify a request, because every node calls this for every ordered envelope.
-    fn from_entry(entry: &Bytes) -> Option<Self> {
-        let payload = contents(entry, 1).last()?;
-        let (mut channel_header, mut signature_header) = (&[][..], &[][..]);
-        // Protobuf merges repeated headers, and keeps the last value of each field.
-        for field in contents(payload, 1).flat_map(fields).flatten() {
-            match field.number {
-                1 => channel_header = field.content?,
-                2 => signature_header = field.content?,
-                _ => {}
-            }
+/// Returns the last values of the byte strings with the numbers 1 and 2, or `None` if a field is malformed.
+fn first_two<'a>(
+    fields: impl Iterator<Item = Result<Field<'a>, DecodeError>>,
+) -> Option<(&'a [u8], &'a [u8])> {
+    let (mut first, mut second) = (&[][..], &[][..]);
+    for field in fields {
+        let field = field.ok()?;
+        match field.number {
+            1 => first = field.content?,
+            2 => second = field.content?,
+            _ => {}
         }
+    }
+    Some((first, second))
+}
+
+impl<'a> Identity<'a> {
+    /// Skips the fields that do not identify a request, because every node calls this for every ordered envelope.
+    fn from_entry(entry: &'a Bytes) -> Option<Self> {
+        let payload = contents(entry, 1).last()?;
+        // Protobuf merges repeated headers.
+        let (channel_header, signature_header) = first_two(contents(payload, 1).flat_map(fields))?;
         if channel_header.is_empty() {
             return None;
         }
         if ChannelHeaderType::decode(channel_header).ok()?.value == HeaderType::Config as i32 {
-            return Self::from_opened(&Opened::open(entry.clone()).ok()?);
+            return Self::from_config(&Opened::open(entry.clone()).ok()?);
         }
-        Self::from_signature_header(entry.slice_ref(signature_header))
+        Self::from_signature_header(signature_header)
     }
 
-    fn from_opened(request: &Opened) -> Option<Self> {
+    fn from_opened(request: &'a Opened) -> Option<Self> {
         if request.channel_header.r#type == HeaderType::Config as i32 {
-            let update = outline::last_update(request.data.clone()).ok()??;
-            return Self::from_update(update.encode_to_vec().into());
+            return Self::from_config(request);
         }
-        Self::from_signature_header(request.signature_header.clone())
+        Self::from_signature_header(&request.signature_header)
     }
 
-    fn from_signature_header(header: Bytes) -> Option<Self> {
-        let signer = SignatureHeader::decode(header).ok()?;
-        Some(Self::Normal {
-            creator: signer.creator,
-            nonce: signer.nonce,
-        })
+    fn from_config(request: &Opened) -> Option<Self> {
+        let update = outline::last_update(request.data.clone()).ok()??;
+        Self::from_update(update.encode_to_vec().into())
+    }
+
+    fn from_signature_header(header: &'a [u8]) -> Option<Self> {
+        let (creator, nonce) = first_two(fields(header))?;
+        Some(Self::Normal { creator, nonce })
     }
 
     fn from_update(update: Bytes) -> Option<Self> {
@@ -141,8 +151,8 @@ impl Identity {
     fn id(&self, creators: &mut CreatorCache) -> RequestId {
         // The first byte provides domain separation between nonces and config updates.
         let (creator, kind, content) = match self {
-            Self::Normal { creator, nonce } => (creator, [0], nonce),
-            Self::Config { creator, update } => (creator, [1], update),
+            Self::Normal { creator, nonce } => (*creator, [0], *nonce),
+            Self::Config { creator, update } => (&creator[..], [1], &update[..]),
         };
         let mut id = Sha256::default();
         id.update(kind);
@@ -225,13 +235,13 @@ impl fmt::Display for RequestInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (creator, id) = match Identity::from_entry(&self.0) {
             Some(Identity::Normal { creator, nonce }) => {
-                let id = *TxId::compute(&nonce, &creator).as_bytes();
-                (creator, id)
+                let id = *TxId::compute(nonce, creator).as_bytes();
+                (Sha256::digest(creator), id)
             }
-            Some(Identity::Config { creator, update }) => (creator, Sha256::digest(update)),
+            Some(Identity::Config { creator, update }) => (Sha256::digest(creator), Sha256::digest(update)),
             None => return f.write_str(":"),
         };
-        write!(f, "{}:{}", hex::encode(Sha256::digest(creator)), hex::encode(id))
+        write!(f, "{}:{}", hex::encode(creator), hex::encode(id))
     }
 }
 
@@ -243,13 +253,15 @@ impl fmt::Debug for RequestInfo {
 
 #[cfg(test)]
 mod tests {
+    use protos::wire::common::SignatureHeader;
+
     use super::*;
 
     #[test]
     fn requests_differ_by_creator_by_nonce_and_by_kind() {
         let normal = |creator: &'static str, nonce: &'static str| Identity::Normal {
-            creator: creator.into(),
-            nonce: nonce.into(),
+            creator: creator.as_bytes(),
+            nonce: nonce.as_bytes(),
         };
         let config = Identity::Config {
             creator: "a".into(),
@@ -298,6 +310,13 @@ mod tests {
                     RequestId::from_opened(&opened, &mut creators),
                     "{byte} at {at}"
                 );
+                if opened.channel_header.r#type != HeaderType::Config as i32 {
+                    let decoded = SignatureHeader::decode(opened.signature_header).ok();
+                    let expected = decoded.as_ref().map(|SignatureHeader { creator, nonce }| {
+                        Identity::Normal { creator, nonce }.id(&mut creators)
+                    });
+                    assert_eq!(id, expected, "{byte} at {at}");
+                }
                 readable += usize::from(id.is_some());
             }
         }

@@ -50,12 +50,14 @@ pub struct Field<'a> {
 }
 
 /// Iterates over the fields of `message`. Iteration stops after the first error.
+#[inline]
 pub fn fields(message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
     fields_with_maps(message, &[])
 }
 
 /// Like [`fields`], for a message with map fields. The decoder reads a map entry as length-delimited, regardless of its
 /// wire type.
+#[inline]
 pub fn fields_with_maps<'a>(
     mut message: &'a [u8],
     maps: &'static [u32],
@@ -69,7 +71,28 @@ pub fn fields_with_maps<'a>(
     })
 }
 
+#[inline]
 fn first_field<'a>(message: &'a [u8], maps: &[u32]) -> Result<Field<'a>, DecodeError> {
+    short_element(message).map_or_else(|| any_field(message, maps), Ok)
+}
+
+/// Reads the usual kind of field: an element with a number below 16 and a length below 16 KiB.
+#[inline]
+fn short_element(message: &[u8]) -> Option<Field<'_>> {
+    let (key, start, length) = match *message {
+        [key @ 8..0x80, length @ ..0x80, ..] => (key, 2, usize::from(length)),
+        [key @ 8..0x80, low, high @ ..0x80, ..] => (key, 3, usize::from(low & 0x7f) | usize::from(high) << 7),
+        _ => return None,
+    };
+    let encoded = message.get(..start + length)?;
+    (key & 7 == WireType::LengthDelimited as u8).then(|| Field {
+        number: u32::from(key >> 3),
+        encoded,
+        content: Some(&encoded[start..]),
+    })
+}
+
+fn any_field<'a>(message: &'a [u8], maps: &[u32]) -> Result<Field<'a>, DecodeError> {
     let mut rest = message;
     let (number, mut wire_type) = decode_key(&mut rest)?;
     if maps.contains(&number) {
@@ -90,6 +113,7 @@ fn first_field<'a>(message: &'a [u8], maps: &[u32]) -> Result<Field<'a>, DecodeE
 }
 
 /// The contents of the elements with this field number, up to the first malformed field.
+#[inline]
 pub fn contents(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
     let matching = fields(message)
         .flatten()
@@ -141,6 +165,25 @@ mod tests {
             ..Block::default()
         };
         block.encode_to_vec().into()
+    }
+
+    #[test]
+    fn short_elements_are_read_as_by_the_decoder() {
+        let (mut message, mut count) = ([0; 1000], 0);
+        for start in 0..1_u32 << 24 {
+            message[..4].copy_from_slice(&start.to_le_bytes());
+            if let Some(short) = short_element(&message) {
+                let parts =
+                    |field: Field<'_>| (field.number, field.encoded.len(), field.content.map(<[u8]>::len));
+                assert_eq!(
+                    parts(short),
+                    parts(any_field(&message, &[]).unwrap()),
+                    "{start:x}"
+                );
+                count += 1;
+            }
+        }
+        assert!(count > 100_000, "{count}");
     }
 
     #[test]
