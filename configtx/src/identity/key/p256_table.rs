@@ -2,7 +2,7 @@
 //!
 //! A signature is valid if `r` is the x coordinate of `u·G + v·Q`, where `Q` is the key. A table holds a point's
 //! multiple for every signed digit at every position of a scalar. The two products are therefore a sum of 69 table
-//! entries, without any doubling.
+//! entries (about 100 with a small table), without any doubling.
 //!
 //! The entries are added in pairs, in affine coordinates. Each addition needs a division, and all divisions in a round
 //! share one inversion (Montgomery's trick), even across signatures. Nothing else is shared: each signature has its own
@@ -16,13 +16,15 @@ use crrl::p256::{Point, Scalar};
 
 /// The number of bits in a scalar, plus one for the carry from its highest digit.
 const SCALAR_BITS: usize = 257;
-/// The digit width of key tables. Each key's table takes 86 KiB.
-const KEY_DIGIT_BITS: usize = 6;
+/// The digit width of a key table of 86 KiB.
+pub(super) const KEY_DIGIT_BITS: usize = 6;
+/// The digit width of a key table of 22 KiB.
+pub(super) const SMALL_DIGIT_BITS: usize = 3;
 /// The digit width of the base point table, which takes 832 KiB and is shared by all keys.
 const BASE_DIGIT_BITS: usize = 10;
 
 const _: () = assert!(
-    SCALAR_BITS.div_ceil(KEY_DIGIT_BITS) <= 64,
+    SCALAR_BITS.div_ceil(SMALL_DIGIT_BITS) <= 128,
     "each digit needs one sign bit"
 );
 
@@ -44,9 +46,9 @@ pub(super) struct Table {
 
 impl Table {
     /// Builds the table for a key given as an uncompressed point. Returns `None` if it is not on the curve.
-    pub(super) fn new(key: &[u8]) -> Option<Self> {
+    pub(super) fn new(key: &[u8], digit_bits: usize) -> Option<Self> {
         let point = Point::decode(key).filter(|point| point.isneutral() == 0)?;
-        Some(Self::for_point(point, KEY_DIGIT_BITS))
+        Some(Self::for_point(point, digit_bits))
     }
 
     fn for_point(point: Point, digit_bits: usize) -> Self {
@@ -75,10 +77,10 @@ impl Table {
     /// them is slow.
     fn append_terms(&self, scalar: Scalar, terms: &mut Vec<AffinePoint>) {
         let rows = self.multiples.chunks_exact(1 << (self.digit_bits - 1));
-        let (first, mut negatives) = (terms.len(), 0_u64);
+        let (first, mut negatives) = (terms.len(), 0_u128);
         for (row, digit) in rows.zip(signed_digits(scalar, self.digit_bits)) {
             if digit != 0 {
-                negatives |= u64::from(digit < 0) << (terms.len() - first);
+                negatives |= u128::from(digit < 0) << (terms.len() - first);
                 terms.push(row[digit.unsigned_abs() - 1]);
             }
         }
@@ -122,7 +124,8 @@ pub(super) fn verify(claims: &[Claim<'_>]) -> Vec<bool> {
     let mut inverses: Vec<_> = claims.iter().map(|claim| claim.s).collect();
     Scalar::batch_invert(&mut inverses);
     let terms = |(claim, inverse): (&Claim<'_>, Scalar)| {
-        let mut terms = Vec::with_capacity(SCALAR_BITS / BASE_DIGIT_BITS + SCALAR_BITS / KEY_DIGIT_BITS + 2);
+        let mut terms =
+            Vec::with_capacity(SCALAR_BITS / BASE_DIGIT_BITS + SCALAR_BITS / claim.table.digit_bits + 2);
         BASE.append_terms(claim.digest * inverse, &mut terms);
         claim.table.append_terms(claim.r * inverse, &mut terms);
         terms
@@ -242,7 +245,8 @@ mod tests {
     #[test]
     fn mixed_batch_confirms_only_valid_signatures() {
         let keys = [ecdsa(Curve::P256), ecdsa(Curve::P256)];
-        let tables = [0, 1].map(|n| Table::new(keys[n].signer().public_key().as_bytes()).unwrap());
+        let tables = [(0, KEY_DIGIT_BITS), (1, SMALL_DIGIT_BITS)]
+            .map(|(n, bits)| Table::new(keys[n].signer().public_key().as_bytes(), bits).unwrap());
         let claim = |n: usize| {
             let message = n.to_be_bytes();
             let signature = keys[n % 2].signer().sign(&message);
@@ -277,7 +281,7 @@ mod tests {
             }
         }
         for key in [&[4; 65][..], &[0], &[]] {
-            assert!(Table::new(key).is_none(), "{key:?}");
+            assert!(Table::new(key, KEY_DIGIT_BITS).is_none(), "{key:?}");
         }
     }
 
@@ -308,9 +312,10 @@ mod tests {
             bytes in proptest::array::uniform32(prop_oneof![Just(0), Just(0xff), Just(0x80), any::<u8>()]),
         ) {
             static KEY: LazyLock<Table> = LazyLock::new(|| Table::for_point(Point::BASE, KEY_DIGIT_BITS));
+            static SMALL: LazyLock<Table> = LazyLock::new(|| Table::for_point(Point::BASE, SMALL_DIGIT_BITS));
             let scalar = Scalar::decode_reduce(&bytes);
             prop_assume!(scalar.iszero() == 0);
-            for table in [&*BASE, &*KEY] {
+            for table in [&*BASE, &*KEY, &*SMALL] {
                 prop_assert_ne!(product(table, scalar).unwrap().equals(Point::mulgen(&scalar)), 0);
             }
         }

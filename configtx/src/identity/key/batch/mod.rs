@@ -13,21 +13,44 @@ use std::sync::{Arc, OnceLock};
 use ed25519_dalek::Signature;
 
 use super::ed25519_batch;
-use super::p256_table::{self, Table};
+use super::p256_table::{self, KEY_DIGIT_BITS, SMALL_DIGIT_BITS, Table};
 use super::{Curve, Kind, Pair, SignatureCheck};
 use crate::identity::generation_cache::GenerationCache;
 
-/// Tables are cached for at least this many recently used keys, and for at most twice as many (90 MB).
-const KEYS_MAX: usize = 512;
+/// The most recently used keys get large tables, which take up to 23 MB.
+const LARGE_TABLES: TableOptions = TableOptions {
+    keys: 128,
+    digit_bits: KEY_DIGIT_BITS,
+    signatures_before: 128,
+};
 
-/// Building a table takes about as much time as it saves over this many signatures.
-const SIGNATURES_BEFORE_TABLE: u32 = 24;
+/// Small tables are slower, and take up to 90 MB.
+const SMALL_TABLES: TableOptions = TableOptions {
+    keys: 2048,
+    digit_bits: SMALL_DIGIT_BITS,
+    signatures_before: 8,
+};
+
+#[derive(Clone, Copy)]
+struct TableOptions {
+    /// Tables are cached for at least this many recently used keys, and for at most twice as many.
+    keys: usize,
+    digit_bits: usize,
+    /// Building a table takes about as much time as it saves over this many signatures.
+    signatures_before: u32,
+}
 
 /// Verifies signatures in batches, and caches tables for frequently used keys.
 ///
 /// A batch may accept a crafted Ed25519 signature that single verification rejects. Use
 /// [`verify_each`](Self::verify_each) for any result that nodes must agree on.
 pub struct BatchVerifier {
+    large: TableCache,
+    small: TableCache,
+}
+
+struct TableCache {
+    options: TableOptions,
     /// P-256 ECDSA keys, indexed by their encoded points.
     keys: GenerationCache<Arc<Key>>,
 }
@@ -36,16 +59,30 @@ pub struct BatchVerifier {
 struct Key {
     signatures: AtomicU32,
     /// `None` if the point is invalid, which cannot happen for a parsed key.
-    table: OnceLock<Option<Table>>,
+    table: OnceLock<Option<Arc<Table>>>,
 }
 
-impl Key {
-    fn table(&self, point: &[u8]) -> Option<&Table> {
-        if self.signatures.load(Ordering::Relaxed) < SIGNATURES_BEFORE_TABLE {
-            self.signatures.fetch_add(1, Ordering::Relaxed);
+impl TableCache {
+    fn new(options: TableOptions) -> Self {
+        Self {
+            options,
+            keys: GenerationCache::new(options.keys),
+        }
+    }
+
+    /// Counts a signature by this key. Returns `None` until the key has signed often enough.
+    fn table(&self, point: &[u8]) -> Option<Arc<Table>> {
+        let key = self.keys.get(point).unwrap_or_else(|| {
+            let key = Arc::<Key>::default();
+            self.keys.insert(point, Arc::clone(&key));
+            key
+        });
+        if key.signatures.load(Ordering::Relaxed) < self.options.signatures_before {
+            key.signatures.fetch_add(1, Ordering::Relaxed);
             return None;
         }
-        self.table.get_or_init(|| Table::new(point)).as_ref()
+        let build = || Table::new(point, self.options.digit_bits).map(Arc::new);
+        key.table.get_or_init(build).clone()
     }
 }
 
@@ -68,13 +105,10 @@ impl BatchVerifier {
     /// Verifies signatures with the cached tables. A false result means that the library must still verify the
     /// signature.
     fn confirm_by_tables(&self, checks: &[SignatureCheck<'_>]) -> Vec<bool> {
-        let key = |check: &SignatureCheck<'_>| {
-            matches!(check.key.kind, Kind::Ecdsa(Curve::P256, _)).then(|| self.key(&check.key.raw))
-        };
-        let keys: Vec<_> = checks.iter().map(key).collect();
-        let claims = checks.iter().zip(&keys).enumerate();
+        let tables: Vec<_> = checks.iter().map(|check| self.table(check)).collect();
+        let claims = checks.iter().zip(&tables).enumerate();
         let (positions, claims): (Vec<_>, Vec<_>) = claims
-            .filter_map(|(position, (check, key))| Some((position, p256_claim(check, key.as_ref()?)?)))
+            .filter_map(|(position, (check, table))| Some((position, p256_claim(check, table.as_ref()?)?)))
             .unzip();
         let mut confirmed = vec![false; checks.len()];
         for (position, is_good) in positions.into_iter().zip(p256_table::verify(&claims)) {
@@ -83,26 +117,24 @@ impl BatchVerifier {
         confirmed
     }
 
-    fn key(&self, point: &[u8]) -> Arc<Key> {
-        self.keys.get(point).unwrap_or_else(|| {
-            let key = Arc::<Key>::default();
-            self.keys.insert(point, Arc::clone(&key));
-            key
-        })
+    fn table(&self, check: &SignatureCheck<'_>) -> Option<Arc<Table>> {
+        let point = matches!(check.key.kind, Kind::Ecdsa(Curve::P256, _)).then_some(&check.key.raw)?;
+        self.large.table(point).or_else(|| self.small.table(point))
     }
 }
 
 impl Default for BatchVerifier {
     fn default() -> Self {
         Self {
-            keys: GenerationCache::new(KEYS_MAX),
+            large: TableCache::new(LARGE_TABLES),
+            small: TableCache::new(SMALL_TABLES),
         }
     }
 }
 
 impl fmt::Debug for BatchVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (current, old) = self.keys.len();
+        let (current, old) = self.small.keys.len();
         write!(f, "BatchVerifier({current} young keys, {old} old)")
     }
 }
@@ -114,9 +146,8 @@ fn verify_unconfirmed(checks: &[SignatureCheck<'_>], confirmed: impl IntoIterato
         .collect()
 }
 
-/// Returns `None` if the key has no table yet, or the signature cannot be valid.
-fn p256_claim<'a>(check: &SignatureCheck<'_>, key: &'a Key) -> Option<p256_table::Claim<'a>> {
-    let table = key.table(&check.key.raw)?;
+/// Returns `None` if the signature cannot be valid.
+fn p256_claim<'a>(check: &SignatureCheck<'_>, table: &'a Table) -> Option<p256_table::Claim<'a>> {
     let pair = Pair::read(check.signature).filter(|pair| pair.is_low_s(Curve::P256))?;
     let digest = check.hash.digest(check.message)?;
     p256_table::Claim::new(table, digest.as_ref(), &pair.to_fixed(Curve::P256)?)

@@ -210,8 +210,9 @@ proptest! {
         let signed: Vec<_> = cases.iter().zip(seeds).map(|(case, seed)| p256_signature(*case, seed)).collect();
         let checks: Vec<_> = signed.iter().map(Signed::check).collect();
         let verifier = BatchVerifier::default();
-        for _ in 0..SIGNATURES_BEFORE_TABLE {
-            verifier.confirm_by_tables(&checks);
+        let mut by_small_table = Vec::new();
+        for _ in 0..LARGE_TABLES.signatures_before {
+            by_small_table = verifier.confirm_by_tables(&checks);
         }
         let by_table = verifier.confirm_by_tables(&checks);
         let (in_batch, singly) = (verifier.verify(&checks), verifier.verify_each(&checks));
@@ -221,7 +222,7 @@ proptest! {
             let is_usual = matches!(case, P256Case::Valid | P256Case::Doubling);
             let is_valid = is_usual || case == P256Case::XAboveOrder;
             prop_assert_eq!(reference, is_valid || case == P256Case::HighS, "{:?}", case);
-            prop_assert_eq!(by_table[index], is_usual, "{:?}", case);
+            prop_assert_eq!([by_small_table[index], by_table[index]], [is_usual; 2], "{:?}", case);
             prop_assert_eq!([in_batch[index], singly[index]], [is_valid; 2], "{:?}", case);
         }
     }
