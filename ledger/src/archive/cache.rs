@@ -18,7 +18,7 @@ struct CachedPart {
     channel: ChannelId,
     span: Span,
     first: BlockNumber,
-    /// Not on the heap: different threads fetch parts, and each of glibc's arenas would grow to the size of the cache.
+    /// Not on the heap: different threads fetch parts, and allocators retain freed memory for each thread.
     memory: MmapMut,
     blocks: Vec<Range<usize>>,
 }
