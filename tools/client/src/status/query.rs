@@ -120,12 +120,12 @@ fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, responded:
     }
 }
 
-/// Estimates the clock offset, given that the node read its clock between request and response.
+/// Returns the smallest possible clock offset, given that the node read its clock between request and response.
 pub(super) fn clock_ms(time: &str, asked: Timestamp, responded: Timestamp) -> Option<i64> {
     let time: Timestamp = time.parse().ok()?;
-    let (asked, responded) = (asked.as_millisecond(), responded.as_millisecond());
-    let middle = asked + (responded - asked) / 2;
-    Some(time.as_millisecond() - middle)
+    // `clamp` would panic if this machine's clock was set back.
+    let nearest = time.max(asked).min(responded);
+    Some(time.as_millisecond() - nearest.as_millisecond())
 }
 
 async fn version(operations: Option<&OperationsClient>) -> Option<String> {

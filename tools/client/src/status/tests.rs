@@ -66,9 +66,11 @@ fn persistent_lag_is_reported_with_duration() {
 }
 
 #[test]
-fn clock_offset_uses_request_midpoint() {
+fn slow_response_is_no_clock_offset() {
     let at = |second| Timestamp::from_second(second).unwrap();
-    assert_eq!(clock_ms("1970-01-01T00:01:00Z", at(40), at(60)), Some(10_000));
+    for (second, offset) in [(30, -10_000), (40, 0), (60, 0), (70, 10_000)] {
+        assert_eq!(clock_ms(&at(second).to_string(), at(40), at(60)), Some(offset));
+    }
     assert_eq!(clock_ms("noon", at(40), at(60)), None);
 }
 
