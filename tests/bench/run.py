@@ -40,12 +40,12 @@ class Benchmark:
         self.programs = {ORDAIN: options.binaries / "orderer"} | {name: path for name, path in given.items() if path}
         self.results: Results = {}
 
-    def run_once(self, system: str, load: Load) -> Figures:
+    def run_once(self, system: str, load: Load, earlier: list[Figures]) -> Figures:
         if load.kind == "agent":
             return measure_agent(REPOSITORY)
         program, seconds = self.programs[system], self.options.seconds
         with ExitStack() as cleanup:
-            servers = Servers(cleanup)
+            servers = Servers(cleanup, expected_rate=max((run.get("rate", 0) for run in earlier), default=0))
             try:
                 if system in (NATS, ETCD):
                     log = (JetStream if system == NATS else Etcd)(servers, load, program)
@@ -59,7 +59,7 @@ class Benchmark:
         runs: Runs = {system: [] for system in (ORDAIN, *row.load.others) if system in self.programs}
         for pair in range(self.options.pairs):
             for system in reversed(runs) if pair % 2 else runs:
-                figures = self.run_once(system, row.load)
+                figures = self.run_once(system, row.load, runs[system])
                 runs[system].append(figures)
                 print(
                     row.name, system, *(f"{name}={number(value)}" for name, value in figures.items()), file=sys.stderr

@@ -59,8 +59,8 @@ def client_cpu_seconds() -> float:
 
 
 class Servers:
-    def __init__(self, cleanup: ExitStack) -> None:
-        self.cleanup = cleanup
+    def __init__(self, cleanup: ExitStack, expected_rate: float) -> None:
+        self.cleanup, self.expected_rate = cleanup, expected_rate
         self.folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ordain-bench-")))
         self.processes: list[subprocess.Popen[bytes]] = []
         # Below the ephemeral range, so that no outgoing connection takes a chosen port.
@@ -90,8 +90,9 @@ class Servers:
 
     def measure(self, send: Callable[[int], Figures], load: Load, seconds: float) -> Figures:
         """Repeat with growing counts until a run lasts about `seconds`. The earlier runs are the warm-up."""
-        count, count_max = max(100, load.signers), RUN_BYTES_MAX // (load.payload + ENVELOPE_OVERHEAD_BYTES)
-        send(count)
+        count_min, count_max = max(100, load.signers), RUN_BYTES_MAX // (load.payload + ENVELOPE_OVERHEAD_BYTES)
+        count = min(max(count_min, int(self.expected_rate * seconds)), count_max)
+        send(max(count_min, count // 10))
         while (figures := self.timed(send, count))["seconds"] < 0.8 * seconds and count < count_max:
             count = min(int(figures["rate"] * seconds), count_max)
         return figures
