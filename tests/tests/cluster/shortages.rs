@@ -130,7 +130,10 @@ pub(crate) async fn bft_orders_despite_leaked_connections() {
 }
 
 /// All nodes die under load, first from a failed allocation, and then from the signal of the kernel's OOM killer.
-async fn loses_nothing_when_memory_runs_out(spec: ClusterSpec) {
+async fn loses_nothing_when_memory_runs_out(mut spec: ClusterSpec) {
+    // The limit applies only to new mappings, so the allocator must not map a gibibyte in advance.
+    spec.variables
+        .push(("MIMALLOC_DISALLOW_ARENA_ALLOC".to_owned(), "1".to_owned()));
     let (mut cluster, oracle) = (start(spec).await, oracle());
     let all = cluster.all();
     let load = Load::start(&cluster, &all, &oracle, LOAD);
