@@ -5,6 +5,7 @@ from typing import Literal, NamedTuple
 
 Figures = dict[str, float]
 ORDAIN, BASELINE, FABRIC, NATS, ETCD = "Ordain", "Baseline", "Fabric", "NATS JetStream", "etcd"
+PLAIN = "Ordain without idempotence"
 
 
 @dataclass(frozen=True)
@@ -70,8 +71,7 @@ MODERATE = [
 ]
 LOGS = [
     Row("log-latency", "One in flight", replace(LOG, connections=1, in_flight=1)),
-    Row("log-throughput", "4,000 in flight", LOG),
-    Row("log-plain", "The same without idempotence", replace(LOG, others=(BASELINE,), acknowledge="committed")),
+    Row("log-throughput", "4,000 in flight", replace(LOG, others=(PLAIN, NATS, ETCD))),
 ]
 TRANSFERS = [
     Row("read", "Deliver, 50 ms round trip", replace(RAFT, kind="read", round_trip_ms=50)),

@@ -16,13 +16,26 @@ import signal
 import sys
 import time
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 from etcd import Etcd
 from jetstream import JetStream
 from network import Network
 from report import Results, Runs, markdown, number, plot, replace_section
-from rows import BASELINE, ETCD, FABRIC, NATS, ORDAIN, TABLES, Figures, Load, Row, Table
+from rows import (
+    BASELINE,
+    ETCD,
+    FABRIC,
+    NATS,
+    ORDAIN,
+    PLAIN,
+    TABLES,
+    Figures,
+    Load,
+    Row,
+    Table,
+)
 from servers import BenchError, Servers, call
 from services import measure_agent
 
@@ -37,12 +50,15 @@ class Benchmark:
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
         given = {BASELINE: options.baseline, FABRIC: options.fabric, NATS: options.nats, ETCD: options.etcd}
-        self.programs = {ORDAIN: options.binaries / "orderer"} | {name: path for name, path in given.items() if path}
+        ours = dict.fromkeys((ORDAIN, PLAIN), options.binaries / "orderer")
+        self.programs = ours | {name: path for name, path in given.items() if path}
         self.results: Results = {}
 
     def run_once(self, system: str, load: Load, earlier: list[Figures]) -> Figures:
         if load.kind == "agent":
             return measure_agent(REPOSITORY)
+        if system == PLAIN:
+            load = replace(load, acknowledge="committed")
         program, seconds = self.programs[system], self.options.seconds
         with ExitStack() as cleanup:
             servers = Servers(cleanup, expected_rate=max((run.get("rate", 0) for run in earlier), default=0))
@@ -71,7 +87,7 @@ class Benchmark:
         return " ".join([system, *re.findall(r"\d+\.\d+\.\d+", output)[:1]])
 
     def caption(self, table: Table) -> str:
-        systems = dict.fromkeys(system for row in table.rows for system in self.results[row])
+        systems = dict.fromkeys(system for row in table.rows for system in self.results[row] if system != PLAIN)
         model = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
         return (
             f"`{table.name}`: median and range of {self.options.pairs} runs; {', '.join(map(self.version, systems))}; "
