@@ -23,7 +23,7 @@ from servers import (
 from settings import DOMAIN, MSP_ID, Node, channel_profile, node_settings
 
 # Transfers read a chain whose size is the same for all systems.
-CHAIN_ENVELOPES_PER_SECOND = 10_000
+CHAIN_ENVELOPES_PER_SECOND = 5000
 FAILOVER_ENVELOPES = 500
 
 

@@ -90,6 +90,10 @@ class Servers:
 
     def measure(self, send: Callable[[int], Figures], load: Load, seconds: float) -> Figures:
         """Repeat with growing counts until a run lasts about `seconds`. The earlier runs are the warm-up."""
+        if load.rate:
+            # These runs measure latency, which the timeout of the last batch does not distort.
+            send(load.rate // 2)
+            return self.timed(send, int(load.rate * seconds / 2))
         count_min, count_max = max(100, load.signers), RUN_BYTES_MAX // (load.payload + ENVELOPE_OVERHEAD_BYTES)
         count = min(max(count_min, int(self.expected_rate * seconds)), count_max)
         send(max(count_min, count // 10))
