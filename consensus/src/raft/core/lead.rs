@@ -160,14 +160,19 @@ impl LeaderState {
         *last += u64::from(is_next);
         is_next && !is_empty
     }
-}
 
-/// Returns the queue position for envelopes from a removed member, which is before any config update. An update may add
-/// the member again under a new id, and the member then treats envelopes that were not ordered before that update as
-/// lost (`saved`).
-fn first_config(queue: &VecDeque<QueuedEnvelope>) -> usize {
-    let is_config = |queued: &QueuedEnvelope| queued.kind == SubmissionKind::Config;
-    queue.iter().position(is_config).unwrap_or(queue.len())
+    /// Takes the next envelope to order. The envelopes of a removed member overtake a config update, which may add the
+    /// member again under a new id. The member then forwards again all envelopes that are not in an earlier block.
+    fn dequeue(&mut self, members: &[ConsenterId]) -> Option<QueuedEnvelope> {
+        if self.queue.front()?.kind == SubmissionKind::Config {
+            self.queue.make_contiguous().sort_by_key(|queued| {
+                let is_removed = queued.sender.is_some_and(|id| !members.contains(&id));
+                // The removed member may itself have forwarded that update.
+                (!is_removed, is_removed && queued.kind == SubmissionKind::Config)
+            });
+        }
+        self.queue.pop_front()
+    }
 }
 
 impl Leadership {
@@ -249,11 +254,6 @@ impl Leadership {
             .get(&from)
             .is_none_or(|bytes| *bytes < view.limits.forwarded_factor * view.pending_bytes_max());
         if has_capacity && leading.accept_mark(from, mark, &submission) {
-            let position = if view.members.ids().contains(&from) {
-                leading.queue.len()
-            } else {
-                first_config(&leading.queue)
-            };
             let queued = QueuedEnvelope {
                 envelope: submission.envelope,
                 kind: submission.kind,
@@ -262,7 +262,7 @@ impl Leadership {
                 own: None,
             };
             *leading.forwarded_bytes.entry(from).or_default() += queued.bytes();
-            leading.queue.insert(position, queued);
+            leading.queue.push_back(queued);
         }
     }
 
@@ -392,7 +392,7 @@ impl Proposer<'_> {
     fn drain(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) {
         let mut checks = 0;
         while self.may_order(leading) && checks < self.settings.limits.checks {
-            let Some(mut queued) = leading.queue.pop_front() else {
+            let Some(mut queued) = leading.dequeue(self.members.ids()) else {
                 break;
             };
             if let Some(sender) = queued.sender.take() {
@@ -545,32 +545,6 @@ impl Proposer<'_> {
                 ctx.push(Action::DisarmBatchTimer);
             }
             (true, Some(_)) | (false, None) => {}
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::envelope;
-
-    #[test]
-    fn removed_member_envelopes_are_queued_before_config_updates() {
-        let queued = |kind| QueuedEnvelope {
-            envelope: envelope("a", 10),
-            kind,
-            config_seq: ConfigSeq(0),
-            sender: None,
-            own: None,
-        };
-        let (normal, config) = (SubmissionKind::Normal, SubmissionKind::Config);
-        for (kinds, position) in [
-            (&[][..], 0),
-            (&[normal, normal], 2),
-            (&[normal, config, normal, config], 1),
-        ] {
-            let queue = kinds.iter().copied().map(queued).collect();
-            assert_eq!(first_config(&queue), position, "{kinds:?}");
         }
     }
 }

@@ -216,6 +216,38 @@ fn readded_node_resumes_envelopes_under_new_id() {
     world.assert_no_fork();
 }
 
+/// The re-added node would forward a later envelope again.
+#[test]
+fn envelopes_of_removed_member_are_ordered_before_it_is_readded() {
+    let (mut world, leader, gone) = three();
+    let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != gone).collect();
+    let other = *rest.iter().find(|id| **id != leader).unwrap();
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = true;
+    world.reconfigure(leader, consenters(&rest), "without it");
+    world.run();
+    world.reconfigure(other, consenters(&[rest[0], rest[1], gone]), "with it");
+    world.run();
+    world.submit(leader, "other");
+    world.submit(gone, "as member");
+    world.run();
+    // The leader applies the config, but cannot commit the removal of the voter yet.
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = false;
+    for id in &rest {
+        world.nodes.get_mut(id).unwrap().is_log_slow = true;
+    }
+    world.run();
+    world.submit(gone, "as voter");
+    world.run();
+    for id in &rest {
+        world.nodes.get_mut(id).unwrap().is_log_slow = false;
+    }
+    world.tick(3);
+    assert_eq!(
+        world.names(leader).concat(),
+        ["config", "as member", "as voter", "config", "other"]
+    );
+}
+
 #[test]
 fn saved_envelopes_are_given_up_if_blocks_are_pruned() {
     let (mut world, leader) = put_back();
