@@ -101,17 +101,23 @@ impl World<Bft> {
             .filter(|_| is_halt);
         let has_pending = has_pending(last.as_ref());
         self.flush_log(run, last.filter(|_| !self.has_bug(Bug::PendingNotSaved)))?;
-        if self.member(run).is_none() {
+        let Some(old_id) = self.member(run).map(|member| member.id) else {
             return Ok(()); // the node crashed while flushing
-        }
+        };
         self.sync_ledger(run)?;
         if is_halt {
             self.exit(run, has_pending);
             return Ok(());
         }
-        self.log(run.node, || format!("becomes a follower: {ended:?}"));
+        self.log(run.node, || format!("stops ordering: {ended:?}"));
         self.invariants.acknowledged.run_ended(run);
         self.set_member(run, None);
+        // One catch-up can pass both the removal and a config that adds the node under another id.
+        let rules = Arc::clone(self.state(run).rules());
+        let entry = self.nodes[run.node].state.own_entry(run.node, &rules);
+        if entry.is_some_and(|entry| entry.consenter_id() != old_id) {
+            return self.start_chain(run);
+        }
         self.follow(run)
     }
 }
