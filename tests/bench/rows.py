@@ -71,7 +71,8 @@ MODERATE = [
 ]
 LOGS = [
     Row("log-latency", "One in flight", replace(LOG, connections=1, in_flight=1)),
-    Row("log-throughput", "4,000 in flight", replace(LOG, others=(PLAIN, NATS, ETCD))),
+    # With a longer queue, NATS loses its leader.
+    Row("log-throughput", "1,000 in flight", replace(LOG, others=(PLAIN, NATS, ETCD), in_flight=250)),
 ]
 TRANSFERS = [
     Row("read", "Deliver, 50 ms round trip", replace(RAFT, kind="read", round_trip_ms=50)),
