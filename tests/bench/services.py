@@ -17,12 +17,9 @@ BENCHMARKS = {
         "Start with 10,000 guarded payment channels until an old state is refuted, ms": r"state is answered \| ",
         "Memory of that agent, MB": r"its memory \| ",
     },
-    "bench --workspace --bench miner": {
+    "bench --workspace --bench miner -- proxy": {
         "Paid requests per second": r"the proxy: requests a second \| ",
         "Requests per second through nginx as a plain proxy": r"nginx: requests a second \| ",
-        "Disk use of a million paid requests, kB": r"difficulty 1: disk use \| ",
-        "The same with sampling at difficulty 100, kB": r"difficulty 100: disk use \| ",
-        "Restart with a million stored requests, ms": r"difficulty 1: a restart takes \| ",
     },
     "votes --skip outage": {"Events decided per second by four voters": r"(?=\d+ events per second)"},
 }
