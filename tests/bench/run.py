@@ -84,7 +84,7 @@ class Benchmark:
 
     def version(self, system: str) -> str:
         output = call(self.programs[system], "--version" if system in (NATS, ETCD) else "version")
-        return " ".join([system, *re.findall(r"\d+\.\d+\.\d+", output)[:1]])
+        return " ".join([system, *re.findall(r"\sv?(\d+\.\d+\.\d+)", output)[:1]])
 
     def caption(self, table: Table) -> str:
         systems = dict.fromkeys(system for row in table.rows for system in self.results[row] if system != PLAIN)
