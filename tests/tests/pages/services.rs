@@ -24,11 +24,7 @@ fn page_commands_complete_a_payment_and_a_vote() {
         secret.display()
     );
     let mut shell = Shell::start(folder.path(), &[(LISTENERS, format!("webhook: {webhook}"))]);
-    let agents = format!(
-        "--agents={} --nodes 127.0.0.1:{}",
-        ports::free_for_agents(),
-        ports::free()
-    );
+    let agents = agents_on_free_ports();
     let steps = ["services/README.md", "services/votes.md"].map(page::read);
     assert!(steps[0][0].command.lines().count() <= COMMANDS_MAX);
     for Step { command, output } in steps.into_iter().flatten() {
@@ -40,4 +36,28 @@ fn page_commands_complete_a_payment_and_a_vote() {
         assert!(text.contains("Beginning to serve requests"), "{text}");
         assert!(!text.contains(" ERRO "), "{text}");
     }
+}
+
+#[test]
+fn first_payment_succeeds_although_the_partner_starts_late() {
+    assert!(binaries::agent().exists());
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
+    let mut shell = Shell::start(folder.path(), &[]);
+    let Step { command, output } = page::read("services/README.md").swap_remove(0);
+    let late_start = r#"sed -i 's/^start shop \. \(.*\)/start shop . sh -c "sleep 5; exec \1"/' start
+grep -q 'sleep 5' start
+./start"#;
+    assert!(command.contains("./start"));
+    let command = command
+        .replace("--agents", &agents_on_free_ports())
+        .replace("./start", late_start);
+    shell.step(&Step { command, output });
+}
+
+fn agents_on_free_ports() -> String {
+    format!(
+        "--agents={} --nodes 127.0.0.1:{}",
+        ports::free_for_agents(),
+        ports::free()
+    )
 }

@@ -15,7 +15,7 @@ use crate::api::v1::ListBalancesRequest;
   ordain-agent balance 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c
   ordain-agent balance --json | jq .balances.eur")]
 pub(crate) struct Args {
-    /// Account to show [default: the agent's own].
+    /// Account to show, or a partner's name [default: the agent's own].
     account: Option<String>,
     /// Print a JSON object.
     #[arg(long)]

@@ -202,7 +202,10 @@ impl Agent for Service {
     async fn list_balances(&self, request: Request<ListBalancesRequest>) -> RpcResult<ListBalancesResponse> {
         let request = request.into_inner();
         let member = &self.channels.get(&request.channel)?.member;
-        let account = account(&request.account, member.account())?;
+        let account = match request.account.as_str() {
+            "" => member.account(),
+            named => orders::recipient(member, "account", named, false)?,
+        };
         let balances = member.balances(account).map_err(failed)?.into_iter();
         let balances = balances.map(|(asset, amount)| Balance { asset, amount });
         Ok(Response::new(ListBalancesResponse {

@@ -50,6 +50,18 @@ start() {    # name, folder, command
     echo $! > "$name.pid"
 }
 
+# An agent learns a partner's account when the two first connect.
+wait_for_partner() {    # settings file, partner
+    deadline=$(($(date +%s) + 60))
+    until ordain-agent --config "$1" balance "$2" > /dev/null 2>&1; do
+        if [ "$(date +%s)" -ge "$deadline" ]; then
+            echo "error: the agent of $1 has not connected to $2; see the .log files in $PWD" >&2
+            exit 1
+        fi
+        sleep 0.1
+    done
+}
+
 for name in "$@"; do
     if runs "$name"; then kill "$(cat "$name.pid")"; fi
     while runs "$name"; do sleep 0.1; done
@@ -144,7 +156,7 @@ impl AgentMaker<'_> {
 
     fn settings(&self, agent: &AgentSpec, connection: &str) -> String {
         let [api, operations, agents] = agent.ports;
-        let partners = self.agents.iter().filter(|other| other.name != agent.name);
+        let partners = self.partners(agent);
         let partners = partners.map(|other| format!("'{}=127.0.0.1:{}'", other.name, other.ports[2]));
         let partners: Vec<_> = partners.collect();
         let own = self.spec.clients.iter().find(|org| org.msp_id == agent.msp_id);
@@ -212,6 +224,7 @@ Channel:
             script,
             "[ -e .submitted ] || ordain-agent setup submit {SETUP}\ntouch .submitted"
         );
+        script += &self.wait_for_partners();
         let mut options = OpenOptions::new();
         let mut file = options
             .write(true)
@@ -219,5 +232,25 @@ Channel:
             .mode(0o777)
             .open(self.folder.join(START))?;
         file.write_all(script.as_bytes())
+    }
+
+    /// Returns the end of the script, which waits on the first start until every agent accepts its partners' names.
+    fn wait_for_partners(&self) -> String {
+        let mut lines = "if [ -e .connected ]; then exit; fi\n".to_owned();
+        for (index, agent) in self.agents.iter().enumerate() {
+            let file = shell::word(settings_file(index, agent).as_ref());
+            for partner in self.partners(agent) {
+                let _ = writeln!(
+                    lines,
+                    "wait_for_partner {file} {}",
+                    shell::word(partner.name.as_ref())
+                );
+            }
+        }
+        lines + "touch .connected\n"
+    }
+
+    fn partners(&self, agent: &AgentSpec) -> impl Iterator<Item = &AgentSpec> {
+        self.agents.iter().filter(|other| other.name != agent.name)
     }
 }
