@@ -13,6 +13,7 @@ use bytes::Bytes;
 use protos::envelope::Opened;
 use protos::id::ChannelIdError;
 use protos::limits::{LimitError, contents};
+use protos::status::NO_CHANNEL;
 use protos::wire::common::{Block, HeaderType};
 use protos::{BlockNumber, ChannelId, block};
 
@@ -37,7 +38,7 @@ pub enum CreationError {
     Name(#[from] ChannelIdError),
     #[error("mismatched channel IDs: the update names '{update}', but its header names '{header}'")]
     OtherChannel { update: String, header: ChannelId },
-    #[error("channel does not exist, and the update cannot create it: it has no {0}")]
+    #[error("{NO_CHANNEL}, and the update cannot create it: it has no {0}")]
     Missing(&'static str),
     #[error("Unknown consortium name: {0}")]
     UnknownConsortium(String),

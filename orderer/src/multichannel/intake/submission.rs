@@ -23,7 +23,7 @@ impl Manager {
             return Err(ProcessError::Unavailable { reason });
         }
         if let Some(shortage) = self.node().descriptors.shortage() {
-            let reason = format!("intake is paused: {shortage}");
+            let reason = format!("{INTAKE_PAUSED}: {shortage}");
             return Err(ProcessError::Unavailable { reason });
         }
         if let Some(hang) = self.node().metrics.open_writes.hang() {
