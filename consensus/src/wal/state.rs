@@ -117,8 +117,8 @@ pub enum Loss {
     Copied,
     /// A channel's only member has blocks but no log.
     #[error(
-        "the raft log is missing, which would show whether these blocks are the newest; next: if they are, stop this \
-         node, run `orderer ledger accept-copy`, and start it again"
+        "the raft log is missing, so this node cannot verify that its blocks are the newest; next: if they are, stop \
+         this node, run `orderer ledger accept-copy`, and start it again"
     )]
     Unproven,
     /// Records are known to be missing. The text is only shown to the operator.

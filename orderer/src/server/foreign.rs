@@ -64,12 +64,16 @@ fn find_log(wal_dir: &Path, snap_dir: &Path) -> io::Result<Option<PathBuf>> {
 }
 
 /// Finds a file with this suffix in the direct subfolders of `root`.
-fn find_below(root: &Path, suffix: &str, is_it: impl Fn(&Path) -> bool) -> io::Result<Option<PathBuf>> {
+fn find_below(
+    root: &Path,
+    suffix: &str,
+    matches_content: impl Fn(&Path) -> bool,
+) -> io::Result<Option<PathBuf>> {
     for channel in entries(root)? {
-        let ends_so = |path: &PathBuf| path.to_string_lossy().ends_with(suffix);
+        let has_suffix = |path: &PathBuf| path.to_string_lossy().ends_with(suffix);
         let found = entries(&channel)?
             .into_iter()
-            .find(|path| ends_so(path) && is_it(path));
+            .find(|path| has_suffix(path) && matches_content(path));
         if found.is_some() {
             return Ok(found);
         }

@@ -52,7 +52,7 @@ pub struct VerifiedBlock {
 #[derive(Debug)]
 pub struct Verdict {
     pub good: Vec<VerifiedBlock>,
-    /// The error of the first block after the valid blocks.
+    /// The error for the first invalid block.
     pub fault: Option<VerifyError>,
 }
 
