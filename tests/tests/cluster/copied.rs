@@ -70,19 +70,6 @@ pub(crate) async fn stale_copy_restored_in_place_does_not_vote() {
     assert_stale_copy_does_not_vote(true).await;
 }
 
-/// Runs `orderer ledger accept-copy` on these stopped nodes.
-fn accept_copy(cluster: &Cluster, nodes: &[usize]) {
-    for node in nodes {
-        let mut command = Command::new(binaries::orderer());
-        command.args(["ledger", "accept-copy"]);
-        command.env("FABRIC_CFG_PATH", cluster.members[*node].folder());
-        let output = command.output().expect("the process should run");
-        let stdout = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success(), "{output:?}");
-        assert!(stdout.contains("this node will vote again"), "{stdout}");
-    }
-}
-
 pub(crate) async fn relocated_members_resume_ordering_after_accept_copy() {
     let oracle = oracle();
     let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
@@ -97,7 +84,7 @@ pub(crate) async fn relocated_members_resume_ordering_after_accept_copy() {
     cluster.launch(&all);
     assert_does_not_vote(&cluster, &all).await;
     cluster.stop(&all);
-    accept_copy(&cluster, &all);
+    cluster.accept_copy(&all);
     cluster.launch(&all);
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -148,7 +135,7 @@ pub(crate) async fn bft_channel_with_two_lost_logs_orders_after_accept_copy() {
     let advice = cluster.channel_info(2, cluster.channel());
     assert!(advice.contains("orderer ledger accept-copy"), "{advice}");
     cluster.stop(&lost);
-    accept_copy(&cluster, &lost);
+    cluster.accept_copy(&lost);
     cluster.launch(&lost);
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -157,7 +144,7 @@ pub(crate) async fn bft_channel_with_two_lost_logs_orders_after_accept_copy() {
 pub(crate) async fn proven_fork_halts_the_channel() {
     let oracle = oracle();
     let mut cluster = with_an_old_copy(&oracle, false).await;
-    accept_copy(&cluster, &[COPIED_NODE]);
+    cluster.accept_copy(&[COPIED_NODE]);
     cluster.launch(&[COPIED_NODE, AWAY]);
     cluster.orders(&[COPIED_NODE, AWAY], &oracle).await;
     let leader = cluster.leader().await;

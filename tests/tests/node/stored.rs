@@ -7,14 +7,25 @@ use protos::{ChannelId, SealedBlock};
 use tests::fixture::cluster::Cluster;
 use tests::oracle::Oracle;
 
-/// The first build with stable storage formats. It predates the first release.
+/// The first build with stable storage formats. Its logs have no marker that reveals a copy.
 const FIRST: &str = "7f6f75e";
 
-/// Node 0 orders two channels alone, one solo and one Raft, and a third channel together with the other nodes.
+/// The archives use the same ports, so they are tested one after another.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_resume_from_data_stored_by_pre_release_build() {
-    let mut cluster = Cluster::stored(FIRST);
+async fn nodes_resume_from_data_stored_by_each_version() {
+    for version in [FIRST, "0.2.0", "0.3.0"] {
+        println!("version {version}");
+        resume_from(version).await;
+    }
+}
+
+/// Node 0 orders two channels alone, one solo and one Raft, and a third channel together with the other nodes.
+async fn resume_from(version: &str) {
+    let mut cluster = Cluster::stored(version);
     let all = cluster.all();
+    if version != FIRST {
+        cluster.accept_copy(&all);
+    }
     cluster.launch(&all);
     let channels = [("solo", vec![0]), ("lone", vec![0]), ("three", all.clone())];
     let mut promises = Vec::new();
