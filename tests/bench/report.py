@@ -67,7 +67,8 @@ def plot(table: Table, results: Results, path: Path) -> None:
             points.append("e")
     script = [
         "set terminal svg size 800,480 background 'white'",
-        "set logscale xy; set autoscale xfix; set grid; set key below",
+        "set logscale xy; set grid; set key top left Left reverse",
+        f"set xrange [{table.rows[0].load.rate} * 0.8:{table.rows[-1].load.rate} * 1.25]",
         f"set xtics ({', '.join(str(row.load.rate) for row in table.rows)})",
         "set xlabel 'Offered envelopes per second'; set ylabel 'Latency, ms'",
         f"plot {', '.join(curves)}",
