@@ -326,6 +326,7 @@ fn members_report_leader_and_cluster_size() {
 
 const STREAMS: &str = "cluster_comm_egress_stream_count{channel=\"fixture\"}";
 const CONNECTIONS: &str = "cluster_comm_egress_tls_connection_count";
+const NEWEST_BLOCK: &str = "consensus_etcdraft_committed_block_number{channel=\"fixture\"}";
 const STALLED: &str = "ordain_cluster_streams_stalled_count";
 
 /// A load that exceeds the flow-control windows of a stream to a peer.
@@ -377,14 +378,18 @@ fn stalled_and_dead_peers_show_in_egress_metrics() {
         let load = Load::start(&cluster, &[leader, well], &oracle, LARGE);
         load.wait_for_progress(PROGRESS_ACKS).await;
         // TCP's user timeout equals the stall timeout. If a busy machine sends slowly, the kernel closes the connection
-        // before the stream stalls, and the pause must be repeated.
+        // before the stream stalls, or no scrape sees the queue before it is discarded. The pause is then repeated.
         let is_stalled = (0..5).any(|_| {
             cluster.members[sick].node.resume();
-            seen.wait_for("all streams are open", |scrape| {
+            let newest = seen.scrape().value(NEWEST_BLOCK);
+            scrapers[sick].wait_for("the peer receives blocks", |scrape| {
+                scrape.value(NEWEST_BLOCK) > newest
+            });
+            let open = seen.wait_for("all streams are open", |scrape| {
                 scrape.value(STREAMS) >= before.value(STREAMS)
             });
             cluster.members[sick].node.pause();
-            stream_stalls(seen, &towards[0], &before)
+            stream_stalls(seen, &towards[0], &open)
         });
         assert!(is_stalled, "{:#?}", seen.scrape());
         load.wait_for_progress(PROGRESS_ACKS).await;
@@ -409,15 +414,16 @@ fn stalled_and_dead_peers_show_in_egress_metrics() {
     });
 }
 
-/// Waits until a stream to the paused peer is closed, and returns whether a stall was counted.
+/// Waits until a stream to the paused peer is closed. Returns whether blocks were queued and a stall was counted.
 fn stream_stalls(seen: &Scraper, towards: &Towards, before: &Scrape) -> bool {
-    seen.wait_for("blocks wait for the stopped peer", |scrape| {
-        scrape.value(&towards.length) > 0.0 && scrape.value(&towards.bytes) > 400_000.0
+    let is_queued =
+        |scrape: &Scrape| scrape.value(&towards.length) > 0.0 && scrape.value(&towards.bytes) > 400_000.0;
+    let is_stalled = |scrape: &Scrape| scrape.value(STALLED) > before.value(STALLED);
+    let is_closed = |scrape: &Scrape| is_stalled(scrape) || scrape.value(STREAMS) < before.value(STREAMS);
+    let first = seen.wait_for("blocks wait for the stopped peer", |scrape| {
+        is_queued(scrape) || is_closed(scrape)
     });
-    let closed = seen.wait_for("its stream is closed", |scrape| {
-        scrape.value(STALLED) >= 1.0 || scrape.value(STREAMS) < before.value(STREAMS)
-    });
-    closed.value(STALLED) >= 1.0
+    is_queued(&first) && is_stalled(&seen.wait_for("its stream is closed", is_closed))
 }
 
 fn seen_gone(seen: &Scraper, towards: &Towards, before: &Scrape) -> Scrape {
