@@ -270,6 +270,30 @@ fn published_state_refutes_old_one_after_kill() {
     });
 }
 
+/// Waits until the dispute window of a registered payment channel has ended.
+async fn wait_for_end_of_window(agent: &Agent, id: String) {
+    let request = ReadWatchedEventsRequest {
+        id,
+        follow: true,
+        ..ReadWatchedEventsRequest::default()
+    };
+    let mut client = watcher(agent).await;
+    let mut events = client.read_watched_events(request).await.unwrap().into_inner();
+    let end = loop {
+        let event = next(&mut events).await.unwrap().event.unwrap();
+        if matches!(event.kind, Some(Kind::Registered(_))) {
+            break f64::from(u32::try_from(event.until).unwrap());
+        }
+    };
+    let beat = || {
+        agent
+            .scraper()
+            .scrape()
+            .get(r#"ordain_agent_beat{channel="members"}"#)
+    };
+    until("the end of the window", async || beat() > Some(end)).await;
+}
+
 /// South is offline while north closes with state 1 and makes a move from there.
 #[test]
 fn late_refutation_ends_the_event_stream_after_the_move() {
@@ -305,8 +329,8 @@ fn late_refutation_ends_the_event_stream_after_the_move() {
             state: moved.body,
             signature: moved.leader,
         };
-        let is_accepted = async || watcher(&bank).await.move_watched(request.clone()).await.is_ok();
-        until("the window has ended", is_accepted).await;
+        wait_for_end_of_window(&bank, pair.id()).await;
+        watcher(&bank).await.move_watched(request).await.unwrap();
 
         south.launch();
         south.wait_until_ready();
