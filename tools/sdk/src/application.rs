@@ -77,7 +77,7 @@ impl Client {
         self
     }
 
-    fn current(&self) -> Arc<Submissions> {
+    pub(crate) fn current(&self) -> Arc<Submissions> {
         let mut current = self.submissions.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(next) = current.channel.replacement() {
             *current = Arc::new(Submissions::new(next));

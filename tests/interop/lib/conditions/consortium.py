@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from contextlib import ExitStack
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
@@ -136,6 +137,11 @@ def new_cas(network: Consortium) -> None:
         command.kill()
     for org in network.nodes:
         network.replace_ca(org)
+        running.send()
+        running.confirm()
+    # A client in use reads the config every two seconds. Until it has, it may trust no other node.
+    for _ in range(3):
+        time.sleep(1)
         running.send()
         running.confirm()
     network.nodes[0].kill()

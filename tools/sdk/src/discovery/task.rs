@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoints::{Endpoint, Endpoints, Selection};
 use crate::broadcast::BroadcastGroup;
-use crate::channel::Channel;
+use crate::channel::{Channel, NodeError};
 use crate::connection::{Address, Target};
 use crate::consensus::CONFIG_TTL;
 use crate::deliver::{BlockReader, DeliverService, Position, Seek};
@@ -82,7 +82,7 @@ impl Task {
             let is_reloaded = self.reload(&channel).await.is_some();
             if is_due
                 || is_reloaded
-                || (self.config.is_some() && has_new_config(&channel, self.config_block).await)
+                || (self.config.is_some() && may_have_new_config(&channel, self.config_block).await)
             {
                 self.learn(channel.options.connect).await?;
                 learned_at = Instant::now();
@@ -234,11 +234,35 @@ async fn probe(target: Target, signer: EnvelopeSigner, time_limit: Duration) -> 
 }
 
 /// Asks one orderer, over a connection that stays open. The periodic survey finds a config that this orderer hides.
-async fn has_new_config(channel: &Channel, known: u64) -> bool {
+///
+/// A failure counts as a change, because the orderer may have a new CA that only the others can report.
+async fn may_have_new_config(channel: &Channel, known: u64) -> bool {
     let number = async {
         let node = channel.preferred.load(Ordering::Relaxed);
-        let connection = channel.group.connection(node).await.ok()?;
-        last_config(&channel.newest(&connection, true).await.ok()?).ok()
+        let connection = channel.group.connection(node).await?;
+        Ok(last_config(&channel.newest(&connection, true).await?)?)
     };
-    matches!(timeout(POLL_INTERVAL, number).await, Ok(Some(number)) if number.0 > known)
+    match timeout(POLL_INTERVAL, number).await {
+        Ok(Ok(number)) => number.0 > known,
+        // An identity that may only write is refused by all orderers.
+        Ok(Err(NodeError::Refused { .. })) => false,
+        Ok(Err(_)) | Err(_) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake_orderer::connection_file;
+    use crate::{Client, Options};
+
+    #[tokio::test]
+    async fn unreachable_orderer_causes_a_survey() {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let file = connection_file(folder.path(), socket.local_addr().unwrap());
+        let client = Client::new(&file, Options::default()).unwrap();
+        assert!(may_have_new_config(&client.current().channel, 0).await);
+    }
 }
