@@ -13,6 +13,11 @@ const COMMANDS_MAX: usize = 6;
 /// Variable that adds a listener to the settings of all agents. With port 0, each agent gets its own port.
 const LISTENERS: &str = "ORDAIN_AGENT_CHANNEL_LISTENERS";
 
+/// The shop casts the deciding vote, and the bank's agent counts the event as undecided until it has processed that
+/// block. A reader reconfigures the agent at this point of the page, but the test continues at once.
+const WAIT_FOR_DECISION: &str =
+    r#"until ordain-agent listeners --json | grep -q '"waiting_events": *0'; do sleep 0.1; done"#;
+
 #[test]
 fn page_commands_complete_a_payment_and_a_vote() {
     assert!(binaries::agent().exists());
@@ -28,7 +33,10 @@ fn page_commands_complete_a_payment_and_a_vote() {
     let steps = ["services/README.md", "services/votes.md"].map(page::read);
     assert!(steps[0][0].command.lines().count() <= COMMANDS_MAX);
     for Step { command, output } in steps.into_iter().flatten() {
-        let command = command.replace("--agents", &agents);
+        let mut command = command.replace("--agents", &agents);
+        if command.trim() == "ordain-agent listeners" {
+            command = format!("{WAIT_FOR_DECISION}\n{command}");
+        }
         shell.step(&Step { command, output });
     }
     for log in ["bank.log", "shop.log"] {
