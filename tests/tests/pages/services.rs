@@ -14,7 +14,7 @@ const COMMANDS_MAX: usize = 6;
 const LISTENERS: &str = "ORDAIN_AGENT_CHANNEL_LISTENERS";
 
 /// The shop casts the deciding vote, and the bank's agent counts the event as undecided until it has processed that
-/// block. A reader reconfigures the agent at this point of the page, but the test continues at once.
+/// block. A reader reconfigures the agent at this point of the page, but the test continues immediately.
 const WAIT_FOR_DECISION: &str =
     r#"until ordain-agent listeners --json | grep -q '"waiting_events": *0'; do sleep 0.1; done"#;
 
