@@ -56,6 +56,24 @@ fn agent_without_its_only_orderer_warns_and_is_not_ready() {
 }
 
 #[test]
+fn refused_agent_is_advised_to_check_its_identity() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let mut members = Members::new();
+    runtime.block_on(members.start());
+    let (path, mut bank) = (members.settings("bank").connection, members.agent("bank"));
+    let mut file = sdk::ConnectionFile::read(&path).expect("a connection file");
+    file.identity.msp_id = "bnak".to_owned();
+    file.write(&path).expect("a file");
+    bank.launch();
+    bank.wait_until_ready();
+    // The command and the running agent each report their own refusal.
+    runtime.block_on(until("both findings have the advice", async || {
+        let findings = String::from_utf8(bank.run(&["doctor"]).stdout).expect("text");
+        findings.matches("next: check `identity`").count() == 2
+    }));
+}
+
+#[test]
 fn replaced_certificates_are_reloaded_or_need_a_restart() {
     let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();

@@ -350,6 +350,27 @@ fn shared_certificate_causes_one_warning() {
 }
 
 #[test]
+fn doctor_recognises_reported_certificates() {
+    for (seconds_left, expected) in [(8 * DAY_SECONDS, 0), (3 * DAY_SECONDS, 1), (-5, 1)] {
+        let report = evaluate(Facts {
+            certificates: vec![certificate(seconds_left)],
+            ..node(Stage::Serving)
+        });
+        let status = client::status::ClusterStatus {
+            verdict: client::status::Verdict::Well,
+            nodes: vec![client::status::NodeStatus {
+                reasons: serde_json::from_value(serde_json::json!(report.reasons)).unwrap(),
+                certificates: serde_json::from_value(serde_json::json!(report.certificates)).unwrap(),
+                ..Default::default()
+            }],
+            missing_channel: None,
+        };
+        let recognised = client::diagnostics::nodes::expiring(&status);
+        assert_eq!(recognised.len(), expected, "{seconds_left}");
+    }
+}
+
+#[test]
 fn certificate_warns_before_expiry_and_blocks_after() {
     for (seconds_left, expected) in [
         (8 * DAY_SECONDS, None),
