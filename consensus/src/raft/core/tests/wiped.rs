@@ -1,5 +1,7 @@
 //! Members whose ledger has an old config: after a wipe, or after a long absence.
 
+use protos::wire::raftpb;
+
 use super::*;
 use crate::raft::core::seen_members::SeenMembers;
 
@@ -99,13 +101,13 @@ fn evicted_member_with_log_of_later_id_fetches_nothing() {
 
 /// Delivers a heartbeat from `from` with the sender id `claimed`.
 fn heartbeat_as(world: &mut World, (from, claimed): (u64, u64), to: u64) {
-    let mut heartbeat = protos::wire::raftpb::Message {
+    let mut heartbeat = raftpb::Message {
         from: claimed,
         to,
         term: 9,
         ..Default::default()
     };
-    heartbeat.set_type(protos::wire::raftpb::MessageType::Heartbeat);
+    heartbeat.set_type(raftpb::MessageType::Heartbeat);
     let message = ClusterMessage::Consensus {
         payload: prost::Message::encode_to_vec(&heartbeat).into(),
         metadata: bytes::Bytes::new(),
@@ -589,6 +591,22 @@ fn spare_vote_has_fixed_encoding() {
     assert_eq!(prost::Message::encode_to_vec(&metadata), [0xa8, 0x06, 1]);
 }
 
+/// Delivers an append from member 1 to member 3.
+fn append(world: &mut World, fields: raftpb::Message) {
+    let append = raftpb::Message {
+        r#type: raftpb::MessageType::App as i32,
+        from: 1,
+        to: 3,
+        ..fields
+    };
+    let message = ClusterMessage::Consensus {
+        payload: prost::Message::encode_to_vec(&append).into(),
+        metadata: bytes::Bytes::new(),
+    };
+    let from = ConsenterId(1);
+    world.step(3, Event::Received { from, message });
+}
+
 /// The leader may have received the acknowledgement of entry 20 after it sent the heartbeat.
 #[test]
 fn wiped_member_needs_the_entries_that_the_current_leader_presumes() {
@@ -596,22 +614,44 @@ fn wiped_member_needs_the_entries_that_the_current_leader_presumes() {
     world.start(3).unwrap();
     heartbeat_as(&mut world, (1, 1), 3);
     for (term, index, goal) in [(9, 20, 20), (9, 10, 20), (10, 12, 12)] {
-        let append = protos::wire::raftpb::Message {
-            r#type: protos::wire::raftpb::MessageType::App as i32,
-            from: 1,
-            to: 3,
+        let fields = raftpb::Message {
             term,
             index,
             log_term: 9,
             commit: 5,
             ..Default::default()
         };
-        let message = ClusterMessage::Consensus {
-            payload: prost::Message::encode_to_vec(&append).into(),
-            metadata: bytes::Bytes::new(),
-        };
-        let from = ConsenterId(1);
-        world.step(3, Event::Received { from, message });
+        append(&mut world, fields);
         assert_eq!(world.core(3).voting.status(), VotingStatus::CatchingUp(goal));
+    }
+}
+
+/// A new leader's commit index may be too low, and a leader that already probes from the start presumes no entries.
+#[test]
+fn wiped_member_needs_an_entry_of_the_current_term() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    world.start(3).unwrap();
+    heartbeat_as(&mut world, (1, 1), 3);
+    for (index, log_term, term, status) in [
+        (0, 0, 8, VotingStatus::CatchingUp(1)),
+        (1, 8, 9, VotingStatus::Voter),
+    ] {
+        let entry = raftpb::Entry {
+            index: index + 1,
+            term,
+            ..Default::default()
+        };
+        let fields = raftpb::Message {
+            term: 9,
+            index,
+            log_term,
+            entries: vec![entry],
+            commit: 1,
+            ..Default::default()
+        };
+        append(&mut world, fields);
+        while world.sync(3) {}
+        assert_eq!(world.core(3).node.persisted_index(), index + 1);
+        assert_eq!(world.core(3).voting.status(), status);
     }
 }
