@@ -145,7 +145,8 @@ struct Meter<'a> {
 impl Meter<'_> {
     async fn measure(&mut self, case: &Case<'_>, bytes: usize) -> Cost {
         // A chain without a leader orders nothing, and would ignore further inputs once its queues are full.
-        if self.sent > 8 * MIB {
+        // A BFT chain also skips the checks for a request that it already holds, and most variants are the same request.
+        if self.sent > 8 * MIB || matches!(self.entry, EntryPoint::BftForward) {
             self.node.manager.halt().await;
             (self.node, self.sent) = (Node::start().await, 0);
         }
