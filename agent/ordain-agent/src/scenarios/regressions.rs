@@ -66,6 +66,16 @@ fn transfer_in_another_envelope_is_paid_once() {
 }
 
 #[test]
+fn rejected_transfer_is_not_paid_after_funds_arrive() {
+    // Events repeat because the amounts and the replayed envelope are random. The transfers exhaust the balance.
+    let mut events = vec![(1000, Member(Action::Transfer)); 5];
+    for _ in 0..5 {
+        events.extend([(10_000, Event::MemberEarns), (500, Partner(Move::ReplayEnvelope))]);
+    }
+    run(false, &events);
+}
+
+#[test]
 fn import_with_pending_messages_blocks_nothing() {
     for order in [Action::Transfer, Action::Issue] {
         run(
