@@ -4,7 +4,6 @@
 //! be lost if the process is killed, but not in a graceful shutdown.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use client::Connection;
@@ -12,6 +11,7 @@ use client::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_al
 use client::envelope::EnvelopeSigner;
 use protos::wire::common::Status;
 use tests::fixture::clients::{Load, LoadSpec, read_chain, until};
+use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::oracle::Oracle;
 
@@ -29,7 +29,6 @@ const CONNECTIONS: usize = 4;
 const AT_ONCE: usize = 16;
 
 const ACKNOWLEDGED_MIN: usize = 1_000;
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn accepted_envelopes_are_ordered_before_shutdown() {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use client::broadcast::{Acknowledge, BroadcastError};
 use tests::fixture::clients::{Load, LoadSpec, read_chain, until};
+use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::oracle::Oracle;
 
@@ -29,8 +30,6 @@ const LOAD: LoadSpec = LoadSpec {
 /// Minimum progress between a start and the next kill.
 const ACKNOWLEDGED_MIN: usize = 200;
 const DELIVERED_MIN: usize = 3;
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn killed_node_loses_nothing_acknowledged_or_delivered() {

@@ -8,6 +8,7 @@ use client::Target;
 use h2::client::{Connection, SendRequest};
 use h2::{Ping, Reason};
 use tests::fixture::clients::until;
+use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::http::Caller;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::raw::{RawConnection, Rpc, framed};
@@ -15,8 +16,6 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tonic::Code;
-
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts a node with these environment variables and joins it to its channel.
 async fn running(variables: &'static [(&'static str, &'static str)]) -> Network {

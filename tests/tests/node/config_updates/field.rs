@@ -31,7 +31,7 @@ use tests::fixture::process::Node;
 
 pub(crate) const CHANNEL: &str = "changing";
 /// Timeout for any step, allowing for a busy machine.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(1);
 const HOST: &str = "o1";
 const LOCALHOST: &str = "127.0.0.1";
 
