@@ -4,12 +4,14 @@ use std::future::poll_fn;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::Target;
+use client::{Address, Target};
+use futures::future::join_all;
 use h2::client::{Connection, SendRequest};
 use h2::{Ping, Reason};
 use tests::fixture::clients::until;
 use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::http::Caller;
+use tests::fixture::metrics::Scraper;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::raw::{RawConnection, Rpc, framed};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -17,13 +19,19 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tonic::Code;
 
-/// Starts a node with these environment variables and joins it to its channel.
-async fn running(variables: &'static [(&'static str, &'static str)]) -> Network {
+/// Starts a node with these environment variables and no channel.
+fn started(variables: &'static [(&'static str, &'static str)]) -> Network {
     let mut network = Network::new(&NetworkSpec {
         variables,
         ..NetworkSpec::default()
     });
     network.node.start();
+    network
+}
+
+/// Starts a node with these environment variables and joins it to its channel.
+async fn running(variables: &'static [(&'static str, &'static str)]) -> Network {
+    let network = started(variables);
     network.join().await;
     network
 }
@@ -284,14 +292,15 @@ async fn read_to_the_end(mut stream: impl AsyncRead + Unpin, started_at: Instant
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_connections_are_closed() {
-    let network = running(&[("ORDERER_GENERAL_CONNECTIONTIMEOUT", "700ms")]).await;
-    let bounds = Duration::from_millis(500)..Duration::from_secs(10);
-    // Connect to each kind of listener without a handshake.
-    for address in [
+    // The timeout also applies to the one handshake that must succeed.
+    let network = started(&[("ORDERER_GENERAL_CONNECTIONTIMEOUT", "3s")]);
+    let bounds = Duration::from_millis(2800)..Duration::from_secs(10);
+    let addresses = [
         network.address(),
         network.admin_address(),
         network.operations_address(),
-    ] {
+    ];
+    let without_handshake = addresses.map(async |address: &Address| {
         let started_at = Instant::now();
         let silent = TcpStream::connect(address.to_string())
             .await
@@ -301,12 +310,14 @@ async fn silent_connections_are_closed() {
             read.is_empty() && bounds.contains(&elapsed),
             "{address}: {elapsed:?}"
         );
-    }
-    // Complete the handshake, but send no further data.
-    let started_at = Instant::now();
-    let silent = network.target().open().await.expect("a handshake");
-    let (_, elapsed) = read_to_the_end(silent, started_at).await;
-    assert!(bounds.contains(&elapsed), "{elapsed:?}");
+    });
+    let after_handshake = async {
+        let started_at = Instant::now();
+        let silent = network.target().open().await.expect("a handshake");
+        let (_, elapsed) = read_to_the_end(silent, started_at).await;
+        assert!(bounds.contains(&elapsed), "{elapsed:?}");
+    };
+    tokio::join!(join_all(without_handshake), after_handshake);
 }
 
 /// The client connection preface, followed by an empty SETTINGS frame.
@@ -316,11 +327,14 @@ const HALF_A_HEAD: &[u8] = b"\0\0\x64\x01\0\0\0\0\x01\x82";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn header_timeout_does_not_apply_to_messages() {
-    let network = running(&[
-        ("ORDERER_GENERAL_LIMITS_HEADERTIME", "400ms"),
-        ("ORDERER_METRICS_PROVIDER", "prometheus"),
-    ])
-    .await;
+    // The timeout also applies to the HTTP listeners, so join before it is set and scrape without a TLS handshake.
+    let mut network = running(&[]).await;
+    network.node.kill();
+    network
+        .node
+        .set_variable("ORDERER_GENERAL_LIMITS_HEADERTIME", "400ms");
+    let scraper = Scraper::on(&mut network.node);
+    network.node.start();
     let mut stream = network.target().open().await.expect("a handshake");
     let started_at = Instant::now();
     stream.write_all(BEGIN).await.expect("written");
@@ -334,7 +348,7 @@ async fn header_timeout_does_not_apply_to_messages() {
         "{text}"
     );
     let refused = "ordain_connections_refused_count{listener=\"general\",reason=\"slow_head\"}";
-    assert_eq!(metric(&network, refused).await, 1);
+    assert_eq!(scraper.scrape().get(refused), Some(1.0));
 
     let message = framed(&network.signer().transaction(Bytes::from_static(b"slow")).bytes);
     let connection = RawConnection::open(&network).await;
@@ -351,11 +365,10 @@ async fn header_timeout_does_not_apply_to_messages() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stalled_handshakes_delay_others_only_until_timeout() {
-    let network = running(&[
+    let network = started(&[
         ("ORDERER_GENERAL_LIMITS_HANDSHAKES", "2"),
         ("ORDERER_GENERAL_CONNECTIONTIMEOUT", "1s"),
-    ])
-    .await;
+    ]);
     let address = network.address().to_string();
     let mut silent = Vec::new();
     for _ in 0..4 {
