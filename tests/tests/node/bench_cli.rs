@@ -54,10 +54,11 @@ impl Setting {
         self.ordain(arguments).output().expect("ordain should run")
     }
 
-    /// Starts a benchmark of both channels that would run for minutes, and waits for its first blocks.
-    fn start_long_bench(&self) -> Child {
+    /// Starts a benchmark of both channels that would run for minutes, and waits for its first blocks. The
+    /// benchmark gives up on an unresponsive node after `timeout`.
+    fn start_long_bench(&self, timeout: &str) -> Child {
         let both = format!("{} --channel {SECOND}", self.network.channel());
-        let arguments = format!("bench --json -n 50000 --rate 200 --patience 2s --channel {both}");
+        let arguments = format!("bench --json -n 50000 --rate 200 --patience {timeout} --channel {both}");
         let mut command = self.ordain(&arguments);
         let bench = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let bench = bench.spawn().expect("ordain should start");
@@ -175,7 +176,7 @@ fn unknown_channel_exits_with_1_before_signing() {
 #[test]
 fn ctrl_c_stops_bench_with_partial_report() {
     let setting = Setting::new();
-    let bench = setting.start_long_bench();
+    let bench = setting.start_long_bench("60s");
     let id = i32::try_from(bench.id()).ok().and_then(Pid::from_raw);
     kill_process(id.expect("a process id"), Signal::INT).expect("the child process should accept signals");
     let output = bench.wait_with_output().expect("the operation should finish");
@@ -195,7 +196,7 @@ fn ctrl_c_stops_bench_with_partial_report() {
 #[test]
 fn node_crash_during_bench_exits_with_1_and_reason() {
     let mut setting = Setting::new();
-    let bench = setting.start_long_bench();
+    let bench = setting.start_long_bench("2s");
     setting.network.node.kill();
     let output = bench.wait_with_output().expect("the operation should finish");
     let errors = text(&output.stderr);
