@@ -663,6 +663,8 @@ type Received = Arc<Mutex<String>>;
 
 /// Checks the output of a single-node Raft channel that writes to this statsd server.
 fn check_statsd(network: &str, address: &str, received: &Received) {
+    let height = "ordererorg_orderer.ledger.blockchain_height.fixture:2.000000|g";
+    let processed = "ordererorg_orderer.broadcast.processed_count.fixture.ENDORSER_TRANSACTION.SUCCESS:";
     runtime().block_on(async {
         let mut cluster = Cluster::new(&ClusterSpec::with_members(1));
         let variables = [
@@ -686,9 +688,9 @@ fn check_statsd(network: &str, address: &str, received: &Received) {
         let missing = || {
             let text = received.lock().expect("the text");
             STATSD
-                .iter()
-                .filter(|name| !text.contains(**name))
-                .copied()
+                .into_iter()
+                .chain([height, processed])
+                .filter(|name| !text.contains(*name))
                 .collect::<Vec<_>>()
         };
         while !missing().is_empty() {
@@ -697,10 +699,8 @@ fn check_statsd(network: &str, address: &str, received: &Received) {
         }
     });
     let text = received.lock().expect("the text").clone();
-    let height = "ordererorg_orderer.ledger.blockchain_height.fixture:2.000000|g";
     assert!(text.lines().any(|line| line == height), "{text}");
     // Counters are sent as deltas, whose sum must equal the number of envelopes sent.
-    let processed = "ordererorg_orderer.broadcast.processed_count.fixture.ENDORSER_TRANSACTION.SUCCESS:";
     let counts = text.lines().filter_map(|line| line.strip_prefix(processed));
     assert_eq!(counts.collect::<Vec<_>>(), ["1.000000|c"]);
 }
