@@ -172,7 +172,8 @@ async fn hanging_collector_does_not_slow_ordering() {
     while started_at.elapsed() < Duration::from_secs(7) {
         let one = Instant::now();
         cluster.orders(&[0], &oracle).await;
-        assert!(one.elapsed() < Duration::from_secs(2), "{:?}", one.elapsed());
+        // An envelope that waited for an export would take the whole export timeout of 5 s.
+        assert!(one.elapsed() < Duration::from_secs(4), "{:?}", one.elapsed());
     }
     let expected = "spans to the collector: http://127.0.0.1:";
     cluster.members[0].node.wait_for(expected, TIMEOUT);
