@@ -18,7 +18,7 @@ use tests::fixture::process::READY;
 
 /// Timeout for any step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 async fn running(settings: &'static str) -> Network {
     let mut network = Network::new(&NetworkSpec {
@@ -349,20 +349,20 @@ async fn status_shows_broken_channel_and_exits_with_3() {
 
 /// Repeats `ordain status` until it exits with `code` and prints `text`.
 pub(crate) fn status_until(connection: &Path, code: i32, text: &str) -> String {
-    until(connection, "status", code, text)
+    until(connection, "status", code, &[text])
 }
 
-fn until(connection: &Path, command: &str, code: i32, text: &str) -> String {
+fn until(connection: &Path, command: &str, code: i32, texts: &[&str]) -> String {
     let started_at = Instant::now();
     loop {
         let output = ordain(connection, &[command]);
         let shown = stdout(&output);
-        if output.status.code() == Some(code) && shown.contains(text) {
+        if output.status.code() == Some(code) && texts.iter().all(|text| shown.contains(text)) {
             return shown;
         }
         assert!(
             started_at.elapsed() < TIMEOUT,
-            "no {text:?} with {code}: {:?}\n{shown}{}",
+            "no {texts:?} with {code}: {:?}\n{shown}{}",
             output.status,
             String::from_utf8_lossy(&output.stderr)
         );
@@ -380,13 +380,13 @@ async fn unjoined_channel_is_reported_with_join_command() {
         connection.display()
     );
     let expected = format!("PROBLEM no node has joined channel fixture; {join}");
-    let shown = until(&connection, "status", 3, &expected);
+    let shown = until(&connection, "status", 3, &[&expected]);
     assert!(
         shown.ends_with("degraded: 1 of 1 node ready, 1 problem\n"),
         "{shown}"
     );
     let expected = format!("PROBLEM  channel fixture: no node has joined the channel\n   {join}");
-    until(&connection, "doctor", 3, &expected);
+    until(&connection, "doctor", 3, &[&expected]);
 }
 
 #[tokio::test]
@@ -415,7 +415,9 @@ async fn status_tracks_node_loss_and_quorum_loss() {
     let address = |cluster: &Cluster, node: usize| cluster.members[node].addresses().client.to_string();
     cluster.members[others[0]].node.kill();
     let gone = address(&cluster, others[0]);
-    let shown = status_until(&connection, 1, "(member_missing)");
+    // A leader can report the missing member while the other survivor is briefly not ready.
+    let texts = ["(member_missing)", "not all reachable: 2 of 3 nodes ready"];
+    let shown = until(&connection, "status", 1, &texts);
     assert!(
         shown.contains(&format!("unreachable {gone}: no response from ")),
         "{shown}"
@@ -424,7 +426,6 @@ async fn status_tracks_node_loss_and_quorum_loss() {
         shown.contains(" does not answer the leader; if one more node fails, the channel stops"),
         "{shown}"
     );
-    assert!(shown.contains("not all reachable: 2 of 3 nodes ready"), "{shown}");
     let left = cluster.connection_file_of("left", &[leader, others[1]]);
     let shown = status_until(&left, 3, "degraded: 2 of 2 nodes ready, 1 warning\n");
     let missing = cluster.members[others[0]].addresses().cluster.to_string();
