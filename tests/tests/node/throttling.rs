@@ -8,6 +8,7 @@ use bytes::Bytes;
 use client::Connection;
 use client::broadcast::{self, Acknowledge, BroadcastOptions};
 use client::envelope::EnvelopeSigner;
+use tests::fixture::cpu::CpuTimes;
 use tests::fixture::network::{Network, NetworkSpec};
 
 /// Maximum number of rate measurements.
@@ -16,14 +17,23 @@ const MEASUREMENTS_MAX: usize = 3;
 /// Number of streams, each on its own connection.
 const CONNECTIONS: usize = 50;
 
+/// Envelopes per second.
+struct Rate {
+    measured: f64,
+    /// Excludes the time that the node waited for a CPU.
+    with_free_cpu: f64,
+}
+
 /// Measures the envelopes per second over `time`, for 50 connections that share one client certificate and submit
 /// sequentially.
-async fn rate(network: &Network, time: Duration) -> f64 {
+async fn rate(network: &Network, time: Duration) -> Rate {
     let responded = Arc::new(AtomicU64::new(0));
     let mut connections = Vec::new();
     for _ in 0..CONNECTIONS {
         connections.push(network.connect().await);
     }
+    let node = network.node.id();
+    let waited = CpuTimes::waits_for_process(node);
     let started_at = Instant::now();
     let streams: Vec<_> = connections
         .into_iter()
@@ -40,10 +50,15 @@ async fn rate(network: &Network, time: Duration) -> f64 {
     tokio::time::sleep_until((started_at + time).into()).await;
     let count = responded.load(Ordering::Relaxed);
     let elapsed = started_at.elapsed();
+    let waited = CpuTimes::waits_for_process(node).since(&waited).longest();
     for stream in streams {
         stream.await.expect("no task should panic");
     }
-    f64::from(u32::try_from(count).expect("a count")) / elapsed.as_secs_f64()
+    let count = f64::from(u32::try_from(count).expect("a count"));
+    Rate {
+        measured: count / elapsed.as_secs_f64(),
+        with_free_cpu: count / elapsed.saturating_sub(waited).as_secs_f64(),
+    }
 }
 
 async fn send_until(connection: Connection, signer: EnvelopeSigner, end: Instant, responded: Arc<AtomicU64>) {
@@ -71,10 +86,13 @@ async fn fifty_connections_share_the_rate_without_rejections() {
     // A busy machine may not reach the rate every time, but the rate must never be exceeded.
     let mut best: f64 = 0.0;
     for _ in 0..MEASUREMENTS_MAX {
-        let rate = rate(&network, Duration::from_secs(10)).await;
-        println!("with General.Throttling.Rate 500: {rate:.0} envelopes a second");
-        assert!(rate <= 560.0, "{rate:.0} a second");
-        best = best.max(rate);
+        let Rate {
+            measured,
+            with_free_cpu,
+        } = rate(&network, Duration::from_secs(10)).await;
+        println!("with General.Throttling.Rate 500: {measured:.0} envelopes a second");
+        assert!(measured <= 560.0, "{measured:.0} a second");
+        best = best.max(with_free_cpu);
         if best >= 440.0 {
             return;
         }
