@@ -443,10 +443,11 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     }
     replace(&world, &other);
     let is_logged = |text: &str| node.stderr().contains(text);
-    until("the operations listener has the new files", TIMEOUT, || {
-        is_logged("TLS files for the operations listener were reloaded")
-    })
-    .await;
+    // A reload that overlaps the copying can succeed for only some of the listeners.
+    for listener in ["general", "cluster", "admin", "operations"] {
+        let text = format!("TLS files for the {listener} listener were reloaded");
+        until(&text, TIMEOUT, || is_logged(&text)).await;
+    }
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
     assert!(!speaks_http2(&listeners.general, Some(old.clone())).await);
     // Other orderers identify the node by its key, so the cluster listener presents the old certificate but verifies
