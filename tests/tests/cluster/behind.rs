@@ -13,7 +13,7 @@ use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// Sends `count` envelopes through a node, concurrently.
+/// Sends `count` envelopes through a node, concurrently. Rejections are not retried, so the leader must be stable.
 async fn fill(cluster: &Cluster, node: usize, oracle: &Oracle, count: usize) {
     let signer = cluster.signer();
     let envelopes: Vec<Bytes> = (0..count)
@@ -42,7 +42,7 @@ async fn fill(cluster: &Cluster, node: usize, oracle: &Oracle, count: usize) {
 
 pub(crate) async fn a_late_joiner_10_000_blocks_behind_catches_up() {
     const BLOCKS: usize = 10_000;
-    let mut spec = ClusterSpec::with_members(3);
+    let mut spec = ClusterSpec::with_members(3).with_stable_leader();
     spec.batch = BatchSpec {
         max_message_count: 1,
         ..spec.batch
@@ -104,7 +104,7 @@ pub(crate) async fn snapshots_are_exchanged_with_fabric() {
 }
 
 pub(crate) async fn node_added_later_joins_with_config_block_and_votes() {
-    let mut cluster = Cluster::start(&ClusterSpec::with_members(2).with_spares(1)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(2).with_stable_leader().with_spares(1)).await;
     let oracle = oracle();
     fill(&cluster, 0, &oracle, 200).await;
     cluster.launch(&[2]);

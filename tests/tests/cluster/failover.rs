@@ -99,7 +99,7 @@ impl Follower {
 }
 
 pub(crate) async fn every_command_fails_over_and_reports_it() {
-    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3).with_stable_leader()).await;
     let connection = cluster.connection_file_of("all", &[0, 1, 2]);
     let quiet = succeed(&connection, COMMITTED);
     assert_eq!(quiet, "", "the first node should be used silently");

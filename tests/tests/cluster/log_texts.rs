@@ -51,7 +51,7 @@ fn debugging(members: usize) -> ClusterSpec {
 }
 
 pub(crate) async fn leaders_and_active_nodes_are_logged_in_order() {
-    let cluster = Cluster::start(&debugging(3)).await;
+    let cluster = Cluster::start(&debugging(3).with_stable_leader()).await;
     let leader = cluster.leader().await;
     let id = leader + 1;
     for node in cluster.all() {
@@ -107,7 +107,7 @@ pub(crate) async fn leaders_and_active_nodes_are_logged_in_order() {
 }
 
 pub(crate) async fn leaders_are_logged_again_after_restart() {
-    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3).with_stable_leader()).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
     let leader = cluster.leader().await;

@@ -8,14 +8,14 @@ use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// Allowance for CPU scheduling delays.
-const SLACK: Duration = Duration::from_secs(2);
+/// Allowance for CPU scheduling delays. It is shorter than the 5 s for which a submission waits for a leader.
+const SLACK: Duration = Duration::from_secs(4);
 
 /// Prefix of the messages about a missing leader.
 const NO_LEADER: &str = "no Raft leader";
 
 pub(crate) async fn quorum_loss_is_reported_and_recovery_is_automatic() {
-    let spec = ClusterSpec::with_members(3);
+    let spec = ClusterSpec::with_members(3).with_stable_leader();
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
@@ -24,8 +24,8 @@ pub(crate) async fn quorum_loss_is_reported_and_recovery_is_automatic() {
     for node in [first, second] {
         cluster.members[node].node.kill();
     }
-    // The loss is not detected yet, so the wait is bounded by 1.5 election timeouts.
-    assert_refused(&cluster, leader, &oracle, spec.election_timeout() * 3 / 2).await;
+    // The loss is not detected yet, so the wait is bounded by the election timeout.
+    assert_refused(&cluster, leader, &oracle, spec.election_timeout()).await;
     let text = "stepped down to follower since quorum is not active";
     cluster.members[leader].node.wait_for(text, TIMEOUT);
     // The loss has now been detected.

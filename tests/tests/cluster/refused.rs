@@ -135,12 +135,10 @@ fn refusals(log: &str) -> u64 {
 fn telling(members: usize) -> ClusterSpec {
     let logging = "orderer.common.cluster=debug:orderer.consensus.etcdraft=debug:info";
     let variable = ("FABRIC_LOGGING_SPEC".to_owned(), logging.to_owned());
-    let mut spec = ClusterSpec {
+    ClusterSpec {
         variables: vec![variable],
-        ..ClusterSpec::with_members(members)
-    };
-    spec.options.election_tick = 50;
-    spec
+        ..ClusterSpec::with_members(members).with_stable_leader()
+    }
 }
 
 fn assert_refused(what: &str, status: &Status) {

@@ -17,7 +17,7 @@ const WATCHED: Duration = Duration::from_secs(4);
 
 /// Starts a working cluster and returns it with its leader.
 async fn three_that_order() -> (Cluster, Arc<Oracle>, usize) {
-    let cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
+    let cluster = Cluster::start(&ClusterSpec::with_members(3).with_stable_leader()).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
     let leader = cluster.leader().await;
