@@ -109,16 +109,14 @@ pub(crate) async fn second_signal_stops_the_node_immediately() {
         .node
         .wait_for("Received signal: 15 (terminated)", TIMEOUT);
     cluster.members[leader].node.terminate();
-    let started_at = Instant::now();
     let status = cluster.members[leader].node.wait_for_end(SHUTDOWN_TIMEOUT);
     assert_eq!(status.code(), Some(143), "{status}");
-    assert!(
-        started_at.elapsed() < Duration::from_secs(1),
-        "{:?}",
-        started_at.elapsed()
-    );
     let log = cluster.members[leader].node.stderr();
     assert!(log.contains("second signal; stopping immediately"), "{log}");
+    assert!(
+        !log.contains("Stopped after "),
+        "the graceful shutdown should not finish: {log}"
+    );
     for node in others {
         cluster.members[node].node.resume();
     }
