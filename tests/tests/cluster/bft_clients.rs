@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use sdk::{Client, ConnectionFile, Options, Receipt};
+use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::cluster::relay::Relay;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::ports;
@@ -15,6 +16,8 @@ const ALL: [usize; 4] = [0, 1, 2, 3];
 const SUBMISSIONS: usize = 30;
 /// One-way delay between the clients and the slow member.
 const DELAY: Duration = Duration::from_millis(40);
+/// The client's timeout for an unresponsive orderer. It is much longer than a view change on a busy machine.
+const SILENCE: Duration = TIMEOUT;
 
 /// Writes an application's connection file, including the genesis block. Member 2 is reached over a slow relay.
 async fn connection_file(cluster: &Cluster) -> (PathBuf, Relay) {
@@ -45,7 +48,7 @@ async fn submit(client: &Client) -> Vec<Receipt> {
     let receipts = submissions.join_all().await;
     let receipts: Result<Vec<_>, _> = receipts.into_iter().collect();
     let (receipts, elapsed) = (receipts.expect("receipts"), started_at.elapsed());
-    assert!(elapsed < Options::default().silence, "took {elapsed:?}");
+    assert!(elapsed < SILENCE, "took {elapsed:?}");
     receipts
 }
 
@@ -68,7 +71,12 @@ fn run_commands(cluster: &Cluster, connection: &Path) {
 pub(crate) async fn clients_need_a_quorum_but_no_specific_member() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(4)).await;
     let (connection, _relay) = connection_file(&cluster).await;
-    let client = Client::open(&connection).expect("a client");
+    let file = ConnectionFile::read(&connection).expect("a connection file");
+    let options = Options {
+        silence: SILENCE,
+        ..Options::default()
+    };
+    let client = Client::new(&file, options).expect("a client");
     let mut receipts = submit(&client).await;
     // Member 0 is the leader and the client's source of blocks.
     cluster.members[0].node.pause();

@@ -174,6 +174,8 @@ pub(crate) async fn busy_leader_transfers_leadership_before_shutdown() {
 async fn hands_over_under(load: LoadSpec) {
     let mut spec = ClusterSpec::with_members(3);
     "500ms".clone_into(&mut spec.options.tick_interval);
+    // A timeout-driven election must take much longer than a leadership transfer on a busy machine.
+    spec.options.election_tick = 40;
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
     let load = Load::start(&cluster, &all, &oracle, load);

@@ -149,9 +149,8 @@ async fn longest_gap(cluster: &Cluster, node: usize, oracle: &Oracle) -> Duratio
 
 /// Prints both durations.
 pub(crate) async fn graceful_leader_shutdown_disrupts_less_than_killed_leader() {
-    let mut spec = ClusterSpec::with_members(3);
     // Make timeout-driven elections slow enough to distinguish them from a leadership transfer.
-    "200ms".clone_into(&mut spec.options.tick_interval);
+    let spec = ClusterSpec::with_members(3).with_stable_leader();
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
     let mut gaps = Vec::new();
