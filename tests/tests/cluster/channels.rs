@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use client::participation::ChannelInfo;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::Block;
@@ -162,13 +163,14 @@ pub(crate) async fn channel_held_by_one_node_is_not_restarted_by_others() {
     cluster.join(&[0, 1]).await;
     tokio::time::sleep(WAITS).await;
     for node in [0, 1] {
-        let info = cluster.admin(node).info(cluster.channel()).await.expect("joined");
+        let is_waiting = |info: &ChannelInfo| {
+            let problem = info.consensus.as_ref().and_then(|raft| raft.trouble.as_ref());
+            problem.is_some_and(|problem| problem.contains("is not responding"))
+        };
+        let info = cluster
+            .until_info(node, "a report of the absent node", is_waiting)
+            .await;
         assert_eq!(info.height, 1);
-        let problem = info
-            .consensus
-            .and_then(|consensus| consensus.trouble)
-            .expect("a reason");
-        assert!(problem.contains("is not responding"), "{problem}");
     }
     cluster.members[NODE].node.start();
     for node in [0, 1] {

@@ -9,7 +9,7 @@ use protos::ChannelId;
 use protos::wire::orderer::ForwardMark;
 use protos::wire::raftpb;
 use raftpb::{Entry, EntryType, MessageType};
-use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::member::TlsFiles;
 use tests::fixture::cluster::peer::{self, PeerConnection};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
@@ -261,7 +261,7 @@ pub(crate) async fn messages_of_a_removed_member_are_refused() {
     field.assert_progress().await;
     // Test both the existing stream and a new one.
     let _ = started.send(message.clone()).await;
-    let ended = tokio::time::timeout(Duration::from_secs(10), started.outcome()).await;
+    let ended = tokio::time::timeout(TIMEOUT, started.outcome()).await;
     assert_refused(
         "a stream of a removed member",
         &ended.expect("the stream ends").status,

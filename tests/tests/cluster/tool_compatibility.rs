@@ -8,7 +8,7 @@ use client::config_edit::consenter::{TlsCertificates, add_consenter};
 use client::config_edit::organisation::{Part, add_organisation};
 use client::crypto::{self, KeyType, OrgKind, OrgPaths, OrgSpec};
 use client::genesis::{GenesisOrg, organisation_group};
-use client::participation::{AdminError, BlockChoice};
+use client::participation::{AdminError, BlockChoice, ChannelInfo};
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::member::TlsFiles;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
@@ -25,6 +25,11 @@ pub(crate) async fn leaderless_member_still_serves_administrators() {
     cluster.members[1].node.kill();
     let lost = "No leader is present, cluster size is 2";
     cluster.members[0].node.wait_for(lost, TIMEOUT);
+    // The message may be from an earlier election.
+    let has_no_leader = |info: &ChannelInfo| info.consensus.as_ref().is_some_and(|raft| raft.leader == 0);
+    cluster
+        .until_info(0, "the loss of the leader", has_no_leader)
+        .await;
     let (admin, channel) = (cluster.admin(0), cluster.channel());
     for choice in [
         BlockChoice::Newest,
