@@ -270,6 +270,7 @@ mod tests {
     use protos::block::next;
 
     use super::*;
+    use crate::testing::spawn::between_spawns;
     use crate::wal::EngineLog;
 
     fn metadata(raft_index: u64) -> BlockMetadata {
@@ -294,7 +295,8 @@ mod tests {
             assert_eq!(index, 20 + GAP);
         }
         drop(log);
-        EngineLog::open(&wal, &snap).unwrap().load(&channel).unwrap()
+        let log = between_spawns(|| EngineLog::open(&wal, &snap)).unwrap();
+        log.load(&channel).unwrap()
     }
 
     #[test]

@@ -14,6 +14,7 @@ use tracing::{Event, Metadata, Subscriber};
 use crate::chain::{Submission, SubmissionKind};
 
 pub(crate) mod chains;
+pub(crate) mod spawn;
 
 /// Reads a file from the ECDSA test vectors.
 pub(crate) fn vector(path: &str) -> Bytes {

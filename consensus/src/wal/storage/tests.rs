@@ -1,12 +1,15 @@
 //! Tests that the log preserves its data across restarts, crashes and purges.
 
+use std::io::Read as _;
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 use bytes::Bytes;
 use protos::{BlockNumber, ConsenterId};
 use tempfile::TempDir;
 
 use super::*;
+use crate::testing::spawn::{between_spawns, spawn_exclusively};
 use crate::wal::{EntryKind, HardState, Identity, LogEntry, MembersAt, Participants};
 
 const SMALL_FILE: ReadableSize = ReadableSize::kb(16);
@@ -32,7 +35,7 @@ impl World {
 
     fn try_open(&self) -> Result<EngineLog, LogError> {
         let (wal, snap) = (self.root.path().join("wal"), self.root.path().join("snap"));
-        EngineLog::open_with(&wal, &snap, SMALL_FILE, SMALL_THRESHOLD)
+        between_spawns(|| EngineLog::open_with(&wal, &snap, SMALL_FILE, SMALL_THRESHOLD))
     }
 
     fn open(&mut self) -> Result<(), LogError> {
@@ -455,7 +458,7 @@ fn unreadable_files_are_moved_aside_and_all_logs_lost() {
         bytes[40..60].fill(0xff);
         std::fs::write(&oldest, &bytes).unwrap();
         std::fs::write(oldest.with_file_name(files[1].file_name().unwrap()), &bytes).unwrap();
-        let log = EngineLog::open(&wal, &snap).unwrap();
+        let log = between_spawns(|| EngineLog::open(&wal, &snap)).unwrap();
         let aside = wal.join(format!("{FOLDER}.unreadable-{kept}"));
         assert_eq!(
             std::fs::read(aside.join(oldest.file_name().unwrap())).unwrap(),
@@ -478,8 +481,9 @@ fn total_loss_is_detected_after_crash_before_recording() {
     let folder = world.folder();
     world.log = None;
     std::fs::rename(&folder, format!("{}.unreadable-1", folder.display())).unwrap();
+    let (wal, snap) = (world.root.path().join("wal"), world.root.path().join("snap"));
     for _ in 0..2 {
-        let log = EngineLog::open(&world.root.path().join("wal"), &world.root.path().join("snap")).unwrap();
+        let log = between_spawns(|| EngineLog::open(&wal, &snap)).unwrap();
         let identity = log.load(&channel("ch1")).unwrap().identity.unwrap();
         assert!(identity.lost.is_some());
     }
@@ -557,7 +561,7 @@ fn ten_thousand_entries_of_a_kilobyte_are_loaded() {
     }
     drop(log);
     let started = std::time::Instant::now();
-    let log = EngineLog::open(&wal, &snap).unwrap();
+    let log = between_spawns(|| EngineLog::open(&wal, &snap)).unwrap();
     let opened = started.elapsed();
     let found = log.load(&channel("ch1")).unwrap().entries;
     println!(
@@ -638,13 +642,22 @@ fn passes_in_child_with_few_descriptors(test: &str) -> bool {
     if std::env::var_os(CHILD).is_some() {
         return false;
     }
-    let output = std::process::Command::new("sh")
-        .args(["-c", "ulimit -n 64 && exec \"$0\" \"$1\""])
-        .arg(std::env::current_exe().unwrap())
-        .arg(test)
-        .env(CHILD, "1")
-        .output()
-        .unwrap();
+    let child = spawn_exclusively(|| {
+        let mut child = Command::new("sh")
+            .args(["-c", "echo && ulimit -n 64 && exec \"$0\" \"$1\""])
+            .arg(std::env::current_exe().unwrap())
+            .arg(test)
+            .env(CHILD, "1")
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        // `spawn` can return before the kernel has closed the inherited descriptors, so wait for the `echo`.
+        child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        child
+    });
+    let output = child.wait_with_output().unwrap();
     assert!(
         String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"),
         "{output:?}"

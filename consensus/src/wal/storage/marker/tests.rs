@@ -3,6 +3,7 @@ use tempfile::TempDir;
 
 use super::super::{FILE_SIZE, FOLDER, PURGE_THRESHOLD};
 use super::*;
+use crate::testing::spawn::between_spawns;
 use crate::wal::{HardState, Loss, Wal as _};
 
 /// A node's directory, containing a Raft log.
@@ -43,7 +44,7 @@ impl World {
     }
 
     fn open(&self, folder: &str) -> EngineLog {
-        EngineLog::open(&self.path(folder), &self.path("snap")).unwrap()
+        between_spawns(|| EngineLog::open(&self.path(folder), &self.path("snap"))).unwrap()
     }
 
     /// Returns the loss reason of each channel in the log in `folder`.
@@ -241,7 +242,8 @@ fn log_without_marker_is_adopted_and_stays_backward_compatible() {
     let world = World::new();
     let older = |folder: &str| {
         let snap = world.path("snap");
-        EngineLog::open_with(&world.path(folder), &snap, FILE_SIZE, PURGE_THRESHOLD).unwrap()
+        between_spawns(|| EngineLog::open_with(&world.path(folder), &snap, FILE_SIZE, PURGE_THRESHOLD))
+            .unwrap()
     };
     let log = older("adopted");
     log.write(&[(channel("ch1"), term(1))]).unwrap();
