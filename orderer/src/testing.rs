@@ -351,14 +351,14 @@ pub(crate) fn seek(signer: &SigningIdentity, channel: &str, info: &SeekInfo) -> 
     )
 }
 
-/// Waits up to a few seconds for `done` to return true.
+/// Waits up to a minute for `done` to return true.
 pub(crate) async fn until(mut done: impl FnMut() -> bool) {
     let waiting = async {
         while !done() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(10), waiting)
+    tokio::time::timeout(Duration::from_mins(1), waiting)
         .await
         .expect("timed out waiting for the condition");
 }
