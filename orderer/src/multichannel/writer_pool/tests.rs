@@ -93,7 +93,11 @@ fn threads_start_on_demand_and_exit_with_pool() {
     for _ in 0..50 {
         pool.schedule(scripted("one", &ran_tx, &[])).unwrap();
         ran_rx.recv_timeout(WAIT_MAX).unwrap();
-        std::thread::sleep(Duration::from_millis(1)); // let the thread become idle
+        let started_at = Instant::now();
+        while pool.0.0.queue.lock().idle == 0 {
+            assert!(started_at.elapsed() < WAIT_MAX, "no thread became idle");
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
     assert!(pool.threads() < THREADS_MAX, "{} threads", pool.threads());
     let shared = Arc::downgrade(&pool.0.0);
