@@ -424,3 +424,12 @@ pub(crate) fn limits() -> Limits {
 pub(crate) fn puller(identity: SigningIdentity) -> Arc<Puller> {
     Arc::new(Puller::plain(Arc::new(identity), limits()))
 }
+
+/// Like [`puller`], but a slow source never counts as failed.
+pub(crate) fn puller_without_timeout(identity: SigningIdentity) -> Arc<Puller> {
+    let limits = Limits {
+        pull_timeout: Duration::from_hours(1),
+        ..limits()
+    };
+    Arc::new(Puller::plain(Arc::new(identity), limits))
+}

@@ -19,8 +19,10 @@ use tracing_subscriber::layer::SubscriberExt as _;
 
 use super::driver::{Job, NoWatcher, Watcher, drive};
 use super::endpoints::Endpoint;
-use super::plan::{Goal, Limits};
-use super::testing::{Chain, Fault, MemoryLedger, TestOrderer, in_time, limits, orderers, puller};
+use super::plan::Goal;
+use super::testing::{
+    Chain, Fault, MemoryLedger, TestOrderer, in_time, orderers, puller, puller_without_timeout,
+};
 use super::{ChannelSource, Puller};
 use crate::config::Config;
 use crate::testing;
@@ -72,12 +74,7 @@ async fn one_honest_source_is_enough_to_reach_the_newest_block_through_config_bl
 async fn cancelled_search_keeps_received_blocks() {
     let (chain, _orderers) = orderers(60, &[Fault::None, Fault::SilentFrom(0)]).await;
     let ledger = MemoryLedger::with_genesis(&chain);
-    let settings = Limits {
-        pull_timeout: Duration::from_hours(1),
-        ..limits()
-    };
-    let puller = Arc::new(Puller::plain(Arc::new(testing::orderer()), settings));
-    let source = ChannelSource::new(puller, ledger.clone());
+    let source = ChannelSource::new(puller_without_timeout(testing::orderer()), ledger.clone());
     let growing = ledger.clone();
     let enough = async move { testing::until(|| growing.blocks().len() == 60).await };
     in_time(source.catch_up_to_newest(enough.boxed())).await.unwrap();
@@ -140,7 +137,10 @@ async fn forked() -> (Arc<Chain>, Vec<TestOrderer>, Arc<Chain>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_signed_blocks_of_one_number_prove_a_fork() {
     let (chain, orderers, own) = forked().await;
-    let source = ChannelSource::new(puller(testing::orderer()), MemoryLedger::holding(&own));
+    let source = ChannelSource::new(
+        puller_without_timeout(testing::orderer()),
+        MemoryLedger::holding(&own),
+    );
     let fork = in_time(source.find_fork(member(&orderers[0]))).await.unwrap();
     assert_eq!(fork.number, BlockNumber(301));
     assert_eq!(
@@ -155,7 +155,7 @@ async fn fork_is_proven_on_a_pruned_ledger() {
     let (_chain, orderers, own) = forked().await;
     let ledger = MemoryLedger::holding(&own);
     *ledger.pruned.lock() = 1..290;
-    let source = ChannelSource::new(puller(testing::orderer()), ledger);
+    let source = ChannelSource::new(puller_without_timeout(testing::orderer()), ledger);
     let fork = in_time(source.find_fork(member(&orderers[0]))).await.unwrap();
     assert_eq!(fork.number, BlockNumber(301));
 }
@@ -227,7 +227,10 @@ async fn silent_source_does_not_block_the_fetch() {
 async fn heights_include_only_responding_sources() {
     let (chain, orderers) = orderers(9, &[Fault::None, Fault::None, Fault::None]).await;
     orderers[1].kill();
-    let source = ChannelSource::new(puller(testing::orderer()), MemoryLedger::with_genesis(&chain));
+    let source = ChannelSource::new(
+        puller_without_timeout(testing::orderer()),
+        MemoryLedger::with_genesis(&chain),
+    );
     let heights = in_time(source.heights(Vec::new())).await;
     assert_eq!(heights.endpoints, [Height(9), Height(9)]);
     let config = in_time(source.newest_config()).await.unwrap();
@@ -345,7 +348,7 @@ async fn forbidden_node_logs_once_per_source_and_retries() {
     let _logging = tracing::subscriber::set_default(subscriber);
     let (chain, orderers) = orderers(9, &[Fault::None, Fault::None]).await;
     let ledger = MemoryLedger::with_genesis(&chain);
-    let source = ChannelSource::new(puller(testing::non_member()), ledger.clone());
+    let source = ChannelSource::new(puller_without_timeout(testing::non_member()), ledger.clone());
     let catching_up = tokio::time::timeout(Duration::from_secs(2), source.catch_up(BlockNumber(8)));
     catching_up.await.unwrap_err();
     assert_eq!(ledger.blocks().len(), 1);

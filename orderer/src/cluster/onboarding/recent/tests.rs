@@ -2,8 +2,9 @@ use fakeorderer::{FakeOrderer, Faults, SignedChain};
 
 use super::*;
 use crate::cluster::NEXT;
-use crate::cluster::catchup::plan::Limits;
-use crate::cluster::catchup::testing::{Chain, Fault, TestOrderer, in_time, limits, orderers, puller};
+use crate::cluster::catchup::testing::{
+    Chain, Fault, TestOrderer, in_time, orderers, puller_without_timeout,
+};
 use crate::testing;
 
 /// Builds a chain of 100 blocks, of which 20, 21 and 60 are config blocks. No block has consenter metadata.
@@ -26,7 +27,12 @@ fn anchor(block: &SealedBlock) -> Anchor {
 
 async fn join(block: &SealedBlock, at: Option<Anchor>) -> Result<RecentBlocks, FetchError> {
     let join = JoinBlock::read(&block.decode().unwrap()).unwrap();
-    in_time(Box::pin(fetch(puller(testing::orderer()), join, at))).await
+    in_time(Box::pin(fetch(
+        puller_without_timeout(testing::orderer()),
+        join,
+        at,
+    )))
+    .await
 }
 
 #[tokio::test]
@@ -106,14 +112,6 @@ async fn fake_orderers(faults: Faults) -> (SignedChain, Vec<Arc<FakeOrderer>>) {
     (SignedChain::raft(&addresses), orderers)
 }
 
-fn puller_without_timeout() -> Arc<Puller> {
-    let limits = Limits {
-        pull_timeout: Duration::from_hours(1),
-        ..limits()
-    };
-    Arc::new(Puller::plain(Arc::new(testing::orderer()), limits))
-}
-
 #[tokio::test]
 async fn foreign_blocks_after_a_gap_are_not_stored() {
     let pruned = Faults {
@@ -129,7 +127,12 @@ async fn foreign_blocks_after_a_gap_are_not_stored() {
     for foreign in [foreign.with_merged_raft_signatures(), foreign.blocks] {
         orderers[0].set_blocks(SignedChain::CHANNEL, &[&real[..], &foreign[5..]].concat());
         let join = JoinBlock::read(&real[0].decode().unwrap()).unwrap();
-        let found = in_time(Box::pin(fetch(puller_without_timeout(), join, None))).await;
+        let found = in_time(Box::pin(fetch(
+            puller_without_timeout(testing::orderer()),
+            join,
+            None,
+        )))
+        .await;
         assert_eq!(found.unwrap().blocks, real[..2]);
     }
 }
@@ -144,6 +147,11 @@ async fn slow_orderer_with_the_greatest_height_does_not_block_the_join() {
     // This orderer reports block 9 as its newest, and never responds to a request for it.
     orderers[0].set_blocks(SignedChain::CHANNEL, &blocks[9..]);
     let join = JoinBlock::read(&blocks[0].decode().unwrap()).unwrap();
-    let found = in_time(Box::pin(fetch(puller_without_timeout(), join, None))).await;
+    let found = in_time(Box::pin(fetch(
+        puller_without_timeout(testing::orderer()),
+        join,
+        None,
+    )))
+    .await;
     assert_eq!(found.unwrap().blocks, blocks[..4]);
 }
