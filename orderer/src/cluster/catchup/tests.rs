@@ -349,8 +349,12 @@ async fn forbidden_node_logs_once_per_source_and_retries() {
     let (chain, orderers) = orderers(9, &[Fault::None, Fault::None]).await;
     let ledger = MemoryLedger::with_genesis(&chain);
     let source = ChannelSource::new(puller_without_timeout(testing::non_member()), ledger.clone());
-    let catching_up = tokio::time::timeout(Duration::from_secs(2), source.catch_up(BlockNumber(8)));
-    catching_up.await.unwrap_err();
+    let both_refused = testing::until(|| lines.text().matches("status:FORBIDDEN").count() >= orderers.len());
+    let time_for_retries = tokio::time::sleep(Duration::from_secs(2));
+    tokio::select! {
+        outcome = source.catch_up(BlockNumber(8)) => panic!("the fetch should keep retrying: {outcome:?}"),
+        ((), ()) = futures::future::join(both_refused, time_for_retries) => {}
+    }
     assert_eq!(ledger.blocks().len(), 1);
     let text = lines.text();
     for orderer in &orderers {
