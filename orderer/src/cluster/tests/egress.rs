@@ -111,7 +111,8 @@ fn join(node: &super::Node, name: &str, peer: &Peer) -> Arc<dyn Transport> {
 async fn unread_stream_is_closed_without_stalling_others() {
     const MESSAGE_BYTES: usize = 100_000;
     let world = World::new();
-    let node = world.node(1).await;
+    let pair = world.ca.issue("node 1");
+    let node = super::Node::start_with_rpc_timeout(1, pair, &world.ca.pem(), false, "500ms").await;
     let mut lazy = Lazy::start(&world).await;
     let stuck = join(&node, "stuck", &lazy.peer);
     let send = |to: &Arc<dyn Transport>| {

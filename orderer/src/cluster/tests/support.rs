@@ -119,6 +119,17 @@ pub(super) struct Node {
 impl Node {
     /// Starts a node that presents `pair` and trusts the PEM certificates in `trusted`.
     pub(super) async fn start(id: u64, pair: Pair, trusted: &str, requires_certificates: bool) -> Self {
+        Self::start_with_rpc_timeout(id, pair, trusted, requires_certificates, "1m").await
+    }
+
+    /// Like `start`, but the node closes a stream that its peer has not read for `rpc_timeout`.
+    pub(super) async fn start_with_rpc_timeout(
+        id: u64,
+        pair: Pair,
+        trusted: &str,
+        requires_certificates: bool,
+        rpc_timeout: &str,
+    ) -> Self {
         let files = Files::new(&pair);
         let ca = files.write("ca.crt", trusted);
         let folder = files.path().display();
@@ -126,7 +137,7 @@ impl Node {
             "
 General:
   TLS: {{Enabled: true, PrivateKey: {folder}/server.key, Certificate: {folder}/server.crt}}
-  Cluster: {{RootCAs: [{}], RPCTimeout: 500ms, DialTimeout: 2s}}
+  Cluster: {{RootCAs: [{}], RPCTimeout: {rpc_timeout}, DialTimeout: 1m}}
 ",
             ca.display()
         ));
