@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::Transport;
 use consensus::transport::{MessageKind, Peer, SendError};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use h2::RecvStream;
 use protos::ConsenterId;
 use sdk::tls::Authorities;
@@ -73,10 +75,9 @@ async fn accept_streams(connection: crate::tls::Connection, streams: mpsc::Unbou
     }
 }
 
-/// Returns whether `stream` delivers data naming `channel`. Heartbeat streams carry no data here.
+/// Returns whether `stream` delivers data naming `channel`. Stays pending for heartbeat streams, which carry no data here.
 async fn begins_with_channel(stream: &mut RecvStream, channel: &[u8]) -> bool {
-    let first = tokio::time::timeout(Duration::from_millis(200), stream.data()).await;
-    let Ok(Some(Ok(chunk))) = first else {
+    let Some(Ok(chunk)) = stream.data().await else {
         return false;
     };
     let named = chunk[..chunk.len().min(40)]
@@ -123,13 +124,21 @@ async fn unread_stream_is_closed_without_stalling_others() {
     (0..20).for_each(|_| send(&stuck).unwrap());
     let fine = join(&node, "fine", &lazy.peer);
     (0..20).for_each(|_| send(&fine).unwrap());
+    let mut unidentified = FuturesUnordered::new();
     let mut others = Vec::new();
     let mut stream = loop {
-        let mut stream = lazy.next_stream().await;
-        if begins_with_channel(&mut stream, b"fine").await {
-            break stream;
+        tokio::select! {
+            mut stream = lazy.next_stream() => unidentified.push(async move {
+                let is_fine = begins_with_channel(&mut stream, b"fine").await;
+                (is_fine, stream)
+            }),
+            Some((is_fine, stream)) = unidentified.next() => {
+                if is_fine {
+                    break stream;
+                }
+                others.push(stream);
+            }
         }
-        others.push(stream);
     };
     read(&mut stream, 20 * MESSAGE_BYTES - (64 << 10)).await;
     until(async {
