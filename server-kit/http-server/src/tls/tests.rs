@@ -425,14 +425,18 @@ async fn client_rejecting_server_certificate_is_reported() {
 async fn silent_client_times_out_without_blocking_others() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
-    let limit = Duration::from_millis(300);
+    let limit = Duration::from_hours(1);
     let acceptor = Acceptor::for_grpc(Some(&files.settings(false, &[])), limit).expect("good files");
     let server = serve(acceptor).await;
 
     let mut silent = TcpStream::connect(server.addr).await.expect("a connection");
-    greet(&client(&ours, None), server.addr)
+    tokio::time::timeout(Duration::from_mins(1), greet(&client(&ours, None), server.addr))
         .await
+        .expect("the silent client does not block the next one")
         .expect("the next client is served");
+    tokio::time::pause();
+    tokio::time::advance(limit).await;
+    tokio::time::resume();
     let closed = tokio::time::timeout(LIMIT, silent.read(&mut [0; 16])).await;
     assert_eq!(closed.expect("within the limit").expect("a close"), 0);
 }
