@@ -34,6 +34,15 @@ fn client(orderers: &[SocketAddr]) -> Client {
     client_with(orderers, OPTIONS)
 }
 
+/// Returns a client that does not treat a late response as a broken stream.
+fn client_without_silence_timeout(orderers: &[SocketAddr]) -> Client {
+    let options = Options {
+        silence: OPTIONS.patience,
+        ..OPTIONS
+    };
+    client_with(orderers, options)
+}
+
 fn client_with(orderers: &[SocketAddr], options: Options) -> Client {
     let folder = tempfile::tempdir().unwrap();
     Client::new(&file(folder.path(), orderers), options).unwrap()
@@ -72,11 +81,7 @@ async fn receipt_position_matches_followed_transaction() {
 async fn many_submissions_share_one_stream() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     // A late response would cause another stream to be opened.
-    let options = Options {
-        silence: OPTIONS.patience,
-        ..OPTIONS
-    };
-    let client = client_with(&[address], options);
+    let client = client_without_silence_timeout(&[address]);
     let receipts = join_all((0..500).map(|number: u32| client.submit(number.to_string()))).await;
     let mut blocks: Vec<u64> = receipts
         .into_iter()
@@ -137,7 +142,11 @@ async fn envelope_is_not_resent_after_break_following_ordering() {
     };
     let (orderer, first) = FakeOrderer::start(faults, 1, None).await;
     let (_replica, second) = orderer.start_replica(Faults::default()).await;
-    let client = client(&[first, second]);
+    let options = Options {
+        settle: OPTIONS.patience,
+        ..OPTIONS
+    };
+    let client = client_with(&[first, second], options);
     assert_eq!(client.submit("hello").await.unwrap().block, 1);
     assert_eq!(client.submit("again").await.unwrap().block, 2);
     assert_eq!(ordered(&orderer, second).await, ["hello", "again"]);
@@ -184,7 +193,7 @@ async fn send_without_receipt_never_resends() {
         ..Faults::default()
     };
     let (orderer, address) = FakeOrderer::start(faults, 1, None).await;
-    let client = client(&[address]);
+    let client = client_without_silence_timeout(&[address]);
     client.send("one").await.unwrap();
     let error = client.send("two").await.unwrap_err();
     assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
@@ -199,7 +208,7 @@ async fn rejection_affects_only_its_own_submission() {
         ..Faults::default()
     };
     let (orderer, address) = FakeOrderer::start(faults, 1, None).await;
-    let client = client(&[address]);
+    let client = client_without_silence_timeout(&[address]);
     let outcomes = join_all((0..4).map(|number: u32| client.submit(number.to_string()))).await;
     let refused: Vec<_> = outcomes
         .iter()
@@ -249,7 +258,7 @@ async fn repeats_are_dropped_only_on_request() {
 
 /// Submits `count` transactions, each in its own block.
 async fn submit(address: SocketAddr, count: u32) {
-    let client = client(&[address]);
+    let client = client_without_silence_timeout(&[address]);
     for number in 0..count {
         client.submit(number.to_string()).await.unwrap();
     }
