@@ -94,7 +94,10 @@ async fn abandoned_transfer_is_not_mistaken_for_the_next() {
 async fn unsent_transfer_is_listed_and_can_be_withdrawn() {
     let (mut members, _bank, north) = channel(&["bank"]).await;
     let south = members.settings("south").key.account();
+    // An order written to a stream whose end the agent has not noticed yet counts as sent. A new agent has no stream.
+    north.stop().await;
     members.nodes().for_each(tests::fixture::process::Node::kill);
+    let north = members.member("north").await;
     let sender = north.clone();
     let transfer = tokio::spawn(async move { sender.transfer(south, EURO, 300, "order 17").await });
     until(|| !north.open_orders().is_empty()).await;
