@@ -115,17 +115,15 @@ async fn agent_missing_a_module_reports_it_without_affecting_others() {
     let (members, bank, _north) = channel(&["bank"]).await;
     let rules = Rules::none().with(Setups).with(Clock).with(Assets);
     let south = members.member_with("south", rules).await;
-    let last_error = || {
-        south
-            .replica()
-            .position()
-            .borrow()
-            .trouble
-            .clone()
-            .unwrap_or_default()
-    };
-    until(|| last_error().contains("`settlement`")).await;
-    assert!(last_error().contains("from block 2 on"), "{}", last_error());
+    // The replica clears the error at each retry, so both checks must use the same position.
+    let mut position = south.replica().position();
+    let reported = position.wait_for(|position| {
+        let error = position.trouble.as_deref().unwrap_or_default();
+        error.contains("`settlement`")
+    });
+    let error = in_time(reported).await.expect("a position").trouble.clone();
+    let error = error.expect("an error");
+    assert!(error.contains("from block 2 on"), "{error}");
     assert_eq!(south.replica().position().borrow().height, 2);
     let issued = in_time(bank.issue(EURO, bank.account(), 1)).await;
     assert_eq!(issued.expect("the request should get a response"), Code::Ok);

@@ -92,13 +92,16 @@ async fn forged_block_is_rejected_and_fetched_elsewhere() {
         let transfer = in_time(north.transfer(bank.account(), EURO, amount, "")).await;
         assert_eq!(transfer.expect("the request should get a response"), Code::Ok);
     }
-    let height = north.replica().position().borrow().height;
-    let blocks = blocks(&members, height).await;
     // Copies of the last transfer may follow it, because a message is resent until its block is seen.
     let bookings = north
         .statement(north.account(), 0, i64::MAX)
         .expect("a statement");
-    let at = usize::try_from(bookings.last().expect("a booking").block - 1).expect("a small number");
+    let last = bookings.last().expect("a booking").block;
+    // A transfer can return before the replica has published the position after its block.
+    wait_for(north.replica(), |position| position.height > last).await;
+    let height = north.replica().position().borrow().height;
+    let blocks = blocks(&members, height).await;
+    let at = usize::try_from(last - 1).expect("a small number");
     let forged = orderer(&members, forge(&blocks, at)).await;
     let right = orderer(&members, blocks).await;
     let folders = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
