@@ -1,5 +1,6 @@
 //! Commands that have to wait report why they are waiting, and then report the outcome of the payment.
 
+use ordain_agent::api::v1::PaymentChannel;
 use tokio::runtime::Runtime;
 
 use super::*;
@@ -17,6 +18,18 @@ async fn received(south: &Agent) -> u64 {
     channels.first().map_or(0, |channel| channel.balances[0].own)
 }
 
+/// Waits until the agent reports its payment channel in the expected condition.
+async fn until_listed(agent: &Agent, what: &str, holds: impl Fn(&PaymentChannel) -> bool) {
+    until(what, async || {
+        let listed = api(agent)
+            .await
+            .list_payment_channels(ChannelRequest::default())
+            .await;
+        listed.is_ok_and(|listed| listed.get_ref().payment_channels.iter().any(&holds))
+    })
+    .await;
+}
+
 #[test]
 fn payment_to_unresponsive_partner_reports_its_outcome() {
     let runtime = Runtime::new().expect("the runtime should start");
@@ -32,7 +45,8 @@ fn payment_to_unresponsive_partner_reports_its_outcome() {
             .expect("the setup and the initial funding should succeed");
         open(north, "south", [DEPOSIT, 0]).await
     });
-    let send = |amount| ["payment", "send", "south", amount, "--timeout", "4s"];
+    // A command reports progress only after two seconds and before its timeout.
+    let send = |amount| ["payment", "send", "south", amount, "--timeout", "6s"];
 
     agents[2].pause();
     let hangs = agents[1].fail(&send("5"));
@@ -41,6 +55,9 @@ fn payment_to_unresponsive_partner_reports_its_outcome() {
         "{hangs}"
     );
     assert!(hangs.contains("the payment will still be made"), "{hangs}");
+    runtime.block_on(until_listed(&agents[1], "the abandoned payment", |channel| {
+        !channel.pending.is_empty()
+    }));
     let repeated = agents[1].fail(&send("5"));
     let in_flight = "a payment of 5 eur to south";
     assert!(
@@ -53,6 +70,9 @@ fn payment_to_unresponsive_partner_reports_its_outcome() {
     runtime.block_on(until("it is paid", async || received(&agents[2]).await == 5));
 
     agents[2].kill();
+    runtime.block_on(until_listed(&agents[1], "the lost connection", |channel| {
+        channel.waits_for.contains("is not connected")
+    }));
     let is_off = agents[1].fail(&send("7"));
     assert!(
         is_off.contains("waiting: the agent of south is not connected"),
