@@ -97,7 +97,9 @@ impl Forger {
         }
     }
 
-    /// Claims forged requests. Returns the leaf proofs, indexed by number.
+    /// Claims forged requests once the session has ended. Returns the leaf proofs, indexed by number.
+    ///
+    /// The tree and the proofs are computed first, because the windows for the claim and the proof are short.
     async fn claim(&self, session: &SessionHeader) -> Vec<LeafProof> {
         let forged: Vec<_> = (0..CLAIMED).map(|number| self.forge(session, number)).collect();
         let leaves = forged
@@ -109,7 +111,6 @@ impl Forger {
             root: Bytes::copy_from_slice(&tree.root().0),
         };
         let message = signed(self.bank.key(), CLAIM, &self.tag, &claim);
-        self.submit(b"claim", RelayKind::Claim(message)).await;
         let to_leaf_proof = |leaf: smst::LeafProof| {
             let path: [u8; 32] = Sha256::digest(&leaf.key).into();
             let number = tree.number_of(&path).expect("the leaf should be in the tree");
@@ -118,6 +119,11 @@ impl Forger {
         };
         let mut proofs: Vec<_> = forged.into_iter().map(to_leaf_proof).collect();
         proofs.sort_by_key(|(number, _)| *number);
+        until("the time for claims has come", async || {
+            self.beat() > session.grace_end
+        })
+        .await;
+        self.submit(b"claim", RelayKind::Claim(message)).await;
         proofs.into_iter().map(|(_, leaf)| leaf).collect()
     }
 
@@ -171,8 +177,8 @@ async fn market() -> (Members, Forger) {
     (members, forger)
 }
 
-/// Has the gateway open a session, and waits until it can be claimed.
-async fn ended_session(forger: &Forger, client: &Caller) -> SessionHeader {
+/// Has the gateway open a session.
+async fn open_session(forger: &Forger, client: &Caller) -> SessionHeader {
     // The supplier is unreachable, but the gateway opens a session before it detects that.
     until("a session is opened", async || {
         let (status, text) = client.get("/today").await.expect("the gateway should respond");
@@ -188,12 +194,7 @@ async fn ended_session(forger: &Forger, client: &Caller) -> SessionHeader {
         sessions.expect("the state should be readable").pop()
     };
     until("the bank knows of it", async || session().is_some()).await;
-    let session = session().expect("a session");
-    until("the time for claims has come", async || {
-        forger.beat() > session.grace_end
-    })
-    .await;
-    session
+    session().expect("a session")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,7 +211,7 @@ async fn named_challenger_challenges_while_the_buyer_is_down() {
         agent.launch();
         agent.wait_until_ready();
     }
-    let session = ended_session(
+    let session = open_session(
         &forger,
         &Caller::plain(&gateway.parse().expect("the address should be valid")),
     )
@@ -232,7 +233,7 @@ async fn forged_proof_forfeits_the_suppliers_bond() {
     let (mut north, client) = buyer(&members);
     north.launch();
     north.wait_until_ready();
-    let session = ended_session(&forger, &client).await;
+    let session = open_session(&forger, &client).await;
     let leaves = forger.claim(&session).await;
     until("the application asks for requests", async || {
         forger.challenge(&session).is_some()
