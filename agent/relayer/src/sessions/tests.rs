@@ -52,7 +52,6 @@ impl Agent {
         };
         let settings = RelayerSessionsManagerSettings {
             pause: Duration::from_millis(10),
-            closing_time: Duration::from_millis(200),
             ..RelayerSessionsManagerSettings::default()
         };
         let sessions = LoggedSessions::new(parts, settings);
