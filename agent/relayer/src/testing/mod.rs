@@ -97,6 +97,14 @@ pub(crate) fn refusing() -> (TcpSocket, SocketAddr) {
     (socket, address)
 }
 
+/// Advances the clock once a back end has received a request, so that its response timeout expires.
+pub(crate) async fn advance_after_request(has_arrived: impl Fn() -> bool, time: std::time::Duration) {
+    wait_until("the request arrives", async || has_arrived()).await;
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
 /// Polls `is_so` until it returns `true`, with a timeout of a few seconds.
 pub(crate) async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let polling = async {

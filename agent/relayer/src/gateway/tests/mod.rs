@@ -21,7 +21,8 @@ use crate::contracts::{RelayerProxy as _, RelaysObservable, StartStop as _};
 use crate::meter::RelayMeter;
 use crate::proxy::{BackEndSettings, HttpProxy, RelayCounts, RelayerProxySettings};
 use crate::testing::{
-    BOND, PRICE, SERVICE, TestChannel, TestServer, application, read, send_request, wait_until,
+    BOND, PRICE, SERVICE, TestChannel, TestServer, advance_after_request, application, read, send_request,
+    wait_until,
 };
 
 const GET: &Method = &Method::GET;
@@ -255,11 +256,11 @@ async fn supplier_refusing_all_requests_gets_no_further_session() {
 
 #[tokio::test]
 async fn possibly_executed_request_is_retried_only_if_idempotent() {
+    // Shorter than the suppliers' own response timeout.
+    const ANSWER_TIME: Duration = Duration::from_secs(20);
     let market = Market::new(2).await;
-    let relays = market.relays(|settings| settings.patience.answer = Duration::from_millis(300));
+    let relays = market.relays(|settings| settings.patience.answer = ANSWER_TIME);
     let post = |path: &str| Request::post(path).body(Bytes::new()).unwrap();
-    let silent = relays.send(post("/silent")).await.unwrap_err();
-    assert!(matches!(&silent, GatewayError::Unanswered(why) if why.contains("raise Relay.AnswerTime")));
     let asked = |market: &Market| {
         market
             .suppliers
@@ -267,6 +268,10 @@ async fn possibly_executed_request_is_retried_only_if_idempotent() {
             .map(|shop| shop.back_end.count())
             .sum::<usize>()
     };
+    let timing_out = advance_after_request(|| asked(&market) > 0, ANSWER_TIME);
+    let (silent, ()) = tokio::join!(relays.send(post("/silent")), timing_out);
+    let silent = silent.unwrap_err();
+    assert!(matches!(&silent, GatewayError::Unanswered(why) if why.contains("raise Relay.AnswerTime")));
     assert_eq!(asked(&market), 1);
     let failed = get(&relays, "/fail").await;
     assert_eq!(

@@ -6,10 +6,12 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::relay::{DOWN, RelayResponse};
-use crate::testing::refusing;
+use crate::testing::{advance_after_request, refusing};
 
 /// A body size larger than all intermediate buffers combined.
 const MUCH: usize = 20_000_000;
+/// A response timeout that expires before the client's timeout.
+const ANSWER_TIME: Duration = Duration::from_secs(20);
 
 /// Covers servers such as `python3 -m http.server`, whose HTTP/1.0 responses cannot have trailers.
 #[tokio::test]
@@ -29,7 +31,7 @@ async fn http_1_0_back_end_is_paid_normally() {
 async fn back_end_failure_is_forwarded_and_not_counted() {
     let setup = TestProxy::with(|settings| {
         for service in settings.services.values_mut() {
-            service.patience.answer = Duration::from_millis(300);
+            service.patience.answer = ANSWER_TIME;
         }
     });
     let setup = setup.await;
@@ -40,10 +42,9 @@ async fn back_end_failure_is_forwarded_and_not_counted() {
     assert_eq!(response.status(), StatusCode::INTERNAL_SERVER_ERROR);
     assert!(response.headers().get(&REFUSED).is_none());
     assert!(response.into_body().collect().await.unwrap().trailers().is_none());
-    assert_eq!(
-        setup.get(&session, 0, "/silent").await,
-        StatusCode::GATEWAY_TIMEOUT
-    );
+    let timing_out = advance_after_request(|| setup.back_end.count() == 2, ANSWER_TIME);
+    let (silent, ()) = tokio::join!(setup.get(&session, 0, "/silent"), timing_out);
+    assert_eq!(silent, StatusCode::GATEWAY_TIMEOUT);
     assert_eq!(setup.counts.failed.get(), 2);
     assert_eq!(setup.get(&session, 0, "/echo").await, StatusCode::OK);
     assert_eq!(
