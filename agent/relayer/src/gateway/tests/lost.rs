@@ -147,7 +147,7 @@ async fn quickly_recovered_supplier_serves_waiters_without_a_new_session() {
     let other = &market.suppliers[0];
     market.channel.offer(other.account, &format!("http://{address}"));
     let (socket, shop) = lose_one(&market).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(give_up_soon);
     let coming_back = async {
         let is_lost = async || relays.0.supplier(shop.account).is_lost();
         wait_until("the supplier is lost", is_lost).await;

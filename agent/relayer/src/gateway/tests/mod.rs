@@ -102,7 +102,6 @@ impl Market {
             records: self.records.clone(),
         };
         let mut settings = GatewaySettings::new(SERVICE);
-        settings.opening_time = Duration::from_secs(2);
         settings.calls_loopback = true;
         change(&mut settings);
         Relays::start_with_assets(parts, settings, assets).unwrap()
@@ -114,6 +113,11 @@ impl Market {
             .map(|shop| shop.counts.served.get())
             .collect()
     }
+}
+
+/// Shortens the time for which a request is retried, for tests in which that time may run out.
+fn give_up_soon(settings: &mut GatewaySettings) {
+    settings.opening_time = Duration::from_secs(2);
 }
 
 async fn get(relays: &Relays, path: &str) -> Result<StatusCode, GatewayError> {
@@ -227,7 +231,7 @@ async fn unsigned_response_never_reaches_the_client() {
 #[tokio::test]
 async fn persistently_busy_supplier_gets_few_signed_requests() {
     let market = Market::new(1).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(give_up_soon);
     drop(market.suppliers[0].proxy.served_relays()); // its relays have no consumer
     let refused = get(&relays, "/echo").await.unwrap_err().to_string();
     assert!(refused.contains("Busy"), "{refused}");
