@@ -70,15 +70,24 @@ async fn members_dialling_each_other_keep_one_connection() {
     bob.listen(bobs, &ignore_guarded).unwrap();
     let _partners = (alice.keep(&to_bob).unwrap(), bob.keep(&to_alice).unwrap());
     let mut connections = 0;
-    while let Ok(Some(_)) = timeout(Duration::from_secs(1), peer_events.recv()).await {
-        connections += 1;
-        assert!(
-            connections < 50,
-            "the members keep replacing each other's connections"
-        );
-    }
-    assert!(alice.is_connected(key(2).account()));
-    assert!(bob.is_connected(key(1).account()));
+    let settled = async {
+        loop {
+            while let Ok(Some(_)) = timeout(Duration::from_secs(1), peer_events.recv()).await {
+                connections += 1;
+                assert!(
+                    connections < 50,
+                    "the members keep replacing each other's connections"
+                );
+            }
+            // A second without events can also mean that a handshake is still in progress.
+            if alice.is_connected(key(2).account()) && bob.is_connected(key(1).account()) {
+                return;
+            }
+        }
+    };
+    timeout(Duration::from_secs(40), settled)
+        .await
+        .expect("the members should stay connected");
     tasks.end().await;
 }
 

@@ -19,8 +19,8 @@ use state::modules::settlement::testing::{alice, bob, carol};
 
 /// Timeout for any expected event.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// A timeout that is much shorter than the total backoff after eight consecutive failed connections.
-const SOON: Duration = Duration::from_secs(5);
+/// A timeout that is much shorter than the total backoff after 16 consecutive failed connections, 25 s.
+const SOON: Duration = Duration::from_secs(12);
 const PIPE_BYTES: usize = 64 << 10;
 
 type Connect = Box<dyn Fn() -> BoxFuture<'static, io::Result<DuplexStream>> + Send>;
@@ -360,7 +360,7 @@ async fn response_resets_reconnect_backoff() {
     let started = client.start_watching_ledger_channel(Ct::new(), states.first(None));
     let (publish, _events) = started.await.unwrap();
     let published = async {
-        for version in 1..=8 {
+        for version in 1..=16 {
             publish.publish(Ct::new(), states.ledger(version)).await.unwrap();
         }
     };
