@@ -52,7 +52,7 @@ fn ends_in_time(cluster: &mut Cluster, node: usize) {
     let log = cluster.members[node].node.stderr();
     let end = &log[log.rfind("Received signal: 15 (terminated)").expect("the signal")..];
     assert!(end.contains("Stopped after "), "{end}");
-    assert!(!end.contains("cut off"), "{end}");
+    assert!(!end.contains("aborting the remaining tasks"), "{end}");
 }
 
 pub(crate) async fn leader_shuts_down_in_time_with_follower_down() {
