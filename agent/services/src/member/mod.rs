@@ -62,8 +62,9 @@ pub use statement::Booking;
 
 /// File with the channel's state, which can be rebuilt from the blocks.
 const STATE: &str = "state.redb";
-/// How long to wait for a previous run to release its files and addresses.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long to wait for a previous run to release its files and addresses. Closing a file syncs it, which takes seconds
+/// on a busy machine.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// File with this member's private records: its payment channels, the channels it guards, and its pending messages.
 pub const OWN: &str = "own.redb";
