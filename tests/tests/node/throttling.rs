@@ -8,7 +8,6 @@ use bytes::Bytes;
 use client::Connection;
 use client::broadcast::{self, Acknowledge, BroadcastOptions};
 use client::envelope::EnvelopeSigner;
-use tests::fixture::cpu::CpuTimes;
 use tests::fixture::network::{Network, NetworkSpec};
 
 /// Maximum number of rate measurements.
@@ -17,23 +16,14 @@ const MEASUREMENTS_MAX: usize = 3;
 /// Number of streams, each on its own connection.
 const CONNECTIONS: usize = 50;
 
-/// Envelopes per second.
-struct Rate {
-    measured: f64,
-    /// Excludes the time that the node waited for a CPU.
-    with_free_cpu: f64,
-}
-
 /// Measures the envelopes per second over `time`, for 50 connections that share one client certificate and submit
 /// sequentially.
-async fn rate(network: &Network, time: Duration) -> Rate {
+async fn rate(network: &Network, time: Duration) -> f64 {
     let responded = Arc::new(AtomicU64::new(0));
     let mut connections = Vec::new();
     for _ in 0..CONNECTIONS {
         connections.push(network.connect().await);
     }
-    let node = network.node.id();
-    let waited = CpuTimes::waits_for_process(node);
     let started_at = Instant::now();
     let streams: Vec<_> = connections
         .into_iter()
@@ -50,15 +40,10 @@ async fn rate(network: &Network, time: Duration) -> Rate {
     tokio::time::sleep_until((started_at + time).into()).await;
     let count = responded.load(Ordering::Relaxed);
     let elapsed = started_at.elapsed();
-    let waited = CpuTimes::waits_for_process(node).since(&waited).longest();
     for stream in streams {
         stream.await.expect("no task should panic");
     }
-    let count = f64::from(u32::try_from(count).expect("a count"));
-    Rate {
-        measured: count / elapsed.as_secs_f64(),
-        with_free_cpu: count / elapsed.saturating_sub(waited).as_secs_f64(),
-    }
+    f64::from(u32::try_from(count).expect("a count")) / elapsed.as_secs_f64()
 }
 
 async fn send_until(connection: Connection, signer: EnvelopeSigner, end: Instant, responded: Arc<AtomicU64>) {
@@ -78,7 +63,7 @@ async fn send_until(connection: Connection, signer: EnvelopeSigner, end: Instant
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_connections_share_the_rate_without_rejections() {
     let mut network = Network::new(&NetworkSpec {
-        variables: &[("ORDERER_GENERAL_THROTTLING_RATE", "500")],
+        variables: &[("ORDERER_GENERAL_THROTTLING_RATE", "200")],
         ..NetworkSpec::default()
     });
     network.node.start();
@@ -86,14 +71,12 @@ async fn fifty_connections_share_the_rate_without_rejections() {
     // A busy machine may not reach the rate every time, but the rate must never be exceeded.
     let mut best: f64 = 0.0;
     for _ in 0..MEASUREMENTS_MAX {
-        let Rate {
-            measured,
-            with_free_cpu,
-        } = rate(&network, Duration::from_secs(10)).await;
-        println!("with General.Throttling.Rate 500: {measured:.0} envelopes a second");
-        assert!(measured <= 560.0, "{measured:.0} a second");
-        best = best.max(with_free_cpu);
-        if best >= 440.0 {
+        let rate = rate(&network, Duration::from_secs(10)).await;
+        println!("with General.Throttling.Rate 200: {rate:.0} envelopes a second");
+        // Allows for the burst of one second, and for two envelopes per connection.
+        assert!(rate <= 230.0, "{rate:.0} a second");
+        best = best.max(rate);
+        if best >= 176.0 {
             return;
         }
     }
