@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
+use hoist_futures::hoist_futures;
 use metrics::Gauge;
 use metrics::family::Family;
 use metrics::registry::Registry;
@@ -41,6 +42,7 @@ pub(super) struct Service {
 }
 
 #[tonic::async_trait]
+#[hoist_futures]
 impl Arbitrator for Service {
     type ReadClosedChannelsStream = BoxStream<'static, Result<v1::ClosedChannel, Status>>;
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hoist_futures::hoist_futures;
 use services::replica::gate::Closed;
 use tonic::{Request, Response, Status};
 
@@ -12,6 +13,7 @@ use crate::api::v1::{ListStaleChannelsRequest, ListStaleChannelsResponse, StaleC
 pub(super) struct Service(pub(super) Arc<Channels>);
 
 #[tonic::async_trait]
+#[hoist_futures]
 impl Freshness for Service {
     async fn list_stale_channels(
         &self,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hoist_futures::hoist_futures;
 use services::fold::state::Record;
 use services::member::{Member, MessageError};
 use services::store::StoreError;
@@ -39,6 +40,7 @@ impl Service {
 }
 
 #[tonic::async_trait]
+#[hoist_futures]
 impl Modules for Service {
     async fn submit_message(
         &self,

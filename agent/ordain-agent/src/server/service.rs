@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use hoist_futures::hoist_futures;
 use prost::Message as _;
 use services::member::Opening;
 use services::modules::{asset, setup, voter_delay};
@@ -59,6 +60,7 @@ impl Service {
 }
 
 #[tonic::async_trait]
+#[hoist_futures]
 impl Agent for Service {
     type ReadStatementStream = BoxStream<'static, Result<ReadStatementResponse, Status>>;
     type PayStream = BoxStream<'static, Result<PayResponse, Status>>;

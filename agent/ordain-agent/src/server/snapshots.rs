@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
+use hoist_futures::hoist_futures;
 use tonic::{Request, Response, Status};
 
 use super::channels::Channels;
@@ -16,6 +17,7 @@ pub(super) struct Service {
 }
 
 #[tonic::async_trait]
+#[hoist_futures]
 impl Snapshots for Service {
     type ReadStateStream = BoxStream<'static, Result<ReadRecordsResponse, Status>>;
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::diagnostics::Finding;
+use hoist_futures::hoist_futures;
 use services::swaps::{Amount, Exchange, Holding, SwapChannelInfo, SwapError, SwapOpening, Swaps};
 use tonic::{Request, Response, Status};
 
@@ -37,6 +38,7 @@ impl Service {
 }
 
 #[tonic::async_trait]
+#[hoist_futures]
 impl swaps_server::Swaps for Service {
     async fn open_swap_channel(
         &self,

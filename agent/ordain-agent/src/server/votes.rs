@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hoist_futures::hoist_futures;
 use services::account::ChannelTag;
 use services::listeners::{EventError, ListenerInfo, ListenerState, ResolutionInfo, Stage};
 use services::member::Member;
@@ -36,6 +37,7 @@ impl Service {
 }
 
 #[tonic::async_trait]
+#[hoist_futures]
 impl Votes for Service {
     async fn list_resolutions(
         &self,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use hoist_futures::hoist_futures;
 use prost::Message as _;
 use services::member::Member;
 use services::modules::settlement::states::channel_id;
@@ -70,6 +71,7 @@ impl Service {
 }
 
 #[tonic::async_trait]
+#[hoist_futures]
 impl Watcher for Service {
     type ListWatchedStream = BoxStream<'static, Result<WatchedChannel, Status>>;
     type ReadWatchedEventsStream = BoxStream<'static, Result<WatchedEvent, Status>>;

@@ -48,6 +48,7 @@ use std::sync::{Arc, Weak};
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use hoist_futures::hoist_futures;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -121,6 +122,7 @@ pub trait PaymentChannels: Send + Sync {
 }
 
 #[async_trait]
+#[hoist_futures]
 impl PaymentChannels for Payments {
     fn ids(&self) -> Vec<Id> {
         Self::ids(self)

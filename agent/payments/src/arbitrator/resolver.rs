@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use hoist_futures::hoist_futures;
 use prost::Message as _;
 use tokio::time::timeout;
 
@@ -176,6 +177,7 @@ impl Resolver {
 }
 
 #[async_trait]
+#[hoist_futures]
 impl ContractResolver for Resolver {
     fn resolver_key(&self) -> Vec<u8> {
         match (&self.contract.lock, self.contract.kind()) {

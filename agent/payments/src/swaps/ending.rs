@@ -1,6 +1,7 @@
 //! Hands each of the member's swap channels to the arbitrators of its two ledgers.
 
 use async_trait::async_trait;
+use hoist_futures::hoist_futures;
 use tokio::sync::watch;
 
 use super::channel::Channel;
@@ -50,6 +51,7 @@ impl Half {
 }
 
 #[async_trait]
+#[hoist_futures]
 impl SwapHalf for Half {
     fn status(&self) -> SwapStatus {
         let channel = self.channel();

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use hoist_futures::hoist_futures;
 use parking_lot::Mutex;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -35,6 +36,7 @@ use state::wire::swap_channel::SwapChannelMessage;
 const MAX_BATCH_SIZE: usize = 100;
 
 #[async_trait]
+#[hoist_futures]
 impl Registerer for Submitter {
     async fn register(&self, ct: Ct, family: Vec<SignedState>) -> Result<(), SubmitError> {
         let Some(register) = to_register(family) else {
@@ -150,6 +152,7 @@ impl Events {
 }
 
 #[async_trait]
+#[hoist_futures]
 impl EventSubscriber for Events {
     async fn subscribe(
         &self,

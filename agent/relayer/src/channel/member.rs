@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
+use hoist_futures::hoist_futures;
 use services::member::Member;
 use services::modules::{RulesVersion, asset, relay};
 use services::replica::gate::Gate;
@@ -103,6 +104,7 @@ async fn stake(member: &Member, asset: &str, free: u64) -> Result<(), ChannelErr
 }
 
 #[async_trait]
+#[hoist_futures]
 impl Channel for MemberChannel {
     fn tag(&self) -> &ChannelTag {
         self.replica.channel()

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ::settings::Listen;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use hoist_futures::hoist_futures;
 use relayer::gateway::GatewaySettings;
 use relayer::{UrlError, check_supplier_url};
 use services::Account;
@@ -65,6 +66,7 @@ impl Service {
 }
 
 #[tonic::async_trait]
+#[hoist_futures]
 impl Relay for Service {
     type RunGatewayStream = BoxStream<'static, Result<RunGatewayResponse, Status>>;
 

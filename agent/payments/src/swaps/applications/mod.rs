@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 
 use async_trait::async_trait;
 use futures::StreamExt as _;
+use hoist_futures::hoist_futures;
 
 use super::Swaps;
 use super::guard::is_complete;
@@ -253,6 +254,7 @@ fn check(first: &MultiLedgerState) -> Option<Agreement> {
 }
 
 #[async_trait]
+#[hoist_futures]
 impl Watcher for MultiLedgerWatcher {
     async fn start_watching_ledger_channel(&self, ct: Ct, state: SignedState) -> Result<Handles, WatchError> {
         self.watcher_for(&state)?
@@ -304,6 +306,7 @@ struct PublishHandle {
 }
 
 #[async_trait]
+#[hoist_futures]
 impl Publisher for PublishHandle {
     async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
         if self.over.is_cancelled() {

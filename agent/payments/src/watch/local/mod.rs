@@ -26,6 +26,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, future};
+use hoist_futures::hoist_futures;
 use parking_lot::Mutex;
 use tokio::task::coop::unconstrained;
 use tokio_util::sync::DropGuard;
@@ -425,6 +426,7 @@ impl Watcher {
 }
 
 #[async_trait]
+#[hoist_futures]
 impl super::Watcher for Watcher {
     async fn start_watching_ledger_channel(&self, ct: Ct, state: SignedState) -> Result<Handles, WatchError> {
         let work = self.clone().start(ct.clone(), state);

@@ -1,6 +1,7 @@
 //! Handles for publishing states, and calls that run to completion even if cancelled.
 
 use async_trait::async_trait;
+use hoist_futures::hoist_futures;
 
 use super::Watcher;
 use super::confirm::Undefended;
@@ -100,6 +101,7 @@ impl PublishHandle {
 }
 
 #[async_trait]
+#[hoist_futures]
 impl Publisher for PublishHandle {
     async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
         let id = self.id.clone();

@@ -21,6 +21,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::FutureExt as _;
 use futures::stream::BoxStream;
+use hoist_futures::hoist_futures;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -222,6 +223,7 @@ impl Watcher {
 }
 
 #[async_trait]
+#[hoist_futures]
 impl super::Watcher for Watcher {
     async fn start_watching_ledger_channel(&self, ct: Ct, state: SignedState) -> Result<Handles, WatchError> {
         self.start(ct, None, state).await
@@ -312,6 +314,7 @@ impl PublishHandle {
 }
 
 #[async_trait]
+#[hoist_futures]
 impl Publisher for PublishHandle {
     async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
         self.add(ct, to_watched(&self.target, Some(state))).await
