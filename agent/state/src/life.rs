@@ -3,6 +3,7 @@
 use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -24,10 +25,14 @@ impl TaskGroup {
     /// Runs a task until it finishes or the group stops. A panic stops the whole group, because the tasks depend on
     /// each other. For example, if only the replica stopped, payments would continue while disputes went unnoticed.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(work));
+    }
+
+    /// With a boxed future, the task's wrappers are compiled only once. They also do not each reserve space for the
+    /// future, which matters because there can be thousands of tasks.
+    fn spawn_boxed(&self, work: BoxFuture<'static, ()>) {
         let over = self.over.clone();
-        // The future is boxed, because every enclosing future would otherwise reserve space for it again, and there can
-        // be thousands of tasks.
-        let work = AssertUnwindSafe(Box::pin(work)).catch_unwind();
+        let work = AssertUnwindSafe(work).catch_unwind();
         self.tasks.spawn(async move {
             if let Some(Err(_)) = over.run_until_cancelled(work).await {
                 tracing::error!("a background task panicked; stopping the other tasks of its channel");

@@ -17,6 +17,7 @@ use std::sync::LazyLock;
 use std::{io, thread};
 
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use tokio::sync::SetOnce;
 
 static FIRST_FAILURE: LazyLock<SetOnce<TaskFailure>> = LazyLock::new(SetOnce::new);
@@ -92,6 +93,11 @@ impl Task {
 
     /// Must be called within a `tokio` runtime.
     pub fn spawn(self, work: impl Future<Output = ()> + Send + 'static) -> tokio::task::JoinHandle<()> {
+        self.spawn_boxed(Box::pin(work))
+    }
+
+    /// With a boxed future, the runtime's task code is compiled once instead of once per caller.
+    fn spawn_boxed(self, work: BoxFuture<'static, ()>) -> tokio::task::JoinHandle<()> {
         tokio::spawn(self.run(work))
     }
 
