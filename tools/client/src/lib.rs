@@ -58,7 +58,8 @@ pub mod doctor;
 #[cfg(test)]
 mod fake_orderer;
 pub mod genesis;
-pub mod load;
+#[cfg(test)]
+mod load_tests;
 pub mod lockout;
 pub mod msp_folder;
 pub mod operations;
@@ -66,6 +67,7 @@ pub mod retention;
 pub mod status;
 pub mod yaml;
 
+pub use load;
 pub use protojson as json;
 pub use sdk::connection::{Address, Connection, HostPort, Target};
 pub use sdk::connection_file::ConnectionFile;

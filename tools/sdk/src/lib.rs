@@ -36,7 +36,7 @@
 //! | [`atomic_file`] | crash-safe replacement of a file |
 //! | [`backoff`] | delays between retries |
 //! | `pkcs11` | with the feature `pkcs11`: keys in an HSM |
-//! | `participation`, `yaml` | with the feature `admin`: the admin API, and a type shared by operator tools |
+//! | `participation`, `config_fetch`, `yaml` | with the feature `admin`: the admin API, the unverified newest config, and a type shared by operator tools |
 //!
 //! This crate does not include the command line or operator functions. See the `client` crate for operator functions.
 
@@ -51,6 +51,8 @@ pub mod blocks;
 pub mod broadcast;
 mod channel;
 mod codec;
+#[cfg(feature = "admin")]
+pub mod config_fetch;
 pub mod connection;
 pub mod connection_file;
 pub mod connection_profile;

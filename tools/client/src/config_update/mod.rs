@@ -14,7 +14,6 @@
 
 pub mod envelope;
 pub mod explain;
-pub mod fetch;
 pub mod submit;
 #[cfg(test)]
 mod tests;
@@ -22,6 +21,7 @@ mod tests;
 pub use envelope::{UpdateEnvelope, UpdateFileError};
 pub use explain::ExplainedUpdate;
 pub use fetch::{FetchError, FetchedConfig, newest_config};
+pub use sdk::config_fetch as fetch;
 #[allow(deprecated, reason = "a former name")]
 pub use submit::Ordered;
 pub use submit::{OrderedUpdate, WaitError, wait_until_ordered};

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use protos::address::host_port;
@@ -224,6 +225,15 @@ pub struct Connection {
 impl Target {
     /// Connects, and returns once HTTP/2 can be used.
     pub async fn connect(&self) -> Result<Connection, ConnectError> {
+        self.connect_boxed().await
+    }
+
+    /// Without the box, every crate that connects would compile its own copy of the HTTP/2 client.
+    fn connect_boxed(&self) -> BoxFuture<'_, Result<Connection, ConnectError>> {
+        Box::pin(self.establish())
+    }
+
+    async fn establish(&self) -> Result<Connection, ConnectError> {
         #[cfg(feature = "simulation")]
         if let Some(host) = simulation::host() {
             return simulation::connect(&*host, &self.address);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protos::SealedBlock;
 
-use super::tally::Tally;
+use crate::tally::Tally;
 
 /// The envelopes that a finished run sent to one channel, and which of them were acknowledged.
 pub struct SentEnvelopes {
@@ -12,7 +12,7 @@ pub struct SentEnvelopes {
 }
 
 impl SentEnvelopes {
-    pub(super) fn new(tally: Arc<Tally>) -> Self {
+    pub(crate) fn new(tally: Arc<Tally>) -> Self {
         Self { tally }
     }
 

@@ -29,7 +29,7 @@ impl Progress {
     }
 
     /// Resolves once [`stop`](Self::stop) was called.
-    pub(super) async fn stopped(&self) {
+    pub(crate) async fn stopped(&self) {
         // The sender lives as long as `self`.
         let _ = self.stopped.subscribe().wait_for(|stopped| *stopped).await;
     }

@@ -6,12 +6,12 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::LoadSpec;
-use super::follow::FollowReport;
-use super::send::{Loss, Outcome};
-use super::tally::Tally;
-use crate::broadcast::Acknowledge;
-use crate::envelope::EnvelopeSigner;
+use crate::LoadSpec;
+use crate::follow::FollowReport;
+use crate::send::{Loss, Outcome};
+use crate::tally::Tally;
+use sdk::broadcast::Acknowledge;
+use sdk::envelope::EnvelopeSigner;
 
 /// The results of a load run. Serialized as one JSON object.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -99,7 +99,7 @@ pub struct Latency {
 const DIGITS: u8 = 3;
 
 impl Latency {
-    pub(super) fn from_times(times: impl Iterator<Item = Duration>) -> Self {
+    pub(crate) fn from_times(times: impl Iterator<Item = Duration>) -> Self {
         // Three digits are always valid.
         let Ok(mut histogram) = Histogram::<u64>::new(DIGITS) else {
             return Self::default();
@@ -127,15 +127,15 @@ fn milliseconds(micros: u64) -> f64 {
 }
 
 /// Results other than the tally.
-pub(super) struct Run {
-    pub(super) node_cpu: Option<Duration>,
-    pub(super) signing_time: Duration,
-    pub(super) outcome: Outcome,
-    pub(super) resent: u64,
-    pub(super) followed: FollowReport,
+pub(crate) struct Run {
+    pub(crate) node_cpu: Option<Duration>,
+    pub(crate) signing_time: Duration,
+    pub(crate) outcome: Outcome,
+    pub(crate) resent: u64,
+    pub(crate) followed: FollowReport,
 }
 
-pub(super) fn build_report(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadReport {
+pub(crate) fn build_report(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadReport {
     let Run {
         node_cpu,
         signing_time,
@@ -215,7 +215,7 @@ fn keys(spec: &LoadSpec) -> String {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^52")]
-pub(super) fn per_second(count: u64, time: Duration) -> f64 {
+pub(crate) fn per_second(count: u64, time: Duration) -> f64 {
     if time.is_zero() {
         return 0.0;
     }
@@ -295,5 +295,24 @@ impl fmt::Display for LoadReport {
             write!(f, "\nfailure         {failure}")?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latencies_are_reported_in_milliseconds() {
+        let times = (1..=100).map(Duration::from_millis);
+        let latency = Latency::from_times(times);
+        for (got, expected) in [
+            (latency.p50_ms, 50.0),
+            (latency.p90_ms, 90.0),
+            (latency.p99_ms, 99.0),
+            (latency.max_ms, 100.0),
+        ] {
+            assert!((got - expected).abs() < 0.2, "{got} should be {expected}");
+        }
     }
 }

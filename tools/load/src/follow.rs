@@ -10,9 +10,9 @@ use sdk::deliver::{DeliverError, DeliverService, Position, Seek};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::tally::Tally;
-use super::{LoadError, LoadSpec};
-use crate::verify::{ChainVerifier, VerifyError};
+use crate::tally::Tally;
+use crate::{LoadError, LoadSpec};
+use sdk::verify::{ChainVerifier, VerifyError};
 
 /// Interval between checks for missing envelopes.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -24,22 +24,22 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Statistics for one chain, or for all chains combined.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ChainStats {
-    pub(super) blocks: u64,
+pub(crate) struct ChainStats {
+    pub(crate) blocks: u64,
     /// Number of block entries submitted by other clients.
-    pub(super) foreign: u64,
+    pub(crate) foreign: u64,
     newest: Option<BlockNumber>,
 }
 
-pub(super) struct FollowReport {
-    pub(super) seen: ChainStats,
+pub(crate) struct FollowReport {
+    pub(crate) seen: ChainStats,
     /// Whether all blocks were read, up to the newest one at the time of the last response.
-    pub(super) whole: bool,
-    pub(super) failures: Vec<String>,
+    pub(crate) whole: bool,
+    pub(crate) failures: Vec<String>,
 }
 
 /// The position in a channel at which following starts.
-pub(super) struct Start {
+pub(crate) struct Start {
     orderers: BlockSource,
     blocks: FailoverStream,
     verifier: Option<ChainVerifier>,
@@ -47,7 +47,7 @@ pub(super) struct Start {
 
 /// Returns the starting position of each channel, which precedes all blocks of the run. If a verifier is provided, the
 /// first channel starts at the verifier's position.
-pub(super) async fn starts(
+pub(crate) async fn starts(
     spec: &LoadSpec,
     mut verifier: Option<ChainVerifier>,
 ) -> Result<Vec<Start>, LoadError> {
@@ -106,16 +106,16 @@ fn is_awaited(error: &ReadError) -> bool {
 }
 
 /// One follower per channel.
-pub(super) struct Followers(Vec<Follower>);
+pub(crate) struct Followers(Vec<Follower>);
 
 impl Followers {
-    pub(super) fn start(starts: Vec<Start>, tally: &Arc<Tally>) -> Self {
+    pub(crate) fn start(starts: Vec<Start>, tally: &Arc<Tally>) -> Self {
         let start = |(channel, start_at)| Follower::start(start_at, channel, tally.clone());
         Self(starts.into_iter().enumerate().map(start).collect())
     }
 
     /// Waits until the first channel has been read up to `tip`. Returns false if no block arrives within `timeout`.
-    pub(super) async fn reach(&mut self, tip: BlockNumber, timeout: Duration) -> bool {
+    pub(crate) async fn reach(&mut self, tip: BlockNumber, timeout: Duration) -> bool {
         let Some(first) = self.0.first_mut() else {
             return false;
         };
@@ -126,7 +126,7 @@ impl Followers {
     }
 
     /// Follows each channel to its end.
-    pub(super) async fn finish(self, timeout: Duration) -> FollowReport {
+    pub(crate) async fn finish(self, timeout: Duration) -> FollowReport {
         let mut all = FollowReport {
             seen: ChainStats::default(),
             whole: true,

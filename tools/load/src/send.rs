@@ -17,22 +17,22 @@ use std::time::Duration;
 use futures::future::{join_all, try_join_all};
 use tokio::time::Instant;
 
-use super::LoadSpec;
-use super::leg::{Leg, LegError};
-use super::singles::SingleShotLoad;
-use super::tally::Tally;
-use crate::broadcast::{self, BroadcastAnswers, BroadcastGroup, BroadcastOptions, BroadcastSender};
-use crate::config_update::newest_config;
-use crate::connection::{ConnectError, Connection, Target};
+use crate::LoadSpec;
+use crate::leg::{Leg, LegError};
+use crate::singles::SingleShotLoad;
+use crate::tally::Tally;
+use sdk::broadcast::{self, BroadcastAnswers, BroadcastGroup, BroadcastOptions, BroadcastSender};
+use sdk::config_fetch::newest_config;
+use sdk::connection::{ConnectError, Connection, Target};
 
 /// Backoff after an orderer is unreachable or has accepted nothing.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A connection, with the index of its target.
-pub(super) type Line = (usize, Connection);
+pub(crate) type Line = (usize, Connection);
 
 /// Opens one connection for each stream. If there are several targets, unreachable ones are skipped.
-pub(super) async fn connect(spec: &LoadSpec) -> Result<Vec<Line>, ConnectError> {
+pub(crate) async fn connect(spec: &LoadSpec) -> Result<Vec<Line>, ConnectError> {
     let line = |number: usize| async move {
         let mut at = number % spec.targets.len();
         let mut left = if spec.fail_over { spec.targets.len() } else { 1 };
@@ -50,7 +50,7 @@ pub(super) async fn connect(spec: &LoadSpec) -> Result<Vec<Line>, ConnectError> 
 
 /// Returns the largest number of consenters among the channels, provided that all channels use BFT and there are
 /// several orderers.
-pub(super) async fn bft_consenters(spec: &LoadSpec, lines: &[Line]) -> Option<usize> {
+pub(crate) async fn bft_consenters(spec: &LoadSpec, lines: &[Line]) -> Option<usize> {
     let (_, connection) = lines.first().filter(|_| spec.targets.len() > 1)?;
     let mut consenters = None;
     for signer in spec.channels() {
@@ -64,10 +64,10 @@ pub(super) async fn bft_consenters(spec: &LoadSpec, lines: &[Line]) -> Option<us
 }
 
 /// All orderers of BFT channels, and the number of consenters.
-pub(super) type Group = (BroadcastGroup, usize);
+pub(crate) type Group = (BroadcastGroup, usize);
 
 /// Opens a stream to all orderers in `group`, or to the orderer of `connection` if there is no group.
-pub(super) fn open(
+pub(crate) fn open(
     group: Option<&Group>,
     connection: &Connection,
     options: BroadcastOptions,
@@ -79,27 +79,27 @@ pub(super) fn open(
 }
 
 /// The envelopes to send in a pass, or `None` to send all of them.
-pub(super) type Selection = Option<Arc<[usize]>>;
+pub(crate) type Selection = Option<Arc<[usize]>>;
 
 /// The result of a pass.
 #[derive(Debug, Default)]
-pub(super) struct Outcome {
-    pub(super) failures: Vec<String>,
-    pub(super) losses: Vec<Loss>,
+pub(crate) struct Outcome {
+    pub(crate) failures: Vec<String>,
+    pub(crate) losses: Vec<Loss>,
 }
 
 /// An orderer that a stream has lost.
 #[derive(Debug)]
-pub(super) struct Loss {
-    pub(super) target: usize,
-    pub(super) reason: String,
+pub(crate) struct Loss {
+    pub(crate) target: usize,
+    pub(crate) reason: String,
     /// Envelopes sent to this orderer without a response. They may be in a block.
-    pub(super) unacknowledged: Vec<usize>,
+    pub(crate) unacknowledged: Vec<usize>,
     /// The rejected envelope, which was not ordered.
-    pub(super) refused: Option<usize>,
+    pub(crate) refused: Option<usize>,
 }
 
-pub(super) async fn all(
+pub(crate) async fn all(
     spec: &LoadSpec,
     tally: &Arc<Tally>,
     selection: &Selection,
@@ -147,16 +147,16 @@ pub(super) async fn all(
 }
 
 /// The envelopes assigned to one stream.
-pub(super) struct StreamWorkload {
+pub(crate) struct StreamWorkload {
     first: usize,
     step: usize,
-    pub(super) tally: Arc<Tally>,
+    pub(crate) tally: Arc<Tally>,
     selection: Selection,
 }
 
 impl StreamWorkload {
     /// Returns the envelope at `position`, or `None` if the position is past the end.
-    pub(super) fn at(&self, position: usize) -> Option<usize> {
+    pub(crate) fn at(&self, position: usize) -> Option<usize> {
         let index = self.first + position * self.step;
         match &self.selection {
             None => (index < self.tally.len()).then_some(index),

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::Progress;
+use crate::Progress;
 
 /// Tracks all envelopes in a run. Times are nanoseconds since the clock started; 0 means that the event has not
 /// happened yet.
-pub(super) struct Tally {
+pub(crate) struct Tally {
     envelopes: Vec<Bytes>,
     /// The channel of each signer. Envelopes use the signers in turn.
     signer_channels: Vec<usize>,
@@ -39,14 +39,14 @@ fn tail(entry: &[u8]) -> Tail {
 }
 
 /// The final state of an envelope.
-pub(super) struct EnvelopeOutcome {
-    pub(super) acknowledged: Option<Duration>,
-    pub(super) delivered: Option<Duration>,
-    pub(super) deliveries: u8,
+pub(crate) struct EnvelopeOutcome {
+    pub(crate) acknowledged: Option<Duration>,
+    pub(crate) delivered: Option<Duration>,
+    pub(crate) deliveries: u8,
 }
 
 impl Tally {
-    pub(super) fn new(envelopes: Vec<Bytes>, signer_channels: Vec<usize>, progress: Arc<Progress>) -> Self {
+    pub(crate) fn new(envelopes: Vec<Bytes>, signer_channels: Vec<usize>, progress: Arc<Progress>) -> Self {
         let by_tail = (0..).zip(&envelopes).map(|(i, entry)| (tail(entry), i)).collect();
         Self {
             by_tail,
@@ -59,15 +59,15 @@ impl Tally {
     }
 
     /// Starts the clock that all times are relative to.
-    pub(super) fn start_clock(&self) {
+    pub(crate) fn start_clock(&self) {
         *self.clock.lock() = Instant::now();
     }
 
-    pub(super) fn started(&self) -> Instant {
+    pub(crate) fn started(&self) -> Instant {
         *self.clock.lock()
     }
 
-    pub(super) fn progress(&self) -> &Progress {
+    pub(crate) fn progress(&self) -> &Progress {
         &self.progress
     }
 
@@ -76,33 +76,33 @@ impl Tally {
     }
 
     /// Nanoseconds since the clock started, never 0.
-    pub(super) fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         let elapsed = self.clock.lock().elapsed();
         u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX).max(1)
     }
 
-    pub(super) fn envelope(&self, index: usize) -> Bytes {
+    pub(crate) fn envelope(&self, index: usize) -> Bytes {
         self.envelopes[index].clone()
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.envelopes.len()
     }
 
     /// Records that an envelope was sent. Its latencies are measured starting at `from`.
-    pub(super) fn sent(&self, index: usize, from: u64) {
+    pub(crate) fn sent(&self, index: usize, from: u64) {
         self.marks[index].sent.store(from.max(1), Ordering::Release);
     }
 
     /// Returns the time since an envelope was sent or due, or `None` if it was not sent.
-    pub(super) fn age(&self, index: usize) -> Option<Duration> {
+    pub(crate) fn age(&self, index: usize) -> Option<Duration> {
         match self.marks.get(index)?.sent.load(Ordering::Acquire) {
             0 => None,
             from => Some(Duration::from_nanos(self.now().saturating_sub(from))),
         }
     }
 
-    pub(super) fn acknowledged(&self, index: usize) {
+    pub(crate) fn acknowledged(&self, index: usize) {
         self.marks[index]
             .acknowledged
             .store(self.now(), Ordering::Release);
@@ -110,13 +110,13 @@ impl Tally {
     }
 
     /// Returns the index of the envelope in a block entry, if this run sent that envelope to `channel`.
-    pub(super) fn find(&self, channel: usize, entry: &Bytes) -> Option<usize> {
+    pub(crate) fn find(&self, channel: usize, entry: &Bytes) -> Option<usize> {
         let index = *self.by_tail.get(&tail(entry))? as usize;
         (self.channel_of(index) == channel && self.envelopes[index] == *entry).then_some(index)
     }
 
     /// Records a block entry delivered on `channel`. Returns false if this run did not send the entry.
-    pub(super) fn delivered(&self, channel: usize, entry: &Bytes, now: u64) -> bool {
+    pub(crate) fn delivered(&self, channel: usize, entry: &Bytes, now: u64) -> bool {
         let Some(index) = self.find(channel, entry) else {
             return false;
         };
@@ -129,24 +129,24 @@ impl Tally {
     }
 
     /// Whether an envelope was acknowledged.
-    pub(super) fn is_acknowledged(&self, index: usize) -> bool {
+    pub(crate) fn is_acknowledged(&self, index: usize) -> bool {
         self.marks[index].acknowledged.load(Ordering::Acquire) > 0
     }
 
     /// Whether an envelope was seen in a block.
-    pub(super) fn is_delivered(&self, index: usize) -> bool {
+    pub(crate) fn is_delivered(&self, index: usize) -> bool {
         self.marks[index].deliveries.load(Ordering::Acquire) > 0
     }
 
     /// Whether each acknowledged envelope for `channel` was delivered.
-    pub(super) fn is_complete(&self, channel: usize) -> bool {
+    pub(crate) fn is_complete(&self, channel: usize) -> bool {
         (0..self.len()).all(|index| {
             !self.is_acknowledged(index) || self.is_delivered(index) || self.channel_of(index) != channel
         })
     }
 
     /// Returns all sent envelopes with their latencies.
-    pub(super) fn outcomes(&self) -> impl Iterator<Item = EnvelopeOutcome> {
+    pub(crate) fn outcomes(&self) -> impl Iterator<Item = EnvelopeOutcome> {
         let sent = |mark: &&Mark| mark.sent.load(Ordering::Acquire) > 0;
         self.marks.iter().filter(sent).map(|mark| {
             let since_sent = |time: &AtomicU64| match time.load(Ordering::Acquire) {
@@ -164,7 +164,7 @@ impl Tally {
     }
 
     /// Time of the last delivery since the clock started.
-    pub(super) fn last_delivery(&self) -> Duration {
+    pub(crate) fn last_delivery(&self) -> Duration {
         let times = self
             .marks
             .iter()

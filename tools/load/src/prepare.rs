@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::task::JoinError;
 
-use super::{LoadSpec, Progress};
+use crate::{LoadSpec, Progress};
 
 /// Returns the signed envelopes and the signing time. The list is empty if the run was stopped.
-pub(super) async fn envelopes(
+pub(crate) async fn envelopes(
     spec: &LoadSpec,
     progress: &Arc<Progress>,
 ) -> Result<(Vec<Bytes>, Duration), JoinError> {

@@ -7,22 +7,22 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::leg::{LegError, due, wait_until};
-use super::send::{Group, StreamWorkload, open};
-use crate::broadcast::BroadcastOptions;
-use crate::connection::Connection;
+use crate::leg::{LegError, due, wait_until};
+use crate::send::{Group, StreamWorkload, open};
+use sdk::broadcast::BroadcastOptions;
+use sdk::connection::Connection;
 
 /// The envelopes for one connection.
-pub(super) struct SingleShotLoad {
-    pub(super) work: StreamWorkload,
+pub(crate) struct SingleShotLoad {
+    pub(crate) work: StreamWorkload,
     /// Submits the envelopes idempotently, if set.
-    pub(super) client: Option<sdk::Client>,
-    pub(super) group: Option<Group>,
+    pub(crate) client: Option<sdk::Client>,
+    pub(crate) group: Option<Group>,
     /// Number of concurrent streams, and the acknowledgement level.
-    pub(super) options: BroadcastOptions,
+    pub(crate) options: BroadcastOptions,
     /// Target rate for the whole run, in envelopes per second.
-    pub(super) rate: Option<u32>,
-    pub(super) timeout: Duration,
+    pub(crate) rate: Option<u32>,
+    pub(crate) timeout: Duration,
 }
 
 /// The next envelope, shared by all lanes.
@@ -34,7 +34,7 @@ struct SharedCursor {
 
 impl SingleShotLoad {
     /// Returns the first error, if any.
-    pub(super) async fn run(&self, connection: &Connection) -> Option<String> {
+    pub(crate) async fn run(&self, connection: &Connection) -> Option<String> {
         let cursor = SharedCursor::default();
         let lanes = (0..self.options.in_flight_max.max(1)).map(|_| self.lane(connection, &cursor));
         join_all(lanes).await.into_iter().flatten().next()

@@ -6,16 +6,16 @@ use std::time::Duration;
 use protos::status::NOT_IDEMPOTENT;
 use tokio::time::Instant;
 
-use super::send::StreamWorkload;
-use super::tally::Tally;
-use crate::broadcast::{BroadcastAnswers, BroadcastError, BroadcastSender, StreamEnded};
+use crate::send::StreamWorkload;
+use crate::tally::Tally;
+use sdk::broadcast::{BroadcastAnswers, BroadcastError, BroadcastSender, StreamEnded};
 
 /// Interval between checks for overdue responses.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The reason that some envelopes were not acknowledged.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LegError {
+pub(crate) enum LegError {
     #[error(transparent)]
     Broadcast(#[from] BroadcastError),
     #[error("no response within {0:?}")]
@@ -28,19 +28,19 @@ pub(super) enum LegError {
 
 impl LegError {
     /// Whether another orderer may succeed.
-    pub(super) fn is_passing(&self) -> bool {
+    pub(crate) fn is_passing(&self) -> bool {
         matches!(self, Self::Broadcast(error) if error.is_passing())
     }
 
     /// Whether the first in-flight envelope may be in a block.
-    pub(super) fn is_outcome_unknown(&self) -> bool {
+    pub(crate) fn is_outcome_unknown(&self) -> bool {
         !matches!(self, Self::Broadcast(error) if !error.is_outcome_unknown())
     }
 }
 
 /// The part of a stream that uses one orderer. Positions are indexes into the stream's envelopes, and this part starts
 /// at `begin`.
-pub(super) struct Leg<'a> {
+pub(crate) struct Leg<'a> {
     work: &'a StreamWorkload,
     begin: usize,
     /// Target rate for the whole run, in envelopes per second.
@@ -53,7 +53,7 @@ pub(super) struct Leg<'a> {
 }
 
 impl<'a> Leg<'a> {
-    pub(super) fn new(work: &'a StreamWorkload, begin: usize, rate: Option<u32>, timeout: Duration) -> Self {
+    pub(crate) fn new(work: &'a StreamWorkload, begin: usize, rate: Option<u32>, timeout: Duration) -> Self {
         Self {
             work,
             begin,
@@ -65,17 +65,17 @@ impl<'a> Leg<'a> {
         }
     }
 
-    pub(super) fn acknowledged(&self) -> usize {
+    pub(crate) fn acknowledged(&self) -> usize {
         self.acknowledged.load(Ordering::Acquire)
     }
 
     /// Returns the position after the last envelope sent.
-    pub(super) fn end(&self) -> usize {
+    pub(crate) fn end(&self) -> usize {
         self.begin + self.sent.load(Ordering::Acquire)
     }
 
     /// Returns the envelopes that were sent but not acknowledged.
-    pub(super) fn unacknowledged(&self) -> Vec<usize> {
+    pub(crate) fn unacknowledged(&self) -> Vec<usize> {
         let first = self.begin + self.acknowledged();
         (first..self.end())
             .filter_map(|position| self.work.at(position))
@@ -83,7 +83,7 @@ impl<'a> Leg<'a> {
     }
 
     /// Sends all envelopes starting at `begin`, and waits for the responses.
-    pub(super) async fn run(
+    pub(crate) async fn run(
         &self,
         sender: BroadcastSender,
         responses: BroadcastAnswers,
@@ -157,7 +157,7 @@ impl<'a> Leg<'a> {
 }
 
 /// Waits until a time in nanoseconds since the clock started. The timer's resolution is a millisecond.
-pub(super) async fn wait_until(tally: &Tally, nanos: u64) {
+pub(crate) async fn wait_until(tally: &Tally, nanos: u64) {
     let moment = Instant::from_std(tally.started() + Duration::from_nanos(nanos));
     if Instant::now() < moment {
         tokio::time::sleep_until(moment).await;
@@ -165,7 +165,7 @@ pub(super) async fn wait_until(tally: &Tally, nanos: u64) {
 }
 
 /// Returns an envelope's scheduled send time, in nanoseconds since the clock started.
-pub(super) fn due(index: usize, rate: u32) -> u64 {
+pub(crate) fn due(index: usize, rate: u32) -> u64 {
     let nanos = index as u128 * 1_000_000_000 / u128::from(rate.max(1));
     u64::try_from(nanos).unwrap_or(u64::MAX)
 }

@@ -1,13 +1,17 @@
+//! Tests of the load generator, which need this crate's identities.
+
 mod singles;
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use protos::SealedBlock;
 
-use super::*;
 use crate::crypto::KeyType;
 use crate::fake_orderer::{FakeOrderer, Faults, signer, signer_for, target};
+use crate::load::*;
+use crate::verify::ChainVerifier;
 
 async fn run_against(faults: Faults) -> LoadReport {
     let (_orderer, address) = FakeOrderer::start(faults, 3, None).await;
@@ -50,20 +54,6 @@ async fn correct_node_passes() {
     assert!(report.throughput > 0.0);
     let latency = report.delivery;
     assert!(0.0 < latency.p50_ms && latency.p50_ms <= latency.p99_ms && latency.p99_ms <= latency.max_ms);
-}
-
-#[test]
-fn latencies_are_reported_in_milliseconds() {
-    let times = (1..=100).map(Duration::from_millis);
-    let latency = Latency::from_times(times);
-    for (got, expected) in [
-        (latency.p50_ms, 50.0),
-        (latency.p90_ms, 90.0),
-        (latency.p99_ms, 99.0),
-        (latency.max_ms, 100.0),
-    ] {
-        assert!((got - expected).abs() < 0.2, "{got} should be {expected}");
-    }
 }
 
 #[tokio::test]

@@ -22,6 +22,12 @@
 //!
 //! The load generator often runs on the node's machine, so it does little work per envelope: everything is signed and
 //! serialized before the clock starts, responses are compared as bytes, and blocks are only split into their entries.
+//!
+//! Applications use this crate as `client::load`, where its tests are too. It is separate so that a release build can
+//! optimize it without its callers. An `async fn` is compiled in the crate that awaits it, so the functions that run
+//! during a measurement return boxed futures.
+
+#![warn(missing_docs)]
 
 mod count;
 mod cpu;
@@ -39,11 +45,12 @@ mod tally;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use protos::BlockNumber;
 
-use crate::connection::ConnectError;
-use crate::deliver::DeliverError;
-use crate::verify::ChainVerifier;
+use sdk::connection::ConnectError;
+use sdk::deliver::DeliverError;
+use sdk::verify::ChainVerifier;
 
 #[allow(deprecated, reason = "former names")]
 pub use count::{Account, Count, Counted};
@@ -218,19 +225,21 @@ impl Load {
         Ok(count)
     }
 
-    async fn pass(&mut self, selection: send::Selection, lines: Vec<send::Line>) {
-        let consenters = self.bft_consenters;
-        let outcome = send::all(
-            &self.spec,
-            &self.tally,
-            &selection,
-            consenters,
-            lines,
-            &self.clients,
-        )
-        .await;
-        self.outcome.failures.extend(outcome.failures);
-        self.outcome.losses.extend(outcome.losses);
+    fn pass(&mut self, selection: send::Selection, lines: Vec<send::Line>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let consenters = self.bft_consenters;
+            let outcome = send::all(
+                &self.spec,
+                &self.tally,
+                &selection,
+                consenters,
+                lines,
+                &self.clients,
+            )
+            .await;
+            self.outcome.failures.extend(outcome.failures);
+            self.outcome.losses.extend(outcome.losses);
+        })
     }
 
     /// Reads the channels to their ends and creates the report. The returned [`SentEnvelopes`] can be counted in other
@@ -249,6 +258,3 @@ impl Load {
         (report, SentEnvelopes::new(self.tally))
     }
 }
-
-#[cfg(test)]
-mod tests;

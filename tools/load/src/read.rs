@@ -4,15 +4,16 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use protos::{BlockNumber, SealedBlock};
 use serde::Serialize;
 
-use super::Progress;
-use super::report::per_second;
-use crate::connection::{ConnectError, Connection, Target};
-use crate::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use crate::envelope::EnvelopeSigner;
-use crate::verify::{ChainVerifier, VerifyError};
+use crate::Progress;
+use crate::report::per_second;
+use sdk::connection::{ConnectError, Connection, Target};
+use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
+use sdk::verify::{ChainVerifier, VerifyError};
 
 /// Settings for a read measurement.
 #[derive(Clone, Debug)]
@@ -117,29 +118,35 @@ impl Chain {
 
     /// Reads up to the block that was the newest at [`open`](Self::open), and counts blocks in `progress`.
     pub async fn read(&self, progress: &Progress) -> Result<ReadReport, ReadError> {
-        let seek = Seek {
-            best_effort: true,
-            ..Seek::range(Position::Oldest, Position::Number(self.newest))
-        };
-        let signer = self.spec.signer.clone();
-        let mut stream = DeliverStream::new(&self.connection, signer, seek, Resume::default());
-        let mut check = Check::default();
-        let mut count = Count::default();
-        let started_at = Instant::now();
-        loop {
-            let next = tokio::select! {
-                biased;
-                () = progress.stopped() => break,
-                next = stream.next() => next,
+        self.read_blocks(progress).await
+    }
+
+    fn read_blocks<'a>(&'a self, progress: &'a Progress) -> BoxFuture<'a, Result<ReadReport, ReadError>> {
+        Box::pin(async move {
+            let seek = Seek {
+                best_effort: true,
+                ..Seek::range(Position::Oldest, Position::Number(self.newest))
             };
-            let Some(block) = next.map_err(|source| deliver_error(&self.spec, source))? else {
-                break;
-            };
-            check.next(&self.spec, &block)?;
-            count.add(&block);
-            progress.delivered.fetch_add(1, Ordering::Relaxed);
-        }
-        Ok(self.report(&count, started_at.elapsed()))
+            let signer = self.spec.signer.clone();
+            let mut stream = DeliverStream::new(&self.connection, signer, seek, Resume::default());
+            let mut check = Check::default();
+            let mut count = Count::default();
+            let started_at = Instant::now();
+            loop {
+                let next = tokio::select! {
+                    biased;
+                    () = progress.stopped() => break,
+                    next = stream.next() => next,
+                };
+                let Some(block) = next.map_err(|source| deliver_error(&self.spec, source))? else {
+                    break;
+                };
+                check.next(&self.spec, &block)?;
+                count.add(&block);
+                progress.delivered.fetch_add(1, Ordering::Relaxed);
+            }
+            Ok(self.report(&count, started_at.elapsed()))
+        })
     }
 
     fn report(&self, count: &Count, time: Duration) -> ReadReport {

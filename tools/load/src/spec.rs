@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::broadcast::Acknowledge;
-use crate::connection::Target;
-use crate::envelope::EnvelopeSigner;
+use sdk::broadcast::Acknowledge;
+use sdk::connection::Target;
+use sdk::envelope::EnvelopeSigner;
 
-use super::LoadError;
+use crate::LoadError;
 
 /// Default memory limit, enough for about 2 million envelopes of 1 KiB.
 pub const MEMORY_BYTES_MAX: u64 = 4 << 30;
@@ -84,7 +84,7 @@ impl LoadSpec {
     }
 
     /// Returns the first signer for each channel, in order.
-    pub(super) fn channels(&self) -> Vec<&EnvelopeSigner> {
+    pub(crate) fn channels(&self) -> Vec<&EnvelopeSigner> {
         let mut channels: Vec<&EnvelopeSigner> = Vec::new();
         for signer in &self.signers {
             if !channels.iter().any(|known| known.channel() == signer.channel()) {
@@ -95,7 +95,7 @@ impl LoadSpec {
     }
 
     /// Returns the index in [`channels`](Self::channels) for each signer.
-    pub(super) fn signer_channels(&self) -> Vec<usize> {
+    pub(crate) fn signer_channels(&self) -> Vec<usize> {
         let channels = self.channels();
         let position = |signer: &EnvelopeSigner| {
             let same = |known: &&EnvelopeSigner| known.channel() == signer.channel();
@@ -104,7 +104,7 @@ impl LoadSpec {
         self.signers.iter().map(position).collect()
     }
 
-    pub(super) fn check(&self) -> Result<(), LoadError> {
+    pub(crate) fn check(&self) -> Result<(), LoadError> {
         let is_empty = self.envelopes == 0 || self.streams == 0;
         if is_empty || self.targets.is_empty() || self.signers.is_empty() {
             return Err(LoadError::Empty);
