@@ -4,8 +4,9 @@
 //! |---|---|
 //! | `doctests` | the crates that switch off doctests |
 //! | `edges` | the dependency tables of `docs/architecture.md` |
-//! | `features` | the dependency features listed in `tests/features` |
+//! | `features` | the dependency features that let test commands share a build |
 //! | `links` | links between pages and to files |
+//! | `profiles` | the optimization levels of the profile `dist` |
 //! | `reference` | the generated pages, and the examples of the admin API |
 //! | `troubleshoot` | the messages quoted in `docs/operating/troubleshoot.md` |
 
@@ -13,5 +14,6 @@ mod doctests;
 mod edges;
 mod features;
 mod links;
+mod profiles;
 mod reference;
 mod troubleshoot;
