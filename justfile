@@ -36,6 +36,10 @@ suite name *words:
 faults *words:
     tests/faults/run {{words}}
 
+# Tests the ordering service, without the agent and the long suites.
+test-ordering:
+    cargo test-ordering
+
 # Runs all tests that need no privileges.
 test:
     cargo test --workspace

@@ -10,6 +10,7 @@
 //!
 //! | suite | contents |
 //! |---|---|
+//! | `smoke` | a failover, a config update and a proof, on Raft and on BFT |
 //! | `node` | the `orderer` binary, mostly as a single node, as operators and clients use it |
 //! | `cluster` | clusters of real nodes that are killed, stopped, wiped or replaced; invalid peer messages |
 //! | `agents` | members of a channel with their agents: money, payment channels, paid requests |

@@ -20,3 +20,27 @@ pub use bft::Bft;
 pub use bug::Bug;
 pub use kernel::{Protocol, Report, run, run_with_retries};
 pub use raft::Raft;
+
+/// A sample for `cargo test-ordering`. The suite `simulation` runs these seeds and many more.
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assert_first_seeds_pass<P: Protocol>() {
+        for seed in 0..40 {
+            if let Some(violation) = run::<P>(seed, None, false).violation {
+                panic!("{} seed {seed}: {violation}", P::NAME);
+            }
+        }
+    }
+
+    #[test]
+    fn raft_keeps_its_invariants_in_the_first_seeds() {
+        assert_first_seeds_pass::<Raft>();
+    }
+
+    #[test]
+    fn bft_keeps_its_invariants_in_the_first_seeds() {
+        assert_first_seeds_pass::<Bft>();
+    }
+}

@@ -1,34 +1,57 @@
-//! Checks that `cargo test -p ledger` reuses the dependencies that `cargo test --workspace` has built.
+//! Checks that the commands for a part of the tests share their compiled crates with `cargo test --workspace`.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
 #[test]
 fn ledger_tests_select_the_features_of_the_workspace() {
-    let (ledger, workspace) = (packages("--package=ledger"), packages("--workspace"));
-    let rebuilt: Vec<_> = ledger.difference(&workspace).collect();
-    assert!(
-        rebuilt.is_empty(),
-        "add the workspace's features of these packages to tests/features/Cargo.toml: {rebuilt:?}"
-    );
+    assert_workspace_features(&["--package=ledger"], "tests/features/Cargo.toml");
 }
 
-/// Returns the packages that Cargo builds for `selection`, with their features.
-fn packages(selection: &str) -> BTreeSet<String> {
+/// `cargo test-ordering` and `.ci/run` add other packages to these selections, which cannot remove a feature.
+#[test]
+fn process_tests_select_the_features_of_the_workspace() {
+    assert_workspace_features(&["--package=tests"], "tests/Cargo.toml");
+    assert_workspace_features(&["--package=tests", "--no-default-features"], "tests/Cargo.toml");
+}
+
+#[test]
+fn build_of_the_workspace_enables_no_test_feature() {
+    for package in packages(&["--workspace", "--edges=no-dev"]) {
+        let mut features = package.split([' ', ',']).skip(1);
+        assert!(
+            !features.any(|feature| ["simulation", "test-util", "testing"].contains(&feature)),
+            "{package}"
+        );
+    }
+}
+
+fn assert_workspace_features(selection: &[&str], manifest: &str) {
+    // The copy of a package that build scripts use can have the features that the other copy lacks.
+    for edges in ["--edges=normal,build,dev", "--edges=normal,dev,no-proc-macro"] {
+        let selected = packages(&[selection, &[edges]].concat());
+        let workspace = packages(&["--workspace", edges]);
+        let rebuilt: Vec<_> = selected.difference(&workspace).collect();
+        assert!(
+            rebuilt.is_empty(),
+            "add the workspace's features of these packages to {manifest}: {rebuilt:?}"
+        );
+    }
+}
+
+/// Returns the packages that Cargo builds for `selection`, with their features. Omits the two packages whose
+/// features decide whether the agent is built.
+fn packages(selection: &[&str]) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
-        .args([
-            "tree",
-            selection,
-            "--offline",
-            "--prefix=none",
-            "--target=host-tuple",
-            "--format={p} {f}",
-        ])
+        .args(["tree", "--offline", "--prefix=none", "--target=host-tuple"])
+        .arg("--format={p} {f}")
+        .args(selection)
         .output()
         .expect("cargo starts");
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout)
         .lines()
+        .filter(|line| !line.starts_with("tests ") && !line.starts_with("agent-features "))
         .map(|line| line.trim_end_matches(" (*)").to_owned())
         .collect()
 }
