@@ -1,0 +1,53 @@
+# shellcheck shell=bash
+# Installers and suites for `.ci/run` and `.ci/long`. The working directory is the repository.
+
+# The exit status of a step that was skipped, wholly or in part, because a program or a registry is unavailable.
+unavailable=3
+
+target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
+
+# The third-party clients that need no build. `.ci/run` runs them, and `.ci/long` runs the others.
+quick_clients=(.js clients.sh listeners.sh metrics.sh participation tls.sh)
+
+# install_package PROGRAM [PACKAGE]: installs a Debian package if its program is missing. Only root can do that.
+install_package() {
+    command -v "$1" >/dev/null || {
+        timeout 2m apt-get update --quiet --quiet &&
+            timeout 5m apt-get install --quiet --quiet --yes --no-install-recommends "${2:-$1}"
+    }
+}
+
+# install_from_conda PROGRAM PACKAGE: installs a package of conda-forge into the build directory if its program is missing.
+install_from_conda() {
+    local folder=$target/tools/$1
+    PATH=$PATH:$folder/bin
+    command -v "$1" >/dev/null || {
+        command -v micromamba >/dev/null &&
+            timeout 5m micromamba create --yes --quiet --root-prefix "$target/tools/cache" --prefix "$folder" \
+                --override-channels --channel conda-forge "$2"
+    }
+}
+
+# install_crate PROGRAM: builds a program from crates.io into the build directory if it is missing, which takes minutes.
+install_crate() {
+    PATH=$PATH:$target/tools/crates/bin
+    command -v "$1" >/dev/null || timeout 30m cargo install --debug --locked --root "$target/tools/crates" "$1"
+}
+
+# The commands in the manual's pages use these programs.
+install_page_tools() {
+    install_package faketime && install_package jq && install_package openssl
+}
+
+# s3_archive [ARGUMENT...]
+s3_archive() {
+    install_from_conda weed seaweedfs || return "$unavailable"
+    timeout 15m cargo suite s3 -- "$@"
+}
+
+long_cases() {
+    local word
+    for word in 10_000_blocks three_nodes_order_500 any_damaged; do
+        timeout 15m cargo suite cluster "$word" || return 1
+    done
+}
