@@ -177,8 +177,8 @@ class Cluster:
         return peak(measure(node.pid, home / "data") for home, node in self.nodes.items())
 
 
-def soak(cluster: Cluster, minutes: float, interval: float) -> list[Usage]:
-    """Print and return the peak use of each period."""
+def soak(cluster: Cluster, minutes: float, interval: float) -> tuple[int, list[Usage]]:
+    """Print the peak use of each period. Return the number of rounds and those peaks."""
     print(*(f"{name:>12}" for name in ("minute", "rounds", *Usage._fields)), flush=True)
     started, rounds, periods = time.monotonic(), 0, []
     for period in range(1, PERIODS + 1):
@@ -195,9 +195,7 @@ def soak(cluster: Cluster, minutes: float, interval: float) -> list[Usage]:
     print(f"{len(cluster.failed_rounds)} of {rounds} rounds failed")
     if len(cluster.failed_rounds) > FAILED_SHARE_MAX * rounds:
         sys.exit("FAILED: too many rounds failed; repeat the run on an idle machine")
-    if rounds < ROUNDS_MIN:
-        sys.exit(f"FAILED: a verdict needs {ROUNDS_MIN} rounds; raise --minutes or lower --interval")
-    return periods
+    return rounds, periods
 
 
 def growth(periods: list[Usage]) -> list[str]:
@@ -212,11 +210,17 @@ def main() -> None:
     parser.add_argument("--consensus", choices=["etcdraft", "bft"], default="etcdraft")
     parser.add_argument("--minutes", type=float, default=120, help="duration (default: %(default)s)")
     parser.add_argument("--interval", type=float, default=12, help="seconds per round (default: %(default)s)")
+    parser.add_argument("--ignore-growth", action="store_true", help="check only the rounds, as a short run must")
     options = parser.parse_args()
     with ExitStack() as cleanup:
         cluster = Cluster(options.binaries.resolve(), options.consensus, cleanup)
-        grown = growth(soak(cluster, options.minutes, options.interval))
-    if grown:
+        rounds, periods = soak(cluster, options.minutes, options.interval)
+    if options.ignore_growth:
+        print("passed: the nodes served the rounds; growth was not checked")
+        return
+    if rounds < ROUNDS_MIN:
+        sys.exit(f"FAILED: a verdict needs {ROUNDS_MIN} rounds; raise --minutes or lower --interval")
+    if grown := growth(periods):
         sys.exit(f"FAILED: in the last quarter, {', '.join(grown)}")
     print("passed: resource use levelled off")
 

@@ -1,10 +1,13 @@
 //! Bounds the memory and CPU time that an input can cost (`docs/operating/limits.md`).
 //!
 //! Every field of each sample is inflated in every [`Shape`] to a small size. The most expensive inputs of each shape are
-//! then inflated up to the size limits. `ORDAIN_ENTRY=BftForward` selects one entry point.
+//! then inflated up to the size limits. `ORDAIN_ENTRY=BftForward` selects one entry point. With
+//! `ORDAIN_SECONDS`, no further entry point is started after that time, and `ORDAIN_SEED` chooses the first one.
 
+use std::fmt::Debug;
 use std::hint::black_box;
-use std::time::Duration;
+use std::str::FromStr;
+use std::time::{Duration, Instant};
 
 use configtx::limits::UPDATE_SIGNED_BYTES_MAX;
 use peak_alloc::PeakAlloc;
@@ -211,6 +214,10 @@ impl Meter<'_> {
     }
 }
 
+fn variable<T: FromStr<Err: Debug>>(name: &str) -> Option<T> {
+    Some(std::env::var(name).ok()?.parse().expect(name))
+}
+
 #[tokio::test(start_paused = true)]
 #[ignore = "takes minutes, and measures the whole process, so it must run alone"]
 async fn cost_per_input_byte_is_bounded_at_every_entry_point() {
@@ -218,6 +225,12 @@ async fn cost_per_input_byte_is_bounded_at_every_entry_point() {
     let mut entries = EntryPoint::ALL.to_vec();
     entries.retain(|entry| format!("{entry:?}").contains(&selected));
     assert!(!entries.is_empty(), "no entry point is named {selected}");
+    let first = variable("ORDAIN_SEED").unwrap_or(0) % entries.len();
+    entries.rotate_left(first);
+    let (started, duration) = (
+        Instant::now(),
+        variable("ORDAIN_SECONDS").map(Duration::from_secs),
+    );
     for entry in entries {
         let node = Node::start().await;
         Meter {
@@ -228,5 +241,9 @@ async fn cost_per_input_byte_is_bounded_at_every_entry_point() {
         }
         .search()
         .await;
+        if duration.is_some_and(|duration| started.elapsed() >= duration) {
+            println!("stopping after {entry:?}, because ORDAIN_SECONDS have passed");
+            break;
+        }
     }
 }

@@ -143,6 +143,14 @@ fn redemptions_are_paid_although_voters_leave() {
     assert_quiet(redemptions::run, 0..30);
 }
 
+/// Returns the seeds for a kind that has `episodes` in every 100,000. `ORDAIN_SEED` sets the first seed, and
+/// `ORDAIN_EPISODES` the approximate total of all kinds.
+fn long_run_seeds(episodes: u64) -> Range<u64> {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect(name));
+    let first = number("ORDAIN_SEED", 1_000_000);
+    first..first + (episodes * number("ORDAIN_EPISODES", 100_000)).div_ceil(100_000)
+}
+
 /// Defines a long test for each kind of episode, to run after a change of the rules. About 100,000 episodes in total.
 macro_rules! many_more {
     ($($kind:ident: $episodes:literal,)*) => {
@@ -152,7 +160,7 @@ macro_rules! many_more {
                 #[test]
                 #[ignore = "takes minutes; run `cargo episodes`"]
                 fn $kind() {
-                    assert_quiet(super::$kind::run, 1_000_000..1_000_000 + $episodes);
+                    assert_quiet(super::$kind::run, super::long_run_seeds($episodes));
                 }
             )*
         }
