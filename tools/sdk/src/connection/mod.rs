@@ -49,10 +49,7 @@ const MESSAGE_BYTES_MAX: usize = 100 << 20;
 
 /// A `host:port` address. A leading scheme (`grpcs://`, `https://`) is ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Address {
-    host: String,
-    port: u16,
-}
+pub struct Address(pub(crate) configtx::address::Address);
 
 /// The string is not a valid [`Address`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -77,28 +74,28 @@ fn cause(character: Option<char>) -> String {
 impl Address {
     /// Returns the host name or IP address. IPv6 addresses are returned without brackets.
     pub fn host(&self) -> &str {
-        &self.host
+        self.0.host()
     }
 
     /// Returns this address with a different host.
     pub(crate) fn with_host(&self, host: &str) -> Self {
-        Self {
-            host: host.to_owned(),
-            port: self.port,
-        }
+        Self(self.0.with_host(host))
     }
 
     /// Compares addresses, ignoring the case of the host and treating `localhost` as 127.0.0.1.
     pub fn is_same(&self, other: &Self) -> bool {
-        let is_local = |host: &str| host == "127.0.0.1" || host.eq_ignore_ascii_case("localhost");
-        self.port == other.port
-            && (self.host.eq_ignore_ascii_case(&other.host)
-                || (is_local(&self.host) && is_local(&other.host)))
+        self.0.is_same(&other.0)
     }
 
     /// The TCP port.
     pub fn port(&self) -> u16 {
-        self.port
+        self.0.port()
+    }
+}
+
+impl From<configtx::address::Address> for Address {
+    fn from(address: configtx::address::Address) -> Self {
+        Self(address)
     }
 }
 
@@ -106,36 +103,16 @@ impl FromStr for Address {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        let trimmed = text.trim();
-        let bare = trimmed
-            .split_once("://")
-            .map_or(trimmed, |(_, rest)| rest.trim_end_matches('/'));
-        let is_legal =
-            |character: &char| character.is_ascii_alphanumeric() || "-._:[]%/".contains(*character);
-        let character = bare.chars().find(|character| !is_legal(character));
-        let refuse = || AddressError {
+        text.parse().map(Self).map_err(|invalid| AddressError {
             text: text.to_owned(),
-            character,
-        };
-        let (host, port) = bare
-            .rsplit_once(':')
-            .filter(|_| character.is_none())
-            .ok_or_else(refuse)?;
-        let unbracketed = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
-        let host = unbracketed.unwrap_or(host);
-        if host.is_empty() || host.contains('/') || (host.contains(':') && unbracketed.is_none()) {
-            return Err(refuse());
-        }
-        Ok(Self {
-            host: host.to_owned(),
-            port: port.parse().map_err(|_| refuse())?,
+            character: invalid.character,
         })
     }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", HostPort(&self.host, self.port))
+        write!(f, "{}", self.0)
     }
 }
 
@@ -332,9 +309,8 @@ impl Target {
             let peer = host.dial(&self.address).map(Transport::from);
             return peer.map_err(|source| simulation::unreachable(&self.address, source));
         }
-        let Address { host, port } = &self.address;
         let address = || self.address.clone();
-        let tcp = TcpStream::connect((host.as_str(), *port))
+        let tcp = TcpStream::connect((self.address.host(), self.address.port()))
             .await
             .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
             .map_err(|source| ConnectError::Tcp {
@@ -344,7 +320,7 @@ impl Target {
         let Some(tls) = &self.tls else {
             return Ok(tcp.into());
         };
-        let name = tls.name_for(host)?;
+        let name = tls.name_for(self.address.host())?;
         let opened = TlsConnection::open(Arc::new(tls.config_for("h2")), name, tcp).await;
         let stream = opened.map_err(|source| ConnectError::Tls {
             address: address(),

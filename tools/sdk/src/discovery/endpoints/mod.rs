@@ -1,16 +1,11 @@
 //! Decides which orderers a client uses, and which CAs it trusts for each. Performs no I/O.
 //!
-//! Responses count as votes. An organisation edits its endpoints and CAs alone, so only the consenters, on which the
-//! organisations have agreed, determine how many endpoints it gets.
+//! Responses count as votes, so the endpoints come from the config's [roster](Bundle::roster).
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::validator::consenters;
 
 use crate::connection::Address;
-
-/// Limits the work that one organisation can cause by editing its own endpoints.
-const ORG_ENDPOINTS_MAX: usize = 32;
 
 /// An orderer's address, with the DER certificates of the CAs that the config trusts for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,21 +13,6 @@ pub(super) struct Endpoint {
     pub(super) address: Address,
     pub(super) cas: Vec<Bytes>,
     pub(super) is_bft_member: bool,
-}
-
-/// The endpoints and TLS CAs of an orderer organisation.
-#[derive(Debug)]
-struct Offer {
-    msp_id: String,
-    addresses: Vec<Address>,
-    cas: Vec<Bytes>,
-}
-
-#[derive(Debug)]
-struct Consenter {
-    /// Empty on Raft.
-    msp_id: String,
-    address: Address,
 }
 
 /// The orderer endpoints of a config.
@@ -49,100 +29,28 @@ pub(super) struct Endpoints {
 impl Endpoints {
     /// `listed` are the addresses in the connection file.
     pub(super) fn from_config(config: &Bundle, listed: &[Address]) -> Self {
-        let orgs = config.orderer().organizations.values();
-        let offers: Vec<_> = orgs
-            .map(|org| Offer {
-                msp_id: org.msp_id.clone(),
-                addresses: parse(&org.endpoints),
-                cas: tls_cas(config, &org.msp_id),
-            })
-            .collect();
-        let entries = consenters::entries(config);
+        let roster = config.roster();
         let mut found = Self {
-            consenters: entries.len(),
+            consenters: roster.entries().len(),
             is_bft: config.orderer().has_signature_quorum(),
             is_genesis: config.sequence().0 == 0,
             ..Self::default()
         };
-        let consenters: Vec<_> = entries
-            .into_iter()
-            .filter_map(|entry| {
-                Some(Consenter {
-                    address: consenters::address(&entry).parse().ok()?,
-                    msp_id: entry.msp_id,
-                })
-            })
-            .collect();
-        if found.is_bft {
-            found.add_one_per_consenter(consenters, &offers);
-        } else {
-            let mut known = listed.to_vec();
-            known.extend(consenters.into_iter().map(|consenter| consenter.address));
-            found.add_shares(&known, &offers, parse(&config.channel().orderer_addresses));
+        if !found.is_bft {
+            let orgs = config.orderer().organizations.values();
+            let msps = orgs.filter_map(|org| config.msps().msp(&org.msp_id));
+            found.shared_cas = msps.flat_map(|msp| msp.tls_authorities().cloned()).collect();
+        }
+        let known: Vec<_> = listed.iter().map(|address| address.0.clone()).collect();
+        for endpoint in roster.endpoints(&known) {
+            let cas = if found.is_bft {
+                endpoint.tls_authorities(config)
+            } else {
+                found.shared_cas.clone()
+            };
+            found.add(endpoint.address.into(), cas);
         }
         found
-    }
-
-    /// Takes the endpoints that are `known` to be nodes. Raft consenters name no organisation, so other endpoints only
-    /// fill an equal share for each.
-    fn add_shares(&mut self, known: &[Address], offers: &[Offer], channel_wide: Vec<Address>) {
-        self.shared_cas = offers.iter().flat_map(|offer| offer.cas.clone()).collect();
-        let mut addresses = Vec::new();
-        for offer in offers {
-            let share = self.consenters.max(1).div_ceil(offers.len());
-            let (nodes, mut others): (Vec<_>, Vec<_>) = offer
-                .addresses
-                .iter()
-                .cloned()
-                .partition(|address| includes(known, address));
-            others.truncate(share.saturating_sub(nodes.len()));
-            addresses.extend(nodes.into_iter().chain(others));
-        }
-        if offers.iter().any(|offer| offer.addresses.is_empty()) {
-            addresses.extend(channel_wide);
-        }
-        for address in addresses {
-            if self.find(&address).is_none() {
-                self.add(address, self.shared_cas.clone());
-            }
-        }
-    }
-
-    /// Prefers a consenter's own address, and then its host, since it may have a separate cluster listener.
-    fn add_one_per_consenter(&mut self, mut consenters: Vec<Consenter>, offers: &[Offer]) {
-        let criteria: [fn(&Address, &Address) -> bool; 3] = [
-            Address::is_same,
-            |one, other| one.host() == other.host(),
-            |_, _| true,
-        ];
-        for fits in criteria {
-            let settled = self.members.len();
-            consenters.retain(|consenter| {
-                let mut own = offers.iter().filter(|offer| offer.msp_id == consenter.msp_id);
-                !own.any(|offer| {
-                    let mut fitting = offer.addresses.clone();
-                    fitting.retain(|address| fits(address, &consenter.address));
-                    self.claim(&fitting, &offer.cas, settled)
-                })
-            });
-        }
-    }
-
-    /// Takes one of the addresses. Organisations with an equally good claim share an address and its single vote, so
-    /// that none can lock out the owner. The first `settled` members had better claims.
-    fn claim(&mut self, addresses: &[Address], cas: &[Bytes], settled: usize) -> bool {
-        if let Some(free) = addresses.iter().find(|address| self.find(address).is_none()) {
-            self.add(free.clone(), cas.to_vec());
-            return true;
-        }
-        let contested = self.members[settled..].iter_mut().find(|member| {
-            includes(addresses, &member.address) && cas.iter().any(|ca| !member.cas.contains(ca))
-        });
-        let Some(member) = contested else {
-            return false;
-        };
-        member.cas.extend_from_slice(cas);
-        true
     }
 
     fn add(&mut self, address: Address, cas: Vec<Bytes>) {
@@ -180,16 +88,6 @@ impl Endpoints {
             is_bft_member: member.is_some() && self.is_bft,
         }
     }
-}
-
-fn parse(addresses: &[String]) -> Vec<Address> {
-    let valid = addresses.iter().filter_map(|address| address.parse().ok());
-    valid.take(ORG_ENDPOINTS_MAX).collect()
-}
-
-fn tls_cas(config: &Bundle, msp_id: &str) -> Vec<Bytes> {
-    let msp = config.msps().msp(msp_id);
-    msp.map_or_else(Vec::new, |msp| msp.tls_authorities().cloned().collect())
 }
 
 fn includes(addresses: &[Address], address: &Address) -> bool {

@@ -8,24 +8,6 @@ fn at(ports: &str) -> Vec<Address> {
         .collect()
 }
 
-/// Returns an organisation for each word. Its MSP ID and its CA are its index.
-fn offers(words: &str) -> Vec<Offer> {
-    let offer = |(org, ports): (usize, &str)| Offer {
-        msp_id: org.to_string(),
-        addresses: at(ports),
-        cas: vec![org.to_string().into()],
-    };
-    words.split(' ').enumerate().map(offer).collect()
-}
-
-fn addresses(config: &Endpoints) -> Vec<Address> {
-    config
-        .members
-        .iter()
-        .map(|member| member.address.clone())
-        .collect()
-}
-
 fn learn(selection: &mut Selection, members: &str, is_bft: bool, reachable: &str) {
     let mut config = Endpoints {
         consenters: members.len(),
@@ -76,46 +58,14 @@ fn unconfirmed_config_needs_a_responding_majority() {
 }
 
 #[test]
-fn extra_endpoints_give_a_raft_organisation_no_votes() {
-    for (known, offered, expected) in [
-        ("123", "45671 2 3", "123"),
-        ("789", "1456 2 3", "123"),
-        ("789", "1234", "123"),
-        ("789", "456  ", "4123"),
-    ] {
-        let mut config = Endpoints {
-            consenters: 3,
-            ..Endpoints::default()
-        };
-        config.add_shares(&at(known), &offers(offered), at("123"));
-        assert_eq!(addresses(&config), at(expected), "{offered}");
-    }
-}
-
-#[test]
-fn bft_organisation_gets_one_vote_and_displaces_nobody() {
-    for (consenters, offered, expected, cas_of_2) in [
-        ("1234", "5671 2 3 4", "1234", "1"),
-        ("1234", "256 2 3 4", "2345", "1"),
-        ("1234", "2 2 3 4", "234", "1"),
-        ("6789", "15 2 3 4", "1234", "1"),
-        ("6789", "21 2 3 4", "234", "01"),
-    ] {
-        let (offers, mut config) = (offers(offered), Endpoints::default());
-        let consenters = offers
-            .iter()
-            .zip(at(consenters))
-            .map(|(offer, address)| Consenter {
-                msp_id: offer.msp_id.clone(),
-                address,
-            });
-        config.add_one_per_consenter(consenters.collect(), &offers);
-        assert_eq!(addresses(&config), at(expected), "{offered}");
-        assert_eq!(
-            config.at(&at("2")[0]).cas.concat(),
-            cas_of_2.as_bytes(),
-            "{offered}"
-        );
-        assert!(config.at(&at("7")[0]).cas.is_empty());
+fn only_raft_trusts_the_channels_cas_for_any_address() {
+    for (name, members, shared_cas) in [("bft-four", 4, 0), ("raft-three", 3, 1)] {
+        let vectors = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/vectors/ecdsa/blocks");
+        let block = std::fs::read(format!("{vectors}/{name}.block")).unwrap();
+        let config = Bundle::from_block(&prost::Message::decode(&block[..]).unwrap()).unwrap();
+        let endpoints = Endpoints::from_config(&config, &[]);
+        assert_eq!(endpoints.members.len(), members, "{name}");
+        assert!(endpoints.members.iter().all(|member| member.cas.len() == 1));
+        assert_eq!(endpoints.at(&at("7")[0]).cas.len(), shared_cas, "{name}");
     }
 }
