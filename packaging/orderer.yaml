@@ -200,6 +200,8 @@ General:
     TimeWindow: 15m
     # Set to true to accept identities with expired certificates while you repair a channel.
     NoExpirationChecks: false
+    # Channels that are deliberately public: their requests need only satisfy the policies, without a valid identity.
+    PublicChannels: []
     # Set to true to sign blocks even if their channel refuses the identity of this node. Peers reject these blocks.
     SignWhenRefused: false
 
@@ -287,7 +289,7 @@ ChannelParticipation:
   # No effect: the API is always enabled.
   Enabled:
   # Maximum size of a request. It must be large enough for a config block.
-  MaxRequestBodySize: 1 MB
+  MaxRequestBodySize: 100 MB
 
 # The Raft log and its checkpoints. WALDir records this node's votes, so put it on a disk that honours fsync, and
 # never restore it from an old copy.

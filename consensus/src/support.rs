@@ -41,7 +41,8 @@ pub trait Keys: Revalidate {
     }
 
     /// Returns whether the signature was made with the member's enrolment key and the member may write blocks
-    /// (`/Channel/Orderer/Writers`).
+    /// (`/Channel/Orderer/Writers`). If a quorum signs each block, the member must also be a signer of the
+    /// [roster](Bundle::roster).
     fn verify(&self, signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool;
 }
 

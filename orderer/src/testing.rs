@@ -87,6 +87,43 @@ pub(crate) fn non_member() -> SigningIdentity {
     )
 }
 
+/// A client of Org3 that claims to be of Org1. Its identity parses, but is invalid.
+pub(crate) fn impostor() -> SigningIdentity {
+    identity(
+        "Org1MSP",
+        "peerOrganizations/org3.vec.test/users/User1@org3.vec.test",
+    )
+}
+
+/// Returns a copy of `config` with `change` applied to the group at a path such as `Orderer/OrdererOrg`.
+pub(crate) fn with_organisation(
+    config: &Bundle,
+    path: &str,
+    change: impl FnOnce(&mut ConfigGroup),
+) -> Bundle {
+    let mut edited = config.config().clone();
+    let root = edited.channel_group.as_mut().unwrap();
+    change(
+        path.split('/')
+            .fold(root, |group, name| group.groups.get_mut(name).unwrap()),
+    );
+    Bundle::new(config.channel_id().clone(), edited).unwrap()
+}
+
+/// Sets the organisation's `Readers` and `Writers` to a rule that needs no signature.
+pub(crate) fn open_policies(org: &mut ConfigGroup) {
+    let open = configtx::policy_rule::parse_policy("Signature", "OutOf(0, 'OrdererMSP.member')").unwrap();
+    for name in ["Readers", "Writers"] {
+        org.policies.get_mut(name).unwrap().policy = Some(open.clone());
+    }
+}
+
+/// The solo channel `ch`, whose orderer organisation has [`open_policies`].
+pub(crate) fn open_channel() -> Bundle {
+    let closed = Bundle::from_block(&Genesis::solo("ch").block()).unwrap();
+    with_organisation(&closed, "Orderer/OrdererOrg", open_policies)
+}
+
 /// Returns the folder that holds the P-256 test vectors.
 fn p256_vectors() -> PathBuf {
     vectors().join("../ecdsa")
@@ -319,6 +356,12 @@ pub(crate) fn orderer_value(
         write_set: Some(write_set),
         ..ConfigUpdate::default()
     };
+    approved(&update, sender)
+}
+
+/// Builds the envelope for `update`, approved by the orderer administrator and sent by `sender`.
+pub(crate) fn approved(update: &ConfigUpdate, sender: &SigningIdentity) -> Bytes {
+    let channel = update.channel_id.as_str();
     let update = Bytes::from(update.encode_to_vec());
     let admin = orderer_admin();
     let header = SignatureHeader {

@@ -1,7 +1,5 @@
 //! Turns the responses of other orderers and of the ledger into events for the core.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use configtx::consensus_metadata::{Consenters, RaftMetadata, consenters_of};
 use configtx::{Bundle, Severity};
@@ -171,17 +169,8 @@ pub fn newest_config(support: &(impl ChannelState + ?Sized), block: &Block) -> E
 /// Whether the genesis block has more than one address for clients.
 fn has_several_endpoints(support: &(impl ChannelState + ?Sized)) -> bool {
     let genesis = support.read_block(BlockNumber::GENESIS).ok();
-    let Some(config) = genesis.and_then(|genesis| Bundle::from_block(&genesis).ok()) else {
-        return false;
-    };
-    let organizations = config.orderer().organizations.values();
-    let mut endpoints: BTreeSet<_> = organizations
-        .flat_map(|organization| &organization.endpoints)
-        .collect();
-    if endpoints.is_empty() {
-        endpoints.extend(&config.channel().orderer_addresses);
-    }
-    endpoints.len() > 1
+    let config = genesis.and_then(|genesis| Bundle::from_block(&genesis).ok());
+    config.is_some_and(|config| config.roster().sources().len() > 1)
 }
 
 fn lists_this_node(support: &(impl ChannelState + ?Sized), block: &Block) -> Result<bool, StateError> {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use configtx::consensus_metadata::{BFT, ConsensusMetadataError, ETCDRAFT, RaftMetadata};
-use configtx::identity::{Certificate, ChainError, LinkFault, TlsAuthorities, TlsCertificateError};
+use configtx::identity::{Certificate, ChainError, TlsAuthorities, TlsCertificateError};
 use configtx::{Bundle, Severity};
 use protos::status::INVALID_CERTIFICATE;
 use protos::wire::etcdraft::Consenter;
@@ -123,19 +123,14 @@ fn tls_authorities(bundle: &Bundle) -> TlsAuthorities {
     TlsAuthorities::new(orderer_orgs.map(|(_, msp)| msp))
 }
 
-/// Whether the certificate's CA has expired, before and after the update. Refusing such updates would prevent two
-/// organisations with expired CAs from renewing them one after the other.
-fn ca_remains_expired(change: &ConfigChange<'_>, pem: &[u8]) -> bool {
-    let has_expired = |config: &Bundle| {
-        matches!(
-            tls_authorities(config).check(pem, change.now),
-            Err(TlsCertificateError::Chain(ChainError::UnknownAuthority {
-                fault: Some(LinkFault::OutsideValidity),
-                ..
-            }))
-        )
-    };
-    change.old.is_some_and(has_expired) && has_expired(change.new)
+/// Whether a consenter has this certificate in the current config, where it has no valid CA either. Its organisation
+/// could otherwise block all updates, including its own removal, by dropping the CA or letting it expire.
+fn was_untrusted(change: &ConfigChange<'_>, pem: &[u8]) -> bool {
+    change.old.is_some_and(|old| {
+        let has_certificate = |one: &Consenter| one.client_tls_cert == pem || one.server_tls_cert == pem;
+        current_consenters(old).iter().any(has_certificate)
+            && tls_authorities(old).check(pem, change.now).is_err()
+    })
 }
 
 fn check_certificates(
@@ -151,7 +146,7 @@ fn check_certificates(
             ("server", &consenter.server_tls_cert),
         ] {
             match cas.check(pem, change.now) {
-                Err(error) if is_new || !(error.is_validity() || ca_remains_expired(change, pem)) => {
+                Err(error) if is_new || !(error.is_validity() || was_untrusted(change, pem)) => {
                     return Err(RaftMetadataError::Certificate {
                         consenter: address(consenter),
                         side,
@@ -202,6 +197,7 @@ fn check_distinct(consenters: &[Consenter]) -> Result<(), RaftMetadataError> {
     Ok(())
 }
 
+#[allow(clippy::disallowed_fields, reason = "checks the lists, and uses no address")]
 fn check_endpoints(bundle: &Bundle) -> Result<(), RaftMetadataError> {
     let mut orgs = bundle.orderer().organizations.values();
     match orgs.find(|org| org.endpoints.is_empty()) {

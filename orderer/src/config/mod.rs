@@ -184,6 +184,8 @@ pub struct Authentication {
     pub time_window: Duration,
     /// Accept expired enrolment certificates, to repair a channel. Default false.
     pub no_expiration_checks: bool,
+    /// Channels whose requests need no valid creator. Default none.
+    pub public_channels: Vec<String>,
     /// Sign blocks that their channel rejects, to repair the channel. Default false.
     pub sign_when_refused: bool,
 }
@@ -232,7 +234,7 @@ pub struct Operations {
 /// Section `ChannelParticipation`. The API is always on, regardless of `Enabled`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelParticipation {
-    /// Largest REST request body, in bytes. Default 1 MiB.
+    /// Largest REST request body, in bytes. Default 100 MiB; Fabric's 1 MiB would let one organisation prevent joins.
     pub request_body_bytes_max: usize,
 }
 

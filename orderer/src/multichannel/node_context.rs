@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use blockcutter::LimitsError;
+use configtx::Bundle;
 use configtx::identity::{BatchVerifier, SigningIdentity};
 use consensus::ConsenterTable;
 use tokio::sync::watch;
@@ -16,6 +18,7 @@ use super::refused::Reports;
 use super::retention::Retention;
 use super::writer_pool::WriterPool;
 use crate::metrics::Metrics;
+use crate::processor::Rules;
 use crate::telemetry::Telemetry;
 
 /// State shared by all channels of a node. Each ledger writer holds a reference, so that shutdown can wait for the last
@@ -25,6 +28,8 @@ pub struct NodeContext {
     pub identity: Arc<SigningIdentity>,
     /// `General.Authentication.NoExpirationChecks`.
     pub no_expiration_checks: bool,
+    /// `General.Authentication.PublicChannels`.
+    pub public_channels: Vec<String>,
     /// `General.Authentication.SignWhenRefused`.
     pub sign_when_refused: bool,
     /// `General.Broadcast.CutWhenIdle`.
@@ -65,6 +70,7 @@ impl NodeContext {
         Self {
             identity,
             no_expiration_checks: false,
+            public_channels: Vec::new(),
             sign_when_refused: false,
             cut_when_idle: false,
             signatures: Arc::default(),
@@ -83,5 +89,12 @@ impl NodeContext {
             metrics: Arc::default(),
             telemetry: None,
         }
+    }
+
+    /// Creates the rules for `config` with this node's settings.
+    pub(super) fn rules(&self, config: Arc<Bundle>) -> Result<Rules, LimitsError> {
+        let channel = config.channel_id().as_str();
+        let is_public = self.public_channels.iter().any(|name| name == channel);
+        Ok(Rules::new(config, self.no_expiration_checks)?.with_public_access(is_public))
     }
 }

@@ -98,7 +98,7 @@ impl View {
         reader: BlockReader,
         node: &NodeContext,
     ) -> Result<Self, ChannelError> {
-        let rules = Rules::new(bundle, node.no_expiration_checks)?;
+        let rules = node.rules(bundle)?;
         let last_block = Arc::new(Mutex::new(Instant::now()));
         let damaged_blocks = DamagedBlocks::new(node.repair_signal.clone());
         let found = Arc::clone(&damaged_blocks);

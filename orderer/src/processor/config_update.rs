@@ -16,7 +16,7 @@ use configtx::encode::encode_config_envelope;
 use configtx::identity::SigningIdentity;
 use configtx::update::Update;
 use configtx::validator::consenters::{self, ConsenterError};
-use configtx::validator::{IntakeRefusal, Proposal, ProposeError, propose_config_update};
+use configtx::validator::{IntakeRefusal, Proposal, ProposeError, propose_config_update, refuse_loss};
 use configtx::{Bundle, maintenance, outline, transition};
 use consensus::{
     ConfigChange, ConsenterTable, Members, MetadataError, MetadataValidator, NotAvailable, Requirements,
@@ -193,25 +193,13 @@ impl AdmittedUpdate {
     }
 }
 
-/// Applies an update that another member has accepted. A committed block may have lost elements and unknown fields, but
-/// a vote may not: lost elements need no signature, and peers would compute another config from an unknown field.
+/// Applies an update that another member has accepted.
 fn authorised_config(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
     let (update, outcome) = Update::read_and_apply(data, current)?;
     if update.has_mistyped_field() {
         return Err(IntakeRefusal::Mistyped.into());
     }
-    if !outcome.lost.is_empty() {
-        return Err(IntakeRefusal::Lost {
-            elements: outcome.lost,
-        }
-        .into());
-    }
-    if let Some(field) = update
-        .unknown_field()
-        .or_else(|| current.unknown_field().cloned())
-    {
-        return Err(IntakeRefusal::UnknownField { field }.into());
-    }
+    refuse_loss(&update, &outcome, current)?;
     let bundle = Bundle::new(current.channel_id().clone(), outcome.config)?;
     bundle.check_supported()?;
     transition::check(current, &bundle)?;

@@ -92,4 +92,6 @@ where
 }
 
 #[cfg(test)]
+mod organisation_tests;
+#[cfg(test)]
 mod tests;

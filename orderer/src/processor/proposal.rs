@@ -3,7 +3,7 @@
 //!
 //! All consenters must reach the same result, regardless of when they validate. Unlike intake, these checks therefore
 //! ignore the validity period of the signer's certificate and maintenance mode: an honest leader proposes envelopes
-//! that it accepted earlier.
+//! that it accepted earlier. They also accept any creator that the policy accepts, as Fabric's members do.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -23,8 +23,12 @@ use super::filter::kind;
 use super::{AdmittedUpdate, ProcessError, Proposer, Rules};
 
 impl Rules {
-    /// Returns whether `signed` was signed by a consenter that may write blocks.
+    /// Returns whether `signed` was signed by a consenter that may write blocks. Where a quorum signs each block, only the
+    /// signers of the roster count, so that every decided block satisfies the `BlockValidation` policy.
     pub fn is_signed_by_consenter(&self, signed: &SignedData<'_>, signatures: &BatchVerifier) -> bool {
+        if self.requirements.signature_quorum && self.bundle().roster().signer(signed.identity).is_none() {
+            return false;
+        }
         let identity = self.orderer_writers.signer(self.bundle(), signed.identity);
         identity.is_ok_and(|identity| {
             signatures.verify_each(&[identity.check(signed.data, signed.signature)]) == [true]

@@ -1,18 +1,19 @@
 //! The rules of a channel: one config, and the signers that were authorised under it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use blockcutter::{BatchLimits, LimitsError};
 use configtx::Bundle;
-use configtx::identity::{AnyIdentity, BatchVerifier, SignatureCheck};
+use configtx::identity::{AnyIdentity, BatchVerifier, HashFamily, SignatureCheck};
 use consensus::{BatchConfig, Requirements, SubmissionKind};
 use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::msp::SerializedIdentity;
 use protos::{ConfigSeq, Envelope};
 
-use super::filter::signature::{Writers, WritersPath};
+use super::filter::signature::{Purpose, Writers, WritersPath};
 use super::filter::{empty, expiry, kind, maintenance, size};
 use super::verified::VerifiedEntries;
 use super::{AdmittedUpdate, Class, ProcessError, classify};
@@ -22,7 +23,7 @@ use super::{AdmittedUpdate, Class, ProcessError, classify};
 pub struct Rules {
     bundle: Arc<Bundle>,
     batch: BatchConfig,
-    requirements: Requirements,
+    pub(super) requirements: Requirements,
     pub(super) writers: Writers,
     /// Used in maintenance mode and for consenters.
     pub(super) orderer_writers: Writers,
@@ -31,6 +32,10 @@ pub struct Rules {
     /// Whether certificate expiry is checked. False if `General.Authentication.NoExpirationChecks` is set for recovery,
     /// or if the channel lacks the required capability.
     checks_expiry: bool,
+    /// Whether the channel is in `General.Authentication.PublicChannels`.
+    is_public: bool,
+    /// The MSPs whose hash family is or was not SHA2, and may thus have changed since a signature was verified.
+    rehashed_msps: BTreeSet<String>,
 }
 
 /// An envelope that passed every check except signature verification.
@@ -91,7 +96,12 @@ impl Rules {
             cut_when_idle: false,
         };
         let checks_expiry = !no_expiration_checks && orderer.capabilities.expiration_check();
+        let msps = bundle.msps().msps();
+        let rehashed = msps.filter(|msp| msp.hash_family() != HashFamily::Sha2);
+        let rehashed_msps = rehashed.map(|msp| msp.name().to_owned()).collect();
         Ok(Self {
+            is_public: false,
+            rehashed_msps,
             writers: Writers::new(WritersPath::Normal),
             orderer_writers: Writers::new(WritersPath::Orderers),
             verified: VerifiedEntries::default(),
@@ -100,6 +110,24 @@ impl Rules {
             bundle,
             checks_expiry,
         })
+    }
+
+    /// Sets whether requests need no valid creator, but only have to satisfy the policies.
+    #[must_use]
+    pub fn with_public_access(self, is_public: bool) -> Self {
+        Self { is_public, ..self }
+    }
+
+    /// Declares that pending envelopes may have been verified under `previous`.
+    #[must_use]
+    pub(crate) fn after(mut self, previous: Option<&Self>) -> Self {
+        let earlier = previous.into_iter().flat_map(|rules| &rules.rehashed_msps);
+        self.rehashed_msps.extend(earlier.cloned());
+        self
+    }
+
+    pub(crate) fn is_public(&self) -> bool {
+        self.is_public
     }
 
     pub fn batch(&self) -> BatchConfig {
@@ -132,7 +160,14 @@ impl Rules {
                 kind::check(&opened.channel_header, self.bundle.orderer())?;
             }
         }
-        let signer = self.filter(&opened, now).map_err(|error| class.refusal(error))?;
+        let purpose = if self.is_public {
+            Purpose::PublicRequest
+        } else {
+            Purpose::Request
+        };
+        let signer = self
+            .filter(&opened, now, purpose)
+            .map_err(|error| class.refusal(error))?;
         signer
             .check_as_fabric()
             .map_err(|error| class.refusal(self.current_writers().denied(&error)))?;
@@ -149,9 +184,19 @@ impl Rules {
         })
     }
 
-    /// Runs all filters and verifies the signature.
+    /// Checks an envelope that was accepted under an earlier config. Verifies its signature again only if the result may
+    /// differ, so that a full mailbox takes a few milliseconds instead of a second.
+    pub(crate) fn revalidate(self: &Arc<Self>, opened: Opened, now: SystemTime) -> Result<(), ProcessError> {
+        let prepared = self.prepare(opened, now)?;
+        if self.rehashed_msps.contains(prepared.signer.msp_id()) && !prepared.signature().verify() {
+            return Err(self.current_writers().bad_signature());
+        }
+        Ok(())
+    }
+
+    /// Runs all filters on an envelope that a consenter has created, and verifies the signature.
     pub(crate) fn check_signed(&self, opened: &Opened, now: SystemTime) -> Result<(), ProcessError> {
-        let signer = self.filter(opened, now)?;
+        let signer = self.filter(opened, now, Purpose::Consensus)?;
         if signer.verify(&opened.payload, &opened.signature) {
             Ok(())
         } else {
@@ -167,7 +212,12 @@ impl Rules {
     }
 
     /// Runs the filters that do not need signature verification, and returns the signer.
-    fn filter(&self, opened: &Opened, now: SystemTime) -> Result<AnyIdentity, ProcessError> {
+    fn filter(
+        &self,
+        opened: &Opened,
+        now: SystemTime,
+        purpose: Purpose,
+    ) -> Result<AnyIdentity, ProcessError> {
         empty::check(&opened.payload)?;
         self.check_size(&opened.envelope)?;
         // An unreadable header has no creator that could have expired. The signature filter refuses it.
@@ -189,7 +239,7 @@ impl Rules {
         }
         let signer = match (known, &header) {
             (Some(signer), _) => signer,
-            (None, Ok(_)) => writers.authorise(&self.bundle, creator)?,
+            (None, Ok(_)) => writers.authorise(&self.bundle, creator, purpose)?,
             (None, Err(error)) => return Err(ProcessError::SignatureHeader(error.clone())),
         };
         signer.check_pseudonym().map_err(|error| writers.denied(&error))?;

@@ -318,6 +318,7 @@ fn open_manager(
     let node = NodeContext {
         retention: Retention::new(config.ledger.retain, archive.map_err(RunError::Archive)?),
         no_expiration_checks: config.general.authentication.no_expiration_checks,
+        public_channels: config.general.authentication.public_channels.clone(),
         sign_when_refused: config.general.authentication.sign_when_refused,
         cut_when_idle: config.general.cut_when_idle,
         cluster: Arc::new(network),

@@ -59,7 +59,10 @@ fn block(elements: usize) -> Vec<u8> {
 }
 
 async fn capped_node() -> Network {
-    let mut network = Network::new(&NetworkSpec::default());
+    let mut network = Network::new(&NetworkSpec {
+        variables: &[("ORDERER_CHANNELPARTICIPATION_MAXREQUESTBODYSIZE", "1 MB")],
+        ..NetworkSpec::default()
+    });
     network.node = network.node.within(&MEMORY_CAP);
     network.node.start();
     network.join().await;

@@ -280,8 +280,8 @@ impl Round {
         true
     }
 
-    /// Returns the decision once this member has sent its Commit and has a quorum of signatures. The member's own
-    /// signature comes last.
+    /// Returns the decision once this member has sent its Commit and has a quorum of valid signatures. The member's own
+    /// signature comes last. It is verified too, because its organisation may have revoked it.
     pub(super) fn decision(
         &mut self,
         config: &BftConfig,
@@ -298,7 +298,15 @@ impl Round {
         if signatures.len() < others {
             return None;
         }
-        signatures.push(accepted.commit()?.signature.clone()?);
+        let own = accepted.commit()?.signature.as_ref()?;
+        if is_valid(ConsenterId(own.signer), own) {
+            signatures.push(own.clone());
+        } else {
+            signatures = self.votes.committed(at, &accepted.digest, others + 1, is_valid);
+        }
+        if signatures.len() < config.quorum() {
+            return None;
+        }
         let proposal = accepted.proposal.clone();
         Some((Decision { proposal, signatures }, accepted))
     }

@@ -190,3 +190,20 @@ fn next_consensus_type_is_left_to_maintenance_checks() {
         assert_eq!(check_change(Some(&old), &new, &[]), Ok(()), "{kind}");
     }
 }
+
+#[test]
+fn consenters_without_a_ca_can_be_removed_one_by_one() {
+    let valid = raft_three();
+    let mut config = valid.config().clone();
+    let root = config.channel_group.as_mut().unwrap();
+    root.groups.get_mut("Orderer").unwrap().groups.clear();
+    let untrusted = Bundle::new(valid.channel_id().clone(), config).unwrap();
+    let error = check_change(Some(&valid), &untrusted, &[1, 2, 3]).unwrap_err();
+    assert!(error.contains("has invalid certificate"), "{error}");
+
+    let smaller = with_metadata(&untrusted, |metadata| metadata.consenters.truncate(2));
+    assert_eq!(check_change(Some(&untrusted), &smaller, &[1, 2, 3]), Ok(()));
+    let larger = with_metadata(&untrusted, |metadata| metadata.consenters.push(fourth()));
+    let error = check_change(Some(&untrusted), &larger, &[1, 2, 3]).unwrap_err();
+    assert!(error.contains("o4.ord.vec.test"), "{error}");
+}

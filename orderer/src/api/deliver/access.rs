@@ -2,8 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
+use configtx::identity::AnyIdentity;
 use configtx::keys;
-use configtx::policy::SignedData;
+use configtx::policy::{PolicyError, SignedData, accepted_identities};
+use configtx::signer::SignerError;
 use protos::ConfigSeq;
 
 use super::request::SeekRequest;
@@ -17,7 +19,7 @@ pub enum AccessDenied {
     /// The client's certificate has expired.
     #[error("deliver client identity expired {:.1}s before", .ago.as_secs_f64())]
     Expired { ago: Duration },
-    /// The readers policy is not met.
+    /// The creator is invalid, or the readers policy is not met.
     #[error("{0}: permission denied")]
     Policy(#[source] Cause),
 }
@@ -68,25 +70,36 @@ fn may_read(request: &SeekRequest, rules: &Rules) -> Result<(), AccessDenied> {
     } else {
         keys::CHANNEL_READERS_PATH
     };
-    let signed = SignedData {
-        identity: request.creator(),
-        data: request.payload(),
-        signature: request.signature(),
-    };
     let Some(policy) = bundle.policy(path) else {
         return Err(AccessDenied::Policy(cause(format!(
             "policy {path} does not exist"
         ))));
     };
-    policy
-        .evaluate(&[signed])
-        .map_err(|error| AccessDenied::Policy(cause(error)))?;
-    // A policy that requires no signature also admits a creator that cannot be parsed.
-    let reader = bundle.msps().any_identity(request.creator());
-    let checked = reader.map_or(Ok(()), |reader| {
-        reader.check_pseudonym().and(reader.check_as_fabric())
+    let reader = reader(request, rules).map_err(|error| PolicyError::NotSatisfied {
+        policy: path.to_owned(),
+        reason: error.to_string(),
     });
-    checked.map_err(|error| AccessDenied::Policy(cause(error)))
+    let verdict = reader.and_then(|reader| policy.evaluate_request(reader.as_ref()));
+    verdict.map_err(|error| AccessDenied::Policy(cause(error)))
+}
+
+/// Returns the signer of the request. Only a public channel accepts an invalid signer, or none.
+fn reader(request: &SeekRequest, rules: &Rules) -> Result<Option<AnyIdentity>, SignerError> {
+    let signed = SignedData {
+        identity: request.creator(),
+        data: request.payload(),
+        signature: request.signature(),
+    };
+    let reader = if rules.is_public() {
+        accepted_identities(rules.bundle().msps(), &[signed]).pop()
+    } else {
+        Some(rules.bundle().signer(&signed)?)
+    };
+    if let Some(reader) = &reader {
+        reader.check_pseudonym()?;
+        reader.check_as_fabric()?;
+    }
+    Ok(reader)
 }
 
 #[cfg(test)]
@@ -106,6 +119,21 @@ mod tests {
             .check(&request, &rules, SystemTime::now())
             .unwrap_err();
         assert!(error.to_string().contains("Fabric cannot parse"), "{error}");
+    }
+
+    #[test]
+    fn open_policy_admits_an_invalid_reader_only_on_a_public_channel() {
+        let kind = protos::wire::common::HeaderType::DeliverSeekInfo;
+        let impostor = testing::signed(&testing::impostor(), "ch", kind as i32, Vec::new());
+        for seek in [impostor, testing::with_creator("ch", kind, b"")] {
+            let request = SeekRequest::parse(seek).unwrap();
+            for is_public in [false, true] {
+                let rules = Rules::new(Arc::new(testing::open_channel()), false).unwrap();
+                let rules = rules.with_public_access(is_public);
+                let access = Access::new(&request, false).check(&request, &rules, SystemTime::now());
+                assert_eq!(access.is_ok(), is_public, "{access:?}");
+            }
+        }
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! Addresses of a channel's orderers, with the CAs that verify their certificates.
 //!
-//! Following `docs/spec/behaviour.md` §6.4, these are the endpoints of each orderer organisation with its TLS CAs or,
-//! if no organisation has endpoints, the channel-wide addresses with all CAs. Consenter addresses are added because in
-//! some networks orderers cannot reach the client endpoints.
+//! These are the sources of the config's [roster](Bundle::roster) (`docs/spec/behaviour.md` §6.4). Consenter addresses
+//! are added because in some networks orderers cannot reach the client endpoints.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::Msp;
+use configtx::roster;
 use consensus::{ConsenterMetadata, ConsenterTable, Member};
 use sdk::Address;
 
@@ -18,20 +19,17 @@ pub struct Endpoint {
     pub root_cas: Vec<Bytes>,
 }
 
-/// Returns the orderers in `config`, skipping duplicates and invalid addresses.
+/// Returns the client endpoints to fetch blocks from. On BFT, each consenter has at most one.
 pub fn endpoints(config: &Bundle) -> Vec<Endpoint> {
-    let mut found = Vec::new();
-    for org in config.orderer().organizations.values() {
-        let msp = config.msps().msps().find(|msp| msp.name() == org.msp_id);
-        let cas = msp.into_iter().flat_map(Msp::tls_authorities);
-        let cas: Vec<_> = cas.cloned().collect();
-        add(&mut found, &org.endpoints, &cas);
-    }
-    if found.is_empty() {
-        let all: Vec<_> = config.msps().tls_authorities().cloned().collect();
-        add(&mut found, &config.channel().orderer_addresses, &all);
-    }
-    found
+    let with_cas = |source: roster::Endpoint| Endpoint {
+        root_cas: if source.msp_ids.is_empty() {
+            all_cas(config)
+        } else {
+            source.tls_authorities(config)
+        },
+        address: source.address.into(),
+    };
+    config.roster().sources().into_iter().map(with_cas).collect()
 }
 
 /// All sources of the channel's blocks, without duplicates: [`endpoints`], then the consenters.
@@ -45,23 +43,22 @@ pub fn sources(config: &Bundle, consenters: &ConsenterTable) -> Vec<Endpoint> {
     found
 }
 
-/// Returns the cluster endpoint of `member` with the CAs of all organisations, or `None` if its address is invalid.
+/// Returns the cluster endpoint of `member`, or `None` if its address is invalid. On BFT, only the member's own
+/// organisation may vouch for it.
 pub fn endpoint_of(member: &Member, config: &Bundle) -> Option<Endpoint> {
-    Some(Endpoint {
-        address: member.address().parse().ok()?,
-        root_cas: config.msps().tls_authorities().cloned().collect(),
-    })
+    let root_cas = match &member.identity {
+        Some(identity) if config.orderer().has_signature_quorum() => {
+            let own = config.msps().msp(&identity.msp_id).into_iter();
+            own.flat_map(|msp| msp.tls_authorities().cloned()).collect()
+        }
+        _ => all_cas(config),
+    };
+    let address = member.address().parse().ok()?;
+    Some(Endpoint { address, root_cas })
 }
 
-fn add(found: &mut Vec<Endpoint>, addresses: &[String], root_cas: &[Bytes]) {
-    for text in addresses {
-        let Ok(address) = text.parse::<Address>() else {
-            tracing::warn!("ignoring an invalid orderer endpoint in the channel config: {text:?}");
-            continue;
-        };
-        let root_cas = root_cas.to_vec();
-        merge(found, Endpoint { address, root_cas });
-    }
+fn all_cas(config: &Bundle) -> Vec<Bytes> {
+    config.msps().tls_authorities().cloned().collect()
 }
 
 /// An address that is listed several times gets the CAs of every listing, because an organisation may list the nodes of
@@ -69,7 +66,8 @@ fn add(found: &mut Vec<Endpoint>, addresses: &[String], root_cas: &[Bytes]) {
 pub(super) fn merge(found: &mut Vec<Endpoint>, mut endpoint: Endpoint) {
     match found.iter_mut().find(|known| known.address == endpoint.address) {
         Some(known) => {
-            endpoint.root_cas.retain(|ca| !known.root_cas.contains(ca));
+            let trusted: BTreeSet<_> = known.root_cas.iter().collect();
+            endpoint.root_cas.retain(|ca| !trusted.contains(ca));
             known.root_cas.extend(endpoint.root_cas);
         }
         None => found.push(endpoint),
@@ -83,11 +81,20 @@ mod tests {
 
     #[test]
     fn address_listed_by_several_organisations_gets_all_their_cas() {
-        let (addresses, cas) = (["a:1", "b:1"].map(str::to_owned), ["A", "B"].map(Bytes::from));
+        let cas = ["A", "B"].map(Bytes::from);
         let mut found = Vec::new();
-        add(&mut found, &addresses, &cas[..1]);
-        add(&mut found, &addresses[1..], &cas[1..]);
-        add(&mut found, &addresses[1..], &cas);
+        for (address, cas) in [
+            ("a:1", &cas[..1]),
+            ("b:1", &cas[..1]),
+            ("b:1", &cas[1..]),
+            ("b:1", &cas),
+        ] {
+            let endpoint = Endpoint {
+                address: address.parse().unwrap(),
+                root_cas: cas.to_vec(),
+            };
+            merge(&mut found, endpoint);
+        }
         let trusted: Vec<_> = found.iter().map(|endpoint| &endpoint.root_cas[..]).collect();
         assert_eq!(trusted, [&cas[..1], &cas[..]]);
     }

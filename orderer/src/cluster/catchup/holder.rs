@@ -23,21 +23,30 @@ pub struct BlockRange {
     pub last: (BlockNumber, Hash),
 }
 
-/// Returns the addresses of orderers that serve the blocks: one, or f + 1 under BFT. Returns `None` if there are too
-/// few.
+/// Returns the addresses of consenters that serve the blocks: one, or f + 1 under BFT. Returns `None` if there are too
+/// few. A channel without consenters relies on the nodes at its endpoints.
 pub async fn find(puller: Arc<Puller>, wanted: BlockRange) -> Option<String> {
     let config = &wanted.config;
+    let members = puller.members(config);
+    let consenters: Vec<_> = members
+        .iter()
+        .filter_map(|member| endpoint_of(member, config))
+        .collect();
     if !Requirements::for_config(config).signature_quorum {
-        return find_among(&puller, puller.sources(config), &wanted, 1).await;
+        let candidates = if members.is_empty() {
+            puller.sources(config)
+        } else {
+            consenters
+        };
+        return find_among(&puller, candidates, &wanted, 1).await;
     }
-    let needed = bft::faulty_max(config.orderer().consenters.len()) + 1;
-    // The two lists are counted separately, since one node may be in both with different addresses and certificates.
+    let needed = bft::faulty_max(config.roster().entries().len()) + 1;
+    // Each list has at most one address per consenter. They are counted separately, since one node may be in both with
+    // different addresses and certificates.
     if let Some(found) = find_among(&puller, endpoints(config), &wanted, needed).await {
         return Some(found);
     }
-    let members = puller.members(config);
-    let members = members.iter().filter_map(|member| endpoint_of(member, config));
-    find_among(&puller, members.collect(), &wanted, needed).await
+    find_among(&puller, consenters, &wanted, needed).await
 }
 
 /// Returns the first `needed` orderers that send all headers. Every header is requested because an orderer that has

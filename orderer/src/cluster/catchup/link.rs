@@ -21,6 +21,9 @@ use crate::cause::cause;
 /// Ranges shorter than this use the shared connection, so that a consenter that lags by a few blocks does not wait for
 /// a handshake.
 const SHORT_RANGE_BLOCKS: u64 = 16;
+/// Headers are requested from all sources concurrently, and the response may be a whole block: a config block, or any
+/// block of Fabric 2.5. A channel receives only one response above this size at a time.
+const HEADER_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug)]
 pub struct Link {
@@ -28,6 +31,7 @@ pub struct Link {
     endpoint: Endpoint,
     channel: ChannelId,
     pub(super) block_bytes_max: usize,
+    header_bytes_max: usize,
     /// Used for longer ranges of blocks.
     own: Mutex<Option<Connection>>,
 }
@@ -37,6 +41,7 @@ impl Link {
     pub fn new(puller: Arc<Puller>, endpoint: Endpoint, channel: ChannelId) -> Self {
         Self {
             block_bytes_max: puller.limits().block_bytes_max,
+            header_bytes_max: HEADER_BYTES_MAX,
             puller,
             endpoint,
             channel,
@@ -88,11 +93,7 @@ impl Link {
 
     /// Fetches the newest block, without its data if the source supports that.
     pub async fn newest(&self) -> Result<SealedBlock, SourceError> {
-        let seek = Seek {
-            headers_only: true,
-            ..one(Position::Newest)
-        };
-        self.fetch_one(seek).await
+        self.fetch_header(Position::Newest).await
     }
 
     /// Response timeout for a source.
@@ -102,16 +103,14 @@ impl Link {
 
     /// Fetches block `number`, without its data if the source supports that. The block is not verified.
     pub async fn header(&self, number: BlockNumber) -> Result<SealedBlock, SourceError> {
-        let seek = Seek {
-            headers_only: true,
-            ..one(Position::Number(number))
-        };
-        self.fetch_one(seek).await
+        self.fetch_header(Position::Number(number)).await
     }
 
     /// Fetches block `number` without verifying it.
     pub async fn block(&self, number: BlockNumber) -> Result<SealedBlock, SourceError> {
-        self.fetch_one(one(Position::Number(number))).await
+        let connection = self.puller.connect_shared(&self.endpoint).await?;
+        let mut stream = self.stream(&connection, Seek::one(Position::Number(number)));
+        required(stream.next().await)
     }
 
     /// Opens a stream of blocks `first` to `last`, which must exist. Without `last`, the stream follows the channel.
@@ -170,22 +169,40 @@ impl Link {
     }
 
     fn stream(&self, connection: &Connection, seek: Seek) -> DeliverStream {
+        self.stream_within(connection, seek, self.block_bytes_max)
+    }
+
+    fn stream_within(&self, connection: &Connection, seek: Seek, bytes_max: usize) -> DeliverStream {
         // An orderer without a leader still serves its blocks.
         let seek = Seek {
             best_effort: true,
             ..seek
         };
-        let connection = connection.clone().with_message_bytes_max(self.block_bytes_max);
+        let connection = connection.clone().with_message_bytes_max(bytes_max);
         DeliverStream::new(&connection, self.signer(), seek, Resume::NEVER)
     }
 
-    async fn fetch_one(&self, seek: Seek) -> Result<SealedBlock, SourceError> {
+    async fn fetch_header(&self, position: Position) -> Result<SealedBlock, SourceError> {
+        let seek = Seek {
+            headers_only: true,
+            ..Seek::one(position)
+        };
         let connection = self.puller.connect_shared(&self.endpoint).await?;
+        let bytes_max = self.header_bytes_max.min(self.block_bytes_max);
+        let response = self.stream_within(&connection, seek, bytes_max).next().await;
+        if !matches!(&response, Err(DeliverError::Broken { source }) if is_too_large(source)) {
+            return required(response);
+        }
+        let turn = self.puller.large_header_turn(&self.channel);
+        let _receiving = turn.lock().await;
         let mut stream = self.stream(&connection, seek);
-        let block = next(&mut stream).await?;
-        block
-            .ok_or_else(|| SourceError::Broken(cause("the source closed the stream without sending a block")))
+        required(stream.next().await)
     }
+}
+
+fn required(response: Result<Option<SealedBlock>, DeliverError>) -> Result<SealedBlock, SourceError> {
+    let block = response.map_err(source_error)?;
+    block.ok_or_else(|| SourceError::Broken(cause("the source closed the stream without sending a block")))
 }
 
 /// Returns how many of `sources` to use concurrently for the same work, so that at least one is neither faulty nor slow.
@@ -201,13 +218,6 @@ pub async fn with_timeout<T>(
     match tokio::time::timeout(time, request).await {
         Ok(response) => response,
         Err(_) => Err(SourceError::Stalled(time)),
-    }
-}
-
-fn one(position: Position) -> Seek {
-    Seek {
-        best_effort: true,
-        ..Seek::one(position)
     }
 }
 
@@ -251,7 +261,26 @@ fn is_too_large(status: &tonic::Status) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::super::testing::{Fault, in_time, orderers, puller};
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_a_large_header_waits_for_the_channels_turn() {
+        let (chain, _orderers) = orderers(3, &[Fault::None]).await;
+        let (puller, config) = (puller(crate::testing::orderer()), chain.bundle());
+        let endpoint = puller.sources(&config).remove(0);
+        let mut link = Link::new(Arc::clone(&puller), endpoint, config.channel_id().clone());
+        link.header_bytes_max = chain.genesis().bytes().len() / 2;
+        let turn = puller.large_header_turn(config.channel_id());
+        let held = turn.lock().await;
+        assert_eq!(in_time(link.height()).await.unwrap(), Height(3));
+
+        let large = tokio::spawn(async move { link.header(BlockNumber::GENESIS).await });
+        crate::testing::until(|| Arc::strong_count(&turn) > 2).await;
+        assert!(!large.is_finished());
+        drop(held);
+        assert_eq!(in_time(large).await.unwrap().unwrap(), chain.genesis());
+    }
 
     #[test]
     fn bad_request_names_the_clock() {

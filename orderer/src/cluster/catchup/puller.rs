@@ -10,6 +10,7 @@ use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use consensus::{ConsenterMetadata, ConsenterTable, Member};
 use parking_lot::Mutex;
+use protos::ChannelId;
 use rustls::pki_types::CertificateDer;
 use sdk::tls::{Authorities, ClientTls};
 use sdk::{Connection, Target};
@@ -37,6 +38,7 @@ pub struct Puller {
     /// Connections shared by height probes, short block ranges and streams that follow a channel. Long ranges use
     /// dedicated connections, so that a channel with a slow disk does not delay other channels.
     shared: Mutex<BTreeMap<String, Connection>>,
+    large_header_turns: Mutex<BTreeMap<ChannelId, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 #[derive(Debug)]
@@ -91,6 +93,7 @@ impl Puller {
             limits,
             system_config: ArcSwapOption::empty(),
             shared: Mutex::default(),
+            large_header_turns: Mutex::default(),
         }
     }
 
@@ -186,6 +189,13 @@ impl Puller {
         let connection = self.connect(endpoint).await?;
         self.shared.lock().insert(key, connection.clone());
         Ok(connection)
+    }
+
+    /// Returns the lock under which `channel` receives an unusually large response to a header request.
+    pub(super) fn large_header_turn(&self, channel: &ChannelId) -> Arc<tokio::sync::Mutex<()>> {
+        let mut turns = self.large_header_turns.lock();
+        turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+        Arc::clone(turns.entry(channel.clone()).or_default())
     }
 
     /// Drops a broken shared connection; it is re-established on next use.

@@ -68,6 +68,10 @@ fn general(assembly: &mut Assembly<'_>) -> General {
         authentication: Authentication {
             time_window: assembly.values.duration("General.Authentication.TimeWindow"),
             no_expiration_checks: assembly.values.flag("General.Authentication.NoExpirationChecks"),
+            public_channels: assembly
+                .values
+                .list("General.Authentication.PublicChannels")
+                .to_vec(),
             sign_when_refused: assembly.values.flag("General.Authentication.SignWhenRefused"),
         },
         acknowledge: match assembly.values.text("General.Broadcast.Acknowledge") {

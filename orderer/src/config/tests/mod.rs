@@ -53,7 +53,7 @@ fn an_empty_file_gives_the_defaults() {
         assert_eq!(config.general.authentication.time_window, Duration::from_mins(15));
         assert_eq!(config.general.keepalive.server_interval, Duration::from_hours(2));
         assert_eq!(config.general.acknowledge, Acknowledge::Accepted);
-        assert_eq!(config.participation.request_body_bytes_max, 1 << 20);
+        assert_eq!(config.participation.request_body_bytes_max, 100 << 20);
         assert_eq!(config.ledger.location, PathBuf::from("/etc/node"));
     }
 }

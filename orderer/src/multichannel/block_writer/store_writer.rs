@@ -297,8 +297,9 @@ impl StoreWriter {
 
     /// Sets `bundle`, the config in block `number`, as the latest config.
     fn advance(&mut self, number: BlockNumber, bundle: Arc<Bundle>) -> Result<Arc<Rules>, WriteError> {
-        let rules = Rules::new(bundle, self.node.no_expiration_checks);
-        let rules = Arc::new(rules.map_err(|error| write_error(number, &error))?);
+        let rules = self.node.rules(bundle);
+        let rules = rules.map_err(|error| write_error(number, &error))?;
+        let rules = Arc::new(rules.after(self.newest.as_deref()));
         self.last_config = number;
         self.may_sign = self.node.may_sign(rules.bundle());
         self.newest = Some(Arc::clone(&rules));

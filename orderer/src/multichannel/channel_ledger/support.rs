@@ -87,13 +87,10 @@ impl Revalidate for ChannelLedger {
         self.rules().bundle().sequence()
     }
 
-    /// Revalidates an envelope without verifying its signature again. The signature was verified at intake, and a
-    /// config change cannot alter that result. Revalidating a full mailbox therefore takes a few milliseconds instead
-    /// of a second.
     fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError> {
         let checked = processor::open(envelope.entry().clone())
-            .and_then(|opened| self.rules().prepare(opened, SystemTime::now()));
-        checked.map(drop).map_err(|error| revalidate_error(&error))
+            .and_then(|opened| self.rules().revalidate(opened, SystemTime::now()));
+        checked.map_err(|error| revalidate_error(&error))
     }
 
     fn revalidate_config(&self, envelope: &Envelope, members: &Members) -> Result<Envelope, RevalidateError> {

@@ -1,8 +1,8 @@
 //! Refuses signers that the channel's writers policy does not allow.
 //!
 //! Whether a signer satisfies the policy depends only on its identity and the config, so the result is computed once
-//! per signer and config. An envelope then costs one lookup and one signature verification. Only authorised signers are
-//! cached, so outsiders cannot exhaust memory.
+//! per signer and config. An envelope then costs one lookup and one signature verification. Only signers that are both
+//! authorised and valid in their MSP are cached, so outsiders cannot exhaust memory.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -37,6 +37,17 @@ impl WritersPath {
     }
 }
 
+/// The reason for authorising a signer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// A request that is not ordered yet. The signer must also be valid in its MSP.
+    Request,
+    /// A request to a channel in `General.Authentication.PublicChannels`.
+    PublicRequest,
+    /// A proposal or vote, on which all consenters must agree. Only the policy decides, at any cost.
+    Consensus,
+}
+
 /// Signers that satisfy the policy.
 #[derive(Debug)]
 pub struct Writers {
@@ -61,27 +72,37 @@ impl Writers {
         self.known.get(creator)
     }
 
-    /// The signer with these identity bytes, if it satisfies the policy.
+    /// The signer with these identity bytes, if it may sign a proposed entry or a vote.
     pub fn signer(&self, bundle: &Bundle, creator: &[u8]) -> Result<AnyIdentity, ProcessError> {
         self.known(creator)
-            .map_or_else(|| self.authorise(bundle, creator), Ok)
+            .map_or_else(|| self.authorise(bundle, creator, Purpose::Consensus), Ok)
     }
 
     /// Checks whether the signer with these identity bytes satisfies the policy.
-    pub fn authorise(&self, bundle: &Bundle, creator: &[u8]) -> Result<AnyIdentity, ProcessError> {
+    pub fn authorise(
+        &self,
+        bundle: &Bundle,
+        creator: &[u8],
+        purpose: Purpose,
+    ) -> Result<AnyIdentity, ProcessError> {
         let path = self.path.as_str();
         let policy = bundle.policy(path).ok_or(ProcessError::NoPolicy { path })?;
-        let identity = bundle
-            .msps()
-            .any_identity(creator)
-            .map_err(|error| self.denied(&error))?;
-        policy
-            .evaluate_signers(std::slice::from_ref(&identity))
-            .map_err(|error| match error {
-                PolicyError::NotSatisfied { reason, .. } => self.denied(&reason),
-                unknown @ PolicyError::Unknown { .. } => self.denied(&unknown),
-            })?;
-        self.known.insert(creator, identity.clone());
+        let identity = match purpose {
+            Purpose::Request => bundle.valid_creator(creator),
+            Purpose::PublicRequest | Purpose::Consensus => bundle.msps().any_identity(creator),
+        };
+        let identity = identity.map_err(|error| self.denied(&error))?;
+        let verdict = match purpose {
+            Purpose::Request | Purpose::PublicRequest => policy.evaluate_request(Some(&identity)),
+            Purpose::Consensus => policy.evaluate_signers(std::slice::from_ref(&identity)),
+        };
+        verdict.map_err(|error| match error {
+            PolicyError::NotSatisfied { reason, .. } => self.denied(&reason),
+            unknown @ PolicyError::Unknown { .. } => self.denied(&unknown),
+        })?;
+        if identity.validate().is_ok() {
+            self.known.insert(creator, identity.clone());
+        }
         Ok(identity)
     }
 
@@ -144,10 +165,12 @@ mod tests {
         };
         let (busy, idle) = (signer(0), signer(1));
         for creator in [&busy, &idle] {
-            writers.authorise(&bundle, creator).unwrap();
+            writers.authorise(&bundle, creator, Purpose::Request).unwrap();
         }
         for number in 2..40 {
-            writers.authorise(&bundle, &signer(number)).unwrap();
+            writers
+                .authorise(&bundle, &signer(number), Purpose::Request)
+                .unwrap();
             assert!(writers.known(&busy).is_some(), "forgotten after {number} others");
         }
         assert!(writers.known(&idle).is_none());

@@ -14,7 +14,7 @@ use orderer::cluster::catchup::verifier::Verifier;
 use protos::block::Hash;
 use protos::envelope::Opened;
 use protos::wire::common::Block;
-use protos::{BlockNumber, SealedBlock};
+use protos::{BlockNumber, ConfigSeq, SealedBlock};
 
 use super::config::Rules;
 use super::keys::Key;
@@ -25,7 +25,7 @@ pub(super) struct Cache {
     rules: Memo<(u64, Bytes), (), SimResult<Arc<Rules>>>,
     next_configs: Memo<u64, Bytes, SimResult<Bytes>>,
     signatures: Memo<Key, Vec<u8>, Bytes>,
-    verdicts: Memo<Vec<u8>, (Bytes, Vec<u8>), bool>,
+    verdicts: Memo<(ConfigSeq, Vec<u8>), (Bytes, Vec<u8>), bool>,
     fetched: Memo<Option<(BlockNumber, Hash)>, Block, SimResult<Arc<Block>>>,
     verifier: BatchVerifier,
 }
@@ -85,7 +85,8 @@ impl Cache {
         signature: &[u8],
     ) -> bool {
         let arguments = (signer.certificate.clone(), data.to_vec());
-        self.verdicts.get(signature.to_vec(), &arguments, || {
+        let key = (rules.sequence, signature.to_vec());
+        self.verdicts.get(key, &arguments, || {
             let claim = SignedData {
                 identity: &signer.serialized(),
                 data,

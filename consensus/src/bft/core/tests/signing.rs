@@ -1,6 +1,8 @@
-//! Members that temporarily cannot sign because their HSM fails.
+//! Members that temporarily cannot sign because their HSM fails, and members whose signatures are invalid.
 
 use super::world::*;
+use crate::bft::signature::distinct_valid;
+use crate::bft::testing::TestKeys;
 
 #[test]
 fn commit_is_sent_once_signing_recovers() {
@@ -56,5 +58,22 @@ fn in_flight_proposal_is_finished_once_signing_recovers() {
     for id in [2, 3, 4] {
         assert_eq!(world.node(id).height(), 2, "member {id}");
         assert_eq!(world.core(id).view().view, 1, "member {id}");
+    }
+}
+
+#[test]
+fn every_member_stores_a_quorum_without_the_invalid_signer() {
+    for invalid in 0..4 {
+        let mut config = config(1..=4);
+        config.members[invalid].identity.as_mut().unwrap().msp_id = "revoked".to_owned();
+        let mut world = World::with(&config);
+        world.submit(1, request("a"));
+        world.ticks(SECOND);
+        for id in 1..=4 {
+            let block = &world.node(id).blocks[1];
+            let decision = crate::bft::proposal::Decision::from_block(block, config.sequence).unwrap();
+            let valid = distinct_valid(&decision, &config, &TestKeys(id));
+            assert_eq!((valid, decision.signatures.len()), (3, 3), "{invalid} at {id}");
+        }
     }
 }

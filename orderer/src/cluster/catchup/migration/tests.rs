@@ -204,6 +204,29 @@ async fn pruning_under_bft_needs_more_holders_than_may_be_faulty() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn endpoints_beyond_the_consenters_are_not_holders() {
+    let members = Members::start().await;
+    members.serve(1..4, &members.forged);
+    let (extra, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+    extra.set_blocks(SignedChain::CHANNEL, &members.real);
+    let config = Bundle::from_block(&members.real[40].decode().unwrap()).unwrap();
+    let config = testing::with_organisation(&config, "Orderer/OrdererOrg", |org| {
+        let listed = &mut org.values.get_mut("Endpoints").unwrap().value;
+        let addresses = vec![address.to_string()];
+        let added = protos::wire::common::OrdererAddresses { addresses };
+        *listed = [&listed[..], &prost::Message::encode_to_vec(&added)]
+            .concat()
+            .into();
+    });
+    let wanted = BlockRange {
+        config: Arc::new(config),
+        first: BlockNumber(2),
+        last: (BlockNumber(30), *members.real[30].hash()),
+    };
+    assert_eq!(in_time(Box::pin(holder::find(puller(), wanted))).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn quorum_block_proves_a_fork_only_after_the_same_block() {
     let members = Members::start().await;
     let source = ChannelSource::new(puller(), MemoryLedger::with_blocks(&members.real));

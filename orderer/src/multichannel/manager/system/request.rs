@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use configtx::Bundle;
+use configtx::signer::SignerError;
 use configtx::system::{self, CreationError};
 use consensus::{Chain, ConfigChange, Members, MetadataError, NotAvailable, Submission, SubmissionKind};
 use parking_lot::MutexGuard;
@@ -23,7 +24,8 @@ use crate::processor::config_update::{config_envelope, last_update, signed_envel
 use crate::processor::filter::maintenance;
 use crate::processor::{self, ProcessError, Rules};
 
-/// Any sender may submit a request. This bounds the work for unknown senders, and allows about 50 signatures.
+/// The sender is checked last, and not at all on a public system channel. This bounds the work for unknown senders, and
+/// allows about 50 signatures.
 const UNKNOWN_SENDER_BYTES_MAX: usize = 64 << 10;
 
 /// Begins the nonce of each config that this process wraps.
@@ -49,6 +51,10 @@ enum CreationRefusal {
         "a creation request above {UNKNOWN_SENDER_BYTES_MAX} bytes must be sent by a member of a consortium or of an orderer organisation"
     )]
     UnknownSender,
+    #[error(
+        "the sender of a creation request must be a valid member of a consortium or of an orderer organisation: {0}"
+    )]
+    Sender(#[from] SignerError),
 }
 
 fn refuse(reason: impl Into<CreationRefusal>) -> ProcessError {
@@ -118,12 +124,10 @@ impl SystemChannel {
     /// Returns a guard if the sender is unknown. The caller holds it until the request is validated.
     fn admit(&self, rules: &Rules, request: &Opened) -> Result<Option<MutexGuard<'_, ()>>, ProcessError> {
         rules.check_size(&request.envelope)?;
-        let header = request
+        request
             .signature_header()
             .map_err(ProcessError::SignatureHeader)?;
-        let sender = rules.bundle().identify(&header.creator);
-        if sender.is_ok_and(|one| one.validate().is_ok() && one.verify(&request.payload, &request.signature))
-        {
+        if rules.bundle().envelope_signer(request).is_ok() {
             return Ok(None);
         }
         if request.envelope.size() > UNKNOWN_SENDER_BYTES_MAX {
@@ -195,6 +199,10 @@ impl NodeContext {
                 now,
             })
             .map_err(refuse)?;
+        // The request becomes part of the genesis block. It is checked last, because tools expect the errors above.
+        if !rules.is_public() {
+            system.envelope_signer(request).map_err(refuse)?;
+        }
 
         let mut tagged = self.proposer(members, now);
         tagged.nonce[..PROCESS_TAG.len()].copy_from_slice(&*PROCESS_TAG);

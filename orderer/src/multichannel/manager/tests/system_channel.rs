@@ -26,15 +26,25 @@ fn new_node() -> (tempfile::TempDir, Arc<Manager>) {
 
 /// Requests with different `acl`s differ in content.
 fn creation(name: &str, acl: &str) -> Bytes {
+    creation_by(&testing::client(), name, acl)
+}
+
+fn creation_by(sender: &configtx::identity::SigningIdentity, name: &str, acl: &str) -> Bytes {
     let mut application = client::genesis::default_application();
     application.acls.insert(acl.to_owned(), "Readers".to_owned());
     let channel = ChannelId::parse(name).unwrap();
     let update = request::for_application(&channel, "Open", application_group(&application).unwrap());
-    UpdateEnvelope::new(channel, &update.unwrap()).seal(
-        &testing::non_member(),
-        rand::random(),
-        SystemTime::now(),
-    )
+    UpdateEnvelope::new(channel, &update.unwrap()).seal(sender, rand::random(), SystemTime::now())
+}
+
+#[tokio::test]
+async fn request_of_an_invalid_sender_is_refused() {
+    let (_folder, manager) = new_node();
+    for sender in [testing::non_member(), testing::impostor()] {
+        let request = crate::processor::open(creation_by(&sender, "new", "a")).unwrap();
+        let error = manager.check_creation(&request, SystemTime::now()).err().unwrap();
+        assert!(error.to_string().contains("must be a valid member"), "{error}");
+    }
 }
 
 #[tokio::test]
@@ -114,9 +124,8 @@ async fn other_ways_to_add_a_channel_are_refused() {
         submit(&manager, wrapper).await.unwrap_err().status,
         Status::BadRequest
     );
-    let large = submit(&manager, creation("new", &"a".repeat(70_000)))
-        .await
-        .unwrap_err();
+    let large = creation_by(&testing::non_member(), "new", &"a".repeat(70_000));
+    let large = submit(&manager, large).await.unwrap_err();
     assert!(large.info.contains("must be sent by a member"), "{large:?}");
     let joined = manager.join(Genesis::solo("new").block()).await;
     assert!(matches!(joined, Err(JoinError::SystemChannelExists)));
