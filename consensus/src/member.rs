@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::{Certificate, PublicKey};
+use configtx::identity::{Certificate, Msp, PublicKey};
 use prost::Message;
 use protos::address::host_port;
 use protos::wire::common::Consenter;
@@ -68,7 +68,7 @@ impl Member {
 
     fn read(consenter: &Consenter, config: &Bundle) -> Self {
         let msp = config.msps().msp(&consenter.msp_id);
-        let cas = msp.map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));
+        let cas = msp.map(Msp::handshake_cas);
         let tls_roots: String = cas
             .into_iter()
             .flatten()

@@ -33,6 +33,13 @@ pub(crate) type Session = [u8; 32];
 
 type Framing<S> = Framed<S, LengthDelimitedCodec>;
 
+/// The statements that an agent makes about itself in the handshake.
+#[derive(Default)]
+pub(crate) struct Introduction {
+    pub(crate) instance: Bytes,
+    pub(crate) organisation: String,
+}
+
 /// An authenticated connection to another member.
 pub struct PeerConnection<S> {
     pub account: Account,
@@ -40,6 +47,8 @@ pub struct PeerConnection<S> {
     pub asks_for_guard: bool,
     /// Identifies the peer's process. Empty for older versions.
     pub(crate) instance: Bytes,
+    /// The MSP ID that the peer has stated, unverified. Empty for older versions.
+    pub(crate) stated_organisation: String,
     /// The peer has signed this TLS session. Otherwise its handshake may have been relayed.
     pub(crate) is_bound: bool,
     framing: Framing<S>,
@@ -61,7 +70,15 @@ pub async fn meet<S: AsyncRead + AsyncWrite + Unpin>(
     channel: &ChannelTag,
     asks_for_guard: bool,
 ) -> io::Result<PeerConnection<S>> {
-    meet_as(&Bytes::new(), None, stream, key, channel, asks_for_guard).await
+    meet_as(
+        &Introduction::default(),
+        None,
+        stream,
+        key,
+        channel,
+        asks_for_guard,
+    )
+    .await
 }
 
 /// Like `meet`, in a simulated TLS session.
@@ -74,7 +91,15 @@ pub async fn meet_in_session<S: AsyncRead + AsyncWrite + Unpin>(
     asks_for_guard: bool,
     session: Session,
 ) -> io::Result<PeerConnection<S>> {
-    meet_as(&Bytes::new(), Some(session), stream, key, channel, asks_for_guard).await
+    meet_as(
+        &Introduction::default(),
+        Some(session),
+        stream,
+        key,
+        channel,
+        asks_for_guard,
+    )
+    .await
 }
 
 fn challenge(session: Option<Session>) -> Bytes {
@@ -84,9 +109,9 @@ fn challenge(session: Option<Session>) -> Bytes {
     }
 }
 
-/// Like `meet`, but also sends an instance ID and binds the handshake to the session.
+/// Like `meet`, but also sends an introduction and binds the handshake to the session.
 pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
-    instance: &Bytes,
+    introduction: &Introduction,
     session: Option<Session>,
     stream: S,
     key: &AccountKey,
@@ -128,7 +153,8 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     let signature = key.sign(HELLO, channel, &both(&own, &theirs));
     let proof = Proof {
         signature,
-        instance: instance.clone(),
+        instance: introduction.instance.clone(),
+        organisation: introduction.organisation.clone(),
     };
     let proof = Frame {
         proof: Some(proof),
@@ -148,6 +174,7 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
         account,
         asks_for_guard: theirs.asks_for_guard,
         instance: proof.instance,
+        stated_organisation: proof.organisation,
         is_bound,
         framing,
     })
@@ -264,7 +291,7 @@ mod tests {
         }
         let side = async |stream, number, session| {
             let peer = meet_as(
-                &Bytes::new(),
+                &Introduction::default(),
                 session,
                 stream,
                 &key(number),

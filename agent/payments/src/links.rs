@@ -12,15 +12,16 @@ use http_server::tls::{Acceptor, Incoming};
 use parking_lot::Mutex;
 use sdk::Backoff;
 use sdk::backoff::with_jitter;
+use sdk::tls::authorities::OrganisationCas;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use super::instances::{self, Instances};
-use super::link::{PeerConnection, meet_as};
-pub use super::member_tls::{MemberTls, Stream};
-use super::member_tls::{Transport, organisation_of, roots};
+use super::link::{Introduction, PeerConnection, meet_as};
+pub use super::member_tls::{MemberTls, Stream, guarded_as};
+use super::member_tls::{Transport, organisation_of};
 use crate::migration::OldGuardLink;
 use crate::watch::remote;
 use crate::wire::payments::PairMessage;
@@ -89,6 +90,8 @@ pub struct Links(Arc<Shared>);
 
 struct Shared {
     task_group: TaskGroup,
+    /// This agent's MSP ID, or empty if the agent states none.
+    organisation: String,
     key: AccountKey,
     channel: ChannelTag,
     tls: Option<MemberTls>,
@@ -109,9 +112,22 @@ impl Links {
         tls: Option<MemberTls>,
         config: watch::Receiver<Arc<Bundle>>,
     ) -> (Self, mpsc::Receiver<PeerEvent>) {
+        Self::in_organisation("", task_group, key, channel, tls, config)
+    }
+
+    /// Like `new`, but states this agent's MSP ID to its peers.
+    pub fn in_organisation(
+        organisation: &str,
+        task_group: TaskGroup,
+        key: AccountKey,
+        channel: ChannelTag,
+        tls: Option<MemberTls>,
+        config: watch::Receiver<Arc<Bundle>>,
+    ) -> (Self, mpsc::Receiver<PeerEvent>) {
         let (event_sender, inbox) = mpsc::channel(WAITING_MAX);
         let shared = Shared {
             task_group,
+            organisation: organisation.to_owned(),
             key,
             channel,
             tls,
@@ -200,11 +216,11 @@ impl Links {
         let acceptor = Acceptor::for_grpc(server_tls.as_ref(), HANDSHAKE_TIMEOUT)?;
         acceptor.register("partner");
         let mut config = self.0.config.clone();
-        acceptor.set_channel_roots(roots(&config.borrow_and_update()));
+        acceptor.set_channel_roots(OrganisationCas::from_config(&config.borrow_and_update()));
         let renewed = acceptor.clone();
         self.0.task_group.spawn(async move {
             while config.changed().await.is_ok() {
-                renewed.set_channel_roots(roots(&config.borrow_and_update()));
+                renewed.set_channel_roots(OrganisationCas::from_config(&config.borrow_and_update()));
             }
         });
         let (links, guarded) = (self.clone(), Arc::clone(guarded));
@@ -342,20 +358,26 @@ impl Links {
     ) -> io::Result<(PeerConnection<Guarded>, Option<String>)> {
         let Transport {
             stream,
-            certificate,
+            certificates,
             session,
         } = transport;
-        let (instance, config) = (&self.0.instances.own, Arc::clone(&self.0.config.borrow()));
-        let organisation = certificate.and_then(|certificate| organisation_of(&certificate, &config));
+        let introduction = Introduction {
+            instance: self.0.instances.own.clone(),
+            organisation: self.0.organisation.clone(),
+        };
         let meeting = meet_as(
-            instance,
+            &introduction,
             session,
             stream,
             &self.0.key,
             &self.0.channel,
             asks_for_guard,
         );
-        Ok((timeout(HANDSHAKE_TIMEOUT, meeting).await??, organisation))
+        let mut peer = timeout(HANDSHAKE_TIMEOUT, meeting).await??;
+        // Taken, because the peer chooses its size.
+        let stated = std::mem::take(&mut peer.stated_organisation);
+        let cas = OrganisationCas::from_config(&self.0.config.borrow());
+        Ok((peer, organisation_of(&certificates, &stated, &cas)))
     }
 
     async fn open(&self, address: &sdk::Address) -> io::Result<Transport> {

@@ -68,7 +68,7 @@ use consensus::{Member, Transport};
 use logging::limiter::LogLimiter;
 use parking_lot::Mutex;
 use protos::{ChannelId, ConsenterId};
-use rustls::pki_types::CertificateDer;
+use sdk::tls::authorities::OrganisationCas;
 use sdk::tls::expiry::{ExpiringCertificate, Role};
 use sdk::tls::holds_for;
 use tokio::sync::watch;
@@ -280,7 +280,7 @@ impl Cluster {
 
     /// Replaces the TLS root CAs of the channels' organisations, which verify other orderers in addition to
     /// `General.Cluster.RootCAs`. Reads no files.
-    pub fn set_channel_roots(&self, roots: Vec<CertificateDer<'static>>) {
+    pub fn set_channel_roots(&self, roots: OrganisationCas) {
         let mut held = self.roots.lock();
         held.from_channels = roots;
         self.use_roots(&held);

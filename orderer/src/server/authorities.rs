@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use rustls::pki_types::CertificateDer;
 use supervisor::Task;
 
 use crate::cluster::Cluster;
@@ -28,10 +27,6 @@ pub(super) fn start(manager: &Arc<Manager>, cluster: &Arc<Cluster>, acceptors: V
 
 fn update_roots(manager: &Manager, cluster: &Cluster, acceptors: &[Acceptor]) {
     let roots = manager.tls_cas();
-    let roots: Vec<_> = roots
-        .iter()
-        .map(|der| CertificateDer::from(der.to_vec()))
-        .collect();
     for acceptor in acceptors {
         acceptor.set_channel_roots(roots.clone());
     }

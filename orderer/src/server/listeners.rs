@@ -192,8 +192,11 @@ async fn start_http2(
     stop: CancellationToken,
 ) -> Result<RunningListener, RunError> {
     let general = &config.general;
-    let acceptor = Acceptor::for_grpc_showing(tls, general.connection_timeout)
+    let mut acceptor = Acceptor::for_grpc_showing(tls, general.connection_timeout)
         .map_err(|source| tls_error(name, source))?;
+    if general.throttling.is_some() {
+        acceptor = acceptor.identifying_organisations();
+    }
     let incoming = listen(name, at, acceptor.clone(), bounds(name, &general.limits, metrics)).await?;
     let settings = Http2 {
         keepalive: general.keepalive.clone(),

@@ -18,7 +18,7 @@ use super::session::{SharedStream, TlsSession};
 #[derive(Debug)]
 pub struct TlsConnection {
     stream: SharedStream,
-    certificate: Option<CertificateDer<'static>>,
+    certificates: Vec<CertificateDer<'static>>,
 }
 
 impl TlsConnection {
@@ -32,14 +32,19 @@ impl TlsConnection {
         let stream = connected.map_err(|error| in_words(&error))?;
         let certificates = stream.get_ref().1.peer_certificates();
         Ok(Self {
-            certificate: certificates.and_then(<[_]>::first).cloned(),
+            certificates: certificates.unwrap_or_default().to_vec(),
             stream: SharedStream::new(stream),
         })
     }
 
     /// The server's certificate.
     pub fn server_certificate(&self) -> Option<&CertificateDer<'static>> {
-        self.certificate.as_ref()
+        self.certificates.first()
+    }
+
+    /// The server's certificate, followed by the intermediates that it presented.
+    pub fn server_chain(&self) -> &[CertificateDer<'static>] {
+        &self.certificates
     }
 
     /// Returns the session, from which both ends can derive keys.

@@ -96,9 +96,9 @@ impl Swaps {
         from: Account,
         watched: Watched,
     ) -> Result<Watched, Refusal> {
-        if !ledger.guard_for.contains(&organisation) {
+        let Some(organisation) = crate::links::guarded_as(&organisation, &ledger.guard_for) else {
             return Err(Refusal::Organisation(organisation));
-        }
+        };
         let agreement = self.check_watched(from, &watched)?;
         let sent = watched.newest.clone();
         // Store the state even if it cannot be confirmed, so that the watcher can use it as soon as it detects a

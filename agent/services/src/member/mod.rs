@@ -33,7 +33,7 @@ use tokio::time::{Instant, sleep};
 
 use payments::arbitrator::{self, ArbError, ChainArbitrator};
 pub use payments::links::MemberTls;
-use payments::links::{Links, ServeGuardedAccount};
+use payments::links::{Links, ServeGuardedAccount, guarded_as};
 use payments::watch::channel::Events;
 use payments::watch::local::Watcher;
 use payments::watch::{Ct, guard, remote};
@@ -350,7 +350,8 @@ async fn start_payments(
 ) -> Result<(Payments, ChainArbitrator), MemberError> {
     let (config, current_config) = watch::channel(Arc::clone(&replica.position().borrow().config));
     tasks.spawn(follow_config(replica.clone(), config));
-    let (links, peer_events) = Links::new(
+    let (links, peer_events) = Links::in_organisation(
+        organisation,
         tasks.clone(),
         settings.key.clone(),
         *replica.channel(),
@@ -432,7 +433,7 @@ fn serve_guarded(guard: &Watcher, guard_for: Vec<String>) -> ServeGuardedAccount
     Arc::new(move |stream, organisation, account| {
         let (guard, guard_for) = (guard.clone(), Arc::clone(&guard_for));
         Box::pin(async move {
-            if !guard_for.contains(&organisation) {
+            let Some(organisation) = guarded_as(&organisation, &guard_for) else {
                 tracing::warn!(
                     "{organisation} asked this agent to be its guard, but is not listed in Channel.GuardFor"
                 );
@@ -441,7 +442,7 @@ fn serve_guarded(guard: &Watcher, guard_for: Vec<String>) -> ServeGuardedAccount
                 );
                 let _ = remote::refuse(stream, &reason).await; // the client may have disconnected
                 return;
-            }
+            };
             if let Err(error) = remote::serve_account(stream, &organisation, account, &guard).await {
                 tracing::debug!("the guard connection from {organisation} was closed: {error}");
             }

@@ -107,10 +107,15 @@ impl Msp {
         &self.0.tls_intermediates
     }
 
-    /// The organisation's TLS CAs in DER, which issue its server and client certificates.
+    /// The TLS CAs that handshakes use. Omits the CAs beyond the limits that bound the organisation's share of the
+    /// cost of a handshake.
+    pub fn handshake_cas(&self) -> impl Iterator<Item = &Arc<Certificate>> {
+        super::tls::within_limits(self.tls_roots().iter().chain(self.tls_intermediates()))
+    }
+
+    /// The [TLS CAs](Self::handshake_cas) in DER, which issue the organisation's server and client certificates.
     pub fn tls_authorities(&self) -> impl Iterator<Item = &Bytes> {
-        let certificates = self.tls_roots().iter().chain(self.tls_intermediates());
-        certificates.map(|certificate| certificate.der())
+        self.handshake_cas().map(|certificate| certificate.der())
     }
 
     /// Whether a CA or TLS CA of this MSP has signed the revocation list, which may be PEM or DER.

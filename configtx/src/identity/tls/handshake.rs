@@ -6,8 +6,12 @@ use std::time::SystemTime;
 use super::{TlsAuthorities, TlsCertificateError};
 use crate::identity::Dialect;
 use crate::identity::certificate::Certificate;
-use crate::identity::chain::{Pool, ValidationTime};
+use crate::identity::chain::{ChainError, LinkFault, Pool, ValidationTime};
 use crate::identity::extensions::Usage;
+
+/// Maximum product of the bytes of alternative names and the bytes of CAs with name constraints. Every name is
+/// compared with every constraint, and a peer that is not authenticated yet can choose both.
+const NAME_COMPARISON_COST_MAX: usize = 4 << 20;
 
 impl TlsAuthorities {
     /// Trusts these DER certificates as roots. Skips any that cannot be parsed.
@@ -16,7 +20,7 @@ impl TlsAuthorities {
         for root in roots.into_iter().filter_map(read) {
             pool.add_root(root);
         }
-        Self(pool)
+        Self(vec![pool])
     }
 
     /// Checks a DER certificate presented for `usage`, with the intermediates sent after it. The certificate must be
@@ -29,19 +33,34 @@ impl TlsAuthorities {
         now: SystemTime,
     ) -> Result<(), TlsCertificateError> {
         let certificate = Arc::new(Certificate::from_der(certificate)?.with_known_key()?);
-        let mut pool = self.0.clone();
         // Old X.509 versions do not state whether a certificate may issue others. An old-version certificate may act as
         // an issuer if it is a trusted root, but not if the peer sent it. Otherwise the owner of any certificate could
         // issue further certificates.
         let issuers = intermediates.into_iter().filter_map(read);
-        for issuer in issuers.filter(|issuer| issuer.is_ca()) {
-            pool.add_intermediate(issuer);
-        }
-        // The peer is not authenticated yet, and could make the other dialect verify with very large RSA keys.
-        pool.chains(&certificate, ValidationTime::from(now), &[usage], Dialect::Legacy)
-            .map(drop)
-            .map_err(TlsCertificateError::Chain)
+        let issuers: Vec<_> = issuers.filter(|issuer| issuer.is_ca()).collect();
+        let found = self.search(|trusted| {
+            let pool = Pool::new(trusted.roots(), &[trusted.intermediates(), &issuers].concat());
+            if name_comparison_cost(&certificate, &pool) > NAME_COMPARISON_COST_MAX {
+                return Err(ChainError::UnknownAuthority {
+                    subject: certificate.subject().to_owned(),
+                    issuer: certificate.issuer().to_owned(),
+                    fault: Some(LinkFault::Search),
+                });
+            }
+            // The peer is not authenticated yet, and could make the other dialect verify with very large RSA keys.
+            pool.chains(&certificate, ValidationTime::from(now), &[usage], Dialect::Legacy)
+        });
+        found.map_err(TlsCertificateError::Chain)
     }
+}
+
+fn name_comparison_cost(leaf: &Arc<Certificate>, pool: &Pool) -> usize {
+    let names = pool.intermediates().iter().chain([leaf]);
+    let names = names.filter_map(|certificate| certificate.raw_subject_names());
+    let cas = pool.roots().iter().chain(pool.intermediates());
+    let constrained = cas.filter(|ca| ca.extensions().name_constraints.is_some());
+    let name_bytes: usize = names.map(<[u8]>::len).sum();
+    name_bytes.saturating_mul(constrained.map(|ca| ca.der().len()).sum())
 }
 
 fn read(der: &[u8]) -> Option<Arc<Certificate>> {
@@ -53,7 +72,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::identity::chain::{ChainError, LinkFault};
     use crate::identity::testing::{EKU_SERVER, Issuer, Spec, p256};
 
     /// 2026-07-01.
@@ -99,6 +117,24 @@ mod tests {
             check(&[], Usage::ServerAuth),
             Err(TlsCertificateError::Chain(ChainError::UnknownAuthority { .. }))
         ));
+    }
+
+    #[test]
+    fn too_many_name_comparisons_are_refused() {
+        for (count, is_accepted) in [(10, true), (1000, false)] {
+            let root = Spec {
+                permitted_dns: vec!["example.com"; count],
+                ..Spec::ca("root")
+            };
+            let leaf = Spec {
+                dns_names: vec!["example.com"; count],
+                ..Spec::leaf("node")
+            };
+            let root = Issuer::root(&root, p256());
+            let cas = TlsAuthorities::from_roots([&root.der[..]]);
+            let result = cas.check_presented(&root.issue(&leaf, &p256()), [], Usage::ServerAuth, now());
+            assert_eq!(result.is_ok(), is_accepted, "{count}");
+        }
     }
 
     /// A certificate like those that `openssl x509 -req` creates without an extension file.

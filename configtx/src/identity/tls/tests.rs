@@ -118,3 +118,55 @@ fn other_ca_with_same_name_is_unknown() {
         Err(TlsCertificateError::Certificate(CertificateError::NotPem))
     ));
 }
+
+fn msp_with(tls_roots: &[Issuer]) -> Msp {
+    let identities = Issuer::root(&Spec::ca("identities"), p256());
+    let mut org = settings(&[&identities], &[]);
+    org.tls_root_certs = tls_roots.iter().map(Issuer::pem).collect();
+    Msp::new(&config(&org), MspLevel::V3_0).unwrap()
+}
+
+fn roots(spec: &Spec, count: usize) -> Vec<Issuer> {
+    (0..count).map(|_| Issuer::root(spec, p256())).collect()
+}
+
+#[test]
+fn namesakes_of_another_organisation_change_no_result() {
+    let faulty = msp_with(&roots(&Spec::ca("tls"), 101));
+    for end in ["20300101000000Z", "20260630000000Z"] {
+        let own = roots(
+            &Spec {
+                end,
+                ..Spec::ca("tls")
+            },
+            1,
+        );
+        let pem = own[0].issue_pem(&Spec::leaf("node"), &p256());
+        let certificate = Arc::new(Certificate::from_pem(&pem).unwrap());
+        let correct = msp_with(&own);
+        let expected = TlsAuthorities::new([&correct]).check(&pem, now());
+        for msps in [[&faulty, &correct], [&correct, &faulty]] {
+            let cas = TlsAuthorities::new(msps);
+            assert_eq!(cas.check(&pem, now()), expected);
+            assert_eq!(cas.dissent(&certificate), None);
+        }
+    }
+}
+
+#[test]
+fn handshakes_use_limited_cas_per_subject() {
+    let mut listed = roots(&Spec::ca("tls"), CAS_PER_SUBJECT_MAX + 1);
+    listed.extend(roots(&Spec::ca("other"), 1));
+    let msp = msp_with(&listed);
+    listed.remove(CAS_PER_SUBJECT_MAX);
+    assert!(msp.tls_authorities().eq(listed.iter().map(|ca| &ca.der)));
+}
+
+#[test]
+fn handshakes_use_limited_bytes_of_cas() {
+    let large = Spec {
+        more: vec![(99, false, vec![0; CA_BYTES_MAX / 3])],
+        ..Spec::ca("tls")
+    };
+    assert_eq!(msp_with(&roots(&large, 4)).tls_authorities().count(), 2);
+}

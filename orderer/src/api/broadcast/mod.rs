@@ -98,7 +98,7 @@ impl Broadcast {
 
     fn throttled(&self, peer: &Peer) -> Option<ThrottledClient> {
         let throttle = self.throttle.clone()?;
-        let client = Client::from_certificate(peer.certificate()?)?;
+        let client = Client::new(peer.certificate()?, peer.organisation?);
         Some(ThrottledClient { throttle, client })
     }
 }

@@ -1,13 +1,13 @@
 //! Limits the rate of each client (`General.Throttling`, `docs/spec/behaviour.md` §1.5).
 //!
 //! ```text
-//! TLS client certificate ─> Client: its key and its CA's key
+//! TLS client certificate ─> Client: its key and its organisation
 //! stream: batch received ─> Throttle::pace ─> shares of the client, of its organisation ─> sleep ─> the checks
 //! ```
 //!
 //! Each node accepts `Rate` envelopes per second across all Broadcast clients. The rate is divided equally among active
-//! clients, and among their organisations; an envelope is charged to both shares. A client that exceeds its share is
-//! delayed by flow control, never rejected. Clients without a certificate are not limited.
+//! organisations, and each organisation's share among its clients; an envelope is charged to both shares. A client that
+//! exceeds its share is delayed by flow control, never rejected. Clients without a certificate are not limited.
 //!
 //! Fabric refills a share once per second; Ordain refills it continuously. Both allow a burst of one second.
 //!
@@ -19,6 +19,7 @@
 pub mod client;
 pub mod shares;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,7 +28,7 @@ use parking_lot::Mutex;
 use crate::config::Throttling;
 use crate::metrics::Counter;
 pub use client::Client;
-use shares::Shares;
+use shares::{Key, Shares};
 
 /// Maximum batch size on a throttled stream. The responses to a batch are sent together.
 pub const BATCH_COUNT_MAX: usize = 16;
@@ -45,7 +46,8 @@ struct Inner {
 
 #[derive(Debug)]
 struct State {
-    clients: Shares,
+    /// The clients of each active organisation.
+    clients: HashMap<Key, Shares>,
     organisations: Shares,
 }
 
@@ -54,7 +56,7 @@ impl Throttle {
     pub fn new(settings: Throttling, delayed: Counter) -> Self {
         Self(Arc::new(Inner {
             state: Mutex::new(State {
-                clients: Shares::new(settings),
+                clients: HashMap::new(),
                 organisations: Shares::new(settings),
             }),
             delayed,
@@ -72,10 +74,19 @@ impl Throttle {
 
     /// Charges `count` to both shares and returns the required delay.
     fn take(&self, client: &Client, count: usize, now: Instant) -> Duration {
-        let mut state = self.0.state.lock();
-        let client_delay = state.clients.take(client.key, count, now);
-        let organisation_delay = state.organisations.take(client.organisation, count, now);
-        client_delay.max(organisation_delay)
+        let State {
+            clients,
+            organisations,
+        } = &mut *self.0.state.lock();
+        let organisation_delay = organisations.take(client.organisation, count, now);
+        if clients.len() > organisations.known() {
+            clients.retain(|organisation, _| organisations.is_active(organisation));
+        }
+        let colleagues = clients
+            .entry(client.organisation)
+            .or_insert_with(|| organisations.subdivision());
+        colleagues.divide_one_of(organisations);
+        colleagues.take(client.key, count, now).max(organisation_delay)
     }
 }
 
@@ -126,11 +137,10 @@ mod tests {
                 vec![client(1, 1), client(2, 1), client(3, 1), client(4, 1)],
                 vec![0.25; 4],
             ),
-            // The first two clients split their organisation's half of the rate. The third is limited to its client
-            // share of one third, as in Fabric.
+            // An organisation with more clients does not reduce the share of the other one.
             (
                 vec![client(1, 1), client(2, 1), client(3, 2)],
-                vec![0.25, 0.25, 0.333],
+                vec![0.25, 0.25, 0.5],
             ),
         ] {
             for (at, found) in rates(600, &clients).into_iter().enumerate() {
@@ -141,6 +151,16 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn clients_of_inactive_organisations_are_forgotten() {
+        let (throttle, begin) = (throttle(500), Instant::now());
+        for organisation in 1..10 {
+            throttle.take(&client(1, organisation), 1, begin);
+        }
+        throttle.take(&client(1, 1), 1, begin + Duration::from_mins(1));
+        assert_eq!(throttle.0.state.lock().clients.len(), 1);
     }
 
     #[test]

@@ -52,6 +52,24 @@ impl Shares {
         }
     }
 
+    /// Creates an empty set of shares, for [dividing](Self::divide_one_of) one of these shares.
+    #[must_use]
+    pub fn subdivision(&self) -> Self {
+        Self {
+            known: HashMap::new(),
+            ..*self
+        }
+    }
+
+    /// Sets the total rate to the current rate of one share in `whole`.
+    pub fn divide_one_of(&mut self, whole: &Self) {
+        self.rate = whole.each(whole.known.len().max(1));
+    }
+
+    pub fn is_active(&self, key: &Key) -> bool {
+        self.known.contains_key(key)
+    }
+
     /// Charges `count` to the share of `key` and returns the required delay.
     #[expect(clippy::cast_precision_loss, reason = "batch sizes are far below 2^53")]
     pub fn take(&mut self, key: Key, count: usize, now: Instant) -> Duration {

@@ -216,7 +216,7 @@ fn node_without_tls_reports_why_peers_are_unreachable() {
     let cluster = Cluster::new(&support::general(""), &OwnPairs::default(), Arc::default()).unwrap();
     assert!(cluster.missing_setting().is_some());
     assert!(!cluster.is_self(b""));
-    cluster.set_channel_roots(Vec::new());
+    cluster.set_channel_roots(OrganisationCas::default());
     cluster.reload().unwrap();
 }
 
@@ -281,7 +281,7 @@ async fn certificate_with_new_key_requires_restart() {
     let next = world.ca.issue("one again");
     one.files.replace(&next);
     one.cluster.reload().unwrap();
-    one.cluster.set_channel_roots(Vec::new());
+    one.cluster.set_channel_roots(OrganisationCas::default());
     assert!(one.cluster.is_self(one.pair.certificate.as_bytes()));
     assert!(!one.cluster.is_self(next.certificate.as_bytes()));
     // The peer knows only the old key.
@@ -299,7 +299,8 @@ async fn mismatched_key_files_do_not_block_channel_ca_updates() {
     one.files.write("server.crt", &world.ca.issue("next").certificate);
     assert!(one.cluster.reload().is_err(), "the key is still the old one");
     let root = pem::parse(other_world.ca.pem()).unwrap().into_contents();
-    one.cluster.set_channel_roots(vec![root.into()]);
+    one.cluster
+        .set_channel_roots(OrganisationCas::new([("other".to_owned(), vec![root.into()])]));
     reaches(&sender, &mut two, b"hello").await;
 }
 

@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use protos::wire::common::Status;
 use protos::{ChannelId, ConsenterId};
+use sdk::tls::authorities::OrganisationCas;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -143,7 +144,7 @@ General:
         ));
         let own = OwnPairs::read(&settings).unwrap();
         let cluster = Cluster::new(&settings, &own, Arc::default()).unwrap();
-        cluster.set_channel_roots(Vec::new());
+        cluster.set_channel_roots(OrganisationCas::default());
         let mut node = Self {
             id: ConsenterId(id),
             pair,

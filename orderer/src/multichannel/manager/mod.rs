@@ -16,20 +16,20 @@ mod reopen;
 mod start;
 pub(crate) mod system;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
 use configtx::identity::BatchVerifier;
 use consensus::Chain;
 use futures::future::join_all;
 use ledger::{LedgerFactory, Recovery, RemoveError as LedgerRemoveError, TornTail};
 use parking_lot::Mutex as SyncMutex;
 use protos::ChannelId;
+use sdk::tls::authorities::OrganisationCas;
 use tokio::sync::Mutex;
 
 use super::LOGGER;
@@ -155,17 +155,14 @@ impl Manager {
         self.node.configs.send_modify(|count| *count += 1);
     }
 
-    /// Returns the distinct TLS CA certificates of all organisations in all channels, in DER.
-    pub fn tls_cas(&self) -> BTreeSet<Bytes> {
+    /// Returns the TLS CAs of all organisations in all channels.
+    pub fn tls_cas(&self) -> OrganisationCas {
         let channels = self.channels();
-        let rules = channels
+        let rules: Vec<_> = channels
             .values()
-            .filter_map(|channel| Some(channel.view()?.rules()));
-        let mut found = BTreeSet::new();
-        for rules in rules {
-            found.extend(rules.bundle().msps().tls_authorities().cloned());
-        }
-        found
+            .filter_map(|channel| Some(channel.view()?.rules()))
+            .collect();
+        OrganisationCas::from_channels(rules.iter().map(|rules| &**rules.bundle()))
     }
 
     /// Refuses every envelope from now on with `SERVICE_UNAVAILABLE`.

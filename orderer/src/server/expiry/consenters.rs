@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use sdk::Target;
+use sdk::tls::ClientTls;
 use sdk::tls::expiry::{ExpiringCertificate, Role, WARNING_TIME};
-use sdk::tls::{Authorities, ClientTls};
 
 use crate::multichannel::Manager;
 use crate::tls::OwnPair;
@@ -47,8 +47,7 @@ impl PresentedCertificates {
             .map(|(address, _)| address)
             .collect();
         self.0.lock().retain(|address, _| due.contains(address));
-        let cas: Vec<_> = cas.iter().map(|der| CertificateDer::from(der.to_vec())).collect();
-        let Ok(tls) = ClientTls::showing(own.shown(), Authorities::new(&cas)) else {
+        let Ok(tls) = ClientTls::showing(own.shown(), cas.authorities()) else {
             return;
         };
         let checks: Vec<_> = due

@@ -4,17 +4,19 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use ordain_tls::ShiftedClock;
+use ordain_tls::authorities::OrganisationCas;
 use ordain_tls::expiry::{ExpiringCertificate, Role};
 use ordain_tls::fault::connection_fault;
 use parking_lot::Mutex;
-use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
+use rustls::time_provider::TimeProvider as _;
 use rustls::{ConfigBuilder, ServerConfig, Side, WantsVerifier};
 use settings::ServerTls;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use super::TlsError;
 use super::clients::{ClientCertificates, Verifier};
@@ -45,6 +47,8 @@ struct Tls {
     base_config: ConfigBuilder<ServerConfig, WantsVerifier>,
     /// The configuration for new connections.
     current: ArcSwap<ServerConfig>,
+    /// `None` unless the acceptor identifies organisations.
+    organisations: ArcSwapOption<OrganisationCas>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -109,6 +113,16 @@ impl Acceptor {
         })
     }
 
+    /// Sets [`Peer::organisation`](super::Peer::organisation), at the cost of one more verification per connection.
+    #[must_use]
+    pub fn identifying_organisations(self) -> Self {
+        if let Some(tls) = &self.tls {
+            let roots = tls.roots.lock();
+            tls.organisations.store(Some(Arc::new(roots.organisations())));
+        }
+        self
+    }
+
     /// Reloads the TLS files. Only new connections are affected.
     ///
     /// The configuration is unchanged on error.
@@ -120,7 +134,7 @@ impl Acceptor {
     }
 
     /// Replaces the client CAs from channel configs. The CAs from files are kept.
-    pub fn set_channel_roots(&self, roots: Vec<CertificateDer<'static>>) {
+    pub fn set_channel_roots(&self, roots: OrganisationCas) {
         if let Some(tls) = &self.tls {
             let mut held = tls.roots.lock();
             held.from_channels = roots;
@@ -175,7 +189,10 @@ impl Acceptor {
         };
         let handshake = TlsAcceptor::from(tls.current.load_full()).accept(stream);
         match tokio::time::timeout(self.handshake_timeout, handshake).await {
-            Ok(Ok(stream)) => Connection::tls(stream).map_err(HandshakeError::Failed),
+            Ok(Ok(stream)) => {
+                let organisation = tls.organisation(&stream);
+                Connection::tls(stream, organisation).map_err(HandshakeError::Failed)
+            }
             Ok(Err(error)) => Err(HandshakeError::Failed(error)),
             Err(_) => Err(HandshakeError::TooSlow(self.handshake_timeout)),
         }
@@ -218,6 +235,7 @@ impl Tls {
             roots: Mutex::new(roots),
             base_config,
             current: ArcSwap::from_pointee(first),
+            organisations: ArcSwapOption::empty(),
         })
     }
 
@@ -231,9 +249,19 @@ impl Tls {
     }
 
     fn verify_against(&self, roots: &Roots) {
+        if self.organisations.load().is_some() {
+            self.organisations.store(Some(Arc::new(roots.organisations())));
+        }
         let verifier = Verifier::new(self.clients, roots);
         let next = config(self.base_config.clone(), &self.pair, verifier, self.protocol);
         self.current.store(Arc::new(next));
+    }
+
+    fn organisation(&self, stream: &TlsStream<TcpStream>) -> Option<[u8; 32]> {
+        let organisations = self.organisations.load_full()?;
+        let chain = stream.get_ref().1.peer_certificates()?;
+        let now = ShiftedClock(self.settings.handshake_time_shift).current_time()?;
+        Some(organisations.quota_key(chain, now))
     }
 }
 

@@ -24,6 +24,9 @@ pub(super) struct Verifier {
     clients: ClientCertificates,
     /// `None` if certificates are not verified.
     authorities: Option<Authorities>,
+    /// False if any CA comes from a channel. An organisation could otherwise make every handshake fail, with
+    /// subjects that are too large or that a client cannot parse.
+    sends_hints: bool,
     signatures: SignatureVerifier,
 }
 
@@ -33,6 +36,7 @@ impl Verifier {
         Self {
             clients,
             authorities: verifies.then(|| roots.authorities()),
+            sends_hints: roots.from_channels.is_empty(),
             signatures: SignatureVerifier::default(),
         }
     }
@@ -44,7 +48,8 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.authorities.as_ref().map_or(&[], Authorities::subjects)
+        let hinted = self.authorities.as_ref().filter(|_| self.sends_hints);
+        hinted.map_or(&[], Authorities::subjects)
     }
 
     fn verify_client_cert(

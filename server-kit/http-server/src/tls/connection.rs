@@ -45,6 +45,9 @@ pub struct Peer {
     /// The client's certificate chain in DER, empty if it presented none. Only some listeners verify it
     /// ([`ClientCertificates`](super::ClientCertificates)).
     pub certificates: Arc<[CertificateDer<'static>]>,
+    /// Identifies the client's organisation for quotas. Set only by acceptors that
+    /// [identify organisations](super::Acceptor::identifying_organisations), for clients with a certificate.
+    pub organisation: Option<[u8; 32]>,
     /// The TLS session, or `None` for a plaintext connection.
     pub session: Option<TlsSession>,
     pub window: ReceiveWindow,
@@ -61,6 +64,7 @@ impl Connection {
         let peer = Peer {
             remote_addr: remote_addr(&stream)?,
             certificates: Arc::from([]),
+            organisation: None,
             session: None,
             window: ReceiveWindow::default(),
         };
@@ -71,7 +75,7 @@ impl Connection {
         })
     }
 
-    pub(super) fn tls(stream: TlsStream<TcpStream>) -> io::Result<Self> {
+    pub(super) fn tls(stream: TlsStream<TcpStream>, organisation: Option<[u8; 32]>) -> io::Result<Self> {
         let (tcp, session) = stream.get_ref();
         let remote_addr = remote_addr(tcp)?;
         let certificates = Arc::from(session.peer_certificates().unwrap_or_default());
@@ -79,6 +83,7 @@ impl Connection {
         let peer = Peer {
             remote_addr,
             certificates,
+            organisation,
             session: Some(stream.session()),
             window: ReceiveWindow::default(),
         };

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use ordain_tls::Authorities;
-use ordain_tls::authorities::check_authority;
+use ordain_tls::authorities::{OrganisationCas, check_authority};
 use ordain_tls::expiry::{self, ExpiringCertificate};
 use ordain_tls::fault::certificate_fault;
 use rustls::pki_types::CertificateDer;
@@ -16,14 +16,14 @@ pub struct Roots {
     /// CAs from the files listed in the settings.
     pub from_settings: Vec<CertificateDer<'static>>,
     /// CAs from the channel configs.
-    pub from_channels: Vec<CertificateDer<'static>>,
+    pub from_channels: OrganisationCas,
 }
 
 impl Roots {
     pub fn from_files(files: &[PathBuf]) -> Result<Self, TlsError> {
         Ok(Self {
             from_settings: read(files)?,
-            from_channels: Vec::new(),
+            from_channels: OrganisationCas::default(),
         })
     }
 
@@ -34,7 +34,11 @@ impl Roots {
     }
 
     pub fn authorities(&self) -> Authorities {
-        Authorities::new(&[self.from_settings.as_slice(), &self.from_channels].concat())
+        self.organisations().authorities()
+    }
+
+    pub(super) fn organisations(&self) -> OrganisationCas {
+        self.from_channels.with_local(&self.from_settings)
     }
 }
 

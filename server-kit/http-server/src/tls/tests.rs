@@ -6,7 +6,9 @@ mod error_messages;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
+use ordain_tls::authorities::OrganisationCas;
 use rustls::pki_types::ServerName;
+use rustls::server::danger::ClientCertVerifier as _;
 use settings::{Listen, ServerTls};
 use testca::{Authority, Files, Pair, client, client_speaking, greet};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -168,13 +170,9 @@ async fn channel_cas_are_trusted_alongside_file_cas() {
         greet(&member, server.addr).await.is_err(),
         "without any authority nobody comes in"
     );
-    let root = Pair {
-        certificate: theirs.pem(),
-        key: String::new(),
-    };
     // A file rotation in progress must not affect the channel CAs.
     files.write("server.crt", &ours.issue("next").certificate);
-    acceptor.set_channel_roots(vec![root.der()]);
+    acceptor.set_channel_roots(listing(&[("theirs", &theirs)]));
     greet(&member, server.addr)
         .await
         .expect("trusted through the channel's CA");
@@ -183,6 +181,42 @@ async fn channel_cas_are_trusted_alongside_file_cas() {
     greet(&member, server.addr)
         .await
         .expect("a reload keeps the channels' roots");
+}
+
+fn listing(organisations: &[(&str, &Authority)]) -> OrganisationCas {
+    let named = organisations.iter();
+    OrganisationCas::new(named.map(|(name, ca)| ((*name).to_owned(), vec![pem_body(&ca.pem()).into()])))
+}
+
+#[test]
+fn hints_are_omitted_once_channel_cas_are_trusted() {
+    let ours = Authority::new("ours");
+    let hints = |from_channels| {
+        let roots = roots::Roots {
+            from_settings: vec![pem_body(&ours.pem()).into()],
+            from_channels,
+        };
+        let verifier = clients::Verifier::new(ClientCertificates::Required, &roots);
+        verifier.root_hint_subjects().len()
+    };
+    assert_eq!(hints(OrganisationCas::default()), 1);
+    assert_eq!(hints(listing(&[("theirs", &Authority::new("theirs"))])), 0);
+}
+
+#[tokio::test]
+async fn organisation_is_identified_by_signature_not_by_name() {
+    let [ours, listed, unlisted] = ["ours"; 3].map(Authority::new);
+    let files = Files::new(&ours.issue("server"));
+    let acceptor = grpc(&files.settings(false, &[])).identifying_organisations();
+    acceptor.set_channel_roots(listing(&[("A", &listed), ("B", &ours)]));
+    let organisation = async |ca: &Authority| {
+        let (connection, _client) = connected(&acceptor, &client(&ours, Some(&ca.issue("client")))).await;
+        connection.peer().organisation.expect("a certificate")
+    };
+    let own = organisation(&ours).await;
+    assert_eq!(organisation(&ours).await, own);
+    assert_ne!(organisation(&listed).await, own);
+    assert_ne!(organisation(&unlisted).await, own);
 }
 
 #[tokio::test]

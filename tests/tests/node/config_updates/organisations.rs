@@ -1,13 +1,16 @@
 //! Adding and removing organisations, CA rotation and client revocation.
 
+use std::fs;
+
 use client::broadcast::Acknowledge;
 use client::crypto::OrgKind;
 use client::deliver::{DeliverError, Position, Seek};
 use prost::Message as _;
 use protos::wire::common::Status;
 use protos::wire::msp::{FabricMspConfig, MspConfig};
+use testca::Authority;
 
-use super::field::{Field, Org, TIMEOUT, group, refusal, replay, set_value};
+use super::field::{CHANNEL, Field, Org, TIMEOUT, group, refusal, replay, set_value};
 use super::revocation;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,6 +118,39 @@ async fn tls_cas_track_the_channel_organisations() {
         .change(|root| drop(group(root, &["Application"]).groups.remove("Gamma")))
         .await;
     until(&field, &gamma, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_cas_of_another_channel_do_not_lock_out_a_member() {
+    let mut field = Field::prepare(true);
+    let gamma = field.newcomer("Gamma");
+    let list = |org: &Org, file: &str, ca: &Authority| {
+        fs::write(org.paths().msp().join("tlscacerts").join(file), ca.pem()).expect("a CA file");
+    };
+    let ca = Authority::new("beta");
+    list(&field.beta, "second.pem", &ca);
+    let pair = ca.issue("client");
+    let folder = field.beta.paths().user_tls(&field.beta.paths().admin_name());
+    fs::write(folder.join("client.crt"), pair.certificate).expect("a certificate file");
+    fs::write(folder.join("client.key"), pair.key).expect("a key file");
+    // These exceed the limit of one chain search, and then the size of a handshake message.
+    for index in 0..101 {
+        list(&gamma, &format!("namesake{index}.pem"), &Authority::new("beta"));
+    }
+    for index in 0..2 {
+        list(
+            &gamma,
+            &format!("large{index}.pem"),
+            &Authority::new(&index.to_string().repeat(33_000)),
+        );
+    }
+    field.node.start();
+    field
+        .join(&field.genesis(CHANNEL, &[&field.alpha, &field.beta]))
+        .await;
+    field.join(&field.genesis("another", &[&gamma])).await;
+    until(&field, &gamma, true).await;
+    assert!(is_served(&field, &field.beta).await);
 }
 
 /// Returns true if a message is accepted on a connection that uses a certificate from `org`.

@@ -156,6 +156,7 @@ fn peer() -> Peer {
     Peer {
         remote_addr: "127.0.0.1:9".parse().unwrap(),
         certificates: Arc::from([]),
+        organisation: None,
         session: None,
         window: http_server::window::ReceiveWindow::default(),
     }

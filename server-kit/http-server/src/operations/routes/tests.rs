@@ -98,6 +98,7 @@ impl Fixture {
                 .iter()
                 .map(|der| CertificateDer::from(*der))
                 .collect(),
+            organisation: None,
             session: None,
             window: crate::window::ReceiveWindow::default(),
         };

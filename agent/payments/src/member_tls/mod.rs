@@ -3,13 +3,12 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::{Certificate, Msp, TlsAuthorities};
 use http_server::tls::Connection;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use sdk::tls::authorities::OrganisationCas;
 use sdk::tls::{ClientCertificate, ClientTls, TlsConnection, TlsSession};
 use settings::listener::ServerTls;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -19,6 +18,8 @@ use crate::link::Session;
 
 /// The label under which both ends export keying material (RFC 5705).
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-ordain-agent-handshake";
+/// Joins MSP IDs in the organisation of a peer that may belong to any of them.
+const OR: &str = " or ";
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -27,7 +28,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 /// A connection before the account handshake. Without TLS, it has no certificate and no session.
 pub(super) struct Transport {
     pub(super) stream: Box<dyn Stream>,
-    pub(super) certificate: Option<Bytes>,
+    pub(super) certificates: Vec<CertificateDer<'static>>,
     pub(super) session: Option<Session>,
 }
 
@@ -42,16 +43,14 @@ impl Transport {
         let Some(tls) = tls else {
             return Ok(Self {
                 stream: Box::new(tcp),
-                certificate: None,
+                certificates: Vec::new(),
                 session: None,
             });
         };
         let name = tls.name_for(address.host()).map_err(io::Error::other)?;
         let stream = TlsConnection::open(Arc::new(tls.config_for("h2")), name, tcp).await?;
         Ok(Self {
-            certificate: stream
-                .server_certificate()
-                .map(|leaf| Bytes::copy_from_slice(leaf)),
+            certificates: stream.server_chain().to_vec(),
             session: Some(export(&stream.session())?),
             stream: Box::new(stream),
         })
@@ -59,7 +58,7 @@ impl Transport {
 
     pub(super) fn accepted(connection: Connection) -> io::Result<Self> {
         Ok(Self {
-            certificate: connection.peer().certificate().map(Bytes::copy_from_slice),
+            certificates: connection.peer().certificates.to_vec(),
             session: connection.peer().session.as_ref().map(export).transpose()?,
             stream: Box::new(connection),
         })
@@ -72,7 +71,7 @@ impl Transport {
         tokio::io::AsyncReadExt::read_exact(&mut peer.socket, &mut session).await?;
         Ok(Self {
             stream: Box::new(peer.socket),
-            certificate: Some(peer.certificate),
+            certificates: vec![peer.certificate.to_vec().into()],
             session: Some(session),
         })
     }
@@ -112,31 +111,42 @@ impl MemberTls {
             certificate: &certificate,
             key: &key,
         };
-        let mut roots = roots(config);
-        let named = http_server::tls::roots::read(std::slice::from_ref(&self.ca));
-        roots.extend(named.map_err(io::Error::other)?);
-        let roots = roots.iter().map(AsRef::as_ref);
+        let named =
+            http_server::tls::roots::read(std::slice::from_ref(&self.ca)).map_err(io::Error::other)?;
+        let listed = config.msps().tls_authorities().map(AsRef::as_ref);
+        let roots = named.iter().map(AsRef::as_ref).chain(listed);
         ClientTls::for_authorities(roots, Some(client)).map_err(io::Error::other)
     }
 }
 
-/// Returns the organisation that issued a certificate.
-pub(super) fn organisation_of(certificate: &[u8], config: &Bundle) -> Option<String> {
-    let pem = Certificate::from_der(certificate).ok()?.to_pem();
-    let mut msps = config.msps().msps();
-    let is_issuer = |msp: &&Msp| {
-        TlsAuthorities::new([*msp])
-            .check(pem.as_bytes(), SystemTime::now())
-            .is_ok()
-    };
-    msps.find(is_issuer).map(|msp| msp.name().to_owned())
+/// Returns the organisation of the peer that presented `certificates` and stated the MSP ID `stated`.
+///
+/// Any organisation can list a copy of the peer's CA, so the peer chooses among those that verify it. If it does not,
+/// the result names them all, and so differs from the organisation of the copier's own agents.
+pub(super) fn organisation_of(
+    certificates: &[CertificateDer<'_>],
+    stated: &str,
+    cas: &OrganisationCas,
+) -> Option<String> {
+    let verifying = cas.verifying(certificates, UnixTime::now());
+    if verifying.contains(stated) {
+        return Some(stated.to_owned());
+    }
+    any_of(&Vec::from_iter(verifying))
 }
 
-/// Returns the TLS CA certificates of all organisations.
-pub(super) fn roots(config: &Bundle) -> Vec<CertificateDer<'static>> {
-    let msps = config.msps().msps();
-    let certificates = msps.flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));
-    certificates
-        .map(|certificate: &Arc<Certificate>| CertificateDer::from(certificate.der().to_vec()))
-        .collect()
+/// Returns the organisation under which a guard serves a peer of `organisation`, or `None` if it does not.
+pub fn guarded_as(organisation: &str, guard_for: &[String]) -> Option<String> {
+    let is_served = |msp_id: &&str| guard_for.iter().any(|served| served == msp_id);
+    if is_served(&organisation) {
+        return Some(organisation.to_owned());
+    }
+    any_of(&organisation.split(OR).filter(is_served).collect::<Vec<_>>())
 }
+
+fn any_of(msp_ids: &[&str]) -> Option<String> {
+    (!msp_ids.is_empty()).then(|| msp_ids.join(OR))
+}
+
+#[cfg(test)]
+mod tests;
