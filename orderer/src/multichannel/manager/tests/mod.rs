@@ -6,6 +6,7 @@ mod system_channel;
 use std::path::Path;
 use std::time::SystemTime;
 
+use bytes::Bytes;
 use consensus::{EnqueueError, Submission, Ticket, TicketError};
 use ledger::LedgerOptions;
 use prost::Message as _;
