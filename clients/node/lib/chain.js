@@ -326,4 +326,4 @@ function isNotFound(error) {
   return error instanceof RefusedError && error.status === Status.NOT_FOUND;
 }
 
-module.exports = { Chain, PAUSE, retry };
+module.exports = { Chain, PAUSE, STREAM, ordererFault, retry };

@@ -7,7 +7,8 @@ const { Chain, retry } = require('./chain.js');
 const { readConnectionFile } = require('./connection-file.js');
 const { Cursor } = require('./cursor.js');
 const { RefusedError, UntrustedError } = require('./errors.js');
-const { Message } = require('./messages.js');
+const { Message, sha256 } = require('./messages.js');
+const { fetchProof } = require('./prover.js');
 const { Submitter } = require('./submission.js');
 const { transactions } = require('./transaction.js');
 
@@ -104,35 +105,70 @@ class Client {
    * Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel is
    * not ordering. After an error, follow again from the cursor.
    *
-   * `dropRepeats` skips a transaction whose ID is among the last 200,000 that this call has read.
+   * `until` is a height, or 'end' for the channel's height when reading starts. The iteration then ends after the last
+   * block below that height. If the client is closed earlier, it throws ClosedError.
+   *
+   * `dropRepeats` skips a transaction that repeats one of the last 200,000 that this call has read. After a resume from
+   * a cursor, it remembers the transactions of the cursor's block, but none of earlier blocks.
    * @param {number | Cursor} [start]
-   * @param {{ dropRepeats?: boolean }} [options]
+   * @param {{ until?: number | 'end', dropRepeats?: boolean }} [options]
    * @returns {AsyncGenerator<import('./transaction.js').Transaction, void>}
    */
   async *follow(start = 0, options = {}) {
-    checkOptions(options, { dropRepeats: 'boolean' });
+    checkOptions(options, { until: options?.until === 'end' ? 'string' : 'number', dropRepeats: 'boolean' });
     const place = start instanceof Cursor ? start.place : undefined;
     const [{ channel }, isNew] = [this.#chain.signer, options.dropRepeats ? repeatFilter() : () => true];
     if (place && place.channel !== channel) throw new UntrustedError(`the cursor belongs to channel ${place.channel}`);
-    for await (const block of this.#chain.follow(firstBlock(start), this.#patience)) {
+    let config;
+    for await (const block of await this.#blocks(firstBlock(start), options.until)) {
       const isResumed = place?.block === block.number;
       if (isResumed && block.hash().toString('hex') !== place.hash) {
         throw new UntrustedError(`block ${block.number} does not match the cursor's block hash`);
       }
-      for (const transaction of transactions(channel, block)) {
-        if (isNew(transaction.txId) && (!isResumed || transaction.place.index > place.index)) yield transaction;
+      if (!config || block.isConfig()) config = this.#chain.trust.configOf(block);
+      for (const transaction of transactions(channel, block, config?.organisations)) {
+        const { index } = transaction.place;
+        if (isNew(transaction, block) && (!isResumed || index > place.index)) yield transaction;
       }
     }
   }
+
+  /** @param {number} first @param {number | 'end'} [until] */
+  async #blocks(first, until) {
+    if (until === undefined) return this.#chain.follow(first, this.#patience);
+    return this.#chain.blocks(
+      first,
+      until === 'end' ? await this.height() : checkNumber('until', until),
+      this.#patience,
+    );
+  }
+
+  /**
+   * Fetches a proof of a transaction, which anyone can check offline with `verifyProof`.
+   *
+   * The proof starts at config block `fromConfig`, which its verifiers must trust. Check `proven.disclosesBlock` before
+   * you share it.
+   * @param {import('./transaction.js').Receipt | import('./transaction.js').Transaction} position
+   * @param {{ fromConfig?: number }} [options]
+   */
+  async proof(position, options = {}) {
+    checkOptions(options, { fromConfig: 'number' });
+    if (typeof position?.txId !== 'string') throw wrongType('position', 'a receipt or a transaction', position);
+    const index = checkNumber('index', 'place' in position ? position.place.index : position.index);
+    const receipt = { txId: position.txId, block: checkNumber('block', position.block), index };
+    return fetchProof(this.#chain, receipt, checkNumber('fromConfig', options.fromConfig ?? 0), this.#patience);
+  }
 }
 
-/** @returns {(txId: string) => boolean} */
+/** @returns {(transaction: import('./transaction.js').Transaction, block: import('./messages.js').Block) => boolean} */
 function repeatFilter() {
   const seen = new Set();
   const oldest = seen.values();
-  return (txId) => {
-    const isNew = !seen.has(txId);
-    if (seen.add(txId).size > REPEATS_WINDOW) seen.delete(oldest.next().value);
+  return ({ txId, mspId, place }, { entries }) => {
+    // Anyone can copy an ID, so a transaction without a valid signer must not hide the real one.
+    const key = mspId ? txId : sha256(entries[place.index] ?? Buffer.alloc(0)).toString('base64');
+    const isNew = !seen.has(key);
+    if (seen.add(key).size > REPEATS_WINDOW) seen.delete(oldest.next().value);
     return isNew;
   };
 }
@@ -141,8 +177,13 @@ function repeatFilter() {
 function firstBlock(start) {
   if (start instanceof Cursor) return start.place?.block ?? 0;
   if (typeof start !== 'number') throw wrongType('start', 'a block number or a Cursor', start);
-  if (Number.isSafeInteger(start) && start >= 0) return start;
-  throw new RangeError(`start must be a block number from 0, not ${start}; height() returns the next one`);
+  return checkNumber('start', start);
+}
+
+/** @param {string} name @param {number} value */
+function checkNumber(name, value) {
+  if (Number.isSafeInteger(value) && value >= 0) return value;
+  throw new RangeError(`${name} must be a number from 0, not ${value}; height() returns the number of the next block`);
 }
 
 /** @param {unknown} data @returns {data is string | Uint8Array} */

@@ -17,6 +17,8 @@ class Discovery {
   #known;
   /** @type {Set<Orderer>} */
   #probing = new Set();
+  /** @type {Map<string, string | undefined>} The organisation whose CAs have last verified each address, if any. */
+  #vouching = new Map();
   #selection;
   #config;
   #newerConfig;
@@ -73,6 +75,14 @@ class Discovery {
     await this.#learn();
     // The endpoints of the genesis block may include former members.
     if (!this.#selection.isConfirmed && this.#selection.used !== before) await this.#learn();
+    this.#tryOtherCas().catch(() => {});
+  }
+
+  /** An orderer may fail because it has a certificate from a new CA. */
+  async #tryOtherCas() {
+    const failing = this.orderers.filter(({ isSuspect }) => isSuspect).map(({ address }) => address);
+    const addresses = failing.filter((address) => this.#alternatives(address, this.file).length > 1);
+    if ((await this.#responding(addresses, this.file)).length) this.#apply();
   }
 
   async #learn() {
@@ -102,7 +112,7 @@ class Discovery {
   #apply() {
     if (this.#isClosed) return;
     const orderers = this.#selection.used.map((address) => {
-      const settings = this.#settings(address, this.file);
+      const settings = this.#alternatives(address, this.file)[0]?.settings ?? this.file;
       const orderer = this.#known.get(address) ?? new Orderer(address, settings);
       orderer.use(settings);
       this.#known.set(address, orderer);
@@ -111,31 +121,60 @@ class Discovery {
     this.orderers.splice(0, Infinity, ...orderers);
   }
 
-  /** @param {string} address @param {Connection} file */
-  #settings(address, file) {
+  /**
+   * The settings to try for an address, beginning with those that have last worked.
+   *
+   * Each has the CAs of one owner. In a common list, a CA with the name of another would hide that one.
+   * @param {string} address @param {Connection} file
+   * @returns {{ id?: string, settings: Connection }[]}
+   */
+  #alternatives(address, file) {
     const { tls } = file;
-    if (!tls) return file;
-    const [isListed, learned] = [file.addresses.includes(address), this.#config?.cas(address) ?? []];
+    if (!tls) return [{ settings: file }];
+    const isListed = file.addresses.includes(address);
+    /** @type {{ id?: string, cas: Buffer[] }[]} */
+    let found = this.#config?.cas(address) ?? [];
     // The file's CAs may belong to another member. Without any CA, Node.js would use public ones.
-    const isExclusive = !isListed && this.#config?.isBft && learned.length > 0;
-    const cas = isExclusive ? learned : [tls.ca, ...learned.filter((ca) => !tls.ca.includes(ca))];
+    if (isListed || !this.#config?.isBft || !found.length) {
+      found = [{ cas: [tls.ca] }, ...found.filter(({ cas }) => !cas.every((ca) => tls.ca.includes(ca)))];
+    }
+    const last = this.#vouching.get(address);
     const serverName = isListed ? tls.serverName : undefined;
-    return { ...file, tls: { ...tls, ca: Buffer.from(cas.join('\n')), serverName } };
+    return found
+      .sort((a, b) => Number(b.id === last) - Number(a.id === last))
+      .map(({ id, cas }) => ({
+        id,
+        settings: { ...file, tls: { ...tls, ca: Buffer.from(cas.join('\n')), serverName } },
+      }));
   }
 
   /** @param {string[]} addresses @param {Connection} file */
   async #responding(addresses, file) {
-    if (this.#isClosed) return [];
-    const results = await Promise.allSettled(addresses.map((address) => this.#probe(address, file)));
-    return addresses.filter((_, index) => results[index]?.status === 'fulfilled');
+    const results = await Promise.all(addresses.map((address) => this.#probe(address, file)));
+    return addresses.filter((_, index) => results[index]);
   }
 
   /** @param {string} address @param {Connection} file */
   async #probe(address, file) {
-    const orderer = new Orderer(address, this.#settings(address, file));
+    const deadline = performance.now() + CONNECT;
+    for (const { id, settings } of this.#alternatives(address, file)) {
+      // Other CAs do not help if the orderer is silent.
+      if (this.#isClosed || performance.now() >= deadline) break;
+      if (await this.#responds(address, settings).catch(() => false)) {
+        this.#vouching.set(address, id);
+        return true;
+      }
+    }
+    return false;
+  }
+
+  /** @param {string} address @param {Connection} file */
+  async #responds(address, file) {
+    const orderer = new Orderer(address, file);
     this.#probing.add(orderer);
     try {
       await orderer.block(seek(file.signer, undefined, undefined, true), CONNECT);
+      return true;
     } finally {
       this.#probing.delete(orderer);
       orderer.close();

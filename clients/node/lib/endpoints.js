@@ -8,7 +8,7 @@ const { parseAddress } = require('./connection-file.js');
 const { bftEntries, channelAddresses, ordererOrgs, raftEntries } = require('./messages.js');
 
 /** @typedef {import('./messages.js').Message} Message */
-/** @typedef {{ id: Buffer, offered: string[], cas: Buffer[] }} Offer An orderer organisation's endpoints and CAs. */
+/** @typedef {{ id: string, offered: string[], cas: Buffer[] }} Offer An orderer organisation's endpoints and CAs. */
 
 /** Limits the work that one organisation can cause by editing its own endpoints. */
 const ORG_ENDPOINTS_MAX = 32;
@@ -39,24 +39,24 @@ function parse(addresses) {
 class Endpoints {
   /** @type {string[]} */
   addresses = [];
-  /** @type {Map<string, Buffer[]>} */
-  #cas = new Map();
-  /** @type {Buffer[]} Empty on BFT, where no organisation may vouch for another's node. */
-  #sharedCas = [];
+  /** @type {Map<string, string[]>} The MSP IDs of the organisations that get each address. They share its vote. */
+  #owners = new Map();
+  #cas;
 
   /** @param {import('./messages.js').Block} block @param {string[]} listed The addresses in the file. */
   constructor(block, listed) {
     const orgs = ordererOrgs(block).map(({ msp, endpoints }) => ({
-      id: msp.bytes(1),
+      id: msp.bytes(1).toString(),
       offered: parse(endpoints),
       cas: [...msp.all(9), ...msp.all(10)],
     }));
     const [bft, raft] = [bftEntries(block), raftEntries(block)];
+    this.#cas = new Map(orgs.filter(({ cas }) => cas.length).map(({ id, cas }) => [id, cas]));
     this.number = block.number;
     this.isBft = bft.length > 0;
     this.consenters = bft.length || raft.length;
     if (this.isBft) {
-      this.#addOnePerConsenter(new Set(bft), orgs);
+      this.#addOnePerConsenter(bft, orgs);
     } else {
       const known = [...listed.map(key), ...raft.map((one) => consenterKey(one.bytes(1), one.uint32(2)))];
       this.#addShares(known, orgs, parse(channelAddresses(block)));
@@ -70,47 +70,36 @@ class Endpoints {
    * @param {string[]} channelWide
    */
   #addShares(known, orgs, channelWide) {
-    this.#sharedCas = orgs.flatMap((org) => org.cas);
     const share = Math.ceil(Math.max(this.consenters, 1) / orgs.length);
-    const addresses = orgs.flatMap(({ offered }) => {
+    for (const { id, offered } of orgs) {
       const nodes = offered.filter((one) => known.includes(key(one)));
-      return [...nodes, ...offered.filter((one) => !nodes.includes(one))].slice(0, Math.max(share, nodes.length));
-    });
-    if (orgs.some((org) => !org.offered.length)) addresses.push(...channelWide);
-    for (const address of addresses) this.#add(address, this.#sharedCas);
+      const ranked = [...nodes, ...offered.filter((one) => !nodes.includes(one))];
+      for (const address of ranked.slice(0, Math.max(share, nodes.length))) this.#add(address, [id]);
+    }
+    if (orgs.length && orgs.every((org) => org.offered.length)) return;
+    for (const address of channelWide) this.#add(address, []);
   }
 
   /**
    * Prefers a consenter's own address, and then its host, since it may have a separate cluster listener.
-   * @param {Set<Message>} consenters
+   *
+   * The result for one organisation never depends on the endpoints of another, which could otherwise displace it.
+   * @param {Message[]} consenters
    * @param {Offer[]} orgs
    */
   #addOnePerConsenter(consenters, orgs) {
+    const nodes = consenters.map((one) => ({ id: `${one.bytes(4)}`, own: consenterKey(one.bytes(2), one.uint32(3)) }));
+    const waiting = new Set(nodes);
     for (const part of [key, hostOf, () => '']) {
-      const settled = new Set(this.#cas.keys());
-      for (const consenter of consenters) {
-        const wanted = part(consenterKey(consenter.bytes(2), consenter.uint32(3)));
-        const fits = (/** @type {string} */ address) => part(address) === wanted;
-        const own = orgs.filter((org) => org.id.equals(consenter.bytes(4)));
-        if (own.some(({ offered, cas }) => this.#claim(offered.filter(fits), cas, settled))) {
-          consenters.delete(consenter);
-        }
+      for (const node of waiting) {
+        const foreign = nodes.filter(({ id, own }) => id !== node.id && own !== node.own).map(({ own }) => own);
+        const isFree = (/** @type {string} */ address) =>
+          !foreign.includes(key(address)) && !this.#owners.get(key(address))?.includes(node.id);
+        const offered = orgs.flatMap((org) => (org.id === node.id ? org.offered : []));
+        const address = offered.find((one) => isFree(one) && part(one) === part(node.own));
+        if (address && waiting.delete(node)) this.#add(address, [node.id]);
       }
     }
-  }
-
-  /**
-   * Takes one address. Equally good claims share it and its single vote, so that none locks out the owner.
-   * @param {string[]} addresses
-   * @param {Buffer[]} cas
-   * @param {Set<string>} settled The addresses with better claims.
-   */
-  #claim(addresses, cas, settled) {
-    if (addresses.some((address) => this.#add(address, cas))) return true;
-    const open = addresses.filter((address) => !settled.has(key(address)));
-    const contested = open.find((address) => cas.some((ca) => !this.cas(address).some((other) => other.equals(ca))));
-    if (contested) this.#cas.set(key(contested), [...this.cas(contested), ...cas]);
-    return contested !== undefined;
   }
 
   /**
@@ -122,25 +111,25 @@ class Endpoints {
     return 2 * new Set(addresses.filter((address) => this.has(address)).map(key)).size > nodes;
   }
 
-  /** @param {string} address @param {Buffer[]} cas */
-  #add(address, cas) {
-    if (this.has(address)) return false;
-    this.addresses.push(address);
-    this.#cas.set(key(address), cas);
-    return true;
+  /** @param {string} address @param {string[]} owners */
+  #add(address, owners) {
+    if (!this.has(address)) this.addresses.push(address);
+    this.#owners.set(key(address), [...(this.#owners.get(key(address)) ?? []), ...owners]);
   }
 
   /** @param {string} address */
   has(address) {
-    return this.#cas.has(key(address));
+    return this.#owners.has(key(address));
   }
 
   /**
-   * The PEM certificates that the config trusts for an address.
+   * The PEM certificates of each organisation that may vouch for an address, its owners first.
    * @param {string} address
    */
   cas(address) {
-    return this.#cas.get(key(address)) ?? this.#sharedCas;
+    // On BFT, no organisation may vouch for another's node.
+    const ids = new Set([...(this.#owners.get(key(address)) ?? []), ...(this.isBft ? [] : this.#cas.keys())]);
+    return [...ids].map((id) => ({ id, cas: this.#cas.get(id) ?? [] })).filter(({ cas }) => cas.length);
   }
 }
 

@@ -17,6 +17,7 @@ const { InvalidProofError, verifyProof } = require('./proof.js');
 /** @typedef {import('./transaction.js').Receipt} Receipt */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
 /** @typedef {import('./transaction.js').Transaction} Transaction */
+/** @typedef {import('./prover.js').Proof} Proof */
 /** @typedef {import('./proof.js').Proven} Proven */
 
 module.exports = {

@@ -77,6 +77,8 @@ function withHeight(envelope, height) {
 class Message {
   /** @type {Map<number, (bigint | Buffer)[]>} */
   #fields = new Map();
+  /** @type {Map<number, number>} */
+  #numberEnds = new Map();
   #content;
   #at = 0;
 
@@ -97,6 +99,7 @@ class Message {
       const values = this.#fields.get(field) ?? [];
       values.push(value);
       this.#fields.set(field, values);
+      if (kind === VARINT) this.#numberEnds.set(field, this.#at);
     }
   }
 
@@ -179,6 +182,15 @@ class Message {
    */
   embedded(field) {
     return new Message(Buffer.concat(this.all(field)));
+  }
+
+  /**
+   * The fields after the last value of a numeric field, which replaces the earlier variants of its `oneof`.
+   * @param {number} field
+   * @returns {Message}
+   */
+  after(field) {
+    return this.#numberEnds.has(field) ? new Message(this.#content.subarray(this.#numberEnds.get(field))) : this;
   }
 }
 
@@ -282,24 +294,15 @@ function raftEntries(configBlock) {
 }
 
 /**
- * The `msp.FabricMSPConfig` of each orderer organisation.
- * @param {Block} configBlock
- */
-function ordererMsps(configBlock) {
-  return ordererOrgs(configBlock).map(({ msp }) => msp);
-}
-
-/**
- * The `msp.FabricMSPConfig` and the endpoints of each orderer organisation.
+ * The MSP config and the endpoints of each orderer organisation.
  * @param {Block} configBlock
  */
 function ordererOrgs(configBlock) {
   const group = ordererGroup(configBlock);
-  const names = group.all(2).map((content) => new Message(content).bytes(1).toString());
-  return names.sort().flatMap((name) => {
+  const names = new Set(group.all(2).map((content) => new Message(content).bytes(1).toString()));
+  return [...names].sort().map((name) => {
     const org = entry(group, 2, name);
-    const msp = entry(org, 3, 'MSP').message(2);
-    return msp.uint32(1) === 0 ? [{ msp: msp.message(2), endpoints: entry(org, 3, 'Endpoints').message(2) }] : [];
+    return { msp: entry(org, 3, 'MSP').message(2).message(2), endpoints: entry(org, 3, 'Endpoints').message(2) };
   });
 }
 
@@ -311,7 +314,10 @@ function channelAddresses(configBlock) {
   return entry(channelGroup(configBlock), 3, 'OrdererAddresses').message(2);
 }
 
-/** @param {Block} configBlock */
+/**
+ * The root of the config.
+ * @param {Block} configBlock
+ */
 function channelGroup(configBlock) {
   return new Message(configBlock.entries[0] ?? Buffer.alloc(0)).message(1).message(2).embedded(1).embedded(2);
 }
@@ -359,8 +365,8 @@ module.exports = {
   bftConsenters,
   bftEntries,
   channelAddresses,
+  channelGroup,
   encode,
-  ordererMsps,
   ordererOrgs,
   raftEntries,
   sha256,

@@ -20,6 +20,8 @@ const SILENCE = 10_000;
 const SLOW = 500;
 /** Bytes per millisecond, by which the timeout of a submission grows. */
 const UPLOAD_RATE_MIN = 500;
+/** Far more than a certificate and a signature, so that one orderer cannot inflate a proof. */
+const STATEMENT_BYTES_MAX = 64 << 10;
 const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL, RESOURCE_EXHAUSTED, UNAVAILABLE } = grpc.status;
 const NO_RESPONSE = [CANCELLED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE];
 
@@ -162,6 +164,26 @@ class Orderer {
     throw new UnavailableError(`${this.address} sent no block`);
   }
 
+  /**
+   * Returns the orderer's identity and its signature of a statement, or undefined if it lacks the method.
+   * @param {Buffer} request
+   */
+  async signStatement(request) {
+    try {
+      for await (const content of this.#call('/ordain.Proofs/SignStatement', request, SILENCE)) {
+        if (content.length > STATEMENT_BYTES_MAX) break;
+        const response = new Message(content);
+        if (!response.bytes(3).length) throw await this.#deliverError(response.number(1));
+        return { signer: response.bytes(2), signature: response.bytes(3) };
+      }
+    } catch (error) {
+      if (isServiceError(error) && error.code === grpc.status.UNIMPLEMENTED) return undefined;
+      if (isServiceError(error)) throw new UnavailableError(this.#describe(error), { cause: error });
+      if (!(error instanceof RangeError)) throw error;
+    }
+    throw new UntrustedError(`${this.address} sent no statement`);
+  }
+
   /** @param {number} status */
   async #deliverError(status) {
     if (status === Status.FORBIDDEN && (await this.#isInMaintenance())) {
@@ -252,10 +274,10 @@ function isServiceError(error) {
  * @param {number | undefined} last
  * @param {boolean} isBestEffort
  */
-function seek(signer, first, last, isBestEffort) {
+function seek(signer, first, last, isBestEffort, wantsHeaders = false) {
   /** @param {number | undefined} number */
   const position = (number) => encode(number === undefined ? { 1: '' } : { 3: encode({ 1: number }) });
-  const isHeader = first === undefined;
+  const isHeader = wantsHeaders || first === undefined;
   const info = encode({ 1: position(first), 2: position(last), 4: Number(isBestEffort), 5: Number(isHeader) });
   return signer.envelope(HeaderType.DELIVER_SEEK_INFO, info, randomBytes(24));
 }

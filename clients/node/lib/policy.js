@@ -1,163 +1,176 @@
 'use strict';
-// The members and policies of a channel config, and the updates that they authorise (docs/spec/rules.md).
+// The policies of a channel config, and the updates that they authorise (docs/spec/rules.md §7 and §9).
 
-const { X509Certificate } = require('node:crypto');
 const { isDeepStrictEqual } = require('node:util');
-const { isMember, readEcdsa, verifies } = require('./config.js');
+const { Certificate } = require('./certificate.js');
 const { Message } = require('./messages.js');
-const { CURVE_ORDERS } = require('./signer.js');
+const {
+  EMPTY,
+  GROUPS,
+  POLICIES,
+  VALUES,
+  child,
+  children,
+  isOrganisation,
+  messages,
+  unlessMalformed,
+} = require('./msp.js');
 
-const [GROUPS, VALUES, POLICIES] = [2, 3, 4];
 const [SIGNATURE_POLICY, IMPLICIT_POLICY] = [1, 3];
-const [BY_ROLE, BY_UNIT, BY_IDENTITY] = [0, 1, 2];
-const [MEMBER, ADMIN, CLIENT, PEER, ORDERER] = [0, 1, 2, 3, 4];
-/** @type {Record<number, number>} The field of `msp.FabricNodeOUs` for each role. */
-const UNIT_FIELDS = { [CLIENT]: 2, [PEER]: 3, [ADMIN]: 4, [ORDERER]: 5 };
-const EMPTY = new Message(Buffer.alloc(0));
+const [BY_ROLE, BY_UNIT, BY_IDENTITY, BY_ANONYMITY, COMBINED] = [0, 1, 2, 3, 4];
+const NOMINAL = 0;
+const COMBINED_DEPTH_MAX = 64;
 
 /**
- * The values of a repeated field of a message type.
- * @param {Message} message @param {number} field
+ * An identity whose signature is verified, or the MSP ID of a signer that this package cannot verify.
+ * @typedef {import('./msp.js').Identity | string} Signer
  */
-function messages(message, field) {
-  return message.all(field).map((content) => new Message(content));
-}
 
 /**
- * The groups, values or policies of a config group, by name.
- * @param {Message} group @param {number} kind
- */
-function children(group, kind) {
-  return new Map(messages(group, kind).map((entry) => [entry.bytes(1).toString(), entry.embedded(2)]));
-}
-
-/**
- * One of the `children`; empty if it is missing.
- * @param {Message} group @param {number} kind @param {string} name
- */
-function child(group, kind, name) {
-  return children(group, kind).get(name) ?? EMPTY;
-}
-
-/** A valid identity. */
-class Member {
-  #msp;
-  #certificate;
-
-  /** @param {Buffer} pem @param {Message} msp */
-  constructor(pem, msp) {
-    this.#msp = msp;
-    this.#certificate = new X509Certificate(pem);
-    this.pem = pem;
-    this.mspId = msp.bytes(1).toString();
-    this.subject = this.#certificate.subject.split('\n').reverse().join(',');
-  }
-
-  /**
-   * Returns the identity if an X.509 organisation in or below `group` has issued it.
-   * @param {Buffer} serialized @param {Message} group
-   * @returns {Member | undefined}
-   */
-  static find(serialized, group) {
-    const [identity, config] = [new Message(serialized), child(group, VALUES, 'MSP').message(2)];
-    const [pem, msp] = [identity.bytes(2), config.message(2)];
-    if (config.uint32(1) === 0 && msp.bytes(1).equals(identity.bytes(1)) && isMember(pem, msp)) {
-      return new Member(pem, msp);
-    }
-    return [...children(group, GROUPS).values()].map((inner) => Member.find(serialized, inner)).find(Boolean);
-  }
-
-  /** @param {Buffer} pem */
-  hasKeyOf(pem) {
-    const jwk = (/** @type {X509Certificate} */ { publicKey }) => publicKey.export({ format: 'jwk' });
-    return isDeepStrictEqual(jwk(this.#certificate), jwk(new X509Certificate(pem)));
-  }
-
-  /**
-   * Like the orderers, accepts only the lower of the two ECDSA signatures, and ignores padding.
-   * @param {Buffer} message @param {Buffer} signature
-   */
-  hasSigned(message, signature) {
-    const order = CURVE_ORDERS.get(this.#certificate.publicKey.asymmetricKeyDetails?.namedCurve ?? '');
-    if (!order) return verifies(this.pem, message, signature);
-    const { unpadded, s } = readEcdsa(signature);
-    return verifies(this.pem, message, unpadded) && BigInt(`0x${s.toString('hex', 2)}`) <= order / 2n;
-  }
-
-  /** @param {Message} principal A `common.MSPPrincipal`. */
-  matches(principal) {
-    const [kind, wanted] = [principal.uint32(1), principal.message(2)];
-    if (wanted.bytes(1).toString() !== this.mspId) return false;
-    if (kind === BY_ROLE) return this.#hasRole(wanted.uint32(2));
-    if (kind === BY_UNIT) return this.#isInUnit(wanted);
-    return kind === BY_IDENTITY && this.hasKeyOf(wanted.bytes(2));
-  }
-
-  /** @param {number} role */
-  #hasRole(role) {
-    if (role === MEMBER || (role === ADMIN && this.#msp.all(4).some((pem) => this.hasKeyOf(pem)))) return true;
-    const [units, field] = [this.#msp.embedded(11), UNIT_FIELDS[role]];
-    return units.number(1) !== 0 && field !== undefined && this.#isInUnit(units.embedded(field));
-  }
-
-  /** @param {Message} unit */
-  #isInUnit(unit) {
-    return [this.#certificate.toLegacyObject().subject.OU].flat().includes(unit.bytes(2).toString());
-  }
-}
-
-/**
- * Whether distinct signers satisfy the policy at a path that is relative to `group`.
- * @param {Member[]} signers @param {Message} group @param {string} path
+ * Whether the signer matches a `common.MSPPrincipal`, or may do so. Throws a RangeError if that is malformed.
+ * @param {Signer} signer @param {Message} principal
  * @returns {boolean}
  */
-function satisfies(signers, group, path) {
-  const [name = '', ...rest] = path.split('/');
-  if (rest.length) return satisfies(signers, child(group, GROUPS, name), rest.join('/'));
-  const policy = child(group, POLICIES, name).embedded(2);
-  const [kind, rule] = [policy.uint32(1), policy.message(2)];
-  if (kind === SIGNATURE_POLICY) return unused(signers, rule.embedded(2), messages(rule, 3)) !== undefined;
-  const groups = [...children(group, GROUPS).values()];
-  const satisfied = groups.filter((inner) => satisfies(signers, inner, rule.bytes(1).toString())).length;
-  const anyAllMajority = [1, groups.length, Math.floor(groups.length / 2) + 1];
-  return kind === IMPLICIT_POLICY && (!groups.length || satisfied >= (anyAllMajority[rule.uint32(2)] ?? 0));
+function matches(signer, principal, depth = 0) {
+  const kind = principal.uint32(1);
+  const wanted = principal.message(2);
+  if (kind === COMBINED) {
+    const parts = depth < COMBINED_DEPTH_MAX ? messages(wanted, 1) : [];
+    return parts.length > 0 && parts.every((part) => matches(signer, part, depth + 1));
+  }
+  if (typeof signer === 'string') return kind === BY_ANONYMITY || wanted.bytes(1).toString() === signer;
+  if (kind === BY_ANONYMITY) return wanted.uint32(1) === NOMINAL;
+  if (wanted.bytes(1).toString() !== signer.msp.id) return false;
+  if (kind === BY_ROLE) return signer.hasRole(wanted.uint32(2));
+  if (kind === BY_UNIT) return signer.isValid && signer.certificate.units.includes(wanted.bytes(2).toString());
+  return (
+    kind === BY_IDENTITY && signer.isValid && new Certificate(wanted.bytes(2)).signed.equals(signer.certificate.signed)
+  );
+}
+
+/** Evaluates policies for distinct signers. */
+class Signers {
+  #signers;
+  #excluded;
+  #mayReuse;
+  /** @type {Map<Message, Map<string, boolean>>} */
+  #verdicts = new Map();
+
+  /**
+   * @param {Signer[]} signers
+   * @param {Set<Message>} excluded The policies of these groups are never satisfied.
+   * @param {boolean} mayReuse Whether a signer counts for several rules, so that a further signer never fails a policy.
+   */
+  constructor(signers, excluded, mayReuse = false) {
+    this.#signers = signers;
+    this.#excluded = excluded;
+    this.#mayReuse = mayReuse;
+  }
+
+  /**
+   * Whether the signers satisfy the policy at a path that is relative to `base`.
+   * @param {Message} base @param {string} path
+   * @returns {boolean}
+   */
+  satisfy(base, path) {
+    const steps = path.split('/');
+    const name = steps.pop() ?? '';
+    const group = steps.reduce((outer, step) => child(outer, GROUPS, step), base);
+    const known = this.#verdicts.get(group) ?? new Map();
+    const verdict = known.get(name) ?? (!this.#excluded.has(group) && this.#evaluate(group, name));
+    this.#verdicts.set(group, known.set(name, verdict));
+    return verdict;
+  }
+
+  /** @param {Message} group @param {string} name */
+  #evaluate(group, name) {
+    const policy = child(group, POLICIES, name).embedded(2);
+    const [kind, rule] = [policy.uint32(1), policy.message(2)];
+    if (kind === SIGNATURE_POLICY) {
+      const fitting = messages(rule, 3).map((principal) =>
+        this.#signers.filter((signer) => unlessMalformed(() => matches(signer, principal))),
+      );
+      return this.#holds(Buffer.concat(rule.all(2)), fitting);
+    }
+    const groups = [...children(group, GROUPS).values()];
+    const satisfied = groups.filter((inner) => this.satisfy(inner, rule.bytes(1).toString())).length;
+    const anyAllMajority = [1, groups.length, Math.floor(groups.length / 2) + 1];
+    return kind === IMPLICIT_POLICY && (!groups.length || satisfied >= (anyAllMajority[rule.uint32(2)] ?? 0));
+  }
+
+  /**
+   * Not recursive, because rules may be nested thousands of levels deep.
+   * @param {Buffer} root @param {Signer[][]} fitting The signers that match each principal.
+   */
+  #holds(root, fitting) {
+    /** @type {Signer[]} */
+    const used = [];
+    /** @type {{ missing: number, rules: Buffer[], usedBefore: number }[]} */
+    const enclosing = [];
+    // The innermost open n-out-of rule. Its remaining rules are in reverse order.
+    let open = { missing: 1, rules: [root], usedBefore: 0 };
+    for (;;) {
+      const next = open.rules.pop();
+      if (!next) {
+        const outer = enclosing.pop();
+        if (!outer) return open.missing <= 0;
+        if (open.missing > 0) used.length = open.usedBefore;
+        else outer.missing -= 1;
+        open = outer;
+        continue;
+      }
+      const rule = new Message(next);
+      if (rule.after(1).all(2).length) {
+        const nOutOf = rule.after(1).embedded(2);
+        enclosing.push(open);
+        open = { missing: nOutOf.uint32(1) | 0, rules: nOutOf.all(2).reverse(), usedBefore: used.length };
+        continue;
+      }
+      const found = fitting[rule.uint32(1)]?.find((signer) => !used.includes(signer));
+      if (found === undefined) continue;
+      if (!this.#mayReuse) used.push(found);
+      open.missing -= 1;
+    }
+  }
 }
 
 /**
- * Returns the signers that remain after `rule` has taken its own, or undefined if the rule is not satisfied.
- * @param {Member[]} signers @param {Message} rule @param {Message[]} principals
- * @returns {Member[] | undefined}
+ * A `common.ConfigUpdateEnvelope` for the config with the channel group `root`.
+ *
+ * This package cannot verify Idemix, and accepts a few certificates that orderers reject. A change to one
+ * organisation's group that the orderers may therefore have authorised is accepted, and makes that group unverified.
  */
-function unused(signers, rule, principals) {
-  if (!rule.all(2).length) {
-    const used = signers.find((signer) => signer.matches(principals[rule.uint32(1)] ?? EMPTY));
-    return used && signers.filter((signer) => signer !== used);
-  }
-  let satisfied = 0;
-  for (const inner of messages(rule.embedded(2), 2)) {
-    const rest = unused(signers, inner, principals);
-    if (rest) [signers, satisfied] = [rest, satisfied + 1];
-  }
-  return satisfied >= rule.embedded(2).uint32(1) ? signers : undefined;
-}
-
-/** A `common.ConfigUpdateEnvelope` for the config with the channel group `root`. */
 class Update {
   #update;
   #root;
-  /** @type {Member[]} */
-  #signers = [];
+  #organisations;
+  #certain;
+  #possible;
+  /** Whether `produces` has found a new version. */
+  changesConfig = false;
+  /** @type {Set<Message>} The unverified groups that `produces` has found in the new config. */
+  unverified = new Set();
 
-  /** @param {Message} envelope @param {Message} root */
-  constructor(envelope, root) {
+  /** @param {Message} envelope @param {Message} root @param {import('./msp.js').Organisations} organisations */
+  constructor(envelope, root, organisations) {
     this.#update = envelope.message(1);
     this.#root = root;
+    this.#organisations = organisations;
+    /** @type {Map<string, Signer>} */
+    const verified = new Map();
+    /** @type {Set<string>} */
+    const opaque = new Set();
     for (const signature of messages(envelope, 2)) {
-      const signer = Member.find(signature.message(1).bytes(1), root);
-      if (!signer?.hasSigned(Buffer.concat([signature.bytes(1), envelope.bytes(1)]), signature.bytes(2))) continue;
-      const isRepeated = this.#signers.some((other) => other.mspId === signer.mspId && other.hasKeyOf(signer.pem));
-      if (!isRepeated) this.#signers.push(signer);
+      const creator = signature.message(1).bytes(1);
+      const signer = organisations.identity(creator);
+      if (signer?.hasSigned(Buffer.concat([signature.bytes(1), envelope.bytes(1)]), signature.bytes(2))) {
+        verified.set(`${signer.certificate.signed.toString('hex')} ${signer.msp.id}`, signer);
+      }
+      const mspId = unlessMalformed(() => new Message(creator).bytes(1).toString());
+      if (mspId !== undefined && organisations.isOpaque(mspId)) opaque.add(mspId);
     }
+    this.#certain = new Signers([...verified.values()], organisations.unverified);
+    this.#possible = new Signers([...verified.values(), ...opaque], new Set(), true);
   }
 
   /**
@@ -165,37 +178,50 @@ class Update {
    * @param {string} channel @param {Message} newRoot
    */
   produces(channel, newRoot) {
+    const written = this.#update.embedded(3);
+    const isEmpty = !this.#update.all(3).length || hasVersions(GROUPS, this.#root, written);
     return (
       this.#update.bytes(1).toString() === channel &&
       hasVersions(GROUPS, this.#root, this.#update.embedded(2)) &&
-      this.#produces(GROUPS, EMPTY, this.#root, this.#update.embedded(3), newRoot)
+      !isEmpty &&
+      this.#produces(this.#certain, { kind: GROUPS, parent: EMPTY, old: this.#root, written, result: newRoot })
     );
   }
 
   /**
-   * @param {number} kind @param {Message} parent
-   * @param {Message | undefined} old @param {Message | undefined} written @param {Message} result
-   * @returns {boolean}
+   * An element of the new config, with its counterparts in the old config and in the write set.
+   * @typedef {{ kind: number, parent: Message, old?: Message, written?: Message, result: Message }} Element
    */
-  #produces(kind, parent, old, written, result) {
+
+  /** @param {Signers} signers @param {Element} element @returns {boolean} */
+  #produces(signers, element) {
+    const { kind, old, result } = element;
+    if (kind !== GROUPS || !old || !isOrganisation(old)) return this.#compare(signers, element);
+    if (!this.#organisations.unverified.has(old) && this.#compare(signers, element)) return true;
+    this.unverified.add(result);
+    return isOrganisation(result) && this.#compare(this.#possible, element);
+  }
+
+  /** @param {Signers} signers @param {Element} element @returns {boolean} */
+  #compare(signers, { kind, parent, old, written, result }) {
     // A new element needs no signature itself, because it changes its group.
     let expected = old ?? written;
     if (old && written && written.number(1) !== old.number(1)) {
-      const isAuthorised = this.#isAuthorised(kind === GROUPS ? old : parent, modPolicy(kind, old));
-      expected = isAuthorised && written.number(1) === old.number(1) + 1 ? written : undefined;
+      const path = modPolicy(kind, old);
+      const group = kind === GROUPS ? old : parent;
+      const isAuthorised = signers.satisfy(path.startsWith('/') ? this.#root : group, path.replace(/^\/Channel\//, ''));
+      if (!isAuthorised || written.number(1) !== old.number(1) + 1) return false;
+      expected = written;
+      this.changesConfig = true;
     }
     if (!expected || !isDeepStrictEqual(content(kind, expected), content(kind, result))) return false;
     return innerKinds(kind).every((inner) => {
       const [before, writes] = [children(old ?? EMPTY, inner), children(written ?? EMPTY, inner)];
-      return [...children(result, inner)].every(([name, element]) =>
-        this.#produces(inner, old ?? EMPTY, before.get(name), writes.get(name), element),
-      );
+      return [...children(result, inner)].every(([name, one]) => {
+        const counterparts = { old: before.get(name), written: writes.get(name) };
+        return this.#produces(signers, { kind: inner, parent: old ?? EMPTY, result: one, ...counterparts });
+      });
     });
-  }
-
-  /** @param {Message} group @param {string} path */
-  #isAuthorised(group, path) {
-    return satisfies(this.#signers, path.startsWith('/') ? this.#root : group, path.replace(/^\/Channel\//, ''));
   }
 }
 
@@ -205,7 +231,7 @@ function innerKinds(kind) {
 }
 
 /**
- * Whether all elements of a read set exist with their versions.
+ * Whether all elements of a read or write set exist with their versions.
  * @param {number} kind @param {Message | undefined} current @param {Message} read
  * @returns {boolean}
  */
@@ -234,4 +260,4 @@ function content(kind, element) {
   return [common, element.bytes(2)];
 }
 
-module.exports = { GROUPS, Member, Update, VALUES, child, messages, satisfies };
+module.exports = { Signers, Update };

@@ -1,26 +1,35 @@
 'use strict';
 // Offline verification of the proofs that `ordain proof` writes (docs/spec/proofs.md).
 
-const { ChannelConfig, faultyMax, verifies } = require('./config.js');
+const { Certificate, subject, unpadded } = require('./certificate.js');
+const { ChannelConfig, faultyMax } = require('./config.js');
 const { ClientError } = require('./errors.js');
 const { Block, Message, encode, sha256 } = require('./messages.js');
-const { GROUPS, Member, Update, VALUES, child, messages, satisfies } = require('./policy.js');
+const { GROUPS, ORDERER, Organisations, child, messages } = require('./msp.js');
+const { Signers, Update } = require('./policy.js');
+const { transactionId } = require('./signer.js');
+const { statedTime } = require('./transaction.js');
 
+/** Version 1 starts at the genesis block, and version 2 at a later config. */
 const MAGIC = Buffer.from('ordain proof 1\n');
+const MAGIC_2 = Buffer.from('ordain proof 2\n');
 const PROOF_BYTES_MAX = 256 << 20;
 const HASH_BYTES = 32;
-const MALFORMED = 'the file is corrupt, or is not a proof of format version 1';
+const MALFORMED = 'the file is corrupt, or is not a proof of format version 1 or 2';
+const NO_ORDERER_ROLE =
+  'the organisations that vouch for the proof do not define the orderer OU, so any of their users could have made it';
 
 // The fields of each message: a number, bytes, a list of bytes, or a list of messages.
 const SIGNATURE = { 1: 'bytes', 2: 'bytes' };
 const IDENTIFIER_HEADER = { 1: 'number', 2: 'bytes' };
 const SIGNATURE_HEADER = { 1: 'bytes', 2: 'bytes' };
 const CONFIG = { 1: 'bytes', 2: SIGNATURE, 3: 'number', 4: 'bytes', 5: 'bytes' };
-const WHOLE_BLOCK = { 1: 'bytes', 2: SIGNATURE, 3: 'bytes', 4: 'list' };
-const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: SIGNATURE, 6: WHOLE_BLOCK };
+const WHOLE_BLOCK = { 1: 'bytes', 2: SIGNATURE, 3: 'bytes', 4: 'list', 5: 'bytes' };
+const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: SIGNATURE, 6: WHOLE_BLOCK, 7: 'bytes' };
 
 /** @typedef {{ mspId: string, subject: string }} ProofSigner A member of the channel whose signature was verified. */
-/** @typedef {{ orderers: Member[], isBft: boolean }} Witnesses Distinct orderers whose signatures are sufficient. */
+/** @typedef {import('./msp.js').Identity} Identity */
+/** @typedef {{ orderers: Identity[], isBft: boolean }} Witnesses Distinct orderers whose signatures are sufficient. */
 
 /**
  * The facts that a valid proof establishes.
@@ -34,39 +43,62 @@ const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: SIGNATURE, 6
  * @property {ProofSigner[]} orderers The orderers that vouch for the position.
  * @property {boolean} isBft Whether more than f members of a BFT channel vouch. Otherwise one signature was sufficient.
  * @property {number} configBlock Number of the last config block.
- * @property {string} configHash Its header hash. Keys that were retired before it cannot forge a proof with this hash.
+ * @property {string} configHash Its header hash. Keys that this config rejects cannot forge a proof with this hash.
  * @property {boolean} disclosesBlock
+ * @property {Date} [time] The time that the signer has stated. Orderers do not check it.
+ * @property {boolean} lacksOrdererRole Whether a user could have made the proof, because the vouching organisations do
+ * not define the orderer OU.
  */
 
-/** The proof does not verify against the genesis block. Do not rely on it. */
+/** The proof does not verify against the trusted block. Do not rely on it. */
 class InvalidProofError extends ClientError {}
 
 /**
  * Verifies the content of a proof file, without a network or a clock. Throws InvalidProofError.
+ *
+ * `genesis` is the trusted genesis block, or a later trusted config block that the proof contains. `configHash` is the
+ * config block at which the proof must end. Each is the content of the block, or its header hash as bytes or
+ * hexadecimal digits. `requireBft` rejects a proof for which one orderer's key is sufficient.
  * @param {Uint8Array} proof
- * @param {Uint8Array | string} genesis The trusted genesis block, or its header hash as bytes or hexadecimal digits.
+ * @param {Uint8Array | string} genesis
+ * @param {{ requireBft?: boolean, configHash?: Uint8Array | string }} [options]
  * @returns {Proven}
  */
-function verifyProof(proof, genesis) {
+function verifyProof(proof, genesis, options = {}) {
   if (!(proof instanceof Uint8Array)) throw new TypeError('proof must be the bytes of the file');
-  const genesisHash = readGenesis(genesis);
+  const { requireBft, configHash, ...unknown } = options;
+  // A misspelled requirement must not be ignored.
+  if (typeof options !== 'object' || Object.keys(unknown).length) {
+    throw new TypeError('options must be an object with only requireBft and configHash');
+  }
+  const trusted = readHash(genesis, 'genesis');
+  const required = configHash === undefined ? undefined : readHash(configHash, 'configHash').toString('hex');
+  let proven;
   try {
-    return verify(read(Buffer.from(proof)), genesisHash);
+    proven = verify(Buffer.from(proof), trusted);
   } catch (cause) {
     throw new InvalidProofError(`the proof is invalid: ${/** @type {Error} */ (cause).message}`, { cause });
   }
+  if (requireBft && !proven.isBft) {
+    throw new InvalidProofError('the proof is not vouched for by the members of a BFT channel');
+  }
+  if (required && required !== proven.configHash) {
+    throw new InvalidProofError(`the proof ends at a config with the hash ${proven.configHash}, not ${required}`);
+  }
+  if (proven.lacksOrdererRole) process.emitWarning(NO_ORDERER_ROLE);
+  return proven;
 }
 
-/** @param {Uint8Array | string} genesis */
-function readGenesis(genesis) {
+/** @param {Uint8Array | string} argument @param {string} name */
+function readHash(argument, name) {
   try {
-    const content = typeof genesis === 'string' ? Buffer.from(genesis, 'hex') : Buffer.from(genesis);
+    const content = typeof argument === 'string' ? Buffer.from(argument, 'hex') : Buffer.from(argument);
     if (content.length === HASH_BYTES) return content;
     const block = new Block(content);
-    check(block.number === 0 && block.isConfig(), 'not a genesis block');
+    check(block.isConfig(), 'not a config block');
     return block.hash();
   } catch (cause) {
-    throw new TypeError('genesis must be the content of block 0, or the 64 digits of its header hash', { cause });
+    throw new TypeError(`${name} must be the content of a config block, or the 64 digits of its hash`, { cause });
   }
 }
 
@@ -75,13 +107,29 @@ function check(condition, reason) {
   if (!condition) throw new RangeError(reason);
 }
 
+/**
+ * The content of the file with this `Proof` message.
+ * @param {Message} file
+ */
+function write(file) {
+  return Buffer.concat([firstConfig(file).number(3) ? MAGIC_2 : MAGIC, canonical(file, PROOF)]);
+}
+
+/** @param {Message} file */
+function firstConfig(file) {
+  return new Message(file.all(1)[0] ?? Buffer.alloc(0));
+}
+
 /** @param {Buffer} proof */
 function read(proof) {
-  const body = proof.subarray(MAGIC.length);
-  check(proof.subarray(0, MAGIC.length).equals(MAGIC) && proof.length <= PROOF_BYTES_MAX, MALFORMED);
-  const file = new Message(body);
-  check(canonical(file, PROOF).equals(body) && file.number(2), MALFORMED);
+  const hasMagic = [MAGIC, MAGIC_2].some((magic) => proof.subarray(0, magic.length).equals(magic));
+  check(hasMagic && proof.length <= PROOF_BYTES_MAX, MALFORMED);
+  const file = new Message(proof.subarray(MAGIC.length));
+  const first = firstConfig(file);
+  check(write(file).equals(proof) && file.all(1).length && file.number(2), MALFORMED);
   check(file.all(6).length === (file.all(5).length ? 0 : 1), MALFORMED);
+  check(file.bytes(7).length === (first.number(3) && file.all(5).length ? HASH_BYTES : 0), MALFORMED);
+  check(!first.all(1).length && !first.all(2).length, MALFORMED);
   return file;
 }
 
@@ -111,122 +159,171 @@ function configBlock(record) {
   return blockWith({ number, previousHash, dataHash: sha256(entry), entries: [entry] });
 }
 
-/** A config block, with the orderers that signed it. */
-class Config {
-  #config;
+/** A config block of a proof. The constructor trusts it, and `successor` verifies the next one. */
+class VerifiedConfig {
   #envelope;
   #sequence;
-  #orderer;
-  #isBft;
-  /** @type {Map<number, Member | undefined>} */
-  #consenters = new Map();
-
-  /** @param {Message} record @param {Witnesses} witnesses */
-  constructor(record, witnesses) {
-    this.block = configBlock(record);
-    this.witnesses = witnesses;
-    this.#config = new ChannelConfig(this.block);
-    this.#envelope = record.message(5).message(1).message(2);
-    this.#sequence = this.#envelope.embedded(1).number(1);
-    this.root = this.#envelope.embedded(1).embedded(2);
-    this.#orderer = child(this.root, GROUPS, 'Orderer');
-    this.#isBft = this.#config.consenters.size > 0;
-    for (const consenter of this.#isBft ? messages(child(this.#orderer, VALUES, 'Orderers').message(2), 1) : []) {
-      const identity = encode({ 1: consenter.bytes(4), 2: consenter.bytes(5) });
-      this.#consenters.set(consenter.uint32(1), Member.find(identity, this.#orderer));
-    }
-  }
+  /** False if one orderer's key could have made the config without any administrator. */
+  mayEndProof = true;
 
   /** @param {Message} record */
+  constructor(record) {
+    this.block = configBlock(record);
+    this.config = new ChannelConfig(this.block);
+    this.isBft = this.config.consenters.size > 0;
+    this.statementsNeeded = faultyMax(this.config.consenters.size) + 1;
+    /** @type {Witnesses} The orderers that signed the block. */
+    this.witnesses = { orderers: [], isBft: this.isBft };
+    this.#envelope = record.message(5).message(1).message(2);
+    this.#sequence = this.#envelope.embedded(1).number(1);
+  }
+
+  /**
+   * Verifies the config that follows this one.
+   * @param {Message} record
+   */
   successor(record) {
-    const [block, channel] = [configBlock(record), this.block.channel()];
-    const next = new Config(record, this.blockWitnesses(block, block.number, record));
-    const isNext = block.number > this.block.number && next.#sequence === this.#sequence + 1;
-    check(isNext && block.channel() === channel, `config block ${block.number} is out of order`);
-    const update = new Update(next.#envelope.embedded(2).message(1).message(2), this.root);
-    check(update.produces(channel, next.root), `config block ${block.number} lacks an authorised update`);
+    const next = new VerifiedConfig(record);
+    const { channel, root, organisations } = this.config;
+    const name = `config block ${next.block.number}`;
+    next.witnesses = this.blockWitnesses(next.block, next.block.number, record);
+    const isNext = next.block.number > this.block.number && next.#sequence === this.#sequence + 1;
+    check(isNext && next.config.channel === channel, `${name} is out of order`);
+    const update = new Update(next.#envelope.embedded(2).message(1).message(2), root, organisations);
+    check(update.produces(channel, next.config.root), `${name} lacks an authorised update`);
+    next.config.organisations = new Organisations(next.config.root, update.unverified);
+    next.mayEndProof = update.changesConfig || this.isBft;
     return next;
   }
 
-  /** @param {Block} block @param {number} lastConfig @param {Message} signed */
+  /**
+   * Verifies the value and the signatures of a block, which are the first two fields of `signed`.
+   * @param {Block} block @param {number} lastConfig @param {Message} signed
+   */
   blockWitnesses(block, lastConfig, signed) {
     const [name, value, signatures] = [`block ${block.number}`, signed.bytes(1), messages(signed, 2)];
     // The signed bytes do not mark the end of the value, which could be moved to the start of every header.
-    const schema = this.#isBft ? IDENTIFIER_HEADER : SIGNATURE_HEADER;
+    const schema = this.isBft ? IDENTIFIER_HEADER : SIGNATURE_HEADER;
     const hasCanonical = signatures.some((one) => canonical(one.message(1), schema).equals(one.bytes(1)));
     check(hasCanonical, `no signature of ${name} has a canonical header`);
     const named = value.length ? signed.message(1).embedded(1).number(1) : lastConfig;
     check(named === lastConfig, `${name} does not name config block ${lastConfig}`);
-    const witnesses = this.#witnesses(signatures, name, (header) => ({
-      signer: this.#blockSigner(new Message(header)),
-      message: Buffer.concat([value, header, block.headerBytes()]),
-    }));
+    const witnesses = this.#witnesses(signatures, name, (header, one) => this.blockSigner(block, value, header, one));
     const slot = signatures.map((one) => encode({ 2: encode({ 2: one.bytes(2), 3: one.bytes(1) }) }));
     const metadata = new Message(Buffer.concat([encode({ 1: value }), ...slot]));
-    const isSufficient = this.#isBft
-      ? this.#config.hasSigned(blockWith({ ...block, metadata }))
-      : satisfies(witnesses.orderers, this.#orderer, 'BlockValidation');
+    const isSufficient = this.isBft
+      ? this.config.hasSigned(blockWith({ ...block, metadata }))
+      : this.#maySignBlocks(witnesses.orderers);
     check(isSufficient, `the signatures of ${name} do not satisfy the channel's policy`);
     return witnesses;
   }
 
-  /** @param {Message} file @param {Buffer} genesisHash */
-  statementWitnesses(file, genesisHash) {
-    const statement =
+  /**
+   * The text that orderers sign, without its last line.
+   * @param {Message} file @param {Buffer} genesisHash
+   */
+  statement(file, genesisHash) {
+    return (
       `\0ordain statement 1\ngenesis ${genesisHash.toString('hex')}\nconfig ${this.block.hash().toString('hex')}\n` +
-      `block ${file.number(2)}\nindex ${file.number(3)}\nentry ${sha256(file.bytes(4)).toString('hex')}\n`;
-    const witnesses = this.#witnesses(messages(file, 5), 'the statement', (identity) => ({
-      signer: this.#statementSigner(identity),
-      message: Buffer.from(`${statement}signer ${sha256(identity).toString('hex')}\n`),
-    }));
-    const [found, needed] = [witnesses.orderers.length, faultyMax(this.#consenters.size) + 1];
+      `block ${file.number(2)}\nindex ${file.number(3)}\nentry ${sha256(file.bytes(4)).toString('hex')}\n`
+    );
+  }
+
+  /** @param {string} statement @param {Message[]} signatures */
+  statementWitnesses(statement, signatures) {
+    const witnesses = this.#witnesses(signatures, 'the statement', (identity, signature) =>
+      this.statementSigner(statement, identity, signature),
+    );
+    const [found, needed] = [witnesses.orderers.length, this.statementsNeeded];
     check(found >= needed, `the statement has ${found} of the ${needed} required signatures`);
     return witnesses;
   }
 
-  /** @param {Message} header */
-  #blockSigner(header) {
-    return this.#isBft ? this.#consenters.get(header.uint32(1)) : Member.find(header.bytes(1), this.#orderer);
+  /**
+   * Returns the orderer that made a valid signature of the block.
+   * @param {Block} block @param {Buffer} value @param {Buffer} header @param {Buffer} signature
+   */
+  blockSigner(block, value, header, signature) {
+    const fields = new Message(header);
+    const orderer = this.isBft ? this.config.consenter(fields.uint32(1)) : this.#node(fields.bytes(1));
+    return ifSigned(orderer, Buffer.concat([value, header, block.headerBytes()]), signature);
   }
 
-  /** @param {Buffer} identity */
-  #statementSigner(identity) {
-    if (this.#isBft) return [...this.#consenters.values()].find((one) => one?.hasKeyOf(new Message(identity).bytes(2)));
-    const member = Member.find(identity, this.#orderer);
-    return member && satisfies([member], this.#orderer, 'BlockValidation') ? member : undefined;
+  /**
+   * Returns the orderer that made a valid signature of the statement.
+   * @param {string} statement @param {Buffer} identity @param {Buffer} signature
+   */
+  statementSigner(statement, identity, signature) {
+    const orderer = this.isBft ? this.#consenterWithKey(identity) : this.#node(identity);
+    if (orderer && !this.isBft && !this.#maySignBlocks([orderer])) return undefined;
+    return ifSigned(orderer, Buffer.from(`${statement}signer ${sha256(identity).toString('hex')}\n`), signature);
+  }
+
+  /**
+   * Compares keys, because a node may have renewed the certificate that the config lists.
+   * @param {Buffer} identity
+   */
+  #consenterWithKey(identity) {
+    const { key } = new Certificate(new Message(identity).bytes(2));
+    const consenters = [...this.config.consenters.keys()].map((id) => this.config.consenter(id));
+    return consenters.find((one) => one?.certificate.key === key);
+  }
+
+  /**
+   * Returns a member of an orderer organisation, unless its MSP shows that it is not an orderer.
+   * @param {Buffer} identity
+   */
+  #node(identity) {
+    const member = this.config.organisations.orderer(identity);
+    return member && (member.hasRole(ORDERER) || !member.msp.nodeUnits.has(ORDERER)) ? member : undefined;
+  }
+
+  /** @param {Identity[]} orderers */
+  #maySignBlocks(orderers) {
+    const { organisations, root } = this.config;
+    return new Signers(orderers, organisations.unverified).satisfy(child(root, GROUPS, 'Orderer'), 'BlockValidation');
   }
 
   /**
    * @param {Message[]} signatures @param {string} name
-   * @param {(signer: Buffer) => { signer: Member | undefined, message: Buffer }} claim
+   * @param {(signer: Buffer, signature: Buffer) => Identity | undefined} findSigner
    * @returns {Witnesses}
    */
-  #witnesses(signatures, name, claim) {
-    /** @type {Member[]} */
-    const orderers = [];
+  #witnesses(signatures, name, findSigner) {
+    /** @type {Map<string, Identity>} */
+    const orderers = new Map();
     for (const signature of signatures) {
-      const { signer, message } = claim(signature.bytes(1));
-      check(
-        signer && !orderers.some(({ pem }) => signer.hasKeyOf(pem)) && signer.hasSigned(message, signature.bytes(2)),
-        `a signature of ${name} is repeated, wrong, or not from an orderer`,
-      );
-      check(verifies(signer.pem, message, signature.bytes(2)), `a signature of ${name} is padded`);
-      orderers.push(signer);
+      const signer = findSigner(signature.bytes(1), signature.bytes(2));
+      const reason = `a signature of ${name} is repeated, wrong, or not from an orderer`;
+      check(signer && !orderers.has(signer.certificate.key), reason);
+      orderers.set(signer.certificate.key, signer);
     }
-    check(orderers.length, `${name} has no signature`);
-    return { orderers, isBft: this.#isBft };
+    check(orderers.size, `${name} has no signature`);
+    return { orderers: [...orderers.values()], isBft: this.isBft };
   }
 }
 
-/** @param {Message} file @param {Buffer} genesisHash @returns {Proven} */
-function verify(file, genesisHash) {
-  const { orderedUnder, last } = verifyConfigs(file, genesisHash);
+/** @param {Identity | undefined} orderer @param {Buffer} message @param {Buffer} signature */
+function ifSigned(orderer, message, signature) {
+  const isPadded = orderer?.certificate.curveOrder && !signature.equals(unpadded(signature));
+  return !isPadded && orderer?.hasSigned(message, signature) ? orderer : undefined;
+}
+
+/**
+ * Like `verifyProof`, but throws a RangeError.
+ * @param {Buffer} proof @param {Buffer} trustedHash
+ * @returns {Proven}
+ */
+function verify(proof, trustedHash) {
+  const file = read(proof);
+  const { orderedUnder, last } = verifyConfigs(file, trustedHash);
   const disclosesBlock = file.all(6).length > 0;
+  const genesisHash = file.all(7)[0] ?? configBlock(firstConfig(file)).hash();
   const { orderers, isBft } = disclosesBlock
-    ? wholeBlockWitnesses(file, genesisHash, last)
-    : last.statementWitnesses(file, genesisHash);
+    ? wholeBlockWitnesses(file, last)
+    : last.statementWitnesses(last.statement(file, genesisHash), messages(file, 5));
   return {
-    channel: last.block.channel(),
+    channel: last.config.channel,
     block: file.number(2),
     index: file.number(3),
     ...verifyTransaction(file.message(4), orderedUnder),
@@ -235,30 +332,36 @@ function verify(file, genesisHash) {
     configBlock: last.block.number,
     configHash: last.block.hash().toString('hex'),
     disclosesBlock,
+    lacksOrdererRole: !isBft && orderers.length > 0 && !orderers.some((orderer) => orderer.hasRole(ORDERER)),
   };
 }
 
-/** @param {Message} file @param {Buffer} genesisHash */
-function verifyConfigs(file, genesisHash) {
-  const [genesis, ...later] = messages(file, 1);
-  check(genesis && !genesis.all(1).length && !genesis.all(2).length && !genesis.number(3), MALFORMED);
-  check(configBlock(genesis).hash().equals(genesisHash), 'it starts at a different genesis block');
-  let last = new Config(genesis, { orderers: [], isBft: false });
+/**
+ * Returns the config that validates the transaction's signer, and the last config.
+ * @param {Message} file @param {Buffer} trustedHash
+ */
+function verifyConfigs(file, trustedHash) {
+  const records = messages(file, 1);
+  const at = records.findIndex((record) => configBlock(record).hash().equals(trustedHash));
+  const trusted = records[at];
+  check(trusted, 'it starts at a different genesis block or config');
+  let last = new VerifiedConfig(trusted);
   let orderedUnder = last;
-  for (const record of later) {
+  for (const record of records.slice(at + 1)) {
     last = last.successor(record);
     if (last.block.number < file.number(2)) orderedUnder = last;
   }
+  check(last.mayEndProof, `config block ${last.block.number} changes nothing, so it cannot end a proof`);
   return { orderedUnder, last };
 }
 
-/** @param {Message} file @param {Buffer} genesisHash @param {Config} last */
-function wholeBlockWitnesses(file, genesisHash, last) {
+/** @param {Message} file @param {VerifiedConfig} last */
+function wholeBlockWitnesses(file, last) {
   const [whole, index] = [file.message(6), file.number(3)];
   const entries = whole.all(4);
   entries.splice(index, 0, file.bytes(4));
   check(index < entries.length && blockWith({ entries }).isWellFormed(), 'an entry is malformed');
-  const header = linkHeaders(file, genesisHash, sha256(Buffer.concat(entries)));
+  const header = linkHeaders(file, sha256(Buffer.concat(entries)));
   if (header.number > last.block.number) return last.blockWitnesses(header, last.block.number, whole);
   check(!whole.all(1).length && !whole.all(2).length, MALFORMED);
   return last.witnesses;
@@ -266,12 +369,17 @@ function wholeBlockWitnesses(file, genesisHash, last) {
 
 /**
  * Rebuilds the headers, which must include the entry's block and all configs, and returns the last header.
- * @param {Message} file @param {Buffer} genesisHash @param {Buffer} blockDataHash
+ * @param {Message} file @param {Buffer} blockDataHash
  */
-function linkHeaders(file, genesisHash, blockDataHash) {
-  const [, ...unlinked] = messages(file, 1).map((record) => configBlock(record).hash());
-  const [dataHashes, header] = [file.message(6).bytes(3), blockWith({})];
-  let [hash, hasBlock] = [genesisHash, false];
+function linkHeaders(file, blockDataHash) {
+  const start = configBlock(firstConfig(file));
+  const followsConfig = file.number(2) > start.number;
+  const [dataHashes, previousHash] = [file.message(6).bytes(3), file.message(6).bytes(5)];
+  check(previousHash.length === (followsConfig ? 0 : HASH_BYTES), MALFORMED);
+  const unlinked = messages(file, 1).map((record) => configBlock(record).hash());
+  if (followsConfig) unlinked.shift();
+  const header = blockWith({ number: followsConfig ? start.number : file.number(2) - 1 });
+  let [hash, hasBlock] = [followsConfig ? start.hash() : previousHash, false];
   for (let at = 0; at < dataHashes.length; at += HASH_BYTES) {
     header.number += 1;
     header.previousHash = hash;
@@ -280,24 +388,28 @@ function linkHeaders(file, genesisHash, blockDataHash) {
     if (unlinked[0]?.equals(hash)) unlinked.shift();
     hasBlock ||= header.number === file.number(2) && header.dataHash.equals(blockDataHash);
   }
-  check(hasBlock && !unlinked.length, 'a block does not link to the genesis block');
+  check(hasBlock && !unlinked.length, 'a block does not link to the trusted block');
   return header;
 }
 
-/** @param {Message} envelope @param {Config} config */
-function verifyTransaction(envelope, config) {
-  const header = envelope.message(1).embedded(1);
-  check(header.message(1).bytes(4).toString() === config.block.channel(), 'the transaction names another channel');
-  const [creator, nonce] = [header.message(2).bytes(1), header.message(2).bytes(2)];
-  const signer = Member.find(creator, config.root);
-  check(signer, "the transaction's signer is not an X.509 member of the channel; Idemix needs `ordain verify`");
-  check(signer.hasSigned(envelope.bytes(1), envelope.bytes(2)), "the transaction's signature is wrong");
-  return { txId: sha256(nonce, creator).toString('hex'), signer: named(signer), data: envelope.message(1).bytes(2) };
+/** @param {Message} envelope @param {VerifiedConfig} config */
+function verifyTransaction(envelope, { block, config }) {
+  const payload = envelope.message(1);
+  const [channelHeader, signatureHeader] = [payload.embedded(1).message(1), payload.embedded(1).message(2)];
+  check(channelHeader.bytes(4).toString() === config.channel, 'the transaction names another channel');
+  const signer = config.organisations.signer(envelope);
+  check(
+    signer,
+    `no X.509 member of config block ${block.number} has signed the transaction; ` +
+      'an organisation that uses Idemix needs `ordain verify`',
+  );
+  const txId = transactionId(signatureHeader.bytes(2), signatureHeader.bytes(1));
+  return { txId, signer: named(signer), data: payload.bytes(2), time: statedTime(channelHeader) };
 }
 
-/** @param {Member} member */
-function named({ mspId, subject }) {
-  return { mspId, subject };
+/** @param {Identity} member */
+function named({ msp, certificate }) {
+  return { mspId: msp.id, subject: subject(certificate.pem) };
 }
 
-module.exports = { InvalidProofError, verifyProof };
+module.exports = { HASH_BYTES, InvalidProofError, PROOF_BYTES_MAX, VerifiedConfig, verify, verifyProof, write };

@@ -1,7 +1,7 @@
 'use strict';
 // Transactions before and after they are ordered.
 
-const { X509Certificate } = require('node:crypto');
+const { subject } = require('./certificate.js');
 const { HeaderType, Message } = require('./messages.js');
 const { transactionId } = require('./signer.js');
 
@@ -28,50 +28,58 @@ const { transactionId } = require('./signer.js');
  */
 
 /**
- * A transaction in a block.
+ * A transaction in a block. `mspId`, `certificate` and `signer` are empty unless a valid X.509 member of the channel has
+ * signed it.
  * @typedef {object} Transaction
  * @property {Buffer} data
  * @property {string} txId
- * @property {string} mspId Organisation of the submitter.
+ * @property {string} mspId Organisation of the signer.
  * @property {Buffer} certificate The signer's certificate in PEM.
- * @property {string} signer The subject of the certificate; empty for an Idemix identity.
+ * @property {string} signer The subject of the certificate.
+ * @property {string} claimedMspId The organisation that the transaction names, without validation. This package cannot
+ * validate Idemix.
  * @property {Date} [time] The time that the signer has stated. Orderers do not check it.
  * @property {number} block
  * @property {import('./cursor.js').Place} place
  */
 
+/** @typedef {import('./msp.js').Organisations} Organisations */
+
 /**
- * The transactions of a block, without configs.
+ * The transactions of a block, without configs. Names only signers that `organisations` validates.
  * @param {string} channel
  * @param {import('./messages.js').Block} block
+ * @param {Organisations} [organisations]
  * @returns {Generator<Transaction, void>}
  */
-function* transactions(channel, block) {
+function* transactions(channel, block, organisations) {
   const hash = block.hash().toString('hex');
   for (const [index, entry] of block.entries.entries()) {
-    const transaction = readTransaction(entry, { channel, block: block.number, hash, index });
+    const transaction = readTransaction(entry, { channel, block: block.number, hash, index }, organisations);
     if (transaction) yield transaction;
   }
 }
 
-/** @param {Buffer} entry @param {import('./cursor.js').Place} place */
-function readTransaction(entry, place) {
+/** @param {Buffer} entry @param {import('./cursor.js').Place} place @param {Organisations} [organisations] */
+function readTransaction(entry, place, organisations) {
   try {
-    const payload = new Message(entry).message(1);
+    const envelope = new Message(entry);
+    const payload = envelope.message(1);
     const header = payload.embedded(1);
     const [channelHeader, signatureHeader] = [header.message(1), header.message(2)];
     if (channelHeader.uint32(1) === HeaderType.CONFIG) return undefined;
-    const [creator, stamp] = [signatureHeader.message(1), channelHeader.embedded(3)];
-    const time = new Date(stamp.number(1) * 1000 + stamp.uint32(2) / 1e6);
+    const signer = channelHeader.bytes(4).toString() === place.channel ? organisations?.signer(envelope) : undefined;
+    const certificate = Buffer.from(signer?.certificate.pem ?? []);
     return {
       data: payload.bytes(2),
       txId: transactionId(signatureHeader.bytes(2), signatureHeader.bytes(1)),
-      mspId: creator.bytes(1).toString(),
-      certificate: creator.bytes(2),
+      mspId: signer?.msp.id ?? '',
+      certificate,
       get signer() {
-        return subject(creator.bytes(2));
+        return subject(certificate);
       },
-      time: channelHeader.all(3).length && !Number.isNaN(time.getTime()) ? time : undefined,
+      claimedMspId: signatureHeader.message(1).bytes(1).toString(),
+      time: statedTime(channelHeader),
       block: place.block,
       place,
     };
@@ -81,13 +89,14 @@ function readTransaction(entry, place) {
   }
 }
 
-/** @param {Buffer} certificate */
-function subject(certificate) {
-  try {
-    return new X509Certificate(certificate).subject.split('\n').reverse().join(',');
-  } catch {
-    return '';
-  }
+/**
+ * The timestamp of a channel header.
+ * @param {Message} channelHeader
+ */
+function statedTime(channelHeader) {
+  const stamp = channelHeader.embedded(3);
+  const time = new Date(stamp.number(1) * 1000 + stamp.uint32(2) / 1e6);
+  return channelHeader.all(3).length && !Number.isNaN(time.getTime()) ? time : undefined;
 }
 
-module.exports = { transactions };
+module.exports = { statedTime, transactions };

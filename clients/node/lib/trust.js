@@ -120,6 +120,14 @@ class Trust {
     }
   }
 
+  /**
+   * The config that a verified block names.
+   * @param {Block} block
+   */
+  configOf({ lastConfig }) {
+    return this.#proven.get(lastConfig) ?? this.#raftProven.get(lastConfig);
+  }
+
   /** @param {Block} block @param {Node} source @param {Configs} proven */
   async #prove(block, source, proven) {
     if (!block.hasItsData() || !block.isWellFormed()) {

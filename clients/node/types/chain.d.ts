@@ -38,6 +38,14 @@ export class Chain {
 /** @typedef {import('./orderer.js').Orderer} Orderer */
 /** Polling interval. */
 export const PAUSE: 200;
+/** Time until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE. */
+export const STREAM: 60000;
+/**
+ * Returns an error that concerns one orderer, and throws any other.
+ * @param {unknown} error
+ * @returns {Error}
+ */
+export function ordererFault(error: unknown): Error;
 /**
  * Repeats `attempt` while it rejects with UnavailableError, for up to `patience`.
  * @template Result

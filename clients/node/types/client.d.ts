@@ -34,14 +34,30 @@ export class Client {
      * Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel is
      * not ordering. After an error, follow again from the cursor.
      *
-     * `dropRepeats` skips a transaction whose ID is among the last 200,000 that this call has read.
+     * `until` is a height, or 'end' for the channel's height when reading starts. The iteration then ends after the last
+     * block below that height. If the client is closed earlier, it throws ClosedError.
+     *
+     * `dropRepeats` skips a transaction that repeats one of the last 200,000 that this call has read. After a resume from
+     * a cursor, it remembers the transactions of the cursor's block, but none of earlier blocks.
      * @param {number | Cursor} [start]
-     * @param {{ dropRepeats?: boolean }} [options]
+     * @param {{ until?: number | 'end', dropRepeats?: boolean }} [options]
      * @returns {AsyncGenerator<import('./transaction.js').Transaction, void>}
      */
     follow(start?: number | Cursor, options?: {
+        until?: number | "end";
         dropRepeats?: boolean;
     }): AsyncGenerator<import("./transaction.js").Transaction, void>;
+    /**
+     * Fetches a proof of a transaction, which anyone can check offline with `verifyProof`.
+     *
+     * The proof starts at config block `fromConfig`, which its verifiers must trust. Check `proven.disclosesBlock` before
+     * you share it.
+     * @param {import('./transaction.js').Receipt | import('./transaction.js').Transaction} position
+     * @param {{ fromConfig?: number }} [options]
+     */
+    proof(position: import("./transaction.js").Receipt | import("./transaction.js").Transaction, options?: {
+        fromConfig?: number;
+    }): Promise<import("./prover.js").Proof>;
     /** For `using client = new Client(file)`. */
     [Symbol.dispose](): void;
     #private;

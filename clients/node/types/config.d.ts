@@ -4,13 +4,16 @@ export class ChannelConfig {
     /** @param {Block} block */
     constructor(block: Block);
     channel: string;
-    /** The certificates of the consenters by id; empty unless the channel is of type BFT. */
-    consenters: Map<number, Buffer<ArrayBufferLike>>;
+    root: Message;
+    organisations: Organisations;
+    /** Each `common.Consenter` by id; empty unless the channel is of type BFT. */
+    consenters: Map<number, Message>;
     /**
-     * Whether an orderer organisation has issued the identity, and has not revoked it.
-     * @param {Buffer} serializedIdentity
+     * The identity of a BFT consenter, unless its organisation has made it invalid.
+     * @param {number} id
+     * @returns {Identity | undefined}
      */
-    isOrderer(serializedIdentity: Buffer): boolean;
+    consenter(id: number): Identity | undefined;
     /**
      * Whether the block has the signatures of a BFT quorum, or on other channels the signature of one orderer.
      * @param {Block} block
@@ -23,25 +26,6 @@ export class ChannelConfig {
  * @param {number} members
  */
 export function faultyMax(members: number): number;
-/**
- * The orderers have validated the MSP's CAs. Expiry is ignored, because blocks outlive certificates.
- * @param {Buffer} pem
- * @param {Message} msp
- */
-export function isMember(pem: Buffer, msp: Message): boolean;
-/**
- * Returns an ECDSA signature without the bytes after its two numbers, and the second number in DER.
- * @param {Buffer} signature
- */
-export function readEcdsa(signature: Buffer): {
-    unpadded: Buffer<ArrayBuffer>;
-    s: Buffer<ArrayBufferLike>;
-};
-/**
- * Whether the key of a PEM certificate has made the signature.
- * @param {Buffer} certificate
- * @param {Buffer} signed
- * @param {Buffer} signature
- */
-export function verifies(certificate: Buffer, signed: Buffer, signature: Buffer): boolean;
 import { Message } from "./messages.js";
+import { Organisations } from "./msp.js";
+import { Identity } from "./msp.js";

@@ -3,7 +3,7 @@ export type Message = import("./messages.js").Message;
  * An orderer organisation's endpoints and CAs.
  */
 export type Offer = {
-    id: Buffer;
+    id: string;
     offered: string[];
     cas: Buffer[];
 };
@@ -24,10 +24,13 @@ export class Endpoints {
     /** @param {string} address */
     has(address: string): boolean;
     /**
-     * The PEM certificates that the config trusts for an address.
+     * The PEM certificates of each organisation that may vouch for an address, its owners first.
      * @param {string} address
      */
-    cas(address: string): Buffer<ArrayBufferLike>[];
+    cas(address: string): {
+        id: string;
+        cas: Buffer<ArrayBufferLike>[];
+    }[];
     #private;
 }
 /** The addresses that a client uses. */

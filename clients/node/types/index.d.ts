@@ -1,6 +1,7 @@
 export type Receipt = import("./transaction.js").Receipt;
 export type SignedTransaction = import("./transaction.js").SignedTransaction;
 export type Transaction = import("./transaction.js").Transaction;
+export type Proof = import("./prover.js").Proof;
 export type Proven = import("./proof.js").Proven;
 import { Client } from "./client.js";
 import { ClientError } from "./errors.js";

@@ -64,6 +64,12 @@ export class Message {
      * @param {number} field
      */
     embedded(field: number): Message;
+    /**
+     * The fields after the last value of a numeric field, which replaces the earlier variants of its `oneof`.
+     * @param {number} field
+     * @returns {Message}
+     */
+    after(field: number): Message;
     #private;
 }
 export namespace Status {
@@ -98,17 +104,17 @@ export function bftEntries(configBlock: Block): Message[];
  */
 export function channelAddresses(configBlock: Block): Message;
 /**
+ * The root of the config.
+ * @param {Block} configBlock
+ */
+export function channelGroup(configBlock: Block): Message;
+/**
  * Encodes a message from a map of field numbers to values.
  * @param {Record<number, number | string | Uint8Array>} fields
  */
 export function encode(fields: Record<number, number | string | Uint8Array>): Buffer<ArrayBuffer>;
 /**
- * The `msp.FabricMSPConfig` of each orderer organisation.
- * @param {Block} configBlock
- */
-export function ordererMsps(configBlock: Block): Message[];
-/**
- * The `msp.FabricMSPConfig` and the endpoints of each orderer organisation.
+ * The MSP config and the endpoints of each orderer organisation.
  * @param {Block} configBlock
  */
 export function ordererOrgs(configBlock: Block): {

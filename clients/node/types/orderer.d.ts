@@ -39,6 +39,14 @@ export class Orderer {
      * @param {number} timeMax
      */
     block(request: Buffer, timeMax: number): Promise<Block>;
+    /**
+     * Returns the orderer's identity and its signature of a statement, or undefined if it lacks the method.
+     * @param {Buffer} request
+     */
+    signStatement(request: Buffer): Promise<{
+        signer: Buffer<ArrayBufferLike>;
+        signature: Buffer<ArrayBufferLike>;
+    } | undefined>;
     #private;
 }
 /** Response timeout. */
@@ -52,7 +60,7 @@ export const SLOW: 500;
  * @param {number | undefined} last
  * @param {boolean} isBestEffort
  */
-export function seek(signer: import("./signer.js").Signer, first: number | undefined, last: number | undefined, isBestEffort: boolean): Buffer<ArrayBuffer>;
+export function seek(signer: import("./signer.js").Signer, first: number | undefined, last: number | undefined, isBestEffort: boolean, wantsHeaders?: boolean): Buffer<ArrayBuffer>;
 import { UnavailableError } from "./errors.js";
 import { Answer } from "./statuses.js";
 import { Block } from "./messages.js";

@@ -1,32 +1,36 @@
-export const GROUPS: number;
-/** A valid identity. */
-export class Member {
+/**
+ * An identity whose signature is verified, or the MSP ID of a signer that this package cannot verify.
+ */
+export type Signer = import("./msp.js").Identity | string;
+/** Evaluates policies for distinct signers. */
+export class Signers {
     /**
-     * Returns the identity if an X.509 organisation in or below `group` has issued it.
-     * @param {Buffer} serialized @param {Message} group
-     * @returns {Member | undefined}
+     * @param {Signer[]} signers
+     * @param {Set<Message>} excluded The policies of these groups are never satisfied.
+     * @param {boolean} mayReuse Whether a signer counts for several rules, so that a further signer never fails a policy.
      */
-    static find(serialized: Buffer, group: Message): Member | undefined;
-    /** @param {Buffer} pem @param {Message} msp */
-    constructor(pem: Buffer, msp: Message);
-    pem: Buffer<ArrayBufferLike>;
-    mspId: string;
-    subject: string;
-    /** @param {Buffer} pem */
-    hasKeyOf(pem: Buffer): boolean;
+    constructor(signers: Signer[], excluded: Set<Message>, mayReuse?: boolean);
     /**
-     * Like the orderers, accepts only the lower of the two ECDSA signatures, and ignores padding.
-     * @param {Buffer} message @param {Buffer} signature
+     * Whether the signers satisfy the policy at a path that is relative to `base`.
+     * @param {Message} base @param {string} path
+     * @returns {boolean}
      */
-    hasSigned(message: Buffer, signature: Buffer): boolean;
-    /** @param {Message} principal A `common.MSPPrincipal`. */
-    matches(principal: Message): boolean;
+    satisfy(base: Message, path: string): boolean;
     #private;
 }
-/** A `common.ConfigUpdateEnvelope` for the config with the channel group `root`. */
+/**
+ * A `common.ConfigUpdateEnvelope` for the config with the channel group `root`.
+ *
+ * This package cannot verify Idemix, and accepts a few certificates that orderers reject. A change to one
+ * organisation's group that the orderers may therefore have authorised is accepted, and makes that group unverified.
+ */
 export class Update {
-    /** @param {Message} envelope @param {Message} root */
-    constructor(envelope: Message, root: Message);
+    /** @param {Message} envelope @param {Message} root @param {import('./msp.js').Organisations} organisations */
+    constructor(envelope: Message, root: Message, organisations: import("./msp.js").Organisations);
+    /** Whether `produces` has found a new version. */
+    changesConfig: boolean;
+    /** @type {Set<Message>} The unverified groups that `produces` has found in the new config. */
+    unverified: Set<Message>;
     /**
      * Whether the update is authorised for the channel, and results in `newRoot`.
      * @param {string} channel @param {Message} newRoot
@@ -34,21 +38,4 @@ export class Update {
     produces(channel: string, newRoot: Message): boolean;
     #private;
 }
-export const VALUES: number;
-/**
- * One of the `children`; empty if it is missing.
- * @param {Message} group @param {number} kind @param {string} name
- */
-export function child(group: Message, kind: number, name: string): Message;
-/**
- * The values of a repeated field of a message type.
- * @param {Message} message @param {number} field
- */
-export function messages(message: Message, field: number): Message[];
-/**
- * Whether distinct signers satisfy the policy at a path that is relative to `group`.
- * @param {Member[]} signers @param {Message} group @param {string} path
- * @returns {boolean}
- */
-export function satisfies(signers: Member[], group: Message, path: string): boolean;
 import { Message } from "./messages.js";

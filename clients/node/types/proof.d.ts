@@ -5,11 +5,12 @@ export type ProofSigner = {
     mspId: string;
     subject: string;
 };
+export type Identity = import("./msp.js").Identity;
 /**
  * Distinct orderers whose signatures are sufficient.
  */
 export type Witnesses = {
-    orderers: Member[];
+    orderers: Identity[];
     isBft: boolean;
 };
 /**
@@ -35,13 +36,24 @@ export type Proven = {
      */
     configBlock: number;
     /**
-     * Its header hash. Keys that were retired before it cannot forge a proof with this hash.
+     * Its header hash. Keys that this config rejects cannot forge a proof with this hash.
      */
     configHash: string;
     disclosesBlock: boolean;
+    /**
+     * The time that the signer has stated. Orderers do not check it.
+     */
+    time?: Date | undefined;
+    /**
+     * Whether a user could have made the proof, because the vouching organisations do
+     * not define the orderer OU.
+     */
+    lacksOrdererRole: boolean;
 };
+export const HASH_BYTES: 32;
 /** @typedef {{ mspId: string, subject: string }} ProofSigner A member of the channel whose signature was verified. */
-/** @typedef {{ orderers: Member[], isBft: boolean }} Witnesses Distinct orderers whose signatures are sufficient. */
+/** @typedef {import('./msp.js').Identity} Identity */
+/** @typedef {{ orderers: Identity[], isBft: boolean }} Witnesses Distinct orderers whose signatures are sufficient. */
 /**
  * The facts that a valid proof establishes.
  * @typedef {object} Proven
@@ -54,18 +66,84 @@ export type Proven = {
  * @property {ProofSigner[]} orderers The orderers that vouch for the position.
  * @property {boolean} isBft Whether more than f members of a BFT channel vouch. Otherwise one signature was sufficient.
  * @property {number} configBlock Number of the last config block.
- * @property {string} configHash Its header hash. Keys that were retired before it cannot forge a proof with this hash.
+ * @property {string} configHash Its header hash. Keys that this config rejects cannot forge a proof with this hash.
  * @property {boolean} disclosesBlock
+ * @property {Date} [time] The time that the signer has stated. Orderers do not check it.
+ * @property {boolean} lacksOrdererRole Whether a user could have made the proof, because the vouching organisations do
+ * not define the orderer OU.
  */
-/** The proof does not verify against the genesis block. Do not rely on it. */
+/** The proof does not verify against the trusted block. Do not rely on it. */
 export class InvalidProofError extends ClientError {
 }
+export const PROOF_BYTES_MAX: number;
+/** A config block of a proof. The constructor trusts it, and `successor` verifies the next one. */
+export class VerifiedConfig {
+    /** @param {Message} record */
+    constructor(record: Message);
+    /** False if one orderer's key could have made the config without any administrator. */
+    mayEndProof: boolean;
+    block: Block;
+    config: ChannelConfig;
+    isBft: boolean;
+    statementsNeeded: number;
+    /** @type {Witnesses} The orderers that signed the block. */
+    witnesses: Witnesses;
+    /**
+     * Verifies the config that follows this one.
+     * @param {Message} record
+     */
+    successor(record: Message): VerifiedConfig;
+    /**
+     * Verifies the value and the signatures of a block, which are the first two fields of `signed`.
+     * @param {Block} block @param {number} lastConfig @param {Message} signed
+     */
+    blockWitnesses(block: Block, lastConfig: number, signed: Message): Witnesses;
+    /**
+     * The text that orderers sign, without its last line.
+     * @param {Message} file @param {Buffer} genesisHash
+     */
+    statement(file: Message, genesisHash: Buffer): string;
+    /** @param {string} statement @param {Message[]} signatures */
+    statementWitnesses(statement: string, signatures: Message[]): Witnesses;
+    /**
+     * Returns the orderer that made a valid signature of the block.
+     * @param {Block} block @param {Buffer} value @param {Buffer} header @param {Buffer} signature
+     */
+    blockSigner(block: Block, value: Buffer, header: Buffer, signature: Buffer): import("./msp.js").Identity | undefined;
+    /**
+     * Returns the orderer that made a valid signature of the statement.
+     * @param {string} statement @param {Buffer} identity @param {Buffer} signature
+     */
+    statementSigner(statement: string, identity: Buffer, signature: Buffer): import("./msp.js").Identity | undefined;
+    #private;
+}
 /**
- * Verifies the content of a proof file, without a network or a clock. Throws InvalidProofError.
- * @param {Uint8Array} proof
- * @param {Uint8Array | string} genesis The trusted genesis block, or its header hash as bytes or hexadecimal digits.
+ * Like `verifyProof`, but throws a RangeError.
+ * @param {Buffer} proof @param {Buffer} trustedHash
  * @returns {Proven}
  */
-export function verifyProof(proof: Uint8Array, genesis: Uint8Array | string): Proven;
-import { Member } from "./policy.js";
+export function verify(proof: Buffer, trustedHash: Buffer): Proven;
+/**
+ * Verifies the content of a proof file, without a network or a clock. Throws InvalidProofError.
+ *
+ * `genesis` is the trusted genesis block, or a later trusted config block that the proof contains. `configHash` is the
+ * config block at which the proof must end. Each is the content of the block, or its header hash as bytes or
+ * hexadecimal digits. `requireBft` rejects a proof for which one orderer's key is sufficient.
+ * @param {Uint8Array} proof
+ * @param {Uint8Array | string} genesis
+ * @param {{ requireBft?: boolean, configHash?: Uint8Array | string }} [options]
+ * @returns {Proven}
+ */
+export function verifyProof(proof: Uint8Array, genesis: Uint8Array | string, options?: {
+    requireBft?: boolean;
+    configHash?: Uint8Array | string;
+}): Proven;
+/**
+ * The content of the file with this `Proof` message.
+ * @param {Message} file
+ */
+export function write(file: Message): Buffer<ArrayBuffer>;
 import { ClientError } from "./errors.js";
+import { Block } from "./messages.js";
+import { ChannelConfig } from "./config.js";
+import { Message } from "./messages.js";

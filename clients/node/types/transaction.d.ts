@@ -39,13 +39,14 @@ export type SignedTransaction = {
     receipt?: Receipt | undefined;
 };
 /**
- * A transaction in a block.
+ * A transaction in a block. `mspId`, `certificate` and `signer` are empty unless a valid X.509 member of the channel has
+ * signed it.
  */
 export type Transaction = {
     data: Buffer;
     txId: string;
     /**
-     * Organisation of the submitter.
+     * Organisation of the signer.
      */
     mspId: string;
     /**
@@ -53,9 +54,14 @@ export type Transaction = {
      */
     certificate: Buffer;
     /**
-     * The subject of the certificate; empty for an Idemix identity.
+     * The subject of the certificate.
      */
     signer: string;
+    /**
+     * The organisation that the transaction names, without validation. This package cannot
+     * validate Idemix.
+     */
+    claimedMspId: string;
     /**
      * The time that the signer has stated. Orderers do not check it.
      */
@@ -63,6 +69,12 @@ export type Transaction = {
     block: number;
     place: import("./cursor.js").Place;
 };
+export type Organisations = import("./msp.js").Organisations;
+/**
+ * The timestamp of a channel header.
+ * @param {Message} channelHeader
+ */
+export function statedTime(channelHeader: Message): Date | undefined;
 /**
  * The position of an ordered transaction.
  * @typedef {{ txId: string, block: number, index: number }} Receipt
@@ -84,21 +96,27 @@ export type Transaction = {
  * @property {Receipt} [receipt]
  */
 /**
- * A transaction in a block.
+ * A transaction in a block. `mspId`, `certificate` and `signer` are empty unless a valid X.509 member of the channel has
+ * signed it.
  * @typedef {object} Transaction
  * @property {Buffer} data
  * @property {string} txId
- * @property {string} mspId Organisation of the submitter.
+ * @property {string} mspId Organisation of the signer.
  * @property {Buffer} certificate The signer's certificate in PEM.
- * @property {string} signer The subject of the certificate; empty for an Idemix identity.
+ * @property {string} signer The subject of the certificate.
+ * @property {string} claimedMspId The organisation that the transaction names, without validation. This package cannot
+ * validate Idemix.
  * @property {Date} [time] The time that the signer has stated. Orderers do not check it.
  * @property {number} block
  * @property {import('./cursor.js').Place} place
  */
+/** @typedef {import('./msp.js').Organisations} Organisations */
 /**
- * The transactions of a block, without configs.
+ * The transactions of a block, without configs. Names only signers that `organisations` validates.
  * @param {string} channel
  * @param {import('./messages.js').Block} block
+ * @param {Organisations} [organisations]
  * @returns {Generator<Transaction, void>}
  */
-export function transactions(channel: string, block: import("./messages.js").Block): Generator<Transaction, void>;
+export function transactions(channel: string, block: import("./messages.js").Block, organisations?: Organisations): Generator<Transaction, void>;
+import { Message } from "./messages.js";

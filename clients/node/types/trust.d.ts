@@ -47,6 +47,11 @@ export class Trust<Node> {
      * @param {Node} source
      */
     check(block: Block, source: Node): Promise<void>;
+    /**
+     * The config that a verified block names.
+     * @param {Block} block
+     */
+    configOf({ lastConfig }: Block): ChannelConfig | undefined;
     #private;
 }
 import { ChannelConfig } from "./config.js";

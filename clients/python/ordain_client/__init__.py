@@ -24,6 +24,7 @@ from .errors import (
     UntrustedError,
 )
 from .proof import InvalidProofError, ProofSigner, Proven, verify_proof
+from .prover import Proof
 from .transaction import Receipt, SignedTransaction, Transaction
 
 __all__ = [
@@ -34,6 +35,7 @@ __all__ = [
     "Cursor",
     "FileError",
     "InvalidProofError",
+    "Proof",
     "ProofSigner",
     "Proven",
     "Receipt",

@@ -7,10 +7,12 @@ from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
 from typing import TypeVar
 
-from .client import Client
+from .client import Client, Until
 from .connection_file import ConnectionFile
 from .cursor import Cursor
+from .errors import ClosedError
 from .gather import spawn
+from .prover import Proof
 from .transaction import Receipt, SignedTransaction, Transaction
 
 IN_FLIGHT_MAX = 256
@@ -55,13 +57,24 @@ class AsyncClient:
         """Like `submit`, but also returns the block and the index of the transaction."""
         return await self._run(lambda: self._client.submit_with_receipt(data))
 
-    async def follow(self, start: int | Cursor = 0, *, drop_repeats: bool = False) -> AsyncGenerator[Transaction, None]:
-        """Yields transactions as `Client.follow` does."""
+    async def proof(self, position: Receipt | Transaction, *, from_config: int = 0) -> Proof:
+        """Fetches a proof as `Client.proof` does."""
+        return await self._run(lambda: self._client.proof(position, from_config=from_config))
+
+    async def follow(
+        self, start: int | Cursor = 0, *, until: Until = None, drop_repeats: bool = False
+    ) -> AsyncGenerator[Transaction, None]:
+        """Yields transactions as `Client.follow` does.
+
+        Cancelling `anext()`, as a timeout does, ends any asynchronous generator. Follow again from the cursor.
+        """
         if not self._open:
+            if until is not None:
+                raise ClosedError
             return
         # Closing a separate client stops the thread that waits for a block.
         with Client(self._file, patience=self._patience) as reader:
-            batches = reader._batches(start, drop_repeats)
+            batches = reader._batches(start, until, drop_repeats)
             self._open.add(reader)
             try:
                 while (batch := await asyncio.wrap_future(spawn(lambda: next(batches, None)))) is not None:

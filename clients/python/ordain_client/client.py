@@ -7,14 +7,16 @@ import operator
 import secrets
 from collections import OrderedDict
 from collections.abc import Iterator
+from hashlib import sha256
 from pathlib import Path
-from typing import SupportsIndex, TypeVar
+from typing import Literal, SupportsIndex, TypeVar
 
 from .chain import FOR_EVER, Chain, retry
 from .connection_file import ConnectionFile
 from .cursor import Cursor, Place
 from .errors import RefusedError, UntrustedError
-from .messages import Message
+from .messages import Block, Message
+from .prover import Proof, fetch_proof
 from .submission import Submitter
 from .transaction import Receipt, SignedTransaction, Transaction, transactions
 
@@ -24,6 +26,7 @@ REPEATS_WINDOW = 200_000
 """How many transaction IDs `drop_repeats` remembers."""
 
 AnyClient = TypeVar("AnyClient", bound="Client")
+Until = int | Literal["end"] | None
 
 
 class Client:
@@ -86,41 +89,74 @@ class Client:
                 raise
         return self._submitter.submit(self.sign(data), self._patience)
 
-    def follow(self, start: int | Cursor = 0, *, drop_repeats: bool = False) -> Iterator[Transaction]:
+    def follow(
+        self, start: int | Cursor = 0, *, until: Until = None, drop_repeats: bool = False
+    ) -> Iterator[Transaction]:
         """Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
 
         Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel
         is not ordering. After an error, follow again from the cursor.
 
-        `drop_repeats` skips a transaction whose ID is among the last 200,000 that this call has read.
+        `until` is a height, or "end" for the channel's height when reading starts. The iteration then ends after the
+        last block below that height. If the client is closed earlier, it raises ClosedError.
+
+        `drop_repeats` skips a transaction that repeats one of the last 200,000 that this call has read. After a resume
+        from a cursor, it remembers the transactions of the cursor's block, but none of earlier blocks.
         """
-        return (transaction for batch in self._batches(start, drop_repeats) for transaction in batch)
+        return (transaction for batch in self._batches(start, until, drop_repeats) for transaction in batch)
 
-    def _batches(self, start: int | Cursor, drop_repeats: bool) -> Iterator[list[Transaction]]:
-        """Validates `start` immediately, and returns the transactions block by block."""
+    def proof(self, position: Receipt | Transaction, *, from_config: int = 0) -> Proof:
+        """Fetches a proof of a transaction, which anyone can check offline with `verify_proof`.
+
+        The proof starts at config block `from_config`, which its verifiers must trust. Check `proven.discloses_block`
+        before you share it.
+        """
+        if not isinstance(position, Receipt | Transaction):
+            raise TypeError(f"position must be a Receipt or a Transaction, not {type(position).__name__}")
+        index = position.index if isinstance(position, Receipt) else position.place.index
+        receipt = Receipt(position.tx_id, _block_number(position.block, "block"), _block_number(index, "index"))
+        return fetch_proof(self._chain, receipt, _block_number(from_config, "from_config"), self._patience)
+
+    def _batches(self, start: int | Cursor, until: Until, drop_repeats: bool) -> Iterator[list[Transaction]]:
+        """Validates the arguments immediately, and returns the transactions block by block."""
+        if until is not None and until != "end":
+            until = _block_number(until, 'until, unless it is "end",')
         if isinstance(start, Cursor):
-            return self._read(start.place.block if start.place else 0, start.place, drop_repeats)
-        if isinstance(start, bool) or not isinstance(start, SupportsIndex):
-            raise TypeError(f"start must be a block number (int) or a Cursor, not {start!r}")
-        if not 0 <= start < FOR_EVER:
-            raise ValueError(f"start must be a block number from 0, not {start}; height() returns the next one")
-        return self._read(operator.index(start), None, drop_repeats)
+            return self._read(start.place.block if start.place else 0, start.place, until, drop_repeats)
+        return self._read(_block_number(start, "start, unless it is a Cursor,"), None, until, drop_repeats)
 
-    def _read(self, first: int, place: Place | None, drop_repeats: bool) -> Iterator[list[Transaction]]:
+    def _read(self, first: int, place: Place | None, until: Until, drop_repeats: bool) -> Iterator[list[Transaction]]:
         if place and place.channel != self._channel:
             raise UntrustedError(f"the cursor belongs to channel {place.channel}")
-        seen: OrderedDict[str, None] = OrderedDict()
-        for block in self._chain.follow(first, self._patience):
+        if until is None:
+            blocks = self._chain.follow(first, self._patience)
+        else:
+            blocks = self._chain.blocks(first, self.height() if until == "end" else until, self._patience)
+        seen: OrderedDict[bytes, None] = OrderedDict()
+        config = None
+        for block in blocks:
             if place and block.number == place.block and block.hash().hex() != place.hash:
                 raise UntrustedError(f"block {block.number} does not match the cursor's block hash")
+            if not config or block.is_config():
+                config = self._chain.trust.config_of(block)
             done = place.index if place and block.number == place.block else -1
-            found = transactions(self._channel, block)
-            yield [one for one in found if (not drop_repeats or _is_new(one.tx_id, seen)) and one.place.index > done]
+            found = transactions(self._channel, block, config.organisations if config else None)
+            yield [one for one in found if (not drop_repeats or _is_new(one, block, seen)) and one.place.index > done]
 
 
-def _is_new(tx_id: str, seen: OrderedDict[str, None]) -> bool:
-    is_new = tx_id not in seen
-    seen[tx_id] = None
+def _block_number(value: object, name: str) -> int:
+    if isinstance(value, bool) or not isinstance(value, SupportsIndex):
+        raise TypeError(f"{name} must be an int, not {value!r}")
+    if not 0 <= operator.index(value) < FOR_EVER:
+        raise ValueError(f"{name} must be a number from 0, not {value}; height() returns the number of the next block")
+    return operator.index(value)
+
+
+def _is_new(transaction: Transaction, block: Block, seen: OrderedDict[bytes, None]) -> bool:
+    # Anyone can copy an ID, so a transaction without a valid signer must not hide the real one.
+    key = sha256(transaction.tx_id.encode() if transaction.msp_id else block.entries[transaction.place.index]).digest()
+    is_new = key not in seen
+    seen[key] = None
     if len(seen) > REPEATS_WINDOW:
         seen.popitem(last=False)
     return is_new

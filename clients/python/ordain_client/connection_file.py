@@ -84,11 +84,9 @@ class ConnectionFile:
         contents, reload = (loaded.creator, pems), partial(cls._load, settings, folder.absolute())
         return cls(signer, addresses, credentials, tls.get("server_name"), genesis, certificate, pems, contents, reload)
 
-    def also_trusting(self, cas: list[bytes]) -> ConnectionFile:
-        """Returns a copy with further PEM CAs."""
-        if not self.tls_pems or not (added := [ca for ca in cas if ca not in self.tls_pems[0]]):
-            return self
-        return self.only_trusting([self.tls_pems[0], *added])
+    def trusts(self, cas: list[bytes]) -> bool:
+        """Whether these PEM CAs add nothing."""
+        return not self.tls_pems or all(ca in self.tls_pems[0] for ca in cas)
 
     def only_trusting(self, cas: list[bytes]) -> ConnectionFile:
         """Returns a copy with other PEM CAs. Keeps the CAs if there are none, because gRPC would use public ones."""

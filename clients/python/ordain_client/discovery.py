@@ -33,6 +33,8 @@ class Discovery:
         self._known = {address: Orderer(address, file) for address in dict.fromkeys(file.addresses)}
         self.orderers = list(self._known.values())
         """Changes in place."""
+        self._vouching: dict[str, bytes | None] = {}
+        """The MSP ID of the organisation whose CAs have last verified each address, or None for the file's CAs."""
         self._probing: set[Orderer] = set()
         self._selection = Selection(list(self._known))
         self._config = Endpoints(file.genesis, file.addresses) if file.genesis else None
@@ -74,6 +76,7 @@ class Discovery:
                 # The endpoints of the genesis block may include former members.
                 if not self._selection.is_confirmed and self._selection.used != before:
                     self._learn(self._config)
+                spawn(self._try_other_cas)
         finally:
             self._due = time.monotonic() + INTERVAL
 
@@ -86,6 +89,12 @@ class Discovery:
             self._selection.is_confirmed = True
         self._selection.update(config, self._responding(self._selection.candidates(config), self.file))
         self._apply()
+
+    def _try_other_cas(self) -> None:
+        """An orderer may fail because it has a certificate from a new CA."""
+        failing = [orderer.address for orderer in list(self.orderers) if orderer.is_suspect]
+        if self._responding([one for one in failing if len(self._alternatives(one, self.file)) > 1], self.file):
+            self._apply()
 
     def _reload(self) -> None:
         """Switches to changed files once more than f orderers accept them, since their CA may not be known yet."""
@@ -101,30 +110,49 @@ class Discovery:
                 return
             used = self._selection.used
             for address in used:
+                settings = next(iter(self._alternatives(address, self.file).values()))
                 if address in self._known:
-                    self._known[address].use(self._settings(address, self.file))
+                    self._known[address].use(settings)
                 else:
-                    self._known[address] = Orderer(address, self._settings(address, self.file))
+                    self._known[address] = Orderer(address, settings)
             self.orderers[:] = [self._known[address] for address in used]
 
-    def _settings(self, address: str, file: ConnectionFile) -> ConnectionFile:
+    def _alternatives(self, address: str, file: ConnectionFile) -> dict[bytes | None, ConnectionFile]:
+        """The settings to try for an address, beginning with those that have last worked. Never empty.
+
+        Each has the CAs of one owner. In a common list, a CA with the name of another would hide that one.
+        """
         if not (config := self._config):
-            return file
-        if address in file.addresses:
-            return file.also_trusting(config.cas(address))
+            return {None: file}
+        is_listed = address in file.addresses
+        file = file if is_listed else replace(file, server_name=None)
+        learned = config.cas(address)
+        found: dict[bytes | None, ConnectionFile] = {}
         # The file's CAs may belong to another member.
-        trusting = file.only_trusting if config.is_bft else file.also_trusting
-        return replace(trusting(config.cas(address)), server_name=None)
+        if is_listed or not config.is_bft or not learned:
+            found[None] = file
+            learned = {msp_id: cas for msp_id, cas in learned.items() if not file.trusts(cas)}
+        found |= {msp_id: file.only_trusting(cas) for msp_id, cas in learned.items()}
+        return dict(sorted(found.items(), key=lambda item: item[0] != self._vouching.get(address)))
 
     def _responding(self, addresses: list[str], file: ConnectionFile) -> list[str]:
         probes = {address: spawn(partial(self._probe, address, file)) for address in addresses}
         return [address for address, probe in probes.items() if probe.result()]
 
     def _probe(self, address: str, file: ConnectionFile) -> bool:
+        deadline = time.monotonic() + CONNECT
+        for msp_id, settings in self._alternatives(address, file).items():
+            # Other CAs do not help if the orderer is silent.
+            if time.monotonic() < deadline and self._responds(address, settings):
+                self._vouching[address] = msp_id
+                return True
+        return False
+
+    def _responds(self, address: str, file: ConnectionFile) -> bool:
         with self._lock:
             if self._is_closed:
                 return False
-            self._probing.add(orderer := Orderer(address, self._settings(address, file)))
+            self._probing.add(orderer := Orderer(address, file))
         try:
             only_block(orderer.deliver(seek(file.signer, None, None, best_effort=True), CONNECT))
         except ClientError:

@@ -48,12 +48,12 @@ class Endpoints:
     def __init__(self, block: Block, listed: list[str]) -> None:
         self.number = block.number
         self.addresses: list[str] = []
-        self._cas: dict[str, list[bytes]] = {}
+        self._owners: dict[str, list[bytes]] = {}
+        """The MSP IDs of the organisations that get each address. They share its single vote."""
         offers = [Offer(msp.bytes(1), _parse(own), msp.all(9) + msp.all(10)) for msp, own in orderer_orgs(block)]
+        self._cas = {offer.msp_id: offer.cas for offer in offers if offer.cas}
         bft, raft = bft_entries(block), raft_entries(block)
         self.is_bft, self.consenters = bool(bft), len(bft or raft)
-        # On BFT, no organisation may vouch for another's node.
-        self._shared_cas = [] if bft else [ca for offer in offers for ca in offer.cas]
         if bft:
             self._add_one_per_consenter(bft, offers)
         else:
@@ -62,56 +62,51 @@ class Endpoints:
 
     def _add_shares(self, known: set[str], offers: list[Offer], channel_wide: list[str]) -> None:
         """Takes the `known` nodes. Raft consenters name no organisation, so other endpoints fill an equal share."""
-        addresses = []
         for offer in offers:
             share = math.ceil(max(self.consenters, 1) / len(offers))
             nodes = [one for one in offer.addresses if _key(one) in known]
-            addresses += nodes + [one for one in offer.addresses if one not in nodes][: max(share - len(nodes), 0)]
-        if not all(offer.addresses for offer in offers):
-            addresses += channel_wide
-        for address in addresses:
-            self._add(address, self._shared_cas)
+            for address in nodes + [one for one in offer.addresses if one not in nodes][: max(share - len(nodes), 0)]:
+                self._add(address, [offer.msp_id])
+        if not offers or not all(offer.addresses for offer in offers):
+            for address in channel_wide:
+                self._add(address, [])
 
     def _add_one_per_consenter(self, consenters: list[Message], offers: list[Offer]) -> None:
-        """Prefers a consenter's own address, and then its host, since it may have a separate cluster listener."""
+        """Prefers a consenter's own address, and then its host, since it may have a separate cluster listener.
+
+        The result for one organisation never depends on the endpoints of another, which could otherwise displace it.
+        """
+        nodes = [(one.bytes(4), _consenter_key(one.text(2), one.uint32(3))) for one in consenters]
+        waiting = list(nodes)
         for parts in (2, 1, 0):
-            settled = set(self._cas)
-            for consenter in list(consenters):
-                wanted = _consenter_key(consenter.text(2), consenter.uint32(3)).rsplit(":", 1)[:parts]
-                for offer in offers:
-                    fitting = [one for one in offer.addresses if _key(one).rsplit(":", 1)[:parts] == wanted]
-                    if offer.msp_id == consenter.bytes(4) and self._claim(fitting, offer.cas, settled):
-                        consenters.remove(consenter)
+            for msp_id, own in list(waiting):
+                foreign = {key for other, key in nodes if other != msp_id} - {own}
+                for address in (one for offer in offers if offer.msp_id == msp_id for one in offer.addresses):
+                    key = _key(address)
+                    is_free = key not in foreign and msp_id not in self._owners.get(key, [])
+                    if is_free and key.rsplit(":", 1)[:parts] == own.rsplit(":", 1)[:parts]:
+                        self._add(address, [msp_id])
+                        waiting.remove((msp_id, own))
                         break
 
-    def _claim(self, addresses: list[str], cas: list[bytes], settled: set[str]) -> bool:
-        """Takes one address. Equally good claims share it and its single vote, so that none locks out the owner."""
-        if any(self._add(address, cas) for address in addresses):
-            return True
-        for key in map(_key, addresses):
-            if key not in settled and not set(cas) <= set(self._cas[key]):
-                self._cas[key] = self._cas[key] + cas
-                return True
-        return False
-
-    def _add(self, address: str, cas: list[bytes]) -> bool:
-        if address in self:
-            return False
-        self.addresses.append(address)
-        self._cas[_key(address)] = cas
-        return True
+    def _add(self, address: str, owners: list[bytes]) -> None:
+        if address not in self:
+            self.addresses.append(address)
+        self._owners.setdefault(_key(address), []).extend(owners)
 
     def has_majority(self, addresses: list[str]) -> bool:
         """Whether the addresses lead to most nodes. Raft nodes may share the address of a load balancer."""
         nodes = self.consenters if self.is_bft else min(self.consenters, len(self.addresses))
-        return 2 * len(self._cas.keys() & map(_key, addresses)) > nodes
+        return 2 * len(self._owners.keys() & map(_key, addresses)) > nodes
 
     def __contains__(self, address: str) -> bool:
-        return _key(address) in self._cas
+        return _key(address) in self._owners
 
-    def cas(self, address: str) -> list[bytes]:
-        """The PEM certificates that the config trusts for an address."""
-        return self._cas.get(_key(address), self._shared_cas)
+    def cas(self, address: str) -> dict[bytes, list[bytes]]:
+        """The PEM certificates of each organisation that may vouch for an address, by MSP ID, its owners first."""
+        # On BFT, no organisation may vouch for another's node.
+        msp_ids = [*self._owners.get(_key(address), []), *([] if self.is_bft else self._cas)]
+        return {msp_id: self._cas[msp_id] for msp_id in msp_ids if msp_id in self._cas}
 
 
 class Selection:

@@ -73,6 +73,7 @@ class Message:
         self._content = content
         self._at = 0
         self._fields: dict[int, list[int | bytes]] = {}
+        self._number_ends: dict[int, int] = {}
         open_groups = 0
         while self._at < len(content) or open_groups:
             field, kind = divmod(self._read_varint(), 8)
@@ -85,6 +86,8 @@ class Message:
                 # No known field is a group or has a fixed size.
                 if not open_groups and kind in (VARINT, LENGTH_DELIMITED):
                     self._fields.setdefault(field, []).append(value)
+                if not open_groups and kind == VARINT:
+                    self._number_ends[field] = self._at
 
     def _read_varint(self) -> int:
         value = shift = 0
@@ -137,6 +140,10 @@ class Message:
     def embedded(self, field: int) -> Message:
         """The value of a field of a message type. Protobuf merges all its occurrences."""
         return Message(b"".join(self.all(field)))
+
+    def after(self, field: int) -> Message:
+        """The fields after the last value of a numeric field, which replaces the earlier variants of its `oneof`."""
+        return Message(self._content[self._number_ends[field] :]) if field in self._number_ends else self
 
 
 def _der(tag: int, content: bytes) -> bytes:
@@ -221,30 +228,26 @@ def raft_entries(config_block: Block) -> list[Message]:
     return list(map(Message, consensus.message(2).all(1))) if consensus.text(1) == "etcdraft" else []
 
 
-def orderer_msps(config_block: Block) -> list[Message]:
-    """The `msp.FabricMSPConfig` of each orderer organisation."""
-    return [msp for msp, _ in orderer_orgs(config_block)]
-
-
 def orderer_orgs(config_block: Block) -> list[tuple[Message, Message]]:
-    """The `msp.FabricMSPConfig` and the endpoints of each orderer organisation."""
+    """The MSP config and the endpoints of each orderer organisation."""
     group = _orderer_group(config_block)
     orgs = (_entry(group, 2, name) for name in sorted({Message(entry).text(1) for entry in group.all(2)}))
     values = ((_entry(org, 3, "MSP").message(2), _entry(org, 3, "Endpoints").message(2)) for org in orgs)
-    return [(msp.message(2), endpoints) for msp, endpoints in values if msp.uint32(1) == 0]
+    return [(msp.message(2), endpoints) for msp, endpoints in values]
 
 
 def channel_addresses(config_block: Block) -> Message:
     """The channel-wide orderer addresses."""
-    return _entry(_channel_group(config_block), 3, "OrdererAddresses").message(2)
+    return _entry(channel_group(config_block), 3, "OrdererAddresses").message(2)
 
 
-def _channel_group(config_block: Block) -> Message:
+def channel_group(config_block: Block) -> Message:
+    """The root of the config."""
     return Message(config_block.entries[0]).message(1).message(2).embedded(1).embedded(2)
 
 
 def _orderer_group(config_block: Block) -> Message:
-    return _entry(_channel_group(config_block), 2, "Orderer")
+    return _entry(channel_group(config_block), 2, "Orderer")
 
 
 def _orderer_value(config_block: Block, key: str) -> Message:

@@ -24,6 +24,8 @@ SLOW = 0.5
 """An orderer that takes longer to respond is not waited for if others have responded."""
 UPLOAD_RATE_MIN = 500_000
 """Bytes per second, by which the timeout of a submission grows."""
+STATEMENT_BYTES_MAX = 64 << 10
+"""Far more than a certificate and a signature, so that one orderer cannot inflate a proof."""
 NO_RESPONSE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
 
 
@@ -116,6 +118,21 @@ class Orderer:
         except ValueError as error:
             raise UntrustedError(f"{self.address} sent no block: {error}") from error
 
+    def sign_statement(self, request: bytes) -> tuple[bytes, bytes] | None:
+        """Returns the orderer's identity and its signature of a statement, or None if it lacks the method."""
+        try:
+            content = next(self._call("/ordain.Proofs/SignStatement", request, SILENCE), b"")
+            response = Message(content if len(content) <= STATEMENT_BYTES_MAX else b"")
+        except grpc.RpcError as error:
+            if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                return None
+            raise UnavailableError(self._describe(error)) from error
+        except ValueError as error:
+            raise UntrustedError(f"{self.address} sent no statement: {error}") from error
+        if not response.bytes(3):
+            raise self._deliver_error(response.number(1))
+        return response.bytes(2), response.bytes(3)
+
     def _deliver_error(self, status: int) -> ClientError:
         if status == Status.FORBIDDEN and self._is_in_maintenance():
             return UnavailableError(f"{self.address}: the channel is in maintenance mode")
@@ -175,10 +192,10 @@ class Orderer:
         return f"no response from {self.address}: {error.details()}; {self._file.connection_advice()}"
 
 
-def seek(signer: Signer, first: int | None, last: int | None, *, best_effort: bool) -> bytes:
-    """Builds a request for blocks. None stands for the newest block."""
+def seek(signer: Signer, first: int | None, last: int | None, *, best_effort: bool, headers: bool = False) -> bytes:
+    """Builds a request for blocks. None stands for the header of the newest block."""
     start, stop = (encode({1: b""} if number is None else {3: encode({1: number})}) for number in (first, last))
-    info = encode({1: start, 2: stop, 4: int(best_effort), 5: int(first is None)})
+    info = encode({1: start, 2: stop, 4: int(best_effort), 5: int(headers or first is None)})
     return signer.envelope(HeaderType.DELIVER_SEEK_INFO, info, secrets.token_bytes(24))
 
 

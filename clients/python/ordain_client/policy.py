@@ -1,152 +1,177 @@
-"""The members and policies of a channel config, and the updates that they authorise (docs/spec/rules.md)."""
+"""The policies of a channel config, and the updates that they authorise (docs/spec/rules.md §7 and §9)."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Sequence, Set
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cache
 
-from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec, utils
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-
-from .config import is_member, unpadded, verifies
+from .certificate import Certificate
 from .messages import Message
-from .signer import CURVE_ORDERS
+from .msp import EMPTY, GROUPS, POLICIES, VALUES, Identity, Organisations, child, children, is_organisation
 
-GROUPS, VALUES, POLICIES = 2, 3, 4
 SIGNATURE_POLICY, IMPLICIT_POLICY = 1, 3
-BY_ROLE, BY_UNIT, BY_IDENTITY = range(3)
-MEMBER, ADMIN, CLIENT, PEER, ORDERER = range(5)
-UNIT_FIELDS = {CLIENT: 2, PEER: 3, ADMIN: 4, ORDERER: 5}
-"""The field of `msp.FabricNodeOUs` for each role."""
-EMPTY = Message(b"")
+BY_ROLE, BY_UNIT, BY_IDENTITY, BY_ANONYMITY, COMBINED = range(5)
+NOMINAL = 0
+COMBINED_DEPTH_MAX = 64
+
+Signer = Identity | str
+"""An identity whose signature is verified, or the MSP ID of a signer that this package cannot verify."""
 
 
-def children(group: Message, kind: int) -> dict[bytes, Message]:
-    """The groups, values or policies of a config group, by name."""
-    return {entry.bytes(1): entry.embedded(2) for entry in map(Message, group.all(kind))}
-
-
-def public_key(pem: bytes) -> bytes:
-    """The encoded key of a certificate."""
-    key = x509.load_pem_x509_certificate(pem).public_key()
-    return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-
-
-@dataclass(frozen=True)
-class Member:
-    """A valid identity. Identities with the same organisation and key are equal."""
-
-    msp_id: str
-    key: bytes
-    pem: bytes = field(compare=False)
-    msp: Message = field(compare=False)
-
-    @classmethod
-    def find(cls, serialized: bytes, group: Message) -> Member | None:
-        """Returns the identity if an X.509 organisation in or below `group` has issued it."""
-        identity, config = Message(serialized), children(group, VALUES).get(b"MSP", EMPTY).message(2)
-        pem, msp = identity.bytes(2), config.message(2)
-        if config.uint32(1) == 0 and msp.bytes(1) == identity.bytes(1) and is_member(pem, msp):
-            return cls(msp.text(1), public_key(pem), pem, msp)
-        return next(filter(None, (cls.find(serialized, child) for child in children(group, GROUPS).values())), None)
-
-    def certificate(self) -> x509.Certificate:
-        """The parsed certificate."""
-        return x509.load_pem_x509_certificate(self.pem)
-
-    def has_signed(self, message: bytes, signature: bytes) -> bool:
-        """Like the orderers, accepts only the lower of the two ECDSA signatures, and ignores padding."""
-        key = self.certificate().public_key()
-        order = CURVE_ORDERS.get(key.curve.name) if isinstance(key, ec.EllipticCurvePublicKey) else None
-        if not order:
-            return verifies(self.pem, message, signature)
-        signature = unpadded(signature)
-        return verifies(self.pem, message, signature) and utils.decode_dss_signature(signature)[1] <= order // 2
-
-    def matches(self, principal: Message) -> bool:
-        """Whether the member matches a `common.MSPPrincipal`."""
-        kind, wanted = principal.uint32(1), principal.message(2)
-        if wanted.text(1) != self.msp_id:
+def _matches(signer: Signer, principal: bytes, depth: int = 0) -> bool:
+    """Whether the signer matches a `common.MSPPrincipal`, or may do so. A malformed principal matches nobody."""
+    with suppress(ValueError):
+        kind, wanted = Message(principal).uint32(1), Message(principal).message(2)
+        if kind == COMBINED:
+            parts = wanted.all(1) if depth < COMBINED_DEPTH_MAX else []
+            return bool(parts) and all(_matches(signer, part, depth + 1) for part in parts)
+        if isinstance(signer, str):
+            return kind == BY_ANONYMITY or wanted.text(1) == signer
+        if kind == BY_ANONYMITY:
+            return wanted.uint32(1) == NOMINAL
+        if wanted.text(1) != signer.msp.id:
             return False
         if kind == BY_ROLE:
-            return self._has_role(wanted.uint32(2))
+            return signer.has_role(wanted.uint32(2))
         if kind == BY_UNIT:
-            return self._is_in_unit(wanted)
-        return kind == BY_IDENTITY and public_key(wanted.bytes(2)) == self.key
-
-    def _has_role(self, role: int) -> bool:
-        if role == MEMBER or (role == ADMIN and self.key in map(public_key, self.msp.all(4))):
-            return True
-        units = self.msp.embedded(11)
-        return bool(units.number(1)) and role in UNIT_FIELDS and self._is_in_unit(units.embedded(UNIT_FIELDS[role]))
-
-    def _is_in_unit(self, unit: Message) -> bool:
-        own = self.certificate().subject.get_attributes_for_oid(x509.NameOID.ORGANIZATIONAL_UNIT_NAME)
-        return any(attribute.value == unit.text(2) for attribute in own)
+            return signer.is_valid and wanted.bytes(2) in signer.certificate.units
+        if kind == BY_IDENTITY:
+            return signer.is_valid and Certificate(wanted.bytes(2)).signed == signer.certificate.signed
+    return False
 
 
-def satisfies(signers: Sequence[Member], group: Message, path: bytes) -> bool:
-    """Whether distinct signers satisfy the policy at a path that is relative to `group`."""
-    name, is_nested, rest = path.partition(b"/")
-    if is_nested:
-        return satisfies(signers, children(group, GROUPS).get(name, EMPTY), rest)
-    policy = children(group, POLICIES).get(name, EMPTY).embedded(2)
-    kind, rule = policy.uint32(1), policy.message(2)
-    if kind == SIGNATURE_POLICY:
-        return _unused(signers, rule.embedded(2), rule.all(3)) is not None
-    results = [satisfies(signers, child, rule.bytes(1)) for child in children(group, GROUPS).values()]
-    any_all_majority = {0: 1, 1: len(results), 2: len(results) // 2 + 1}
-    return kind == IMPLICIT_POLICY and (not results or sum(results) >= any_all_majority.get(rule.uint32(2), 0))
+@dataclass
+class _OpenRule:
+    """An n-out-of rule during its evaluation."""
+
+    missing: int
+    rules: list[bytes]
+    """The remaining rules, last first."""
+    used_before: frozenset[int]
 
 
-def _unused(signers: Sequence[Member], rule: Message, principals: list[bytes]) -> Sequence[Member] | None:
-    """Returns the signers that remain after `rule` has taken its own, or None if the rule is not satisfied."""
-    if not rule.all(2):
-        used = next((signer for signer in signers if signer.matches(Message(principals[rule.uint32(1)]))), None)
-        return [signer for signer in signers if signer != used] if used else None
-    satisfied = 0
-    for inner in rule.embedded(2).all(2):
-        if (rest := _unused(signers, Message(inner), principals)) is not None:
-            signers, satisfied = rest, satisfied + 1
-    return signers if satisfied >= rule.embedded(2).uint32(1) else None
+class Signers:
+    """Evaluates policies for distinct signers. Those of the `excluded` groups are never satisfied."""
+
+    def __init__(self, signers: Sequence[Signer], excluded: Set[Message], *, may_reuse: bool = False) -> None:
+        """With `may_reuse`, a signer counts for several rules, so that a further signer never fails a policy."""
+        self._signers, self._excluded, self._may_reuse = signers, excluded, may_reuse
+        self._verdicts: dict[tuple[Message, bytes], bool] = {}
+
+    def satisfy(self, group: Message, path: bytes) -> bool:
+        """Whether the signers satisfy the policy at a path that is relative to `group`."""
+        *steps, name = path.split(b"/")
+        for step in steps:
+            group = child(group, GROUPS, step)
+        return self._satisfy(group, name)
+
+    def _satisfy(self, group: Message, name: bytes) -> bool:
+        if (group, name) not in self._verdicts:
+            self._verdicts[group, name] = group not in self._excluded and self._evaluate(group, name)
+        return self._verdicts[group, name]
+
+    def _evaluate(self, group: Message, name: bytes) -> bool:
+        policy = child(group, POLICIES, name).embedded(2)
+        kind, rule = policy.uint32(1), policy.message(2)
+        if kind == SIGNATURE_POLICY:
+            principals = rule.all(3)
+            fits = cache(lambda signer, principal: _matches(self._signers[signer], principals[principal]))
+            return self._holds(b"".join(rule.all(2)), fits)
+        results = [self.satisfy(inner, rule.bytes(1)) for inner in children(group, GROUPS).values()]
+        any_all_majority = {0: 1, 1: len(results), 2: len(results) // 2 + 1}
+        return kind == IMPLICIT_POLICY and (not results or sum(results) >= any_all_majority.get(rule.uint32(2), 0))
+
+    def _holds(self, root: bytes, fits: Callable[[int, int], bool]) -> bool:
+        """Not recursive, because rules may be nested thousands of levels deep."""
+        used: frozenset[int] = frozenset()
+        outermost = _OpenRule(1, [root], used)
+        stack = [outermost]
+        while outermost.rules or len(stack) > 1:
+            if not stack[-1].rules:
+                done = stack.pop()
+                if done.missing > 0:
+                    used = done.used_before
+                else:
+                    stack[-1].missing -= 1
+                continue
+            rule = Message(stack[-1].rules.pop())
+            if (last_variant := rule.after(1)).all(2):
+                n_out_of = last_variant.embedded(2)
+                is_negative = n_out_of.uint32(1) >= 2**31
+                stack.append(_OpenRule(0 if is_negative else n_out_of.uint32(1), n_out_of.all(2)[::-1], used))
+                continue
+            unused = (at for at in range(len(self._signers)) if self._may_reuse or at not in used)
+            if (found := next((at for at in unused if fits(at, rule.uint32(1))), None)) is not None:
+                used |= {found}
+                stack[-1].missing -= 1
+        return outermost.missing <= 0
 
 
 class Update:
-    """A `common.ConfigUpdateEnvelope` for the config with the channel group `root`."""
+    """A `common.ConfigUpdateEnvelope` for the config with the channel group `root`.
 
-    def __init__(self, envelope: Message, root: Message) -> None:
-        self._update, self._root = envelope.message(1), root
-        self._signers: list[Member] = []
+    This package cannot verify Idemix, and accepts a few certificates that orderers reject. A change to one
+    organisation's group that the orderers may therefore have authorised is accepted, and makes that group unverified.
+    """
+
+    def __init__(self, envelope: Message, root: Message, organisations: Organisations) -> None:
+        self._update, self._root, self._organisations = envelope.message(1), root, organisations
+        self.changes_config = False
+        """Whether `produces` has found a new version."""
+        self.unverified: set[Message] = set()
+        """The unverified groups that `produces` has found in the new config."""
+        verified: dict[tuple[str, bytes], Identity] = {}
+        opaque: set[str] = set()
         for signature in map(Message, envelope.all(2)):
-            signer = Member.find(signature.message(1).bytes(1), root)
-            signed = signature.bytes(1) + envelope.bytes(1)
-            if signer and signer not in self._signers and signer.has_signed(signed, signature.bytes(2)):
-                self._signers.append(signer)
+            creator = signature.message(1).bytes(1)
+            signer = organisations.identity(creator)
+            if signer and signer.has_signed(signature.bytes(1) + envelope.bytes(1), signature.bytes(2)):
+                verified.setdefault((signer.msp.id, signer.certificate.signed), signer)
+            with suppress(ValueError):
+                if organisations.is_opaque(Message(creator).bytes(1)):
+                    opaque.add(Message(creator).text(1))
+        self._certain = Signers(list(verified.values()), organisations.unverified)
+        self._possible = Signers([*verified.values(), *opaque], frozenset(), may_reuse=True)
 
     def produces(self, channel: str, new_root: Message) -> bool:
         """Whether the update is authorised for the channel, and results in `new_root`."""
-        is_applicable = self._update.text(1) == channel and _has_versions(GROUPS, self._root, self._update.embedded(2))
-        return is_applicable and self._produces(GROUPS, EMPTY, self._root, self._update.embedded(3), new_root)
+        root, read, written = self._root, self._update.embedded(2), self._update.embedded(3)
+        if self._update.text(1) != channel or not _has_versions(GROUPS, root, read):
+            return False
+        is_empty = not self._update.all(3) or _has_versions(GROUPS, root, written)
+        return not is_empty and self._produces(self._certain, GROUPS, EMPTY, root, written, new_root)
 
-    def _produces(self, kind: int, parent: Message, old: Message | None, written: Message | None, new: Message) -> bool:
+    def _produces(
+        self, signers: Signers, kind: int, parent: Message, old: Message | None, written: Message | None, new: Message
+    ) -> bool:
+        if kind != GROUPS or not old or not is_organisation(old):
+            return self._compare(signers, kind, parent, old, written, new)
+        if old not in self._organisations.unverified and self._compare(signers, kind, parent, old, written, new):
+            return True
+        self.unverified.add(new)
+        return is_organisation(new) and self._compare(self._possible, kind, parent, old, written, new)
+
+    def _compare(
+        self, signers: Signers, kind: int, parent: Message, old: Message | None, written: Message | None, new: Message
+    ) -> bool:
         # A new element needs no signature itself, because it changes its group.
         expected = old or written
         if old and written and written.number(1) != old.number(1):
-            is_authorised = self._is_authorised(old if kind == GROUPS else parent, _mod_policy(kind, old))
-            expected = written if is_authorised and written.number(1) == old.number(1) + 1 else None
+            path = _mod_policy(kind, old)
+            base = self._root if path.startswith(b"/") else old if kind == GROUPS else parent
+            if written.number(1) != old.number(1) + 1 or not signers.satisfy(base, path.removeprefix(b"/Channel/")):
+                return False
+            expected, self.changes_config = written, True
         if not expected or _content(kind, expected) != _content(kind, new):
             return False
         for inner in _inner_kinds(kind):
             before, writes = children(old or EMPTY, inner), children(written or EMPTY, inner)
-            for name, child in children(new, inner).items():
-                if not self._produces(inner, old or EMPTY, before.get(name), writes.get(name), child):
+            for name, element in children(new, inner).items():
+                if not self._produces(signers, inner, old or EMPTY, before.get(name), writes.get(name), element):
                     return False
         return True
-
-    def _is_authorised(self, group: Message, path: bytes) -> bool:
-        base = self._root if path.startswith(b"/") else group
-        return satisfies(self._signers, base, path.removeprefix(b"/Channel/"))
 
 
 def _inner_kinds(kind: int) -> list[int]:
@@ -154,11 +179,11 @@ def _inner_kinds(kind: int) -> list[int]:
 
 
 def _has_versions(kind: int, current: Message | None, read: Message) -> bool:
-    """Whether all elements of a read set exist with their versions."""
+    """Whether all elements of a read or write set exist with their versions."""
     if not current or current.number(1) != read.number(1):
         return False
     elements = ((inner, *element) for inner in _inner_kinds(kind) for element in children(read, inner).items())
-    return all(_has_versions(inner, children(current, inner).get(name), child) for inner, name, child in elements)
+    return all(_has_versions(inner, children(current, inner).get(name), one) for inner, name, one in elements)
 
 
 def _mod_policy(kind: int, element: Message) -> bytes:

@@ -2,30 +2,42 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from datetime import datetime
 from hashlib import sha256
 
-from .config import UNUSABLE, ChannelConfig, faulty_max, verifies
+from .certificate import Certificate, subject, unpadded
+from .config import ChannelConfig, faulty_max
 from .errors import ClientError
 from .messages import Block, Message, encode
-from .policy import GROUPS, VALUES, Member, Update, children, public_key, satisfies
+from .msp import GROUPS, ORDERER, Identity, Organisations, child
+from .policy import Signers, Update
+from .signer import transaction_id
+from .transaction import stated_time
 
-MAGIC = b"ordain proof 1\n"
+MAGIC, MAGIC_2 = b"ordain proof 1\n", b"ordain proof 2\n"
+"""Version 1 starts at the genesis block, and version 2 at a later config."""
 PROOF_BYTES_MAX = 256 << 20
 HASH_BYTES = 32
-MALFORMED = "the file is corrupt, or is not a proof of format version 1"
+MALFORMED = "the file is corrupt, or is not a proof of format version 1 or 2"
+NO_ORDERER_ROLE = (
+    "the organisations that vouch for the proof do not define the orderer OU, so any of their users could have made it"
+)
+INVALID = (LookupError, RecursionError, ValueError)
+"""The exceptions that an invalid proof causes."""
 
 # The fields of each message: a number, bytes, a list of bytes, or a list of messages.
 SIGNATURE = {1: bytes, 2: bytes}
 IDENTIFIER_HEADER, SIGNATURE_HEADER = {1: int, 2: bytes}, {1: bytes, 2: bytes}
 CONFIG = {1: bytes, 2: SIGNATURE, 3: int, 4: bytes, 5: bytes}
-WHOLE_BLOCK = {1: bytes, 2: SIGNATURE, 3: bytes, 4: list}
-PROOF = {1: CONFIG, 2: int, 3: int, 4: bytes, 5: SIGNATURE, 6: WHOLE_BLOCK}
+WHOLE_BLOCK = {1: bytes, 2: SIGNATURE, 3: bytes, 4: list, 5: bytes}
+PROOF = {1: CONFIG, 2: int, 3: int, 4: bytes, 5: SIGNATURE, 6: WHOLE_BLOCK, 7: bytes}
 
 
 class InvalidProofError(ClientError):
-    """The proof does not verify against the genesis block. Do not rely on it."""
+    """The proof does not verify against the trusted block. Do not rely on it."""
 
 
 @dataclass(frozen=True)
@@ -52,34 +64,50 @@ class Proven:
     """Whether more than f members of a BFT channel vouch. Otherwise one orderer's signature was sufficient."""
     config_block: int
     config_hash: str
-    """Header hash of the last config block. Keys that were retired before it cannot forge a proof with this hash."""
+    """Header hash of the last config block. Keys that this config rejects cannot forge a proof with this hash."""
     discloses_block: bool
+    time: datetime | None = None
+    """The time that the signer has stated. Orderers do not check it."""
+    lacks_orderer_role: bool = False
+    """Whether a user could have made the proof, because the vouching organisations do not define the orderer OU."""
 
 
-def verify_proof(proof: bytes, genesis: bytes | str) -> Proven:
+def verify_proof(
+    proof: bytes, genesis: bytes | str, *, require_bft: bool = False, config_hash: bytes | str | None = None
+) -> Proven:
     """Verifies the content of a proof file, without a network or a clock. Raises InvalidProofError.
 
-    `genesis` is the content of the trusted genesis block, or its header hash as bytes or hexadecimal digits.
+    `genesis` is the trusted genesis block, or a later trusted config block that the proof contains. `config_hash` is
+    the config block at which the proof must end. Each is the content of the block, or its header hash as bytes or
+    hexadecimal digits. `require_bft` rejects a proof for which one orderer's key is sufficient.
     """
     if not isinstance(proof, bytes) or not isinstance(genesis, bytes | str):
         raise TypeError("proof must be the bytes of the file, and genesis the bytes of the block or its hash")
-    genesis_hash = _genesis_hash(genesis)
+    trusted = _config_hash(genesis, "genesis")
+    required = None if config_hash is None else _config_hash(config_hash, "config_hash").hex()
     try:
-        return _verify(_read(proof), genesis_hash)
-    except (*UNUSABLE, LookupError, RecursionError) as error:
+        proven = verify(proof, trusted)
+    except INVALID as error:
         raise InvalidProofError(f"the proof is invalid: {error}") from error
+    if require_bft and not proven.is_bft:
+        raise InvalidProofError("the proof is not vouched for by the members of a BFT channel")
+    if required not in (None, proven.config_hash):
+        raise InvalidProofError(f"the proof ends at a config with the hash {proven.config_hash}, not {required}")
+    if proven.lacks_orderer_role:
+        warnings.warn(NO_ORDERER_ROLE, RuntimeWarning, stacklevel=2)
+    return proven
 
 
-def _genesis_hash(genesis: bytes | str) -> bytes:
+def _config_hash(argument: bytes | str, name: str) -> bytes:
     try:
-        content = bytes.fromhex(genesis) if isinstance(genesis, str) else genesis
+        content = bytes.fromhex(argument) if isinstance(argument, str) else argument
         if len(content) == HASH_BYTES:
             return content
         block = Block.read(content)
-        _require(block.number == 0 and block.is_config(), "not a genesis block")
+        _require(block.is_config(), "not a config block")
         return block.hash()
     except ValueError as error:
-        raise ValueError("genesis must be the content of block 0, or the 64 digits of its header hash") from error
+        raise ValueError(f"{name} must be the content of a config block, or the 64 digits of its hash") from error
 
 
 def _require(condition: object, reason: str) -> None:
@@ -87,11 +115,23 @@ def _require(condition: object, reason: str) -> None:
         raise ValueError(reason)
 
 
+def write(file: Message) -> bytes:
+    """The content of the file with this `Proof` message."""
+    return (MAGIC_2 if _starts_later(file) else MAGIC) + _canonical(file, PROOF)
+
+
+def _starts_later(file: Message) -> bool:
+    return Message(b"".join(file.all(1)[:1])).number(3) > 0
+
+
 def _read(proof: bytes) -> Message:
-    _require(proof.startswith(MAGIC) and len(proof) <= PROOF_BYTES_MAX, MALFORMED)
-    file = Message(proof.removeprefix(MAGIC))
-    _require(MAGIC + _canonical(file, PROOF) == proof and file.all(1) and file.number(2), MALFORMED)
+    _require(proof.startswith((MAGIC, MAGIC_2)) and len(proof) <= PROOF_BYTES_MAX, MALFORMED)
+    file = Message(proof[len(MAGIC) :])
+    _require(write(file) == proof and file.all(1) and file.number(2), MALFORMED)
     _require(len(file.all(6)) == (0 if file.all(5) else 1), MALFORMED)
+    _require(len(file.bytes(7)) == (HASH_BYTES if _starts_later(file) and file.all(5) else 0), MALFORMED)
+    first = Message(file.all(1)[0])
+    _require(not (first.bytes(1) or first.all(2)), MALFORMED)
     return file
 
 
@@ -119,157 +159,191 @@ def _config_block(record: Message) -> Block:
 class _Witnesses:
     """Distinct orderers whose signatures are sufficient under one config."""
 
-    orderers: list[Member]
+    orderers: list[Identity]
     is_bft: bool
 
 
-class _Config:
-    """A config block, with the orderers that signed it."""
+class VerifiedConfig:
+    """A config block of a proof. The constructor trusts it, and `successor` verifies the next one."""
 
-    def __init__(self, block: Block, witnesses: _Witnesses) -> None:
-        self.block, self.witnesses, self._config = block, witnesses, ChannelConfig(block)
-        self._envelope = Message(block.entries[0]).message(1).message(2)
-        self._sequence, self.root = self._envelope.embedded(1).number(1), self._envelope.embedded(1).embedded(2)
-        self._orderer = children(self.root, GROUPS)[b"Orderer"]
-        self._is_bft = bool(self._config.consenters)
-        listed = children(self._orderer, VALUES)[b"Orderers"].message(2).all(1) if self._is_bft else []
-        self._consenters = {
-            consenter.uint32(1): Member.find(encode({1: consenter.bytes(4), 2: consenter.bytes(5)}), self._orderer)
-            for consenter in map(Message, listed)
-        }
+    def __init__(self, record: Message) -> None:
+        self.block = _config_block(record)
+        self.config = ChannelConfig(self.block)
+        self.is_bft = bool(self.config.consenters)
+        self.statements_needed = faulty_max(len(self.config.consenters)) + 1
+        self.witnesses = _Witnesses([], self.is_bft)
+        """The orderers that signed the block."""
+        self.may_end_proof = True
+        """False if one orderer's key could have made the config without any administrator."""
+        self._envelope = record.message(5).message(1).message(2)
+        self._sequence = self._envelope.embedded(1).number(1)
 
-    def successor(self, record: Message) -> _Config:
-        block, channel = _config_block(record), self.block.channel()
-        new = _Config(block, self.block_witnesses(block, block.number, record))
-        is_next = block.number > self.block.number and new._sequence == self._sequence + 1
-        _require(is_next and block.channel() == channel, f"config block {block.number} is out of order")
-        update = Update(new._envelope.embedded(2).message(1).message(2), self.root)
-        _require(update.produces(channel, new.root), f"config block {block.number} lacks an authorised update")
+    def successor(self, record: Message) -> VerifiedConfig:
+        """Verifies the config that follows this one."""
+        new, channel = VerifiedConfig(record), self.config.channel
+        name = f"config block {new.block.number}"
+        new.witnesses = self.block_witnesses(new.block, new.block.number, record)
+        is_next = new.block.number > self.block.number and new._sequence == self._sequence + 1
+        _require(is_next and new.config.channel == channel, f"{name} is out of order")
+        update = Update(new._envelope.embedded(2).message(1).message(2), self.config.root, self.config.organisations)
+        _require(update.produces(channel, new.config.root), f"{name} lacks an authorised update")
+        new.config.organisations = Organisations(new.config.root, update.unverified)
+        new.may_end_proof = update.changes_config or self.is_bft
         return new
 
     def block_witnesses(self, block: Block, last_config: int, signed: Message) -> _Witnesses:
+        """Verifies the value and the signatures of a block, which are the first two fields of `signed`."""
         name, value, signatures = f"block {block.number}", signed.bytes(1), list(map(Message, signed.all(2)))
         # The signed bytes do not mark the end of the value, which could be moved to the start of every header.
-        schema = IDENTIFIER_HEADER if self._is_bft else SIGNATURE_HEADER
+        schema = IDENTIFIER_HEADER if self.is_bft else SIGNATURE_HEADER
         has_canonical = any(_canonical(one.message(1), schema) == one.bytes(1) for one in signatures)
         _require(has_canonical, f"no signature of {name} has a canonical header")
         named = signed.message(1).embedded(1).number(1) if value else last_config
         _require(named == last_config, f"{name} does not name config block {last_config}")
-        claims = (
-            (self._block_signer(one.message(1)), value + one.bytes(1) + block.header_bytes(), one.bytes(2))
-            for one in signatures
-        )
-        witnesses = self._witnesses(claims, name)
-        if self._is_bft:
+        signers = (self.block_signer(block, value, one.bytes(1), one.bytes(2)) for one in signatures)
+        witnesses = self._witnesses(signers, name)
+        if self.is_bft:
             slot = b"".join(encode({2: encode({2: one.bytes(2), 3: one.bytes(1)})}) for one in signatures)
-            is_sufficient = self._config.has_signed(replace(block, metadata=Message(encode({1: value}) + slot)))
+            is_sufficient = self.config.has_signed(replace(block, metadata=Message(encode({1: value}) + slot)))
         else:
-            is_sufficient = satisfies(witnesses.orderers, self._orderer, b"BlockValidation")
+            is_sufficient = self._may_sign_blocks(witnesses.orderers)
         _require(is_sufficient, f"the signatures of {name} do not satisfy the channel's policy")
         return witnesses
 
-    def statement_witnesses(self, file: Message, genesis_hash: bytes) -> _Witnesses:
-        def statement(signer: bytes) -> bytes:
-            return (
-                f"\0ordain statement 1\ngenesis {genesis_hash.hex()}\nconfig {self.block.hash().hex()}\n"
-                f"block {file.number(2)}\nindex {file.number(3)}\nentry {sha256(file.bytes(4)).hexdigest()}\n"
-                f"signer {sha256(signer).hexdigest()}\n"
-            ).encode()
+    def statement(self, file: Message, genesis_hash: bytes) -> str:
+        """The text that orderers sign, without its last line."""
+        return (
+            f"\0ordain statement 1\ngenesis {genesis_hash.hex()}\nconfig {self.block.hash().hex()}\n"
+            f"block {file.number(2)}\nindex {file.number(3)}\nentry {sha256(file.bytes(4)).hexdigest()}\n"
+        )
 
-        signatures = map(Message, file.all(5))
-        claims = ((self._statement_signer(one.bytes(1)), statement(one.bytes(1)), one.bytes(2)) for one in signatures)
-        witnesses = self._witnesses(claims, "the statement")
-        found, needed = len(witnesses.orderers), faulty_max(len(self._consenters)) + 1
+    def statement_witnesses(self, statement: str, signatures: list[bytes]) -> _Witnesses:
+        """Verifies the signatures of a statement."""
+        signers = (self.statement_signer(statement, one.bytes(1), one.bytes(2)) for one in map(Message, signatures))
+        witnesses = self._witnesses(signers, "the statement")
+        found, needed = len(witnesses.orderers), self.statements_needed
         _require(found >= needed, f"the statement has {found} of the {needed} required signatures")
         return witnesses
 
-    def _block_signer(self, header: Message) -> Member | None:
-        return self._consenters.get(header.uint32(1)) if self._is_bft else Member.find(header.bytes(1), self._orderer)
+    def block_signer(self, block: Block, value: bytes, header: bytes, signature: bytes) -> Identity | None:
+        """Returns the orderer that made a valid signature of the block."""
+        fields = Message(header)
+        orderer = self.config.consenter(fields.uint32(1)) if self.is_bft else self._node(fields.bytes(1))
+        return _if_signed(orderer, value + header + block.header_bytes(), signature)
 
-    def _statement_signer(self, identity: bytes) -> Member | None:
-        if self._is_bft:
-            key = public_key(Message(identity).bytes(2))
-            return next((member for member in self._consenters.values() if member and member.key == key), None)
-        member = Member.find(identity, self._orderer)
-        return member if member and satisfies([member], self._orderer, b"BlockValidation") else None
+    def statement_signer(self, statement: str, identity: bytes, signature: bytes) -> Identity | None:
+        """Returns the orderer that made a valid signature of the statement."""
+        if self.is_bft:
+            # A node may have renewed the certificate that the config lists.
+            key = Certificate(Message(identity).bytes(2)).key
+            consenters = filter(None, map(self.config.consenter, self.config.consenters))
+            orderer = next((one for one in consenters if one.certificate.key == key), None)
+        else:
+            orderer = self._node(identity)
+            if orderer and not self._may_sign_blocks([orderer]):
+                return None
+        return _if_signed(orderer, f"{statement}signer {sha256(identity).hexdigest()}\n".encode(), signature)
 
-    def _witnesses(self, claims: Iterable[tuple[Member | None, bytes, bytes]], name: str) -> _Witnesses:
-        orderers: dict[bytes, Member] = {}
-        for signer, message, signature in claims:
-            if not signer or signer.key in orderers or not signer.has_signed(message, signature):
+    def _node(self, identity: bytes) -> Identity | None:
+        """Returns a member of an orderer organisation, unless its MSP shows that it is not an orderer."""
+        member = self.config.organisations.orderer(identity)
+        return member if member and (member.has_role(ORDERER) or ORDERER not in member.msp.node_units) else None
+
+    def _may_sign_blocks(self, orderers: list[Identity]) -> bool:
+        signers = Signers(orderers, self.config.organisations.unverified)
+        return signers.satisfy(child(self.config.root, GROUPS, b"Orderer"), b"BlockValidation")
+
+    def _witnesses(self, signers: Iterable[Identity | None], name: str) -> _Witnesses:
+        orderers: dict[bytes, Identity] = {}
+        for signer in signers:
+            if not signer or signer.certificate.key in orderers:
                 raise ValueError(f"a signature of {name} is repeated, wrong, or not from an orderer")
-            _require(verifies(signer.pem, message, signature), f"a signature of {name} is padded")
-            orderers[signer.key] = signer
+            orderers[signer.certificate.key] = signer
         _require(orderers, f"{name} has no signature")
-        return _Witnesses(list(orderers.values()), self._is_bft)
+        return _Witnesses(list(orderers.values()), self.is_bft)
 
 
-def _verify(file: Message, genesis_hash: bytes) -> Proven:
-    configs = _verify_configs(file, genesis_hash)
-    last, is_whole = configs[-1], bool(file.all(6))
-    witnesses = _whole_block_witnesses(file, configs) if is_whole else last.statement_witnesses(file, genesis_hash)
-    ordered_under = next(config for config in reversed(configs) if config.block.number < file.number(2))
-    tx_id, signer = _verify_transaction(file.message(4), ordered_under)
+def _if_signed(orderer: Identity | None, message: bytes, signature: bytes) -> Identity | None:
+    if not orderer or (orderer.certificate.curve_order and signature != unpadded(signature)):
+        return None
+    return orderer if orderer.has_signed(message, signature) else None
+
+
+def verify(proof: bytes, trusted_hash: bytes) -> Proven:
+    """Like `verify_proof`, but raises one of `INVALID`."""
+    file = _read(proof)
+    blocks = [_config_block(Message(record)) for record in file.all(1)]
+    ordered_under, last = _verify_configs(file, [block.hash() for block in blocks], trusted_hash)
+    if file.all(6):
+        witnesses = _whole_block_witnesses(file, blocks, last)
+    else:
+        witnesses = last.statement_witnesses(last.statement(file, file.bytes(7) or blocks[0].hash()), file.all(5))
+    payload = file.message(4).message(1)
+    channel_header, signature_header = payload.embedded(1).message(1), payload.embedded(1).message(2)
+    _require(channel_header.text(4) == last.config.channel, "the transaction names another channel")
+    if not (signer := ordered_under.config.organisations.signer(file.message(4))):
+        raise ValueError(
+            f"no X.509 member of config block {ordered_under.block.number} has signed the transaction; "
+            "an organisation that uses Idemix needs `ordain verify`"
+        )
+    roles = [orderer.has_role(ORDERER) for orderer in witnesses.orderers]
     return Proven(
-        channel=last.block.channel(),
+        channel=last.config.channel,
         block=file.number(2),
         index=file.number(3),
-        tx_id=tx_id,
+        tx_id=transaction_id(signature_header.bytes(2), signature_header.bytes(1)),
         signer=_named(signer),
-        data=file.message(4).message(1).bytes(2),
+        data=payload.bytes(2),
         orderers=list(map(_named, witnesses.orderers)),
         is_bft=witnesses.is_bft,
         config_block=last.block.number,
         config_hash=last.block.hash().hex(),
-        discloses_block=is_whole,
+        discloses_block=bool(file.all(6)),
+        time=stated_time(channel_header),
+        lacks_orderer_role=not witnesses.is_bft and bool(roles) and not any(roles),
     )
 
 
-def _verify_configs(file: Message, genesis_hash: bytes) -> list[_Config]:
-    genesis, *later = map(Message, file.all(1))
-    _require(not (genesis.bytes(1) or genesis.all(2) or genesis.number(3)), MALFORMED)
-    _require(_config_block(genesis).hash() == genesis_hash, "it starts at a different genesis block")
-    configs = [_Config(_config_block(genesis), _Witnesses([], is_bft=False))]
+def _verify_configs(file: Message, hashes: list[bytes], trusted: bytes) -> tuple[VerifiedConfig, VerifiedConfig]:
+    """Returns the config that validates the transaction's signer, and the last config."""
+    _require(trusted in hashes, "it starts at a different genesis block or config")
+    first, *later = file.all(1)[hashes.index(trusted) :]
+    ordered_under = last = VerifiedConfig(Message(first))
     for record in later:
-        configs.append(configs[-1].successor(record))
-    return configs
+        last = last.successor(Message(record))
+        if last.block.number < file.number(2):
+            ordered_under = last
+    _require(last.may_end_proof, f"config block {last.block.number} changes nothing, so it cannot end a proof")
+    return ordered_under, last
 
 
-def _whole_block_witnesses(file: Message, configs: list[_Config]) -> _Witnesses:
-    whole, index, last = file.message(6), file.number(3), configs[-1]
+def _whole_block_witnesses(file: Message, configs: list[Block], last: VerifiedConfig) -> _Witnesses:
+    whole, index = file.message(6), file.number(3)
     others = whole.all(4)
     block = _block(file.number(2), b"", [*others[:index], file.bytes(4), *others[index:]])
     _require(index <= len(others) and block.is_well_formed(), "an entry is malformed")
-    header = _link_headers(whole.bytes(3), block, configs)
+    header = _link_headers(whole, block, configs)
     if header.number > last.block.number:
         return last.block_witnesses(header, last.block.number, whole)
     _require(not (whole.bytes(1) or whole.all(2)), MALFORMED)
     return last.witnesses
 
 
-def _link_headers(data_hashes: bytes, block: Block, configs: list[_Config]) -> Block:
+def _link_headers(whole: Message, block: Block, configs: list[Block]) -> Block:
     """Rebuilds the headers, which must include `block` and all configs, and returns the last header."""
-    header, unlinked, has_block = configs[0].block, {config.block.hash() for config in configs[1:]}, False
-    for number, at in enumerate(range(0, len(data_hashes), HASH_BYTES), 1):
-        header = replace(
-            header, number=number, previous_hash=header.hash(), data_hash=data_hashes[at : at + HASH_BYTES]
-        )
-        unlinked.discard(header.hash())
+    first = min(block.number, configs[0].number + 1)
+    follows_config = first > configs[0].number
+    _require(len(whole.bytes(5)) == (0 if follows_config else HASH_BYTES), MALFORMED)
+    header, link, has_block = block, whole.bytes(5) or configs[0].hash(), False
+    unlinked, data_hashes = {config.hash() for config in configs[follows_config:]}, whole.bytes(3)
+    for number, at in enumerate(range(0, len(data_hashes), HASH_BYTES), first):
+        header = replace(header, number=number, previous_hash=link, data_hash=data_hashes[at : at + HASH_BYTES])
+        link = header.hash()
+        unlinked.discard(link)
         has_block |= (number, header.data_hash) == (block.number, block.data_hash)
-    _require(has_block and not unlinked, "a block does not link to the genesis block")
+    _require(has_block and not unlinked, "a block does not link to the trusted block")
     return header
 
 
-def _verify_transaction(envelope: Message, config: _Config) -> tuple[str, Member]:
-    header = envelope.message(1).embedded(1)
-    _require(header.message(1).text(4) == config.block.channel(), "the transaction names another channel")
-    creator, nonce = header.message(2).bytes(1), header.message(2).bytes(2)
-    signer = Member.find(creator, config.root)
-    if not signer:
-        raise ValueError("the transaction's signer is not an X.509 member of the channel; Idemix needs `ordain verify`")
-    _require(signer.has_signed(envelope.bytes(1), envelope.bytes(2)), "the transaction's signature is wrong")
-    return sha256(nonce + creator).hexdigest(), signer
-
-
-def _named(member: Member) -> ProofSigner:
-    return ProofSigner(member.msp_id, member.certificate().subject.rfc4514_string())
+def _named(member: Identity) -> ProofSigner:
+    return ProofSigner(member.msp.id, subject(member.certificate.pem))

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 
-from cryptography.x509 import load_pem_x509_certificate
-
+from .certificate import subject
 from .cursor import Place
 from .messages import Block, HeaderType, Message
+from .msp import Organisations
 from .signer import transaction_id
 
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
@@ -49,17 +49,22 @@ class SignedTransaction:
 
 @dataclass(frozen=True)
 class Transaction:
-    """A transaction in a block."""
+    """A transaction in a block.
+
+    `msp_id`, `certificate` and `signer` are empty unless a valid X.509 member of the channel has signed it.
+    """
 
     data: bytes
     tx_id: str
     msp_id: str
-    """Organisation of the submitter."""
+    """Organisation of the signer."""
     place: Place
     certificate: bytes = field(default=b"", repr=False)
     """The signer's certificate in PEM."""
     time: datetime | None = None
     """The time that the signer has stated. Orderers do not check it."""
+    claimed_msp_id: str = field(default="", repr=False)
+    """The organisation that the transaction names, without validation. This package cannot validate Idemix."""
 
     @property
     def block(self) -> int:
@@ -68,31 +73,37 @@ class Transaction:
 
     @property
     def signer(self) -> str:
-        """The subject of the certificate; empty for an Idemix identity."""
-        try:
-            return load_pem_x509_certificate(self.certificate).subject.rfc4514_string()
-        except ValueError:
-            return ""
+        """The subject of the certificate."""
+        return subject(self.certificate)
 
 
-def transactions(channel: str, block: Block) -> Iterator[Transaction]:
-    """The transactions of a block, without configs."""
+def transactions(channel: str, block: Block, organisations: Organisations | None = None) -> Iterator[Transaction]:
+    """The transactions of a block, without configs. Names only signers that `organisations` validates."""
     block_hash = block.hash().hex()
     for index, entry in enumerate(block.entries):
         try:
-            payload = Message(entry).message(1)
+            envelope = Message(entry)
+            payload = envelope.message(1)
             header = payload.embedded(1)
             channel_header, signature_header = header.message(1), header.message(2)
             creator = signature_header.message(1)
         except ValueError:
             continue  # orderers accept none of these
         if channel_header.uint32(1) != HeaderType.CONFIG:
-            tx_id = transaction_id(signature_header.bytes(2), signature_header.bytes(1))
-            place = Place(channel, block.number, block_hash, index)
-            yield Transaction(payload.bytes(2), tx_id, creator.text(1), place, creator.bytes(2), _time(channel_header))
+            signer = organisations.signer(envelope) if organisations and channel_header.text(4) == channel else None
+            yield Transaction(
+                data=payload.bytes(2),
+                tx_id=transaction_id(signature_header.bytes(2), signature_header.bytes(1)),
+                msp_id=signer.msp.id if signer else "",
+                place=Place(channel, block.number, block_hash, index),
+                certificate=signer.certificate.pem if signer else b"",
+                time=stated_time(channel_header),
+                claimed_msp_id=creator.text(1),
+            )
 
 
-def _time(channel_header: Message) -> datetime | None:
+def stated_time(channel_header: Message) -> datetime | None:
+    """The timestamp of a channel header."""
     try:
         stamp = channel_header.embedded(3)
         elapsed = timedelta(seconds=stamp.number(1), microseconds=stamp.uint32(2) // 1000)

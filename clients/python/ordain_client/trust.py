@@ -105,6 +105,10 @@ class Trust(Generic[Node]):
         except ValueError as error:
             raise UntrustedError(f"block {block.number} cannot be verified: {error}") from error
 
+    def config_of(self, block: Block) -> ChannelConfig | None:
+        """The config that a verified block names."""
+        return self._proven.get(block.last_config) or self._raft_proven.get(block.last_config)
+
     def _reject_if_outvoted(self, config: Block, source: Node) -> None:
         """Keeps a faulty member from inventing one config after another."""
         if not config.has_its_data():

@@ -1,0 +1,242 @@
+'use strict';
+// Reads certificates and revocation lists as the orderers do (docs/spec/rules.md §10).
+//
+// X.509 libraries reject some encodings that orderers accept, and choose other PEM blocks. A member could use either
+// difference to appear under another name, or to make a config unverifiable.
+
+const { X509Certificate, constants, createPublicKey, verify } = require('node:crypto');
+const { CURVE_ORDERS } = require('./signer.js');
+
+const [BEGIN, END, DASHES] = ['-----BEGIN ', '-----END ', '-----'];
+const [BOOLEAN, BIT_STRING, T61_STRING, BMP_STRING, SEQUENCE] = [0x01, 0x03, 0x14, 0x1e, 0x30];
+const [KEY_ID, VERSION, LIST_EXTENSIONS, EXTENSIONS] = [0x80, 0xa0, 0xa0, 0xa3];
+const [UNIT, SUBJECT_KEY_ID, BASIC_CONSTRAINTS, AUTHORITY_KEY_ID] = ['55040b', '551d0e', '551d13', '551d23'];
+const CA_HASHES = ['sha256', 'sha384', 'sha512'];
+
+/** @typedef {{ tag: number, content: Buffer, whole: Buffer }} Element */
+
+/**
+ * Returns the content of the first well-formed PEM block, whatever its label. Throws a RangeError without one.
+ * @param {Buffer} text
+ */
+function firstPemBlock(text) {
+  const labels = new Set();
+  /** @type {string[]} */
+  let body = [];
+  let hasHeaders = false;
+  for (const line of text.toString('latin1').split('\n').map(withoutLineEnd)) {
+    if (labels.size && !body.length && line.includes(':')) {
+      hasHeaders = true;
+    } else if (!line.includes('-')) {
+      body.push(line);
+    } else {
+      if (line.startsWith(END) && labels.has(line.slice(END.length)) && (body.length || !hasHeaders)) {
+        const digits = body.join('').replace(/[ \t\r]/g, '');
+        if (digits.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(digits)) return Buffer.from(digits, 'base64');
+      }
+      labels.clear();
+      body = [];
+      hasHeaders = false;
+    }
+    if (line.startsWith(BEGIN) && line.endsWith(DASHES)) labels.add(line.slice(BEGIN.length));
+  }
+  throw new RangeError('no PEM block');
+}
+
+/** A regular expression would take quadratic time. @param {string} line */
+function withoutLineEnd(line) {
+  let end = line.length - Number(line.endsWith('\r'));
+  while (line[end - 1] === ' ' || line[end - 1] === '\t') end -= 1;
+  return line.slice(0, end);
+}
+
+/**
+ * Stops at the first incomplete element, because orderers ignore data after the fields that they use.
+ * @param {Buffer} [rest]
+ */
+function elements(rest) {
+  /** @type {Element[]} */
+  const found = [];
+  while (rest && rest.length >= 2) {
+    const first = rest.readUInt8(1);
+    const start = 2 + Math.max(first - 0x80, 0);
+    const end = start + (first < 0x80 ? first : rest.subarray(2, start).reduce((sum, digit) => sum * 256 + digit, 0));
+    if (end > rest.length) break;
+    found.push({ tag: rest.readUInt8(0), content: rest.subarray(start, end), whole: rest.subarray(0, end) });
+    rest = rest.subarray(end);
+  }
+  return found;
+}
+
+/** @param {Buffer} [sequence] */
+function fields(sequence) {
+  return elements(elements(sequence)[0]?.content);
+}
+
+/** @param {number} tag @param {...Buffer} parts */
+function encode(tag, ...parts) {
+  const content = Buffer.concat(parts);
+  const length = [];
+  for (let rest = content.length; rest; rest >>= 8) length.unshift(rest & 0xff);
+  const head = content.length < 0x80 ? [tag, content.length] : [tag, 0x80 + length.length, ...length];
+  return Buffer.concat([Buffer.from(head), content]);
+}
+
+/** The right-aligned value of a bit string. @param {Element} element */
+function bits({ content }) {
+  const value = content.subarray(1);
+  return Buffer.from(value.map((byte, at) => (((value[at - 1] ?? 0) << 8) | byte) >> (content[0] ?? 0)));
+}
+
+/**
+ * The first element in the value of an extension.
+ * @param {Element[]} outer @param {number} tag @param {string} name
+ */
+function extension(outer, tag, name) {
+  const all = fields(outer.find((field) => field.tag === tag)?.content).map(({ content }) => elements(content));
+  const found = all.find(([id]) => id?.content.toString('hex') === name);
+  return elements(found?.filter((part) => part.tag !== BOOLEAN)[1]?.content)[0];
+}
+
+/** @param {Element} value */
+function text({ tag, content }) {
+  if (tag === BMP_STRING && content.length % 2 === 0) return Buffer.from(content).swap16().toString('utf16le');
+  return content.toString(tag === T61_STRING ? 'latin1' : 'utf8');
+}
+
+/**
+ * Removes the bytes after the two numbers of an ECDSA signature, which orderers ignore.
+ * @param {Buffer} signature
+ */
+function unpadded(signature) {
+  const numbers = fields(signature).slice(0, 2);
+  return encode(signature[0] ?? 0, ...numbers.map(({ whole }) => whole));
+}
+
+/** The first certificate of a PEM text. The constructor throws a RangeError if it is malformed. */
+class Certificate {
+  #serial;
+  #issuer;
+  #subject;
+  #signature;
+  #optional;
+  /** @type {import('node:crypto').KeyObject | undefined} Absent if the type of the key is unknown. */
+  #publicKey;
+
+  /** @param {Buffer} pem */
+  constructor(pem) {
+    const [signed, , signature] = fields(firstPemBlock(pem));
+    const parts = elements(signed?.content).filter(({ tag }, at) => at > 0 || tag !== VERSION);
+    const [serial, algorithm, issuer, , subject, keyInfo, ...optional] = parts;
+    const [keyAlgorithm, key] = elements(keyInfo?.content);
+    if (!(signed && signature && serial && algorithm && issuer && subject && keyAlgorithm && key)) {
+      throw new RangeError('malformed certificate');
+    }
+    /** Identifies the certificate. Anyone can re-encode its other parts. */
+    this.signed = signed.whole;
+    /** The public key in hexadecimal. */
+    this.key = bits(key).toString('hex');
+    this.#serial = serial.content;
+    this.#issuer = issuer.whole;
+    this.#subject = subject.whole;
+    this.#signature = bits(signature);
+    this.#optional = optional;
+    this.#publicKey = readKey(encode(SEQUENCE, keyAlgorithm.whole, encode(key.tag, Buffer.of(0), bits(key))));
+    /** Absent unless the key is an ECDSA key that orderers accept. */
+    this.curveOrder = CURVE_ORDERS.get(this.#publicKey?.asymmetricKeyDetails?.namedCurve ?? '');
+    const attributes = fields(subject.whole).flatMap(({ content }) => elements(content));
+    /** The organisational units of the subject. */
+    this.units = attributes
+      .map(({ content }) => elements(content))
+      .flatMap(([name, value]) => (value && name?.content.toString('hex') === UNIT ? [text(value)] : []));
+    const der = encode(SEQUENCE, signed.whole, algorithm.whole, encode(BIT_STRING, Buffer.of(0), this.#signature));
+    const lines = der.toString('base64').replace(/.{1,64}/g, '$&\n');
+    /** The certificate alone, in the usual encoding. */
+    this.pem = Buffer.from(`-----BEGIN CERTIFICATE-----\n${lines}-----END CERTIFICATE-----\n`);
+  }
+
+  /** Whether the basic constraints mark a CA. */
+  isCa() {
+    const [first] = elements(extension(this.#optional, EXTENSIONS, BASIC_CONSTRAINTS)?.content);
+    return first?.tag === BOOLEAN && first.content.some(Boolean);
+  }
+
+  /**
+   * Like the orderers, accepts only the lower of the two ECDSA signatures, and ignores padding.
+   * @param {Buffer} message @param {Buffer} signature @param {string} hash
+   */
+  hasSigned(message, signature, hash) {
+    if (!this.curveOrder) {
+      return this.#publicKey?.asymmetricKeyType === 'ed25519' && this.#verifies(message, signature, hash);
+    }
+    const s = BigInt(`0x0${fields(signature)[1]?.content.toString('hex') ?? ''}`);
+    return s <= this.curveOrder / 2n && this.#verifies(message, unpadded(signature), hash);
+  }
+
+  /**
+   * Ignores the validity periods, because blocks outlive certificates.
+   * @param {Certificate} other
+   */
+  hasIssued(other) {
+    const signature = this.curveOrder ? unpadded(other.#signature) : other.#signature;
+    return other.#issuer.equals(this.#subject) && this.#hasCertified(other.signed, signature);
+  }
+
+  /**
+   * Whether this CA has signed the revocation list, which is PEM or DER, and it includes the certificate.
+   * @param {Certificate} other @param {Buffer} crl
+   */
+  hasRevoked(other, crl) {
+    const [signed, , signature] = fields(crl.toString('latin1', 0, BEGIN.length) === BEGIN ? firstPemBlock(crl) : crl);
+    if (!signed || !signature) throw new RangeError('malformed revocation list');
+    const parts = elements(signed.content);
+    // The first two sequences are the algorithm and the issuer.
+    const entries = elements(parts.filter(({ tag }) => tag === SEQUENCE)[2]?.content);
+    if (!entries.some(({ content }) => elements(content)[0]?.content.equals(other.#serial))) return false;
+    const [named] = elements(extension(parts, LIST_EXTENSIONS, AUTHORITY_KEY_ID)?.content);
+    const own = extension(this.#optional, EXTENSIONS, SUBJECT_KEY_ID);
+    if (named?.tag !== KEY_ID || !own?.content.equals(named.content)) return false;
+    return this.#hasCertified(signed.whole, bits(signature));
+  }
+
+  /** @param {Buffer} signed @param {Buffer} signature */
+  #hasCertified(signed, signature) {
+    return CA_HASHES.some((hash) => this.#verifies(signed, signature, hash));
+  }
+
+  /** @param {Buffer} message @param {Buffer} signature @param {string} hash */
+  #verifies(message, signature, hash) {
+    const key = this.#publicKey;
+    if (!key) return false;
+    try {
+      if (verify(key.asymmetricKeyType === 'ed25519' ? null : hash, message, key, signature)) return true;
+      const padding = constants.RSA_PKCS1_PSS_PADDING;
+      return key.asymmetricKeyType === 'rsa' && verify(hash, message, { key, padding }, signature);
+    } catch {
+      return false;
+    }
+  }
+}
+
+/** @param {Buffer} key */
+function readKey(key) {
+  try {
+    return createPublicKey({ key, format: 'der', type: 'spki' });
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * The subject of a `Certificate.pem` as text; empty if it has no standard encoding.
+ * @param {Buffer} pem
+ */
+function subject(pem) {
+  try {
+    return new X509Certificate(pem).subject.split('\n').reverse().join(',');
+  } catch {
+    return '';
+  }
+}
+
+module.exports = { Certificate, subject, unpadded };

@@ -1,0 +1,218 @@
+'use strict';
+// Builds a proof from the blocks of one orderer and the statements of all (docs/spec/proofs.md).
+
+const { randomBytes } = require('node:crypto');
+const { unpadded } = require('./certificate.js');
+const { STREAM, ordererFault, retry } = require('./chain.js');
+const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
+const { gather, suspectsLast } = require('./gather.js');
+const { HeaderType, Message, Status, encode } = require('./messages.js');
+const { messages, unlessMalformed } = require('./msp.js');
+const { SILENCE, seek } = require('./orderer.js');
+const { HASH_BYTES, PROOF_BYTES_MAX, VerifiedConfig, verify, write } = require('./proof.js');
+
+/** @typedef {import('./chain.js').Chain} Chain */
+/** @typedef {import('./messages.js').Block} Block */
+/** @typedef {import('./orderer.js').Orderer} Orderer */
+/** @typedef {import('./transaction.js').Receipt} Receipt */
+
+/**
+ * A proof that was fetched and verified.
+ * @typedef {object} Proof
+ * @property {Buffer} bytes The content of the proof file.
+ * @property {import('./proof.js').Proven} proven
+ */
+
+/**
+ * Tries each orderer as the source of the blocks, for up to `patience` while any is unavailable.
+ * @param {Chain} chain @param {Receipt} receipt @param {number} fromConfig @param {number} patience
+ * @returns {Promise<Proof>}
+ */
+async function fetchProof(chain, receipt, fromConfig, patience) {
+  if (fromConfig && fromConfig > (await retry(() => chain.newest(), patience)).newest.number) {
+    throw new RefusedError(`config block ${fromConfig} does not exist`, { status: Status.NOT_FOUND });
+  }
+  const genesis = await configBlock(chain, 0, patience);
+  const start = fromConfig ? await configBlock(chain, fromConfig, patience) : genesis;
+  return retry(async () => {
+    const errors = [];
+    for (const source of suspectsLast(chain.orderers)) {
+      try {
+        return await new Prover(chain, source, Math.max(patience, STREAM)).prove(receipt, genesis, start);
+      } catch (error) {
+        const message = `the blocks of ${source.address} give no valid proof`;
+        errors.push(
+          error instanceof RangeError ? new UntrustedError(`${message}: ${error.message}`) : ordererFault(error),
+        );
+      }
+    }
+    throw errors.find((error) => error instanceof UnavailableError) ?? errors[0];
+  }, patience);
+}
+
+/** @param {Chain} chain @param {number} number @param {number} patience */
+async function configBlock(chain, number, patience) {
+  for await (const block of chain.blocks(number, number + 1, patience)) {
+    if (block.isConfig()) return block;
+  }
+  throw new RefusedError(`block ${number} is not a config block`, { status: Status.BAD_REQUEST });
+}
+
+/** @param {number} size */
+function checkSize(size) {
+  if (size <= PROOF_BYTES_MAX) return;
+  const reason = `the proof would exceed ${PROOF_BYTES_MAX >> 20} MiB; start it at a later config with fromConfig`;
+  throw new RefusedError(reason, { status: Status.REQUEST_ENTITY_TOO_LARGE });
+}
+
+/** @param {Block} block */
+function record(block) {
+  return encode({ 3: block.number, 4: block.previousHash, 5: Buffer.concat(block.entries) });
+}
+
+/**
+ * Encodes the value of a block's metadata, and those of its signatures that a proof may contain.
+ * @param {Block} block @param {VerifiedConfig} config
+ */
+function signed(block, config) {
+  // This also limits the number of signatures.
+  if (!config.config.hasSigned(block)) throw new RangeError(`block ${block.number} lacks valid signatures`);
+  const value = block.metadata.bytes(1);
+  const valid = new Map();
+  for (const signature of messages(block.metadata, 2)) {
+    const header = signature.bytes(config.isBft ? 3 : 1);
+    // A faulty member may have padded a signature that the quorum needs.
+    for (const form of [unpadded(signature.bytes(2)), signature.bytes(2)]) {
+      const key = config.blockSigner(block, value, header, form)?.certificate.key;
+      if (key && !valid.has(key)) valid.set(key, encode({ 2: encode({ 1: header, 2: form }) }));
+    }
+  }
+  return Buffer.concat([encode({ 1: value }), ...valid.values()]);
+}
+
+/** One attempt. The source is not trusted. */
+class Prover {
+  #chain;
+  #source;
+  #timeout;
+
+  /** @param {Chain} chain @param {Orderer} source @param {number} timeout */
+  constructor(chain, source, timeout) {
+    this.#chain = chain;
+    this.#source = source;
+    this.#timeout = timeout;
+  }
+
+  /** @param {Receipt} receipt @param {Block} genesis @param {Block} start */
+  async prove({ txId, block: number, index }, genesis, start) {
+    const newest = await this.#block(undefined);
+    const block = await this.#block(number);
+    const entry = block.entries[index];
+    if (!entry) throw new RefusedError(`block ${number} has no envelope ${index}`, { status: Status.NOT_FOUND });
+    const { records, last } = await this.#configs(start, newest);
+    /** @type {Buffer[]} */
+    const parts = [...records.map((one) => encode({ 1: one })), encode({ 2: number, 3: index, 4: entry })];
+    const statements = await this.#statements(new Message(Buffer.concat(parts)), genesis, last);
+    if (statements.length) {
+      parts.push(...statements, encode({ 7: start.number ? genesis.hash() : '' }));
+    } else {
+      // A block after the last config has the signatures of the current orderers.
+      const end = Math.max(Math.min(newest.number, last.block.number + 1), last.block.number, block.number);
+      parts.push(encode({ 6: await this.#wholeBlock(block, index, start, end, last) }));
+    }
+    const bytes = write(new Message(Buffer.concat(parts)));
+    checkSize(bytes.length);
+    const proven = verify(bytes, start.hash());
+    if (this.#chain.trust.isBft && !proven.isBft)
+      throw new UnavailableError('no block follows the migration to BFT yet');
+    if (proven.txId !== txId) throw new RangeError(`block ${number} has transaction ${proven.txId} there, not ${txId}`);
+    return { bytes, proven };
+  }
+
+  /** @param {number | undefined} number */
+  #block(number, isHeader = false) {
+    return this.#source.block(seek(this.#chain.signer, number, number, true, isHeader), SILENCE);
+  }
+
+  /**
+   * Returns the configs after `start`. Reads only blocks that are never pruned.
+   * @param {Block} start @param {Block} newest
+   */
+  async #configBlocks(start, newest) {
+    const blocks = [];
+    const deadline = performance.now() + this.#timeout;
+    for (let number = newest.lastConfig, size = 0; number > start.number;) {
+      if (performance.now() > deadline) {
+        throw new UnavailableError(`timed out fetching the configs from ${this.#source.address}`);
+      }
+      const block = await this.#block(number);
+      for (const part of [...block.entries, block.metadata.bytes(1), ...block.metadata.all(2)]) size += part.length;
+      checkSize(size);
+      blocks.push(block);
+      number = Math.min((await this.#block(number - 1, true)).lastConfig, number - 1);
+    }
+    return blocks.reverse();
+  }
+
+  /** @param {Block} start @param {Block} newest */
+  async #configs(start, newest) {
+    const records = [record(start)];
+    let last = new VerifiedConfig(new Message(record(start)));
+    for (const block of await this.#configBlocks(start, newest)) {
+      const next = Buffer.concat([signed(block, last), record(block)]);
+      last = last.successor(new Message(next));
+      records.push(next);
+    }
+    if (this.#chain.trust.configClaims().some(({ lastConfig }) => lastConfig > last.block.number)) {
+      throw new UnavailableError(`${this.#source.address} lacks the current config`);
+    }
+    return { records, last };
+  }
+
+  /**
+   * Encodes enough valid signatures. Returns none if the orderers do not sign statements.
+   * @param {Message} file @param {Block} genesis @param {VerifiedConfig} last
+   */
+  async #statements(file, genesis, last) {
+    const statement = last.statement(file, genesis.hash());
+    const data = encode({ 1: file.number(2), 2: file.number(3), 3: last.block.number });
+    const request = this.#chain.signer.envelope(HeaderType.DELIVER_SEEK_INFO, data, randomBytes(24));
+    /** @type {Map<string, Buffer>} */
+    const valid = new Map();
+    const ask = async (/** @type {Orderer} */ orderer) => {
+      const response = await orderer.signStatement(request);
+      if (!response) return 'unsupported';
+      const signer = unlessMalformed(() => last.statementSigner(statement, response.signer, response.signature));
+      if (!signer) throw new UntrustedError(`the signature of ${orderer.address} is invalid`);
+      valid.set(signer.certificate.key, encode({ 5: encode({ 1: response.signer, 2: response.signature }) }));
+      return 'signed';
+    };
+    const orderers = [...this.#chain.orderers];
+    const needed = last.statementsNeeded;
+    const rules = { isEnough: () => valid.size >= needed };
+    const results = [...(await gather(orderers, (orderer) => ask(orderer).catch(ordererFault), rules)).values()];
+    if (valid.size >= needed) return [...valid.values()];
+    // Faulty members must not be able to force the disclosure of the block while others are down.
+    if (results.filter((result) => result === 'unsupported').length >= Math.min(needed, orderers.length)) return [];
+    const errors = results.map((result) => (result instanceof Error ? `; ${result.message}` : '')).join('');
+    throw new UnavailableError(`a proof needs the signatures of ${needed} orderers, but ${valid.size} signed${errors}`);
+  }
+
+  /** @param {Block} block @param {number} index @param {Block} start @param {number} end @param {VerifiedConfig} last */
+  async #wholeBlock(block, index, start, end, last) {
+    const first = Math.min(block.number, start.number + 1);
+    checkSize((end - first + 1) * HASH_BYTES);
+    const dataHashes = Buffer.alloc((end - first + 1) * HASH_BYTES);
+    const parts = block.entries.filter((_, at) => at !== index).map((entry) => encode({ 4: entry }));
+    let number = first;
+    for await (const header of this.#source.deliver(seek(this.#chain.signer, first, end, true, true), this.#timeout)) {
+      if (number > end) break;
+      header.dataHash.copy(dataHashes, (number - first) * HASH_BYTES, 0, HASH_BYTES);
+      if (number === end && number > last.block.number) parts.push(signed(header, last));
+      number += 1;
+    }
+    return Buffer.concat([...parts, encode({ 3: dataHashes, 5: first > start.number ? '' : block.previousHash })]);
+  }
+}
+
+module.exports = { fetchProof };

@@ -1,0 +1,171 @@
+"""Builds a proof from the blocks of one orderer and the statements of all (docs/spec/proofs.md)."""
+
+from __future__ import annotations
+
+import secrets
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from .certificate import unpadded
+from .chain import STREAM, Chain, retry
+from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
+from .gather import gather
+from .messages import Block, HeaderType, Message, Status, encode
+from .orderer import SILENCE, Orderer, only_block, seek
+from .proof import HASH_BYTES, INVALID, PROOF_BYTES_MAX, Proven, VerifiedConfig, verify, write
+from .transaction import Receipt
+
+NODE_ERRORS = (RefusedError, UnavailableError, UntrustedError)
+
+
+@dataclass(frozen=True)
+class Proof:
+    """A proof that was fetched and verified."""
+
+    bytes: bytes = field(repr=False)
+    """The content of the proof file."""
+    proven: Proven
+
+
+def fetch_proof(chain: Chain, receipt: Receipt, from_config: int, patience: float) -> Proof:
+    """Tries each orderer as the source of the blocks, for up to `patience` seconds while any is unavailable."""
+    if from_config and from_config >= retry(chain.newest, patience)[1].number + 1:
+        raise RefusedError(f"config block {from_config} does not exist", status=Status.NOT_FOUND)
+    (genesis,) = chain.blocks(0, 1, patience)
+    (start,) = chain.blocks(from_config, from_config + 1, patience) if from_config else (genesis,)
+    if not start.is_config():
+        raise RefusedError(f"block {from_config} is not a config block", status=Status.BAD_REQUEST)
+
+    def attempt() -> Proof:
+        errors: list[ClientError] = []
+        for source in sorted(chain.orderers, key=lambda orderer: orderer.is_suspect):
+            try:
+                return _Prover(chain, source, max(patience, STREAM)).prove(receipt, genesis, start)
+            except NODE_ERRORS as error:
+                errors.append(error)
+            except INVALID as error:
+                errors.append(UntrustedError(f"the blocks of {source.address} give no valid proof: {error}"))
+        raise next((error for error in errors if isinstance(error, UnavailableError)), errors[0])
+
+    return retry(attempt, patience)
+
+
+def _check_size(size: int) -> None:
+    if size > PROOF_BYTES_MAX:
+        reason = f"the proof would exceed {PROOF_BYTES_MAX >> 20} MiB; start it at a later config with from_config"
+        raise RefusedError(reason, status=Status.REQUEST_ENTITY_TOO_LARGE)
+
+
+def _record(block: Block) -> bytes:
+    return encode({3: block.number, 4: block.previous_hash, 5: b"".join(block.entries)})
+
+
+def _signed(block: Block, config: VerifiedConfig) -> bytes:
+    """Encodes the value of a block's metadata, and those of its signatures that a proof may contain."""
+    if not config.config.has_signed(block):  # This also limits the number of signatures.
+        raise ValueError(f"block {block.number} lacks valid signatures")
+    value, valid = block.metadata.bytes(1), dict[bytes, bytes]()
+    for signature in map(Message, block.metadata.all(2)):
+        header = signature.bytes(3 if config.is_bft else 1)
+        # A faulty member may have padded a signature that the quorum needs.
+        for form in (unpadded(signature.bytes(2)), signature.bytes(2)):
+            if signer := config.block_signer(block, value, header, form):
+                valid.setdefault(signer.certificate.key, encode({2: encode({1: header, 2: form})}))
+    return encode({1: value}) + b"".join(valid.values())
+
+
+class _Prover:
+    """One attempt. The source is not trusted."""
+
+    def __init__(self, chain: Chain, source: Orderer, timeout: float) -> None:
+        self._chain, self._source, self._timeout = chain, source, timeout
+
+    def prove(self, receipt: Receipt, genesis: Block, start: Block) -> Proof:
+        newest, block = self._block(None), self._block(receipt.block)
+        if receipt.index >= len(block.entries):
+            raise RefusedError(f"block {receipt.block} has no envelope {receipt.index}", status=Status.NOT_FOUND)
+        configs, last = self._configs(start, newest)
+        body = configs + encode({2: receipt.block, 3: receipt.index, 4: block.entries[receipt.index]})
+        if statements := self._statements(Message(body), genesis, last):
+            body += statements + encode({7: genesis.hash() if start.number else b""})
+        else:
+            # A block after the last config has the signatures of the current orderers.
+            end = max(min(newest.number, last.block.number + 1), last.block.number, block.number)
+            body += encode({6: self._whole_block(block, receipt.index, start, end, last)})
+        content = write(Message(body))
+        _check_size(len(content))
+        proven = verify(content, start.hash())
+        if self._chain.trust.is_bft and not proven.is_bft:
+            raise UnavailableError("no block follows the migration to BFT yet")
+        if proven.tx_id != receipt.tx_id:
+            raise ValueError(f"block {receipt.block} has transaction {proven.tx_id} there, not {receipt.tx_id}")
+        return Proof(content, proven)
+
+    def _block(self, number: int | None, headers: bool = False) -> Block:
+        request = seek(self._chain.signer, number, number, best_effort=True, headers=headers)
+        return only_block(self._source.deliver(request, SILENCE))
+
+    def _config_blocks(self, start: Block, newest: Block) -> Iterator[Block]:
+        """Yields the configs after `start`, newest first. Reads only blocks that are never pruned."""
+        number, size, deadline = newest.last_config, 0, time.monotonic() + self._timeout
+        while number > start.number:
+            if time.monotonic() > deadline:
+                raise UnavailableError(f"timed out fetching the configs from {self._source.address}")
+            block = self._block(number)
+            size += sum(map(len, [*block.entries, block.metadata.bytes(1), *block.metadata.all(2)]))
+            _check_size(size)
+            yield block
+            number = min(self._block(number - 1, headers=True).last_config, number - 1)
+
+    def _configs(self, start: Block, newest: Block) -> tuple[bytes, VerifiedConfig]:
+        records, last = [_record(start)], VerifiedConfig(Message(_record(start)))
+        for block in reversed(list(self._config_blocks(start, newest))):
+            records.append(_signed(block, last) + _record(block))
+            last = last.successor(Message(records[-1]))
+        if any(number > last.block.number for _, number in self._chain.trust.config_claims()):
+            raise UnavailableError(f"{self._source.address} lacks the current config")
+        return b"".join(encode({1: record}) for record in records), last
+
+    def _statements(self, file: Message, genesis: Block, last: VerifiedConfig) -> bytes:
+        """Encodes enough valid signatures. Empty if the orderers do not sign statements."""
+        statement, needed = last.statement(file, genesis.hash()), last.statements_needed
+        data = encode({1: file.number(2), 2: file.number(3), 3: last.block.number})
+        request = self._chain.signer.envelope(HeaderType.DELIVER_SEEK_INFO, data, secrets.token_bytes(24))
+
+        def ask(orderer: Orderer) -> dict[bytes, bytes] | str | None:
+            try:
+                response = orderer.sign_statement(request)
+            except NODE_ERRORS as error:
+                return str(error)
+            with suppress(ValueError):
+                if response and (signer := last.statement_signer(statement, *response)):
+                    return {signer.certificate.key: encode({5: encode({1: response[0], 2: response[1]})})}
+            return f"the signature of {orderer.address} is invalid" if response else None
+
+        def signatures(results: list[dict[bytes, bytes] | str | None]) -> dict[bytes, bytes]:
+            return {key: value for result in results if isinstance(result, dict) for key, value in result.items()}
+
+        orderers = list(self._chain.orderers)
+        results = list(gather(orderers, ask, is_enough=lambda results: len(signatures(results)) >= needed).values())
+        if len(valid := signatures(results)) >= needed:
+            return b"".join(valid.values())
+        # Faulty members must not be able to force the disclosure of the block while others are down.
+        if results.count(None) >= min(needed, len(orderers)):
+            return b""
+        errors = "".join(f"; {result}" for result in results if isinstance(result, str))
+        raise UnavailableError(f"a proof needs the signatures of {needed} orderers, but {len(valid)} signed{errors}")
+
+    def _whole_block(self, block: Block, index: int, start: Block, end: int, last: VerifiedConfig) -> bytes:
+        first = min(block.number, start.number + 1)
+        _check_size((end - first) * HASH_BYTES)
+        request = seek(self._chain.signer, first, end, best_effort=True, headers=True)
+        data_hashes, signed = bytearray(), b""
+        for number, header in zip(range(first, end + 1), self._source.deliver(request, self._timeout), strict=True):
+            data_hashes += header.data_hash[:HASH_BYTES]
+            if number == end and number > last.block.number:
+                signed = _signed(header, last)
+        others = b"".join(encode({4: entry}) for at, entry in enumerate(block.entries) if at != index)
+        link = b"" if first > start.number else block.previous_hash
+        return signed + encode({3: bytes(data_hashes)}) + others + encode({5: link})
