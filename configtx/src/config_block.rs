@@ -9,7 +9,7 @@ use protos::wire::common::{Block, Config, ConfigEnvelope, Envelope};
 
 use crate::decode::without_mistyped;
 use crate::limits::{self, TreeSize};
-use crate::unknown_field::{self, UnknownField};
+use crate::unknown_field::UnknownFields;
 
 /// The content of a config block.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,8 +20,8 @@ pub struct ConfigBlock {
     pub config: Config,
     /// The update that produced the config. Absent in a genesis block.
     pub last_update: Option<Envelope>,
-    /// An unknown field in the config, which [`config`](Self::config) omits.
-    pub unknown_field: Option<UnknownField>,
+    /// The unknown fields in the config, which [`config`](Self::config) omits.
+    pub unknown_fields: Option<UnknownFields>,
 }
 
 /// An error from reading a config block.
@@ -69,7 +69,7 @@ impl ConfigBlock {
             .map_err(prost::DecodeError::from)?;
         let envelope = ConfigEnvelope::decode(data)?;
         Ok(Self {
-            unknown_field: unknown_field::in_config(&opened.data),
+            unknown_fields: UnknownFields::find(&opened.data),
             channel_id: ChannelId::parse(&opened.channel_header.channel_id)?,
             config: envelope.config.ok_or(ConfigBlockError::NoConfig)?,
             last_update: envelope.last_update,

@@ -17,10 +17,30 @@ use protos::limits::{Field, fields};
 const DEPTH_MAX: usize = 100;
 
 /// The fields of one message type.
-type Schema = &'static [FieldDescriptorProto];
+type Schema = &'static [Declared];
 
-/// By full name, with a leading period.
-static SCHEMAS: LazyLock<BTreeMap<String, Vec<FieldDescriptorProto>>> = LazyLock::new(|| {
+/// A field's descriptor, reduced so that classifying a field needs no lookup by name.
+#[derive(PartialEq)]
+struct Declared {
+    number: u32,
+    wire_type: WireType,
+    is_repeated: bool,
+    /// The index of the field's message type in [`SCHEMAS`].
+    message: Option<usize>,
+}
+
+/// Sorted by full name, with a leading period.
+static SCHEMAS: LazyLock<Vec<(String, Vec<Declared>)>> = LazyLock::new(|| {
+    let descriptors = descriptors();
+    let names: Vec<&str> = descriptors.keys().map(String::as_str).collect();
+    let schemas = descriptors.iter().map(|(name, fields)| {
+        let fields = fields.iter().map(|field| Declared::new(field, &names));
+        (name.clone(), fields.collect())
+    });
+    schemas.collect()
+});
+
+fn descriptors() -> BTreeMap<String, Vec<FieldDescriptorProto>> {
     let files =
         FileDescriptorSet::decode(protos::wire::DESCRIPTORS).expect("the build writes valid descriptors");
     let top_level = files
@@ -37,7 +57,25 @@ static SCHEMAS: LazyLock<BTreeMap<String, Vec<FieldDescriptorProto>>> = LazyLock
         }
     }
     schemas
-});
+}
+
+impl Declared {
+    fn new(field: &FieldDescriptorProto, names: &[&str]) -> Self {
+        // A message type without a descriptor gets an index past the end, and so has no fields.
+        let index = || names.binary_search(&field.type_name()).unwrap_or(names.len());
+        Self {
+            number: field.number().unsigned_abs(),
+            wire_type: match field.r#type() {
+                Type::Message | Type::String | Type::Bytes => WireType::LengthDelimited,
+                Type::Fixed32 | Type::Sfixed32 | Type::Float => WireType::ThirtyTwoBit,
+                Type::Fixed64 | Type::Sfixed64 | Type::Double => WireType::SixtyFourBit,
+                _ => WireType::Varint,
+            },
+            is_repeated: field.label() == Label::Repeated,
+            message: (field.r#type() == Type::Message).then(index),
+        }
+    }
+}
 
 /// Decodes a message of a committed config, skipping fields with the wrong wire type.
 pub fn decode<M: Name + Default>(message: Bytes) -> Result<M, DecodeError> {
@@ -72,33 +110,26 @@ enum Kind<'a> {
 }
 
 fn schema_of<M: Name>() -> Schema {
-    schema_named(&format!(".{}", M::full_name()))
+    let name = format!(".{}", M::full_name());
+    let index = SCHEMAS.binary_search_by(|(known, _)| known.cmp(&name));
+    index.map_or(&[], schema_at)
 }
 
-fn schema_named(name: &str) -> Schema {
-    SCHEMAS.get(name).map_or(&[], Vec::as_slice)
+fn schema_at(index: usize) -> Schema {
+    SCHEMAS.get(index).map_or(&[], |(_, fields)| fields.as_slice())
 }
 
 fn classify(field: Field<'_>, schema: Schema) -> Kind<'_> {
-    let Some(declared) = schema
-        .iter()
-        .find(|one| one.number().unsigned_abs() == field.number)
-    else {
+    let Some(declared) = schema.iter().find(|one| one.number == field.number) else {
         return Kind::Unknown;
     };
-    let expected = match declared.r#type() {
-        Type::Message | Type::String | Type::Bytes => WireType::LengthDelimited,
-        Type::Fixed32 | Type::Sfixed32 | Type::Float => WireType::ThirtyTwoBit,
-        Type::Fixed64 | Type::Sfixed64 | Type::Double => WireType::SixtyFourBit,
-        _ => WireType::Varint,
-    };
-    match field.content {
-        Some(content) if declared.r#type() == Type::Message => {
-            Kind::Message(schema_named(declared.type_name()), content)
-        }
+    let has_declared_type =
+        || decode_key(&mut &*field.encoded).is_ok_and(|(_, found)| found == declared.wire_type);
+    match (field.content, declared.message) {
+        (Some(content), Some(index)) => Kind::Message(schema_at(index), content),
         // Repeated numbers may be packed.
-        Some(_) if declared.label() == Label::Repeated => Kind::Scalar,
-        _ if decode_key(&mut &*field.encoded).is_ok_and(|(_, found)| found == expected) => Kind::Scalar,
+        (Some(_), None) if declared.is_repeated => Kind::Scalar,
+        _ if has_declared_type() => Kind::Scalar,
         _ => Kind::Mistyped,
     }
 }

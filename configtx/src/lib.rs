@@ -6,6 +6,9 @@
 //! | [`channel_config`], [`orderer_config`], [`application_config`], [`organization`] | its typed parts |
 //! | [`capability`] | the features that each capability enables |
 //! | [`consensus_metadata`] | consenters and options of a consensus type |
+//! | [`roster`], [`address`] | the consenters that count, with their keys and endpoints |
+//! | [`signer`] | decides who has signed a message |
+//! | [`share`] | limits on each organisation's share of a config |
 //! | [`tree`] | config groups as a flat map path -> element, and back |
 //! | [`update`] | config updates: delta, versions, policies, and the resulting config |
 //! | [`validator`] | validates a proposed or committed config |
@@ -38,6 +41,7 @@
 // Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
+pub mod address;
 pub mod application_config;
 pub mod bft;
 pub mod block_verify;
@@ -65,7 +69,10 @@ pub mod organization;
 pub mod outline;
 pub mod policy;
 pub mod policy_rule;
+pub mod roster;
 pub mod severity;
+pub mod share;
+pub mod signer;
 mod structure;
 pub mod system;
 #[cfg(test)]

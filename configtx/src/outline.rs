@@ -22,7 +22,7 @@ const ISOLATED_DATA: u32 = 5;
 pub(crate) const GROUPS: u32 = 2;
 pub(crate) const VALUES: u32 = 3;
 pub(crate) const POLICIES: u32 = 4;
-const ENTRY_KEY: u32 = 1;
+pub(crate) const ENTRY_KEY: u32 = 1;
 pub(crate) const ENTRY_VALUE: u32 = 2;
 
 /// The decoder rejects deeper messages.

@@ -50,6 +50,19 @@ pub(crate) fn root(bundle: &Bundle) -> ConfigGroup {
     bundle.config().channel_group.clone().unwrap()
 }
 
+/// Returns a copy of `bundle` with `change` applied to its root group.
+pub(crate) fn edited(bundle: &Bundle, change: impl FnOnce(&mut ConfigGroup)) -> Bundle {
+    let mut config = bundle.config().clone();
+    change(config.channel_group.as_mut().unwrap());
+    Bundle::new(bundle.channel_id().clone(), config).unwrap()
+}
+
+/// The group at a path such as `Orderer/OrdererOrg`.
+pub(crate) fn group<'a>(root: &'a mut ConfigGroup, path: &str) -> &'a mut ConfigGroup {
+    path.split('/')
+        .fold(root, |group, name| group.groups.get_mut(name).unwrap())
+}
+
 /// An empty group with the same version as `group`.
 pub(crate) fn bare(group: &ConfigGroup) -> ConfigGroup {
     ConfigGroup {

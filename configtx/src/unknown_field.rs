@@ -8,11 +8,11 @@ use std::fmt;
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-use protos::limits::contents;
+use protos::limits::{contents, fields};
 use protos::wire::common::{Config, ConfigEnvelope, ConfigGroup, ConfigUpdate};
 
 use crate::decode::{first_mistyped, without_mistyped};
-use crate::outline::{CONFIG, WRITE_SET};
+use crate::outline::{CHANNEL_GROUP, CONFIG, ENTRY_KEY, ENTRY_VALUE, GROUPS, WRITE_SET};
 
 /// An unknown field and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +25,54 @@ pub struct UnknownField {
 impl fmt::Display for UnknownField {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "field {} in {}", self.number, self.path)
+    }
+}
+
+/// The unknown fields in the config of a block. There is at least one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnknownFields {
+    first: UnknownField,
+    /// The serialized `common.ConfigEnvelope`.
+    envelope: Bytes,
+}
+
+impl UnknownFields {
+    pub(crate) fn find(envelope: &Bytes) -> Option<Self> {
+        Some(Self {
+            first: in_config(envelope)?,
+            envelope: envelope.clone(),
+        })
+    }
+
+    pub(crate) fn first(&self) -> &UnknownField {
+        &self.first
+    }
+
+    /// Whether the fields are all in groups of `current` that `next` does not have. All nodes then compute the same
+    /// config, so an organisation cannot prevent its removal with such a field.
+    pub(crate) fn are_deleted(&self, current: &Config, next: &Config) -> bool {
+        let are_in = |config: &Config| {
+            let mut roots = contents(&self.envelope, CONFIG).flat_map(|one| contents(one, CHANNEL_GROUP));
+            let listed = config.channel_group.as_ref();
+            listed.is_some_and(|listed| roots.any(|root| self.are_in_group(root, listed)))
+        };
+        are_in(current) && !are_in(next)
+    }
+
+    /// Searches the serialized `group`, skipping the sub-groups that `listed` does not have.
+    fn are_in_group(&self, group: &[u8], listed: &ConfigGroup) -> bool {
+        fields(group).any(|field| {
+            let Ok(field) = field else {
+                return true;
+            };
+            let (GROUPS, Some(entry)) = (field.number, field.content) else {
+                return first_mistyped::<ConfigGroup>(field.encoded).is_some()
+                    || find(self.envelope.slice_ref(field.encoded), MessageType::Group, "").is_some();
+            };
+            let name = String::from_utf8_lossy(contents(entry, ENTRY_KEY).last().unwrap_or_default());
+            let below = listed.groups.get(name.as_ref());
+            below.is_some_and(|below| contents(entry, ENTRY_VALUE).any(|part| self.are_in_group(part, below)))
+        })
     }
 }
 
@@ -82,7 +130,7 @@ pub(crate) fn in_update(update: &Bytes) -> Option<UnknownField> {
 }
 
 /// Finds an unknown field in the config of a serialized `common.ConfigEnvelope`.
-pub(crate) fn in_config(envelope: &Bytes) -> Option<UnknownField> {
+fn in_config(envelope: &Bytes) -> Option<UnknownField> {
     mistyped::<Config>(envelope, CONFIG, "config envelope/config").or_else(|| {
         find(
             without_mistyped::<ConfigEnvelope>(envelope.clone()),
@@ -150,7 +198,7 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::testing::{channel, root, untouched};
+    use crate::testing::{channel, group, root, untouched};
 
     #[test]
     fn test_vectors_have_no_unknown_fields() {
@@ -176,6 +224,42 @@ mod tests {
             in_update(&update).unwrap().to_string(),
             "field 9 in config update/write_set/Orderer"
         );
+    }
+
+    /// Returns a `ConfigEnvelope` with `field` in the group at `path`. Decoders merge it into a preceding envelope.
+    fn with_field(path: &str, field: &[u8]) -> Vec<u8> {
+        let nested = |number: u32, content: &[u8]| {
+            let mut encoded = Vec::new();
+            prost::encoding::bytes::encode(number, &content.to_vec(), &mut encoded);
+            encoded
+        };
+        let root = path.rsplit('/').fold(field.to_vec(), |inner, name| {
+            let entry = [nested(ENTRY_KEY, name.as_bytes()), nested(ENTRY_VALUE, &inner)];
+            nested(GROUPS, &entry.concat())
+        });
+        nested(CONFIG, &nested(CHANNEL_GROUP, &root))
+    }
+
+    #[test]
+    fn fields_are_deleted_only_with_all_their_groups() {
+        let current = channel("raft-three").config().clone();
+        let mut next = current.clone();
+        let application = group(next.channel_group.as_mut().unwrap(), "Application");
+        let (name, _) = application.groups.pop_first().unwrap();
+        let removed = format!("Application/{name}");
+        let (unknown, mistyped) = ([0x48, 1], [0x0a, 0]);
+        for field in [unknown, mistyped] {
+            for (paths, expected) in [
+                (&[removed.as_str()][..], true),
+                (&[removed.as_str(), "Orderer/OrdererOrg"], false),
+                (&[removed.as_str(), "Application"], false),
+            ] {
+                let envelope: Vec<_> = paths.iter().flat_map(|path| with_field(path, &field)).collect();
+                let found = UnknownFields::find(&envelope.into()).unwrap();
+                assert_eq!(found.are_deleted(&current, &next), expected, "{paths:?}");
+                assert!(!found.are_deleted(&current, &current));
+            }
+        }
     }
 
     proptest::proptest! {

@@ -12,7 +12,7 @@ mod error;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use protos::wire::common::{Block, Config, ConfigGroup, Policy as PolicyMessage};
 use protos::{ChannelId, ConfigSeq};
@@ -26,9 +26,10 @@ use crate::keys;
 use crate::orderer_config::OrdererConfig;
 use crate::organization::{Msps, read_consortium_org};
 use crate::policy::{Policy, PolicyTree};
+use crate::roster::Roster;
 use crate::structure::{GroupAt, StructureError};
 use crate::tree::Tree;
-use crate::unknown_field::UnknownField;
+use crate::unknown_field::{UnknownField, UnknownFields};
 
 pub use error::{BundleError, UnsupportedCapabilities};
 
@@ -44,7 +45,8 @@ pub struct Bundle {
     msps: Arc<MspManager>,
     policies: PolicyTree,
     tree: Tree,
-    unknown_field: Option<UnknownField>,
+    unknown_fields: Option<UnknownFields>,
+    roster: OnceLock<Roster>,
 }
 
 impl Bundle {
@@ -57,7 +59,7 @@ impl Bundle {
     pub(crate) fn from_config_block(read: ConfigBlock) -> Result<Self, BundleError> {
         let bundle = Self::new(read.channel_id, read.config)?;
         Ok(Self {
-            unknown_field: read.unknown_field,
+            unknown_fields: read.unknown_fields,
             ..bundle
         })
     }
@@ -79,7 +81,8 @@ impl Bundle {
         let tree = Tree::flatten(root)?;
         Ok(Self {
             tree,
-            unknown_field: None,
+            unknown_fields: None,
+            roster: OnceLock::new(),
             msps,
             policies,
             channel_id,
@@ -112,7 +115,18 @@ impl Bundle {
 
     /// Returns an unknown field found in the config block, if any. [`config`](Self::config) omits unknown fields.
     pub fn unknown_field(&self) -> Option<&UnknownField> {
-        self.unknown_field.as_ref()
+        self.unknown_fields.as_ref().map(UnknownFields::first)
+    }
+
+    /// Like [`unknown_field`](Self::unknown_field), but returns `None` if `next` deletes all groups with unknown fields.
+    pub(crate) fn unknown_field_kept_in(&self, next: &Config) -> Option<&UnknownField> {
+        let fields = self.unknown_fields.as_ref()?;
+        (!fields.are_deleted(&self.config, next)).then(|| fields.first())
+    }
+
+    /// The consenters whose signatures and responses count.
+    pub fn roster(&self) -> &Roster {
+        self.roster.get_or_init(|| Roster::new(self))
     }
 
     pub fn channel(&self) -> &ChannelConfig {

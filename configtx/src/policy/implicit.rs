@@ -6,7 +6,6 @@ use protos::wire::common::ImplicitMetaPolicy;
 use protos::wire::common::implicit_meta_policy::Rule;
 
 use super::Policy;
-use crate::identity::AnyIdentity;
 
 #[derive(Debug)]
 pub(super) struct ImplicitMeta {
@@ -58,13 +57,22 @@ impl ImplicitMeta {
         }
     }
 
-    pub(super) fn holds(&self, identities: &[AnyIdentity]) -> bool {
-        let mut holding = self.policies.iter().filter(|policy| policy.holds(identities));
-        match self.threshold {
-            Threshold::AtLeast(0) => true,
-            Threshold::AtLeast(count) => holding.nth(count - 1).is_some(),
-            Threshold::None => holding.next().is_none(),
+    /// Combines the verdicts of the sub-policies. Returns `None` if the result depends on one that has no verdict.
+    pub(super) fn combine(&self, mut verdict: impl FnMut(&Policy) -> Option<bool>) -> Option<bool> {
+        let needed = self.needed().unwrap_or(1);
+        let mut satisfied = 0;
+        let mut undecided = 0;
+        for policy in &self.policies {
+            if satisfied == needed {
+                break;
+            }
+            match verdict(policy) {
+                Some(holds) => satisfied += usize::from(holds),
+                None => undecided += 1,
+            }
         }
+        let is_reached = satisfied == needed;
+        (is_reached || satisfied + undecided < needed).then_some(is_reached != self.is_unknown())
     }
 }
 

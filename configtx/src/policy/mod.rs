@@ -30,6 +30,12 @@ pub use state::{PolicyState, Requirement, SignerName};
 pub use tree::{PolicyFault, PolicyTree, PolicyTreeError};
 pub(crate) use unsatisfied::RejectedSignature;
 
+/// The most rules that intake allows in the policies of one organisation. A committed policy may have millions, and is
+/// then evaluated only if the other policies do not determine the result.
+pub(crate) const RULES_MAX: usize = 10_000;
+/// The most rules that are evaluated for a request, about a millisecond of CPU time.
+const REQUEST_WORK_MAX: u64 = 1 << 17;
+
 /// A signature as received.
 #[derive(Clone, Copy, Debug)]
 pub struct SignedData<'a> {
@@ -105,30 +111,82 @@ impl Policy {
         self.evaluate_signers(&as_signers(identities))
     }
 
+    /// Evaluates over the signer of a request, at a bounded cost. Refuses the signer if only an oversized policy could
+    /// authorise it, so this function must never decide whether a block or a proposal is valid.
+    pub fn evaluate_request(&self, signer: Option<&AnyIdentity>) -> Result<(), PolicyError> {
+        let signers = signer.map_or(&[][..], std::slice::from_ref);
+        let mut work = REQUEST_WORK_MAX;
+        match self.holds_within(signers, &mut work) {
+            Some(true) => Ok(()),
+            Some(false) => Err(self.not_satisfied(self.explain_failure(signers, 1))),
+            None => Err(self.not_satisfied(format!(
+                "the result depends on more than {REQUEST_WORK_MAX} rules, which are not evaluated for a request"
+            ))),
+        }
+    }
+
     fn decide(&self, identities: &[AnyIdentity], reason: impl FnOnce() -> String) -> Result<(), PolicyError> {
         if self.holds(identities) {
             return Ok(());
         }
-        Err(PolicyError::NotSatisfied {
-            policy: self.path.clone(),
-            reason: reason(),
-        })
+        Err(self.not_satisfied(reason()))
+    }
+
+    fn not_satisfied(&self, reason: String) -> PolicyError {
+        let policy = self.path.clone();
+        PolicyError::NotSatisfied { policy, reason }
     }
 
     /// Returns the MSP IDs in this policy's own rule that belong to no organisation.
     fn unknown_msp_ids(&self) -> Vec<&str> {
-        let mut referenced = Vec::new();
-        if let Rule::Signature(rule) = &self.rule {
-            rule.add_referenced_principals(&mut referenced);
-        }
-        let named = referenced.into_iter().flat_map(Principal::msp_ids);
+        let Rule::Signature(rule) = &self.rule else {
+            return Vec::new();
+        };
+        let named = rule.referenced(usize::MAX).flat_map(Principal::msp_ids);
         named.filter(|msp_id| !self.msps.contains(msp_id)).collect()
     }
 
-    fn holds(&self, identities: &[AnyIdentity]) -> bool {
+    /// Returns the number of rules, without those of sub-policies. A long principal counts as several.
+    pub(crate) fn rules(&self) -> usize {
         match &self.rule {
-            Rule::Signature(rule) => rule.holds(identities),
-            Rule::ImplicitMeta(rule) => rule.holds(identities),
+            Rule::Signature(rule) => rule.rules(),
+            Rule::ImplicitMeta(_) => 1,
+        }
+    }
+
+    /// Whether a signature of `identity` counts towards the policy. A sub-policy must need no other signature, because
+    /// its organisation can withhold one.
+    pub(crate) fn counts(&self, identity: &AnyIdentity) -> bool {
+        let alone = std::slice::from_ref(identity);
+        self.holds(alone)
+            || match &self.rule {
+                Rule::Signature(_) => self.names(identity),
+                Rule::ImplicitMeta(rule) => rule.policies().iter().any(|policy| policy.holds(alone)),
+            }
+    }
+
+    fn holds(&self, identities: &[AnyIdentity]) -> bool {
+        let mut unlimited = u64::MAX;
+        self.holds_within(identities, &mut unlimited) == Some(true)
+    }
+
+    /// Evaluates the policy, and subtracts the cost, rules times signers, from `work`. Returns `None` if `work` is not
+    /// enough. Any other result is the same as without a limit.
+    pub(crate) fn holds_within(&self, identities: &[AnyIdentity], work: &mut u64) -> Option<bool> {
+        self.verdict(identities, RULES_MAX, work)
+            .or_else(|| self.verdict(identities, usize::MAX, work))
+    }
+
+    /// Skips the signature policies that have more than `rules_max` rules, or cost more than the remaining `work`.
+    fn verdict(&self, identities: &[AnyIdentity], rules_max: usize, work: &mut u64) -> Option<bool> {
+        match &self.rule {
+            Rule::Signature(rule) if rule.rules() > rules_max => None,
+            Rule::Signature(rule) => {
+                let cost = rule.rules().saturating_mul(identities.len().max(1));
+                *work = work.checked_sub(cost as u64)?;
+                Some(rule.holds(identities))
+            }
+            Rule::ImplicitMeta(rule) => rule.combine(|policy| policy.verdict(identities, rules_max, work)),
         }
     }
 }

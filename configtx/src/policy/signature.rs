@@ -13,7 +13,7 @@ use bytes::Bytes;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use protos::limits::{Field, contents, fields};
 
-use super::PolicyFault;
+use super::{PolicyFault, RULES_MAX};
 use crate::decode::decode;
 use crate::identity::{AnyIdentity, MspManager, Principal};
 
@@ -22,10 +22,18 @@ const NUMBER: u32 = 1;
 const NESTED: u32 = 2;
 const IDENTITIES: u32 = 3;
 
+/// Matching a principal takes time in proportion to its size, so it counts as a further rule for this many bytes.
+const PRINCIPAL_BYTES_PER_RULE: usize = 64;
+
 #[derive(Debug)]
 pub(super) struct SignaturePolicy {
     principals: Vec<Principal>,
+    /// The number of rules that a reference to each principal counts as.
+    weights: Vec<usize>,
+    /// The distinct principals that the steps refer to, in the order of their first use.
+    referenced: Vec<usize>,
     steps: Vec<Step>,
+    rules: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +43,16 @@ enum Step {
     /// Starts an n-out-of rule, whose rules follow up to the matching `End`.
     NOutOf(i32),
     End,
+}
+
+impl Step {
+    fn weight(self, principals: &[usize]) -> usize {
+        match self {
+            Self::SignedBy(index) => principals[index],
+            Self::NOutOf(_) => 1,
+            Self::End => 0,
+        }
+    }
 }
 
 impl SignaturePolicy {
@@ -50,7 +68,22 @@ impl SignaturePolicy {
             .collect::<Result<_, _>>()
             .map_err(|_| PolicyFault::Malformed)?;
         let steps = flatten(rule, principals.len())?;
-        Ok(Self { principals, steps })
+        let weights: Vec<_> = contents(envelope, IDENTITIES)
+            .map(|one| 1 + one.len() / PRINCIPAL_BYTES_PER_RULE)
+            .collect();
+        let rules = steps.iter().map(|step| step.weight(&weights));
+        Ok(Self {
+            rules: rules.fold(0, usize::saturating_add),
+            referenced: first_uses(&steps, principals.len()),
+            principals,
+            weights,
+            steps,
+        })
+    }
+
+    /// The cost of an evaluation for one signer.
+    pub(super) fn rules(&self) -> usize {
+        self.rules
     }
 
     /// All principals of the policy, including unused ones.
@@ -58,12 +91,12 @@ impl SignaturePolicy {
         &self.principals
     }
 
-    /// Appends the principals that the rule refers to, which may be a subset of the policy's principals.
-    pub(super) fn add_referenced_principals<'a>(&'a self, referenced: &mut Vec<&'a Principal>) {
-        referenced.extend(self.steps.iter().filter_map(|step| match step {
-            Step::SignedBy(index) => Some(&self.principals[*index]),
-            _ => None,
-        }));
+    /// Returns the distinct principals that the rule refers to, up to a total weight of `rules_max`.
+    pub(super) fn referenced(&self, rules_max: usize) -> impl Iterator<Item = &Principal> {
+        self.referenced.iter().scan(rules_max, |left, index| {
+            *left = left.checked_sub(self.weights[*index])?;
+            Some(&self.principals[*index])
+        })
     }
 
     pub(super) fn holds(&self, identities: &[AnyIdentity]) -> bool {
@@ -105,7 +138,13 @@ impl SignaturePolicy {
 impl fmt::Display for SignaturePolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = "";
+        let mut rules = 0;
         for step in &self.steps {
+            // The text repeats a principal for each reference, so it can be far larger than the policy.
+            rules += step.weight(&self.weights);
+            if rules > RULES_MAX {
+                return write!(f, "{separator}...");
+            }
             match step {
                 Step::SignedBy(index) => write!(f, "{separator}{}", self.principals[*index])?,
                 Step::NOutOf(n) => write!(f, "{separator}{n} of [")?,
@@ -115,6 +154,15 @@ impl fmt::Display for SignaturePolicy {
         }
         Ok(())
     }
+}
+
+fn first_uses(steps: &[Step], principals: usize) -> Vec<usize> {
+    let mut is_used = vec![false; principals];
+    let first_use = |step: &Step| match *step {
+        Step::SignedBy(index) if !std::mem::replace(&mut is_used[index], true) => Some(index),
+        _ => None,
+    };
+    steps.iter().filter_map(first_use).collect()
 }
 
 /// Decodes a `common.SignaturePolicy`. Protobuf allows a message to be split into several `parts`.

@@ -1,10 +1,12 @@
 //! Explains why signers do not satisfy a policy, by listing the identities that match none of its roles.
 
-use super::{Policy, Rule};
+use super::{Policy, RULES_MAX, Rule};
 use crate::identity::{AnyIdentity, IdentityError, Principal};
 
 /// Maximum number of roles or organizational units in a message. A policy may name thousands.
 const LISTED_MAX: usize = 8;
+/// Maximum number of items searched for distinct ones. Formatting a principal may parse a certificate.
+const SEARCHED_MAX: usize = 64;
 
 /// Why a signature does not count.
 #[derive(Debug, thiserror::Error)]
@@ -18,7 +20,7 @@ pub(crate) enum RejectedSignature {
 impl Policy {
     /// Explains why `identities`, the valid signers among `given` signatures, do not satisfy the policy.
     pub(super) fn explain_failure(&self, identities: &[AnyIdentity], given: usize) -> String {
-        let referenced = self.principals();
+        let referenced = self.principals(RULES_MAX);
         let is_unfit =
             |identity: &&AnyIdentity| !referenced.iter().any(|principal| identity.satisfies(principal));
         match identities.iter().find(is_unfit) {
@@ -32,23 +34,22 @@ impl Policy {
 
     /// Whether `identity` has any of the roles that the policy asks for.
     pub(crate) fn names(&self, identity: &AnyIdentity) -> bool {
-        self.principals().iter().any(|one| identity.satisfies(one))
-    }
-
-    fn principals(&self) -> Vec<&Principal> {
-        let mut referenced = Vec::new();
-        self.add_principals(&mut referenced);
-        referenced
-    }
-
-    /// Adds the principals of the policy or of its sub-policies.
-    fn add_principals<'a>(&'a self, referenced: &mut Vec<&'a Principal>) {
-        match &self.rule {
-            Rule::Signature(rule) => rule.add_referenced_principals(referenced),
-            Rule::ImplicitMeta(rule) => rule
-                .policies()
+        let is_named = |rules_max| {
+            self.principals(rules_max)
                 .iter()
-                .for_each(|policy| policy.add_principals(referenced)),
+                .any(|one| identity.satisfies(one))
+        };
+        is_named(RULES_MAX) || is_named(usize::MAX)
+    }
+
+    /// Returns the principals of the policy or of its sub-policies, up to a weight of `rules_max` from each.
+    fn principals(&self, rules_max: usize) -> Vec<&Principal> {
+        match &self.rule {
+            Rule::Signature(rule) => rule.referenced(rules_max).collect(),
+            Rule::ImplicitMeta(rule) => {
+                let policies = rule.policies().iter();
+                policies.flat_map(|policy| policy.principals(rules_max)).collect()
+            }
         }
     }
 }
@@ -90,7 +91,7 @@ fn describe_mismatch(identity: &AnyIdentity, referenced: &[&Principal]) -> Strin
 /// Joins the first distinct items of `all`.
 fn listed(all: impl Iterator<Item = String>) -> String {
     let mut shown: Vec<String> = Vec::new();
-    for one in all {
+    for one in all.take(SEARCHED_MAX) {
         if shown.contains(&one) {
             continue;
         }

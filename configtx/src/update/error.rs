@@ -85,6 +85,12 @@ pub enum UpdateError {
         "{0}; to verify signatures of the channel's Idemix organisation, build with the Cargo feature `idemix` of `sdk`"
     )]
     IdemixDisabled(Denied),
+    /// Never returned for a committed block.
+    #[error(
+        "policy {policy} has too many rules to evaluate for this number of signatures; remove unneeded \
+         signatures, or add those of organisations with smaller policies"
+    )]
+    TooManyRules { policy: String },
     /// A group lists a member that does not exist.
     #[error(transparent)]
     Member(#[from] MissingMember),

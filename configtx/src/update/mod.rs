@@ -35,10 +35,14 @@ pub use error::{Denied, Set, UnmetPolicy, UpdateError};
 
 /// If the old or the new config contains this value, empty mod policies are filled in.
 const FILLS_MOD_POLICIES: &str = "/Channel/Orderer/Capabilities";
-const FILLED_MOD_POLICY: &str = "Admins";
+pub(crate) const FILLED_MOD_POLICY: &str = "Admins";
 
 /// Updates with more elements are authorised before they are decoded. Smaller ones take a few megabytes at most.
 const SMALL_ELEMENTS_MAX: usize = 2000;
+
+/// The limit on policy rules times signers for an update that is not committed yet, about a second of CPU time. It allows
+/// 1,000 signers in a config in which several organisations have the largest allowed policies.
+const WORK_MAX: u64 = 1 << 27;
 
 /// A `common.ConfigUpdateEnvelope` whose signatures are validated and counted without allocating memory.
 #[derive(Message)]
@@ -109,7 +113,7 @@ impl Update {
     }
 
     /// Combines [`read`](Self::read) and [`apply`](Self::apply) for an update of any size. Uses no more memory than the
-    /// current config unless the signatures authorise a change.
+    /// current config unless the signatures authorise a change, and limits the cost of evaluating policies.
     ///
     /// Policies govern only existing elements, and a new element is lost unless an existing group changes to list it. A
     /// large update is therefore first decoded without its new elements. If the remainder changes nothing, the outcome
@@ -121,7 +125,9 @@ impl Update {
             || outline::has_mistyped_entry(&signed);
         let Some(root) = current.config().channel_group.as_ref().filter(|_| is_large) else {
             let update = Self::read(data)?;
-            return update.apply(current).map(|outcome| (update, outcome));
+            return update
+                .apply_within(current, WORK_MAX)
+                .map(|outcome| (update, outcome));
         };
         let outline = outline::update(&signed, root).map_err(undecodable("config update"))?;
         let existing = Self::new(outline.message, signed, data.clone())?;
@@ -134,11 +140,11 @@ impl Update {
             (delta, _) => delta?,
         };
         let signers = existing.signers(current.msps())?;
-        authorize(&delta, &signers, current)?;
+        authorize(&delta, &signers, current, WORK_MAX)?;
 
         let update = Self::read(data)?;
         let delta = update.delta(current)?;
-        authorize(&delta, &signers, current)?;
+        authorize(&delta, &signers, current, WORK_MAX)?;
         let outcome = outcome(&delta, current.tree(), current.sequence())?;
         Ok((update, outcome))
     }
@@ -183,8 +189,12 @@ impl Update {
     /// Checks the update and its signatures against `current`, and computes the new config. Does not validate the new
     /// config.
     pub fn apply(&self, current: &Bundle) -> Result<Outcome, UpdateError> {
+        self.apply_within(current, u64::MAX)
+    }
+
+    fn apply_within(&self, current: &Bundle, work: u64) -> Result<Outcome, UpdateError> {
         let delta = self.delta(current)?;
-        authorize(&delta, &self.signers(current.msps())?, current)?;
+        authorize(&delta, &self.signers(current.msps())?, current, work)?;
         Ok(outcome(&delta, current.tree(), current.sequence())?)
     }
 
@@ -306,26 +316,26 @@ fn undecodable(what: &'static str) -> impl Fn(prost::DecodeError) -> UpdateError
     move |source| UpdateError::Decode { what, source }
 }
 
-fn authorize(delta: &[Change<'_>], signers: &Signers, current: &Bundle) -> Result<(), UpdateError> {
-    let mut verdicts = Verdicts::new(signers);
-    let unmet = |change: &Change<'_>| {
-        let element = change.key.clone();
-        let (policy, found) = change.governed_by(current.policies())?;
-        match found {
-            None => Some(UnmetPolicy {
-                element,
+fn authorize(
+    delta: &[Change<'_>],
+    signers: &Signers,
+    current: &Bundle,
+    work: u64,
+) -> Result<(), UpdateError> {
+    let mut verdicts = Verdicts::new(signers, work);
+    let mut unmet = Vec::new();
+    for change in delta {
+        let Some((policy, found)) = change.governed_by(current.policies()) else {
+            continue;
+        };
+        if !found.map_or(Ok(false), |found| verdicts.holds(found))? {
+            unmet.push(UnmetPolicy {
+                element: change.key.clone(),
                 policy,
-                exists: false,
-            }),
-            Some(found) if verdicts.holds(found) => None,
-            Some(_) => Some(UnmetPolicy {
-                element,
-                policy,
-                exists: true,
-            }),
+                exists: found.is_some(),
+            });
         }
-    };
-    let unmet: Vec<_> = delta.iter().filter_map(unmet).collect();
+    }
     if unmet.is_empty() {
         return Ok(());
     }
@@ -410,21 +420,26 @@ impl Signers {
 struct Verdicts<'a> {
     signers: &'a Signers,
     known: BTreeMap<String, bool>,
+    /// The remaining budget for all policies.
+    work: u64,
 }
 
 impl<'a> Verdicts<'a> {
-    fn new(signers: &'a Signers) -> Self {
+    fn new(signers: &'a Signers, work: u64) -> Self {
         let known = BTreeMap::new();
-        Self { signers, known }
+        Self { signers, known, work }
     }
 
-    fn holds(&mut self, policy: &Policy) -> bool {
+    fn holds(&mut self, policy: &Policy) -> Result<bool, UpdateError> {
         if let Some(known) = self.known.get(policy.path()) {
-            return *known;
+            return Ok(*known);
         }
-        let holds = policy.evaluate_signers(&self.signers.accepted).is_ok();
-        self.known.insert(policy.path().to_owned(), holds);
-        holds
+        let path = policy.path().to_owned();
+        let Some(holds) = policy.holds_within(&self.signers.accepted, &mut self.work) else {
+            return Err(UpdateError::TooManyRules { policy: path });
+        };
+        self.known.insert(path, holds);
+        Ok(holds)
     }
 }
 

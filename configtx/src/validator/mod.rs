@@ -25,10 +25,11 @@ use crate::decode::{decode, first_mistyped};
 use crate::identity::{AnyIdentity, IdentityError};
 use crate::keys::BLOCK_VALIDATION_PATH;
 use crate::known_good::{self, Fault};
+use crate::share::{self, ShareExceeded};
 use crate::transition::{self, TransitionError};
 use crate::tree::{Key, Tree};
 use crate::unknown_field::UnknownField;
-use crate::update::{Update, UpdateError};
+use crate::update::{Outcome, Update, UpdateError};
 
 pub mod consenters;
 #[cfg(test)]
@@ -101,6 +102,9 @@ pub enum IntakeRefusal {
     /// Another node might be unable to process the config block.
     #[error("peers or other orderers could halt permanently at this config block: {0}")]
     NotKnownGood(Box<Fault>),
+    /// An organisation would take too much of the config.
+    #[error(transparent)]
+    Share(#[from] ShareExceeded),
 }
 
 /// The reason that a config block does not follow from the current config. Indicates a fork or a bug.
@@ -144,7 +148,7 @@ pub enum CommitError {
 pub fn propose_config_update(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
     let (update, outcome) = Update::read_and_apply(data, current)?;
     // Checked first, because lost elements need no signatures and building a bundle is expensive.
-    refuse_loss(&update, outcome.lost, current)?;
+    refuse_loss(&update, &outcome, current)?;
     if current.msps().has_idemix() {
         let signers = update.signers(current.msps())?.accepted;
         signers
@@ -165,13 +169,16 @@ pub fn check_envelope(envelope: &[u8]) -> Result<(), ProposeError> {
     first_mistyped::<Envelope>(envelope).map_or(Ok(()), |_| Err(IntakeRefusal::Mistyped.into()))
 }
 
-fn refuse_loss(update: &Update, lost: Vec<Key>, current: &Bundle) -> Result<(), IntakeRefusal> {
-    if !lost.is_empty() {
-        return Err(IntakeRefusal::Lost { elements: lost });
+/// Refuses an update whose `outcome` omits a written element or an unknown field. A committed block may have either, but
+/// a proposal may not: lost elements need no signature, and peers would compute another config from an unknown field.
+pub fn refuse_loss(update: &Update, outcome: &Outcome, current: &Bundle) -> Result<(), IntakeRefusal> {
+    if !outcome.lost.is_empty() {
+        let elements = outcome.lost.clone();
+        return Err(IntakeRefusal::Lost { elements });
     }
     let field = update
         .unknown_field()
-        .or_else(|| current.unknown_field().cloned());
+        .or_else(|| current.unknown_field_kept_in(&outcome.config).cloned());
     field.map_or(Ok(()), |field| Err(IntakeRefusal::UnknownField { field }))
 }
 
@@ -192,7 +199,7 @@ fn refuse_harmful_update(current: &Bundle, new: &Bundle) -> Result<(), IntakeRef
     if new.policy(BLOCK_VALIDATION_PATH).is_none() {
         return Err(IntakeRefusal::NoBlockValidation);
     }
-    Ok(())
+    Ok(share::check_growth(current, new)?)
 }
 
 fn require_known_good(update: &Update, current: &Bundle, new: &Bundle) -> Result<(), IntakeRefusal> {

@@ -1,3 +1,4 @@
+mod cost;
 mod unsatisfied;
 
 use proptest::prelude::*;
