@@ -11,6 +11,7 @@ const [BEGIN, END, DASHES] = ['-----BEGIN ', '-----END ', '-----'];
 const [BOOLEAN, BIT_STRING, T61_STRING, BMP_STRING, SEQUENCE] = [0x01, 0x03, 0x14, 0x1e, 0x30];
 const [KEY_ID, VERSION, LIST_EXTENSIONS, EXTENSIONS] = [0x80, 0xa0, 0xa0, 0xa3];
 const [UNIT, SUBJECT_KEY_ID, BASIC_CONSTRAINTS, AUTHORITY_KEY_ID] = ['55040b', '551d0e', '551d13', '551d23'];
+const [KEY_USAGES, SERVER_USAGE, ANY_USAGE] = ['551d25', '2b06010505070301', '551d2500'];
 const CA_HASHES = ['sha256', 'sha384', 'sha512'];
 
 /** @typedef {{ tag: number, content: Buffer, whole: Buffer }} Element */
@@ -155,10 +156,12 @@ class Certificate {
     this.pem = Buffer.from(`-----BEGIN CERTIFICATE-----\n${lines}-----END CERTIFICATE-----\n`);
   }
 
-  /** Whether the basic constraints mark a CA. */
-  isCa() {
+  /** False for a CA, and for extended key usages without that of a server. */
+  mayBeIdentity() {
     const [first] = elements(extension(this.#optional, EXTENSIONS, BASIC_CONSTRAINTS)?.content);
-    return first?.tag === BOOLEAN && first.content.some(Boolean);
+    if (first?.tag === BOOLEAN && first.content.some(Boolean)) return false;
+    const usages = elements(extension(this.#optional, EXTENSIONS, KEY_USAGES)?.content);
+    return !usages.length || usages.some(({ content }) => [SERVER_USAGE, ANY_USAGE].includes(content.toString('hex')));
   }
 
   /**

@@ -134,14 +134,14 @@ class Discovery {
     const isListed = file.addresses.includes(address);
     /** @type {{ id?: string, cas: Buffer[] }[]} */
     let found = this.#config?.cas(address) ?? [];
+    const likeliest = isListed || this.#vouching.has(address) ? this.#vouching.get(address) : found[0]?.id;
     // The file's CAs may belong to another member. Without any CA, Node.js would use public ones.
     if (isListed || !this.#config?.isBft || !found.length) {
       found = [{ cas: [tls.ca] }, ...found.filter(({ cas }) => !cas.every((ca) => tls.ca.includes(ca)))];
     }
-    const last = this.#vouching.get(address);
     const serverName = isListed ? tls.serverName : undefined;
     return found
-      .sort((a, b) => Number(b.id === last) - Number(a.id === last))
+      .sort((a, b) => Number(b.id === likeliest) - Number(a.id === likeliest))
       .map(({ id, cas }) => ({
         id,
         settings: { ...file, tls: { ...tls, ca: Buffer.from(cas.join('\n')), serverName } },

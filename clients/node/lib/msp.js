@@ -118,7 +118,7 @@ class Msp {
    * @param {Certificate} certificate
    */
   isValid(certificate) {
-    if (certificate.isCa() || !(certificate.curveOrder || this.#hasEd25519)) return false;
+    if (!certificate.mayBeIdentity() || !(certificate.curveOrder || this.#hasEd25519)) return false;
     const { all, intermediates } = (this.#cas ??= this.#readCas());
     const issuers = all.filter((ca) => ca.hasIssued(certificate));
     const hasSubordinate = (/** @type {Certificate} */ ca) =>

@@ -17,8 +17,8 @@ export class Certificate {
     units: string[];
     /** The certificate alone, in the usual encoding. */
     pem: Buffer<ArrayBuffer>;
-    /** Whether the basic constraints mark a CA. */
-    isCa(): boolean;
+    /** False for a CA, and for extended key usages without that of a server. */
+    mayBeIdentity(): boolean;
     /**
      * Like the orderers, accepts only the lower of the two ECDSA signatures, and ignores padding.
      * @param {Buffer} message @param {Buffer} signature @param {string} hash

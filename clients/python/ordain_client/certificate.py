@@ -25,6 +25,7 @@ from .signer import CURVE_ORDERS
 BEGIN, END, DASHES = b"-----BEGIN ", b"-----END ", b"-----"
 BOOLEAN, SEQUENCE, KEY_ID, VERSION, LIST_EXTENSIONS, EXTENSIONS = 0x01, 0x30, 0x80, 0xA0, 0xA0, 0xA3
 UNIT, SUBJECT_KEY_ID, BASIC_CONSTRAINTS, AUTHORITY_KEY_ID = b"U\4\x0b", b"U\x1d\x0e", b"U\x1d\x13", b"U\x1d\x23"
+KEY_USAGES, SERVER_USAGE, ANY_USAGE = b"U\x1d\x25", b"+\6\1\5\5\7\3\1", b"U\x1d\x25\0"
 TEXT_ENCODINGS = {0x14: "latin-1", 0x1E: "utf-16-be"}
 CA_HASHES = (hashes.SHA256(), hashes.SHA384(), hashes.SHA512())
 UNUSABLE = (InvalidSignature, TypeError, UnsupportedAlgorithm, ValueError, x509.InvalidVersion)
@@ -142,10 +143,14 @@ class Certificate:
         values = (fields[1] for fields in attributes if len(fields) > 1 and fields[0].content == UNIT)
         return [one.content.decode(TEXT_ENCODINGS.get(one.tag, "utf-8"), "replace").encode() for one in values]
 
-    def is_ca(self) -> bool:
-        """Whether the basic constraints mark a CA."""
-        first = next(_fields(self._extensions.get(BASIC_CONSTRAINTS, b"")), None)
-        return first is not None and first.tag == BOOLEAN and any(first.content)
+    def may_be_identity(self) -> bool:
+        """False for a CA, and for extended key usages without that of a server."""
+        is_ca = any(one.tag == BOOLEAN and any(one.content) for one in islice(self._extension(BASIC_CONSTRAINTS), 1))
+        usages = {one.content for one in self._extension(KEY_USAGES)}
+        return not is_ca and (not usages or not usages.isdisjoint({SERVER_USAGE, ANY_USAGE}))
+
+    def _extension(self, name: bytes) -> Iterator[_Element]:
+        return _fields(self._extensions.get(name, b""))
 
     def has_signed(self, message: bytes, signature: bytes, digest: hashes.HashAlgorithm) -> bool:
         """Like the orderers, accepts only the lower of the two ECDSA signatures, and ignores padding."""

@@ -127,13 +127,14 @@ class Discovery:
         is_listed = address in file.addresses
         file = file if is_listed else replace(file, server_name=None)
         learned = config.cas(address)
+        likeliest = self._vouching.get(address, None if is_listed else next(iter(learned), None))
         found: dict[bytes | None, ConnectionFile] = {}
         # The file's CAs may belong to another member.
         if is_listed or not config.is_bft or not learned:
             found[None] = file
             learned = {msp_id: cas for msp_id, cas in learned.items() if not file.trusts(cas)}
         found |= {msp_id: file.only_trusting(cas) for msp_id, cas in learned.items()}
-        return dict(sorted(found.items(), key=lambda item: item[0] != self._vouching.get(address)))
+        return dict(sorted(found.items(), key=lambda item: item[0] != likeliest))
 
     def _responding(self, addresses: list[str], file: ConnectionFile) -> list[str]:
         probes = {address: spawn(partial(self._probe, address, file)) for address in addresses}

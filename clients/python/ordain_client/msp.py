@@ -86,7 +86,7 @@ class Msp:
 
     def is_valid(self, certificate: Certificate) -> bool:
         """Whether a CA of the organisation has issued the certificate to a member, and has not revoked it."""
-        if certificate.is_ca() or not (certificate.curve_order or self._has_ed25519):
+        if not certificate.may_be_identity() or not (certificate.curve_order or self._has_ed25519):
             return False
         issuers = [ca for ca in self._cas if ca.has_issued(certificate)]
         if len(issuers) == 1 and self._has_subordinate(issuers[0]):

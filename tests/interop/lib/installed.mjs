@@ -1,8 +1,9 @@
 // installed.mjs FOLDER : uses the installed package with the files that installed-clients.sh prepared in FOLDER.
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { Client, ClosedError } from 'ordain-client';
+import { Client, ClosedError, verifyProof } from 'ordain-client';
 
 /** @param {string} name */
 const open = (name) => new Client(join(process.argv[2], `${name}.json`));
@@ -13,6 +14,24 @@ test('follow fails over past a pruned node', async () => {
     if (blocks.push(block) === 4) break;
   }
   assert.deepEqual(blocks, [2, 3, 4, 5]);
+});
+
+test('export ends and each position has a proof', async () => {
+  const client = open('connection');
+  const receipt = await client.submitWithReceipt('audited');
+  const [blocks, all] = [[], []];
+  for await (const { block } of client.follow(2, { until: 4 })) blocks.push(block);
+  for await (const transaction of client.follow(2, { until: 'end' })) all.push(transaction);
+  const last = all.at(-1);
+  assert.deepEqual([blocks, last.txId, last.mspId], [[2, 3], receipt.txId, 'Org1MSP']);
+  for (const position of [receipt, last]) {
+    const { bytes } = await client.proof(position);
+    const { data, signer, time } = verifyProof(bytes, readFileSync(join(process.argv[2], 'mychannel.block')));
+    assert.deepEqual([`${data}`, signer.subject, time], ['audited', last.signer, last.time]);
+  }
+  await assert.rejects(client.proof(receipt, { fromConfig: 3 }), /not a config block/);
+  client.close();
+  await assert.rejects(client.follow(2, { until: 4 }).next(), ClosedError);
 });
 
 test('block pruned on all nodes is named', () =>

@@ -6,7 +6,7 @@ import unittest
 from itertools import islice
 from pathlib import Path
 
-from ordain_client import Client, ClosedError, FileError, RefusedError
+from ordain_client import Client, ClosedError, FileError, RefusedError, verify_proof
 
 FOLDER = Path(sys.argv.pop())
 
@@ -16,6 +16,20 @@ class InstalledPackage(unittest.TestCase):
         with Client(FOLDER / "connection.json") as client:
             blocks = [transaction.block for transaction in islice(client.follow(2), 4)]
         self.assertEqual(blocks, [2, 3, 4, 5])
+
+    def test_export_ends_and_each_position_has_a_proof(self) -> None:
+        with Client(FOLDER / "connection.json") as client:
+            receipt = client.submit_with_receipt("audited")
+            self.assertEqual([transaction.block for transaction in client.follow(2, until=4)], [2, 3])
+            *_, last = client.follow(2, until="end")
+            self.assertEqual((last.tx_id, last.msp_id), (receipt.tx_id, "Org1MSP"))
+            for position in (receipt, last):
+                proof = client.proof(position)
+                proven = verify_proof(proof.bytes, (FOLDER / "mychannel.block").read_bytes())
+                self.assertEqual(
+                    (proven.data, proven.signer.subject, proven.time), (b"audited", last.signer, last.time)
+                )
+            self.assertRaisesRegex(RefusedError, "not a config block", client.proof, receipt, from_config=3)
 
     def test_block_pruned_on_all_nodes_is_named(self) -> None:
         with Client(FOLDER / "pruned.json") as client, self.assertRaisesRegex(RefusedError, "block 2, .* pruned"):

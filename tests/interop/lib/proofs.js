@@ -3,17 +3,22 @@
 
 const { json } = require('node:stream/consumers');
 const { InvalidProofError, verifyProof } = require('../../../clients/node/lib/index.js');
-const { Message } = require('../../../clients/node/lib/messages.js');
+const { ChannelConfig } = require('../../../clients/node/lib/config.js');
+const { Block, Message } = require('../../../clients/node/lib/messages.js');
+const { Organisations } = require('../../../clients/node/lib/msp.js');
 const { Update } = require('../../../clients/node/lib/policy.js');
+const { transactions } = require('../../../clients/node/lib/transaction.js');
 
-function proven(proof, genesis) {
+function proven(proof, genesis, configHash, requireBft) {
   try {
-    const { data, signer, orderers, ...rest } = verifyProof(proof, genesis);
+    const options = { configHash, requireBft: requireBft !== undefined };
+    const { data, signer, orderers, time, ...rest } = verifyProof(proof, genesis, options);
     const snakeCase = ([name, value]) => [name.replace(/[A-Z]/g, '_$&').toLowerCase(), value];
     return {
       ...Object.fromEntries(Object.entries(rest).map(snakeCase)),
       data: data.toString('hex'),
       signer: signer.mspId,
+      time: time ? Math.floor(time / 1000) : null,
       orderers: orderers.map(({ mspId }) => mspId),
     };
   } catch (error) {
@@ -25,10 +30,21 @@ function proven(proof, genesis) {
 function produces(update, old, result) {
   const payload = new Message(update).message(1);
   const channel = payload.message(1).message(1).bytes(4).toString();
-  return new Update(payload.message(2), new Message(old).message(2)).produces(channel, new Message(result).message(2));
+  const root = new Message(old).message(2);
+  return new Update(payload.message(2), root, new Organisations(root)).produces(
+    channel,
+    new Message(result).message(2),
+  );
 }
 
-const run = { proven, produces }[process.argv[2]];
+function signer(envelope, genesis) {
+  const block = new Block(genesis);
+  const { channel, organisations } = new ChannelConfig(block);
+  const [found] = transactions(channel, Object.assign(block, { entries: [envelope] }), organisations);
+  return found?.mspId ? [found.mspId, found.signer.split(',')[0]] : null;
+}
+
+const run = { proven, produces, signer }[process.argv[2]];
 json(process.stdin).then((calls) => {
   console.log(JSON.stringify(calls.map((call) => run(...call.map((argument) => Buffer.from(argument, 'hex'))))));
 });

@@ -8,6 +8,7 @@ const { join } = require('node:path');
 const { test } = require('node:test');
 const { Client, RefusedError, UnknownOutcomeError } = require('../../../clients/node/lib/index.js');
 const { Block, Message, bftConsenters, encode, sha256 } = require('../../../clients/node/lib/messages.js');
+const { ChannelConfig } = require('../../../clients/node/lib/config.js');
 const { Endpoints, Selection } = require('../../../clients/node/lib/endpoints.js');
 const { Orderer } = require('../../../clients/node/lib/orderer.js');
 const { Chain } = require('../../../clients/node/lib/chain.js');
@@ -45,6 +46,13 @@ test('padded signatures count towards a quorum', () => {
   const fields = [{ 1: slot.bytes(1) }, ...slot.all(2).map((one) => ({ 2: pad(one) }))];
   const metadata = new Message(Buffer.concat(fields.map(encode)));
   return assert.doesNotReject(trust(bft, bft, bft[0]).check(altered(bft[1], { metadata }), 0));
+});
+
+test('an invalid consenter does not count towards a quorum', () => {
+  const config = new ChannelConfig(bft[0]);
+  const signer = bft[1].metadata.message(2).message(3).uint32(1);
+  config.consenters.set(signer, new Message(encode({ 4: 'Org1MSP', 5: config.consenters.get(signer).bytes(5) })));
+  assert.equal(config.hasSigned(bft[1]), false);
 });
 
 test('moved boundaries between entries are rejected', async () => {
@@ -150,13 +158,15 @@ function endpoints(kind, consenters, offered) {
 
 test('an organisation gets one vote and displaces nobody', () => {
   for (const [kind, consenters, offered, expected, cas] of [
-    ['etcdraft', '123', '45671 2 3', '123', '012'],
-    ['etcdraft', '789', '1456 2 3', '123', '012'],
+    ['etcdraft', '123', '45671 2 3', '123', '102'],
+    ['etcdraft', '789', '1456 2 3', '123', '102'],
     ['BFT', '1234', '256 2 3 4', '2345', '1'],
+    ['BFT', '6789', '2 25 3 4', '234', '01'],
     ['BFT', '6789', '21 2 3 4', '234', '01'],
   ]) {
     const config = endpoints(kind, consenters, offered);
-    assert.deepEqual([config.addresses, config.cas('node:2').join('')], [at(expected), cas]);
+    const lists = config.cas('node:2').map((one) => one.cas.join(''));
+    assert.deepEqual([config.addresses, lists], [at(expected), [...cas]]);
   }
 });
 
@@ -276,9 +286,14 @@ test('a silent orderer is asked only once', async () => {
 
 test('follow returns signer and time, and drops repeats', async (context) => {
   const [client, found] = [clientWith(), []];
-  const entries = Array(2).fill(client.sign('x').envelope);
+  const { envelope } = client.sign('x');
+  const entries = [envelope, envelope];
+  entries.unshift(encode({ 1: new Message(envelope).bytes(1), 2: 'forged' }));
   context.mock.method(Chain.prototype, 'follow', () => [altered(bft[1], { entries })]);
+  context.mock.method(Trust.prototype, 'configOf', () => new ChannelConfig(bft[0]));
   for await (const transaction of client.follow(0, { dropRepeats: true })) found.push(transaction);
+  const forged = found.shift();
+  assert.deepEqual([forged.mspId, forged.signer, forged.claimedMspId], ['', '', 'Org1MSP']);
   assert.equal(found.length, 1);
   assert.match(found[0].signer, /^CN=User1@org1.vec.test,/);
   assert.ok(found[0].time.getFullYear() > 2020);

@@ -14,6 +14,7 @@ from unittest.mock import patch
 
 from ordain_client import (
     Client,
+    ClosedError,
     FileError,
     RefusedError,
     UnavailableError,
@@ -23,10 +24,12 @@ from ordain_client import (
 )
 from ordain_client.chain import Chain
 from ordain_client.config import ChannelConfig
+from ordain_client.connection_file import ConnectionFile
+from ordain_client.discovery import Discovery
 from ordain_client.endpoints import Endpoints, Selection
 from ordain_client.messages import Block, Message, bft_consenters, encode
 from ordain_client.orderer import Orderer
-from ordain_client.signer import read_identity
+from ordain_client.signer import Signer, read_identity
 from ordain_client.statuses import Answer, Disposition
 from ordain_client.trust import Trust
 
@@ -72,6 +75,12 @@ class TrustTest(unittest.TestCase):
         padded = (encode({2: one + encode({2: Message(one).bytes(2) + b"x"})}) for one in slot.all(2))
         block = replace(BFT[1], metadata=Message(encode({1: slot.bytes(1)}) + b"".join(padded)))
         self.assertTrue(ChannelConfig(BFT[0]).has_signed(block))
+
+    def test_invalid_consenter_does_not_count_towards_a_quorum(self) -> None:
+        config = ChannelConfig(BFT[0])
+        signer = Message(BFT[1].metadata.bytes(2)).message(3).uint32(1)
+        config.consenters[signer] = Message(encode({4: "Org1MSP", 5: config.consenters[signer].bytes(5)}))
+        self.assertFalse(config.has_signed(BFT[1]))
 
     def test_moved_boundaries_between_entries_are_rejected(self) -> None:
         split = replace(BFT[1], entries=[b"", *BFT[1].entries])
@@ -191,14 +200,27 @@ def endpoints(kind: str, consenters: str, offered: str) -> Endpoints:
 class EndpointsTest(unittest.TestCase):
     def test_organisation_gets_one_vote_and_displaces_nobody(self) -> None:
         for kind, consenters, offered, expected, cas in [
-            ("etcdraft", "123", "45671 2 3", "123", b"012"),
-            ("etcdraft", "789", "1456 2 3", "123", b"012"),
+            ("etcdraft", "123", "45671 2 3", "123", b"102"),
+            ("etcdraft", "789", "1456 2 3", "123", b"102"),
             ("BFT", "1234", "256 2 3 4", "2345", b"1"),
+            ("BFT", "6789", "2 25 3 4", "234", b"01"),
             ("BFT", "6789", "21 2 3 4", "234", b"01"),
         ]:
             with self.subTest(offered):
                 config = endpoints(kind, consenters, offered)
                 self.assertEqual((config.addresses, b"".join(config.cas("node:2"))), (at(expected), cas))
+
+    def test_cas_of_different_owners_are_never_in_one_list(self) -> None:
+        file = ConnectionFile(Signer("test", USER, b""), at("2"), None, None, None, tls_pems=(b"file", None, None))
+        for kind, expected in [("etcdraft", [b"file", b"1", b"0", b"2"]), ("BFT", [b"file", b"1"])]:
+            discovery = Discovery(file, lambda _: None)
+            discovery._config = endpoints(kind, "123", "1 2 3")
+            with patch.object(Discovery, "_responds", side_effect=[False, True]):
+                alternatives = discovery._alternatives("node:2", file).values()
+                self.assertEqual([one.tls_pems and one.tls_pems[0] for one in alternatives], expected)
+                self.assertEqual(discovery._responding(at("2"), file), at("2"))
+            self.assertEqual(next(iter(discovery._alternatives("node:2", file))), b"1")
+            discovery.close()
 
     def test_former_member_cannot_capture_the_selection(self) -> None:
         for kind, listed, is_confirmed, rounds, expected in [
@@ -314,12 +336,23 @@ class SubmissionTest(unittest.TestCase):
 class InterfaceTest(unittest.TestCase):
     def test_follow_returns_signer_and_time_and_drops_repeats(self) -> None:
         with client_with() as client:
-            block = replace(BFT[1], entries=[client.sign("x").envelope] * 2)
-            with patch.object(Chain, "follow", lambda *_: iter([block])):
-                self.assertEqual(len(list(client.follow())), 2)
-                (only,) = client.follow(drop_repeats=True)
+            envelope = client.sign("x").envelope
+            copy = encode({1: Message(envelope).bytes(1), 2: "forged"})
+            blocks = [replace(BFT[1], entries=[copy, envelope, envelope])]
+            with (
+                patch.object(Chain, "follow", lambda *_: iter(blocks)),
+                patch.object(Trust, "config_of", lambda *_: ChannelConfig(BFT[0])),
+            ):
+                self.assertEqual(len(list(client.follow())), 3)
+                forged, only = client.follow(drop_repeats=True)
+        self.assertEqual((forged.msp_id, forged.signer, forged.claimed_msp_id), ("", "", "Org1MSP"))
         self.assertIn("CN=User1@org1.vec.test", only.signer)
         self.assertTrue(only.time and only.time.year > 2020)
+
+    def test_follow_to_a_height_fails_if_the_client_is_closed(self) -> None:
+        with client_with() as client:
+            self.assertRaisesRegex(TypeError, "until", client.follow, until="newest")
+        self.assertRaises(ClosedError, list, client.follow(until=3))
 
     def test_block_of_another_channel_is_not_a_fork(self) -> None:
         blocks = [RAFT[0], replace(RAFT[1], previous_hash=bytes(32))]
