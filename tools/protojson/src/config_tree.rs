@@ -14,6 +14,13 @@ pub(super) enum GroupKind {
 }
 
 impl GroupKind {
+    pub(super) fn is_organisation(self) -> bool {
+        matches!(
+            self,
+            Self::OrdererOrg | Self::ApplicationOrg | Self::ConsortiumOrg
+        )
+    }
+
     /// Returns the kind of the sub-group `name`, or `None` if no such sub-group is allowed.
     pub(super) fn group(self, name: &str) -> Option<Self> {
         Some(match (self, name) {

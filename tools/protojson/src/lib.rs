@@ -72,7 +72,7 @@ pub struct Options {
     /// Shows opaque content of an unexpected or unknown type as base64, and accepts base64 in its place. Unknown config
     /// groups are also shown, with their values as base64.
     ///
-    /// If false, one such entry fails the whole conversion.
+    /// If false, one such entry fails the whole conversion, unless it is in a policy or known value of an organisation.
     pub lenient: bool,
 }
 
@@ -119,10 +119,24 @@ pub fn group(group: &ConfigGroup, organisation: Organisation) -> Result<String, 
 }
 
 impl Options {
+    /// Returns the options for a map entry with this view. An organisation edits its group alone, and must not be able
+    /// to make the whole config unreadable.
+    fn for_entry(self, map: FieldView, entry: View) -> Self {
+        let is_of_organisation = match (map, entry) {
+            (FieldView::OrganisationPolicies, _) => true,
+            (FieldView::Values(group_kind), View::Value(Some(_))) => group_kind.is_organisation(),
+            _ => false,
+        };
+        Self {
+            lenient: self.lenient || is_of_organisation,
+        }
+    }
+
     /// Returns the view for the map entry `key`.
     fn entry_view(self, map: FieldView, key: &str) -> Result<View, Reason> {
         match map {
             FieldView::Is(view) => Ok(view),
+            FieldView::OrganisationPolicies => Ok(View::Open),
             FieldView::Groups(group_kind) => match group_kind.group(key) {
                 Some(below) => Ok(View::Group(below)),
                 None if self.lenient => Ok(View::Open),

@@ -38,6 +38,8 @@ pub(super) enum FieldView {
     Groups(GroupKind),
     /// The values of a config group, interpreted by key.
     Values(GroupKind),
+    /// The policies of an organisation's config group.
+    OrganisationPolicies,
     /// A map whose entries are all unknown.
     Unknown,
 }
@@ -137,6 +139,9 @@ impl View {
         match (self, field.name()) {
             (Self::Group(group_kind), "groups") => return FieldView::Groups(group_kind),
             (Self::Group(group_kind), "values") => return FieldView::Values(group_kind),
+            (Self::Group(group_kind), "policies") if group_kind.is_organisation() => {
+                return FieldView::OrganisationPolicies;
+            }
             (Self::Value(_), "value") | (Self::Namespace(_), "rwset") => return FieldView::Holds,
             _ => {}
         }

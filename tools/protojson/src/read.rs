@@ -142,7 +142,10 @@ impl Read {
                 .options
                 .entry_view(field_view, &key)
                 .map_err(JsonError::from)
-                .and_then(|below| self.value(&kind, json, below, depth))
+                .and_then(|below| {
+                    let options = self.options.for_entry(field_view, below);
+                    Self { options }.value(&kind, json, below, depth)
+                })
                 .map_err(|error| error.below(&key))?;
             entries.insert(MapKey::String(key), value);
         }
@@ -215,7 +218,10 @@ fn null_is_refused(field: &FieldDescriptor, field_view: FieldView) -> bool {
         FieldView::Is(View::Plain) => false,
         FieldView::Is(_) => messages && (field.is_list() || field.is_map()),
         FieldView::Holds => field.is_list(),
-        FieldView::Groups(_) | FieldView::Values(_) | FieldView::Unknown => true,
+        FieldView::Groups(_)
+        | FieldView::Values(_)
+        | FieldView::OrganisationPolicies
+        | FieldView::Unknown => true,
     }
 }
 

@@ -149,7 +149,11 @@ impl Show<'_> {
                 .options
                 .entry_view(field_view, key)
                 .map_err(JsonError::from)
-                .and_then(|below| self.item(value, depth, |value| self.value(&kind, value, below, depth)));
+                .and_then(|below| {
+                    let options = self.options.for_entry(field_view, below);
+                    let show = Self { options, ..self };
+                    show.item(value, depth, |value| show.value(&kind, value, below, depth))
+                });
             members.insert(key.to_owned(), shown.map_err(|error| error.below(key))?);
         }
         Ok(Json::Object(members))

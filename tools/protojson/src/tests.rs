@@ -181,6 +181,20 @@ fn unknown_field_does_not_hide_a_transaction() {
 }
 
 #[test]
+fn organisation_cannot_make_the_config_unreadable() {
+    let policies = r#""policies":{"Admins":{"policy":{"type":1,"value":{"identities":[
+        {"principal_classification":"COMBINED","principal":"CgA="}]}}}}"#;
+    let in_application =
+        |content: &str| format!(r#"{{"channel_group":{{"groups":{{"Application":{{{content}}}}}}}}}"#);
+    let own = format!(r#""groups":{{"X":{{{policies},"values":{{"AnchorPeers":{{"value":"CAE="}}}}}}}}"#);
+    let bytes = encode("common.Config", &in_application(&own), STRICT).unwrap();
+    let text = shown("common.Config", &bytes);
+    assert!(text.contains("CgA=") && text.contains("CAE="), "{text}");
+    assert_eq!(encode("common.Config", &text, STRICT), Ok(bytes));
+    assert!(encode("common.Config", &in_application(policies), STRICT).is_err());
+}
+
+#[test]
 fn unknown_config_parts_round_trip_when_lenient() {
     let text = r#"{"channel_group":{
         "values":{"Orderers":{"value":"CgA="}},
