@@ -206,6 +206,7 @@ impl FakeOrderer {
                     "/orderer.AtomicBroadcast/Deliver" | "/protos.Deliver/Deliver" => {
                         grpc.streaming(Deliver(orderer), request).await
                     }
+                    "/ordain.Proofs/SignStatement" => Status::unimplemented("as in Fabric").into_http(),
                     path => panic!("no method {path}"),
                 };
                 Ok::<_, std::convert::Infallible>(response)

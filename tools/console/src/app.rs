@@ -99,6 +99,18 @@ impl App {
         Ok(Some((previous, config)))
     }
 
+    /// Returns the config that validates the signers of a block's envelopes, if it is available.
+    pub(crate) async fn signing_config(&self, sealed: &SealedBlock) -> Option<Arc<Bundle>> {
+        let number = sealed.number();
+        let named = block::last_config(&sealed.decode().ok()?).ok()?;
+        let (_, config) = if named < number {
+            self.config_in(named.0).await.ok()?
+        } else {
+            self.config_before(number.0).await.ok()??.1
+        };
+        Some(config)
+    }
+
     pub(crate) async fn newest_config(&self) -> Result<ConfigAt, Refusal> {
         let newest = self.live().await?.height.saturating_sub(1);
         let newest = self.source.head(newest).await?;

@@ -249,8 +249,8 @@ async fn envelope_list(
     query: Parameters<EnvelopeParameters>,
 ) -> JsonResult<block::EnvelopePage> {
     let (number, query) = (numbers(path)?, parameters(query)?);
-    let block = app.source.decoded(number).await?;
-    Ok(Json(block::page(&app, &block, query.from)))
+    let block = app.source.block(number).await?;
+    Ok(Json(block::page(&app, &block, query.from).await?))
 }
 
 async fn one_envelope(

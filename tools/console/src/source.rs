@@ -20,7 +20,6 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::refusal::Refusal;
-use crate::view::Signer;
 
 const CACHE_BYTES: usize = 32 << 20;
 const CACHE_BLOCKS: usize = 256;
@@ -99,9 +98,7 @@ impl Source {
         Ok(Self {
             client: Mutex::new(verifying_client(file, service, is_pinned)),
             file: file.clone(),
-            msp_id: Signer::from_serialized(signer.creator())
-                .msp_id
-                .unwrap_or_default(),
+            msp_id: file.identity.msp_id.clone(),
             channel: signer.channel().clone(),
             is_pinned,
             nodes: Mutex::new(BlockSource::new(&targets, signer, service)),

@@ -9,7 +9,7 @@ use transaction_index::IdPrefix;
 
 use super::connect::{ConnectionArgs, Wait, lenient_client};
 use super::files::Output;
-use super::{Failure, find, output};
+use super::{Failure, find, output, verify};
 
 /// Write a proof that a transaction is in the channel, which anyone can verify offline.
 ///
@@ -17,7 +17,7 @@ use super::{Failure, find, output};
 /// Ordain 0.2.0), it also discloses the other transactions of the block, and the command warns.
 ///
 /// The transaction is looked up as in `ordain find`. If its signer used the id several times, the first transaction is
-/// proven; select another one with --block and --index.
+/// proven; select another one with --block and --index. With a receipt, these flags also avoid the search.
 #[derive(Debug, clap::Args)]
 // Other commands use -o for the orderer; here it is the output file.
 #[command(mut_arg("orderer", |orderer| orderer.short(None)))]
@@ -35,6 +35,10 @@ pub(super) struct Args {
     /// Zero-based index of the transaction in that block.
     #[arg(long, value_name = "NUMBER", requires = "block")]
     index: Option<u32>,
+    /// Number of the config block at which the proof starts. The verifier must trust that block instead of the genesis
+    /// block, and the proof omits all earlier configs.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    from_config: u64,
     /// Output file [default: CHANNEL-BLOCK-INDEX.proof].
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -55,7 +59,10 @@ impl Args {
         };
         let client = lenient_client(&file)?;
         let proof = Wait::default()
-            .until("the proof", client.proof(block, index as usize))
+            .until(
+                "the proof",
+                client.proof_from_config(self.from_config, block, index as usize),
+            )
             .await?
             .map_err(explain)?;
         let (proven, position) = (&proof.proven, format!("block {block}, envelope {index}"));
@@ -74,6 +81,7 @@ impl Args {
                  and discloses its other transactions"
             )]);
         }
+        verify::warn_if_weak(proven);
         let genesis = hex::encode(proven.genesis_hash);
         output::result(
             format!(
@@ -85,6 +93,7 @@ impl Args {
                 "block": block,
                 "index": index,
                 "genesis_hash": genesis,
+                "from_config": self.from_config,
                 "discloses_block": proven.discloses_block,
             }),
         )
@@ -98,6 +107,9 @@ fn explain(error: sdk::Error) -> Failure {
         }
         sdk::Error::Refused { status, .. } if status == "NOT_FOUND" => {
             "check the channel and the position; a pruned block needs a node with an archive or the full chain"
+        }
+        sdk::Error::Refused { status, .. } if status == "REQUEST_ENTITY_TOO_LARGE" => {
+            "pass --from-config with the number of a recent config block that the verifier trusts"
         }
         _ => return error.into(),
     };

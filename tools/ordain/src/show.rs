@@ -38,6 +38,9 @@ struct EnvelopeView {
     time: Option<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     msp_id: String,
+    /// The organisation that the envelope names, if none of its valid members has signed it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    claimed_msp_id: String,
     /// The envelope's data in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<String>,
@@ -46,7 +49,12 @@ struct EnvelopeView {
 }
 
 impl BlockView {
-    pub(super) fn new(sealed: &SealedBlock, verified: bool) -> Self {
+    /// `signer` returns the MSP ID of an envelope's validated signer.
+    pub(super) fn new(
+        sealed: &SealedBlock,
+        verified: bool,
+        signer: impl Fn(&Opened) -> Option<String>,
+    ) -> Self {
         let decoded = sealed.decode().unwrap_or_default();
         let config = block::is_config_block(&decoded);
         let entries = decoded.data.iter().flat_map(|data| &data.data);
@@ -58,7 +66,9 @@ impl BlockView {
             bytes: sealed.bytes().len(),
             config,
             verified,
-            entries: entries.map(|entry| EnvelopeView::new(entry, config)).collect(),
+            entries: entries
+                .map(|entry| EnvelopeView::new(entry, config, &signer))
+                .collect(),
         }
     }
 
@@ -91,7 +101,7 @@ impl BlockView {
 }
 
 impl EnvelopeView {
-    fn new(entry: &bytes::Bytes, config: bool) -> Self {
+    fn new(entry: &bytes::Bytes, config: bool, signer: impl Fn(&Opened) -> Option<String>) -> Self {
         let bytes = entry.len();
         let Ok(opened) = Opened::open(entry.clone()) else {
             return Self {
@@ -101,6 +111,13 @@ impl EnvelopeView {
             };
         };
         let creator = opened.signature_header().unwrap_or_default().creator;
+        let (msp_id, claimed_msp_id) = match signer(&opened) {
+            Some(msp_id) => (msp_id, String::new()),
+            None => (
+                String::new(),
+                SerializedIdentity::decode(creator).unwrap_or_default().mspid,
+            ),
+        };
         let header = opened.channel_header;
         Self {
             bytes,
@@ -109,7 +126,8 @@ impl EnvelopeView {
                 .timestamp
                 .and_then(|at| Timestamp::new(at.seconds, at.nanos).ok())
                 .map(|at| format!("{at:.3}")),
-            msp_id: SerializedIdentity::decode(creator).unwrap_or_default().mspid,
+            msp_id,
+            claimed_msp_id,
             tx_id: header.tx_id,
             preview: if config {
                 String::new()
@@ -124,10 +142,12 @@ impl EnvelopeView {
         let time = self.time.as_deref().unwrap_or("-");
         let tx_id = self.tx_id.get(..12).unwrap_or("-");
         let kind = self.kind.as_deref().unwrap_or("-");
-        let line = format!(
-            "  {time}  {:<12} {tx_id}  {kind:<20} {}",
-            self.msp_id, self.preview
-        );
+        let signer = if self.claimed_msp_id.is_empty() {
+            self.msp_id.as_str()
+        } else {
+            "(unverified)"
+        };
+        let line = format!("  {time}  {signer:<12} {tx_id}  {kind:<20} {}", self.preview);
         line.trim_end().to_owned()
     }
 }
@@ -158,9 +178,24 @@ mod tests {
     use crate::signer::signer;
 
     fn block(data: &'static [u8]) -> BlockView {
+        signed_by(Some("Org1MSP"), data)
+    }
+
+    fn signed_by(msp_id: Option<&str>, data: &'static [u8]) -> BlockView {
         let envelope = signer().transaction(data.into()).bytes;
         let block = protos::block::next(protos::BlockNumber(7), &[1; 32], vec![envelope]);
-        BlockView::new(&SealedBlock::seal(&block).unwrap(), true)
+        BlockView::new(&SealedBlock::seal(&block).unwrap(), true, |_| {
+            msp_id.map(str::to_owned)
+        })
+    }
+
+    #[test]
+    fn unvalidated_signer_is_only_a_claim() {
+        let shown = signed_by(None, b"hello");
+        assert!(shown.table().contains("(unverified)") && !shown.table().contains("Org1MSP"));
+        let json = serde_json::to_value(shown).unwrap();
+        assert_eq!(json["entries"][0].get("msp_id"), None);
+        assert_eq!(json["entries"][0]["claimed_msp_id"], "Org1MSP");
     }
 
     #[test]
@@ -187,7 +222,7 @@ mod tests {
     #[test]
     fn unreadable_entry_is_marked() {
         let block = protos::block::next(protos::BlockNumber(1), &[1; 32], vec!["junk".into()]);
-        let shown = BlockView::new(&SealedBlock::seal(&block).unwrap(), false);
+        let shown = BlockView::new(&SealedBlock::seal(&block).unwrap(), false, |_| None);
         assert!(shown.table().contains("(unreadable)"));
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hex::FromHex as _;
-use protos::block::Hash;
+use protos::block::{Hash, is_config_block};
 use protos::{BlockNumber, SealedBlock};
 use sdk::proof::{self, ProofError, Proven, Signer};
 use serde_json::{Value, json};
@@ -14,52 +14,121 @@ use super::{Failure, files, output};
 
 const GENESIS_HINT: &str = "pass the channel's genesis block to --genesis, or the 64 digits of its header hash, \
                             which is not the SHA-256 of the file";
+const CONFIG_HINT: &str =
+    "pass a config block, or the 64 digits of its header hash, which is not the SHA-256 of the file";
 
 /// Verify a proof from `ordain proof`, without a network, an identity or a connection file.
 ///
-/// Get the genesis block or its hash from a source that you trust, not from the sender of the proof. To rule out a
-/// forgery with retired keys, also compare the printed config hash with that source.
+/// Get the genesis block or its hash from a source that you trust, not from the sender of the proof. To rule out keys
+/// that the channel has revoked or replaced, also get the current config's hash from that source and pass it to
+/// --config-hash. The key of a removed Raft node stays valid until its certificate is revoked.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain verify order.proof --genesis mychannel.block
+  ordain verify order.proof --trusted-config config.block --require-bft
   ordain verify order.proof --genesis $HASH --json | jq -r .payload_base64 | base64 -d
 
-Exit status: 0 if the proof is valid; 1 if it is not.")]
+Exit status: 0 if the proof is valid and meets the requirements; 1 if it does not.")]
 pub(super) struct Args {
     /// The proof.
     file: PathBuf,
     /// The channel's genesis block, or its header hash in hexadecimal.
+    #[arg(long, value_name = "FILE|HASH", required_unless_present = "trusted_config")]
+    genesis: Option<PathBuf>,
+    /// Start from this later config block or header hash instead. The proof must contain that config.
+    #[arg(long, value_name = "FILE|HASH", conflicts_with = "genesis")]
+    trusted_config: Option<PathBuf>,
+    /// Reject the proof unless it ends at this config block or header hash.
     #[arg(long, value_name = "FILE|HASH")]
-    genesis: PathBuf,
+    config_hash: Option<PathBuf>,
+    /// Reject the proof if one orderer's key is enough to make it.
+    #[arg(long)]
+    require_bft: bool,
 }
 
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
         let content = files::read(&self.file)?;
-        let proven = proof::verify(&content, &genesis_hash(&self.genesis)?);
-        let proven = proven.map_err(|error| {
-            let message = format!("cannot verify {}: {error}", self.file.display());
-            let failure = Failure::new(escaped(&message)).hint(match error {
-                ProofError::OtherGenesis => GENESIS_HINT,
-                _ => "do not rely on this file; ask a member of the channel to run `ordain proof` again",
-            });
-            files::explained(failure, &content)
-        })?;
+        let trusted = match (&self.genesis, &self.trusted_config) {
+            (Some(genesis), _) => genesis_hash(genesis)?,
+            (None, Some(config)) => config_hash(config)?,
+            (None, None) => return Err(Failure::usage("--genesis is missing")),
+        };
+        let required = self.config_hash.as_deref().map(config_hash).transpose()?;
+        let mut proven = proof::verify(&content, &trusted);
+        if self.require_bft {
+            proven = proven.and_then(Proven::require_bft);
+        }
+        if let Some(required) = &required {
+            proven = proven.and_then(|proven| proven.require_config(required));
+        }
+        let proven = proven.map_err(|error| files::explained(self.failure(&error), &content))?;
+        warn_if_weak(&proven);
         output::result(text(&proven), &to_json(&proven))
+    }
+
+    fn failure(&self, error: &ProofError) -> Failure {
+        let (reason, hint) = match error {
+            ProofError::OtherGenesis if self.genesis.is_some() => (error.to_string(), GENESIS_HINT),
+            ProofError::OtherGenesis => (
+                "the proof does not contain the trusted config".to_owned(),
+                "check --trusted-config, or ask for a proof that was made after that config",
+            ),
+            ProofError::OtherStart { .. } => (
+                error.to_string(),
+                "get that config block from a source that you trust and pass it to --trusted-config, or ask for a \
+                 proof with an earlier --from-config",
+            ),
+            _ => (
+                error.to_string(),
+                "do not rely on this file; ask a member of the channel to run `ordain proof` again",
+            ),
+        };
+        Failure::new(escaped(&format!(
+            "cannot verify {}: {reason}",
+            self.file.display()
+        )))
+        .hint(hint)
+    }
+}
+
+pub(super) fn warn_if_weak(proven: &Proven) {
+    if proven.lacks_orderer_role {
+        output::warn(&[
+            "the organisations that vouch for the proof do not define the orderer OU, so any of their users could \
+             have made it"
+                .to_owned(),
+        ]);
     }
 }
 
 fn genesis_hash(argument: &Path) -> Result<Hash, Failure> {
+    let is_genesis = |block: &SealedBlock| block.number() == BlockNumber::GENESIS;
+    block_hash(argument, is_genesis, "genesis", GENESIS_HINT)
+}
+
+fn config_hash(argument: &Path) -> Result<Hash, Failure> {
+    let is_config = |block: &SealedBlock| block.decode().is_ok_and(|block| is_config_block(&block));
+    block_hash(argument, is_config, "config", CONFIG_HINT)
+}
+
+/// Reads a header hash, or a block file of the expected kind.
+fn block_hash(
+    argument: &Path,
+    is_expected: impl Fn(&SealedBlock) -> bool,
+    kind: &str,
+    hint: &'static str,
+) -> Result<Hash, Failure> {
     if let Ok(digits) = argument.to_string_lossy().parse::<transaction_index::IdPrefix>()
         && let Ok(hash) = Hash::from_hex(digits.to_string())
     {
         return Ok(hash);
     }
-    let content = files::read(argument).map_err(|failure| failure.hint(GENESIS_HINT))?;
-    let failure = Failure::new(format!("{} is not a genesis block", argument.display()));
+    let content = files::read(argument).map_err(|failure| failure.hint(hint))?;
+    let failure = Failure::new(format!("{} is not a {kind} block", argument.display()));
     match SealedBlock::from_bytes(content.clone().into()) {
-        Ok(block) if block.number() == BlockNumber::GENESIS => Ok(*block.hash()),
-        _ => Err(files::explained(failure.hint(GENESIS_HINT), &content)),
+        Ok(block) if is_expected(&block) => Ok(*block.hash()),
+        _ => Err(files::explained(failure.hint(hint), &content)),
     }
 }
 
@@ -87,12 +156,7 @@ fn text(proven: &Proven) -> String {
             .iter()
             .map(|orderer| ("vouched by", name(orderer))),
     );
-    let trust = if proven.is_bft {
-        "BFT: more members vouch than may be faulty"
-    } else {
-        "not BFT: one orderer's key is enough to make a proof"
-    };
-    rows.push(("trust", trust.to_owned()));
+    rows.push(("trust", trust(proven).to_owned()));
     rows.push((
         "config",
         format!(
@@ -116,6 +180,18 @@ fn text(proven: &Proven) -> String {
         .map(|(name, value)| format!("  {name:11}  {}", escaped(value)))
         .collect();
     format!("the proof is valid\n{}", lines.join("\n"))
+}
+
+fn trust(proven: &Proven) -> &'static str {
+    if proven.orderers.is_empty() {
+        "hashes link the block to the trusted config"
+    } else if proven.is_bft {
+        "BFT: more members vouch than may be faulty"
+    } else if proven.lacks_orderer_role {
+        "not BFT: the key of any member of an orderer organisation is enough to make a proof"
+    } else {
+        "not BFT: one orderer's key is enough to make a proof"
+    }
 }
 
 /// Escapes invisible characters, with which a signer could imitate other lines of the output.
@@ -146,5 +222,6 @@ fn to_json(proven: &Proven) -> Value {
         "config_block": proven.config_block,
         "config_hash": hex::encode(proven.config_hash),
         "discloses_block": proven.discloses_block,
+        "lacks_orderer_role": proven.lacks_orderer_role,
     })
 }

@@ -300,7 +300,22 @@ impl Client {
     ///
     /// Tries each orderer once. On a BFT channel, more than f members must respond.
     pub async fn proof(&self, block: u64, index: usize) -> Result<crate::proof::Proof, Error> {
-        Ok(Box::pin(self.channel().await.proof(block, index)).await?)
+        self.proof_from_config(0, block, index).await
+    }
+
+    /// Like [`proof`](Self::proof), but starts at the config block with the number `config`, which the verifier must
+    /// trust instead of the genesis block. The signer of an earlier transaction must be valid in that config.
+    pub async fn proof_from_config(
+        &self,
+        config: u64,
+        block: u64,
+        index: usize,
+    ) -> Result<crate::proof::Proof, Error> {
+        let start = match config {
+            0 => None,
+            _ => Some(Box::pin(crate::proof::config_block(self, config)).await?),
+        };
+        Ok(Box::pin(self.channel().await.proof(start.as_ref(), block, index)).await?)
     }
 
     /// Like [`blocks`](Self::blocks) on a BFT channel, where no single orderer can forge the result; returns `None` for

@@ -2,18 +2,18 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 use std::vec::IntoIter;
 
 use bytes::Bytes;
-use prost::Message as _;
 use protos::envelope::Opened;
-use protos::wire::msp::SerializedIdentity;
 use protos::{BlockNumber, ChannelId, SealedBlock, TxId, block};
 
 use crate::Error;
-use crate::blocks::{Blocks, FirstBlock};
+use crate::blocks::{Blocks, FirstBlock, Signers};
 use crate::channel::{Channel, StaleReads};
 use crate::cursor::{Cursor, CursorPosition};
+use crate::proof::Signer;
 use crate::repeats::Repeats;
 
 /// The first transaction to deliver.
@@ -45,7 +45,7 @@ pub struct Transaction {
     /// The transaction id, which is the SHA-256 hash of the nonce and creator. It matches the id in the submitter's
     /// [`Receipt`](crate::Receipt).
     pub tx_id: TxId,
-    /// MSP id of the submitter's organisation.
+    /// MSP id of the signer's organisation. Empty if no valid member of the channel has signed the transaction.
     pub msp_id: String,
     /// Number of the block.
     pub block: u64,
@@ -53,15 +53,32 @@ pub struct Transaction {
     pub index: usize,
 }
 
+/// The signer and time of a [`Transaction`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TransactionDetails {
+    /// The member whose identity and signature were validated against the config before the block. `None` if there is
+    /// none: a policy that needs no signature, or a faulty orderer, can admit such a transaction. Idemix signers need
+    /// the feature `idemix`.
+    pub signer: Option<Signer>,
+    /// The time that the signer wrote into the transaction. No orderer checks it.
+    pub time: Option<SystemTime>,
+}
+
 /// A stream that yields each of a channel's transactions exactly once, in order.
 #[derive(Debug)]
 pub struct Transactions {
     channel: ChannelId,
     blocks: Blocks,
+    signers: Signers,
     cursor: Option<Cursor>,
+    /// A block that was received, but not yet entered.
+    received: Option<SealedBlock>,
     /// The current block; `entries` holds its remaining entries.
     block: Option<SealedBlock>,
     entries: IntoIter<(usize, Bytes)>,
+    /// Number of entries in that block that an earlier run has processed.
+    done: usize,
     /// Index of the last delivered transaction in that block.
     last: Option<usize>,
     repeats: Option<Repeats>,
@@ -86,8 +103,12 @@ impl Transactions {
                 (first, Some(cursor))
             }
         };
+        let blocks = Blocks::open(channel.clone(), first, stale_reads).await?;
         Ok(Self {
-            blocks: Blocks::open(channel.clone(), first, stale_reads).await?,
+            signers: blocks.signers(),
+            blocks,
+            received: None,
+            done: 0,
             channel: channel.signer.channel().clone(),
             cursor,
             block: None,
@@ -98,7 +119,10 @@ impl Transactions {
     }
 
     /// Skips a transaction if one of the previous 200,000 in this stream has the same creator and nonce. A faulty BFT
-    /// leader, or a client that resends a plain envelope, can cause such repeats. Blocks before the start are not read.
+    /// leader, or a client that resends a plain envelope, can cause such repeats.
+    ///
+    /// After a resume from a cursor, the stream remembers the transactions of the cursor's block, but none of earlier
+    /// blocks.
     #[must_use]
     pub fn drop_repeats(mut self) -> Self {
         self.repeats.get_or_insert_default();
@@ -108,18 +132,30 @@ impl Transactions {
     /// Waits for the next transaction. Cancel safe, and can be called again after an error. Returns `None` only when
     /// the runtime is shutting down.
     pub async fn next(&mut self) -> Result<Option<Transaction>, Error> {
+        Ok(self
+            .next_with_details()
+            .await?
+            .map(|(transaction, _)| transaction))
+    }
+
+    /// Like [`next`](Self::next), but also returns the transaction's signer and time.
+    pub async fn next_with_details(&mut self) -> Result<Option<(Transaction, TransactionDetails)>, Error> {
         loop {
-            for (index, entry) in self.entries.by_ref() {
-                let block = self.block.as_ref().map_or(0, |block| block.number().0);
-                if let Some(transaction) = read(entry, block, index) {
+            while let Some((index, entry)) = self.entries.next() {
+                if let Some(found) = self.read(entry, index) {
                     self.last = Some(index);
-                    return Ok(Some(transaction));
+                    return Ok(Some(found));
                 }
             }
-            match self.blocks.next().await? {
-                Some(block) => self.enter(block)?,
-                None => return Ok(None),
+            if self.received.is_none() {
+                self.received = self.blocks.next().await?;
             }
+            let Some(block) = self.received.clone() else {
+                return Ok(None);
+            };
+            self.signers.enter(&block).await?;
+            self.received = None;
+            self.enter(block)?;
         }
     }
 
@@ -152,30 +188,35 @@ impl Transactions {
         let entries = decoded.data.filter(|_| !is_config).unwrap_or_default().data;
         let position = self.cursor.as_ref().and_then(Cursor::position);
         let done = position.filter(|position| position.block == block.number().0);
-        let done = done.map_or(0, |position| position.index + 1);
-        let left = entries.into_iter().enumerate().filter(|(index, entry)| {
-            let is_repeat = self
-                .repeats
-                .as_mut()
-                .is_some_and(|repeats| repeats.is_repeat(entry));
-            !is_repeat && *index >= done
-        });
-        self.entries = left.collect::<Vec<_>>().into_iter();
+        self.done = done.map_or(0, |position| position.index + 1);
+        self.entries = entries.into_iter().enumerate().collect::<Vec<_>>().into_iter();
         (self.block, self.last) = (Some(block), None);
         Ok(())
     }
-}
 
-/// Decodes a transaction. Orderers reject any envelope for which this would fail.
-fn read(entry: Bytes, block: u64, index: usize) -> Option<Transaction> {
-    let opened = Opened::open(entry).ok()?;
-    let header = opened.signature_header().ok()?;
-    let creator = SerializedIdentity::decode(header.creator.clone()).ok()?;
-    Some(Transaction {
-        data: opened.data,
-        tx_id: TxId::compute(&header.nonce, &header.creator),
-        msp_id: creator.mspid,
-        block,
-        index,
-    })
+    /// Decodes an entry of the current block, unless it is skipped. Orderers reject any envelope that does not decode.
+    fn read(&mut self, entry: Bytes, index: usize) -> Option<(Transaction, TransactionDetails)> {
+        let opened = Opened::open(entry).ok()?;
+        let header = opened.signature_header().ok()?;
+        let signer = self.signers.signer(&opened).as_ref().map(Signer::new);
+        let repeats = self.repeats.as_mut();
+        if repeats.is_some_and(|repeats| repeats.is_repeat(&opened, signer.is_some())) || index < self.done {
+            return None;
+        }
+        let transaction = Transaction {
+            data: opened.data,
+            tx_id: TxId::compute(&header.nonce, &header.creator),
+            msp_id: signer
+                .as_ref()
+                .map(|signer| signer.msp_id.clone())
+                .unwrap_or_default(),
+            block: self.block.as_ref()?.number().0,
+            index,
+        };
+        let time = opened
+            .channel_header
+            .timestamp
+            .and_then(|time| time.try_into().ok());
+        Some((transaction, TransactionDetails { signer, time }))
+    }
 }

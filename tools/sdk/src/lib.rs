@@ -91,7 +91,7 @@ pub use connection::{Address, Connection, HostPort, Target};
 pub use connection_file::ConnectionFile;
 pub use cursor::Cursor;
 pub use error::Error;
-pub use follow::{Start, Transaction, Transactions};
+pub use follow::{Start, Transaction, TransactionDetails, Transactions};
 pub use options::Options;
 pub use orderer::Orderer;
 pub use submit::Receipt;

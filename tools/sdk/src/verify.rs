@@ -7,6 +7,9 @@ use std::sync::Arc;
 use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_signatures};
 use configtx::chain_verify;
+use configtx::identity::AnyIdentity;
+use configtx::signer::SignerError;
+use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 
 pub use configtx::chain_verify::ChainError as VerifyError;
@@ -18,6 +21,19 @@ pub use configtx::chain_verify::ChainError as VerifyError;
 pub fn check_after_gap(chain: &mut chain_verify::ChainVerifier, block: &SealedBlock) -> Result<(), String> {
     crate::history::jump(chain, block).map_err(|fault| fault.to_string())?;
     chain.check(block).map(drop).map_err(|fault| fault.to_string())
+}
+
+/// Returns the member that has signed an envelope for the channel of `config`, or the reason why there is none. Every
+/// reader calls this before it names a signer. Not part of the API.
+#[doc(hidden)]
+pub fn envelope_signer(envelope: &Opened, config: &Bundle) -> Result<AnyIdentity, String> {
+    if envelope.channel_header.channel_id != config.channel_id().as_str() {
+        return Err("the transaction names another channel".to_owned());
+    }
+    config.envelope_signer(envelope).map_err(|error| match error {
+        SignerError::Signature => "the transaction's signature is wrong".to_owned(),
+        error => format!("the transaction's signer is not a member of the channel: {error}"),
+    })
 }
 
 /// Whether `block`, which contradicts an earlier block, proves a fork of a Raft or solo channel with this config. Any

@@ -74,7 +74,7 @@ async fn receipt_position_matches_followed_transaction() {
     assert_eq!((transaction.block, transaction.index), (3, 0));
     assert_eq!(transaction.tx_id, receipt.tx_id);
     assert_eq!(transaction.data, "hello");
-    assert_eq!(transaction.msp_id, "Org1MSP");
+    assert_eq!(transaction.msp_id, "", "no config validates the signer");
 }
 
 #[tokio::test]

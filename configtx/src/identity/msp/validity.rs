@@ -6,10 +6,10 @@ use aws_lc_rs::digest;
 
 use super::units::NodeRoles;
 use super::{BrokenRule, IdentityError, Inner, Msp, MspLevel, NodeRole};
-use crate::identity::Dialect;
 use crate::identity::certificate::{Certificate, is_identity_key};
 use crate::identity::chain::Chain;
 use crate::identity::revocation::{self, Verdict};
+use crate::identity::{Dialect, Identity};
 
 /// The validation result for one identity.
 pub(crate) struct IdentityStatus {
@@ -27,6 +27,17 @@ impl IdentityStatus {
     /// Returns true if the identity has the unit of `role`, whether or not it is valid.
     pub(crate) fn has_role(&self, role: NodeRole) -> bool {
         self.roles.contains(role)
+    }
+}
+
+impl Identity {
+    /// Whether the certificate has the orderer OU, whether or not it is valid. `None` if its MSP defines no such OU, and
+    /// therefore does not distinguish orderers from users.
+    pub fn has_orderer_ou(&self) -> Option<bool> {
+        let units = self.msp().0.node_ous.as_ref()?;
+        units
+            .has(NodeRole::Orderer)
+            .then(|| self.status().has_role(NodeRole::Orderer))
     }
 }
 

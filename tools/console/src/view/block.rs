@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_link, verify_signatures};
+use configtx::policy::SignedData;
+use configtx::{Bundle, bft};
 use prost::Message as _;
 use protos::SealedBlock;
 use protos::block::{self, SLOT_SIGNATURES};
-use protos::wire::common::{Block, IdentifierHeader, MetadataSignature, SignatureHeader};
+use protos::wire::common::{Block, BlockHeader, IdentifierHeader, MetadataSignature, SignatureHeader};
 use serde::Serialize;
 use transaction_index::BlockSummary;
 
 use super::changes::{ConfigChange, change};
 use super::envelope::{EnvelopeLine, Verdicts};
-use super::{Check, Signer, name, subject, time, visible};
+use super::{Check, Signer, time, visible};
 use crate::app::{App, ConfigAt};
 use crate::refusal::Refusal;
 
@@ -123,7 +124,7 @@ pub(crate) async fn block(app: &App, number: u64) -> Result<BlockView, Refusal> 
     } else {
         None
     };
-    let EnvelopePage { items, more } = page(app, &block, 0);
+    let EnvelopePage { items, more } = page(app, &sealed, 0).await?;
     Ok(BlockView {
         line: BlockLine::from(&summary),
         link,
@@ -131,7 +132,7 @@ pub(crate) async fn block(app: &App, number: u64) -> Result<BlockView, Refusal> 
             Ok(()) => Check::passes("Data hash matches."),
             Err(error) => Check::fails(sentence(error)),
         },
-        signatures: signatures(&block, config),
+        signatures: signatures(&block, sealed.header(), config),
         signed,
         config_change,
         items,
@@ -165,41 +166,55 @@ pub(crate) fn sentence(error: impl std::fmt::Display) -> String {
     format!("{}.", visible(&text, ERROR_CHARS_MAX))
 }
 
-fn signatures(block: &Block, config: Option<&Bundle>) -> Vec<BlockSignature> {
+fn signatures(block: &Block, header: &BlockHeader, config: Option<&Bundle>) -> Vec<BlockSignature> {
     let slot = block::metadata(block, SLOT_SIGNATURES).unwrap_or_default();
     let signatures = slot.signatures.iter().take(SIGNATURES_MAX);
-    signatures.map(|signature| signer(signature, config)).collect()
+    signatures
+        .map(|signature| signer(signature, &slot.value, header, config))
+        .collect()
 }
 
-fn signer(signature: &MetadataSignature, config: Option<&Bundle>) -> BlockSignature {
+fn signer(
+    signature: &MetadataSignature,
+    value: &[u8],
+    header: &BlockHeader,
+    config: Option<&Bundle>,
+) -> BlockSignature {
+    let validated = |identity: &[u8], signer_header: &[u8]| {
+        let signed = SignedData {
+            identity,
+            data: &block::signed_bytes(value, signer_header, header),
+            signature: &signature.signature,
+        };
+        Signer::validated(&signed, config)
+    };
     if signature.identifier_header.is_empty() {
-        let header = SignatureHeader::decode(signature.signature_header.clone()).unwrap_or_default();
+        let named = SignatureHeader::decode(signature.signature_header.clone()).unwrap_or_default();
         return BlockSignature {
-            signer: Signer::from_serialized(&header.creator),
+            signer: validated(&named.creator, &signature.signature_header),
             consenter: None,
         };
     }
-    let header = IdentifierHeader::decode(signature.identifier_header.clone()).unwrap_or_default();
-    let consenter = config.and_then(|config| config.orderer().consenter(header.identifier));
-    let signer = consenter.map(|consenter| Signer {
-        msp_id: Some(name(&consenter.msp_id)),
-        subject: subject(&consenter.identity),
-    });
+    let named = IdentifierHeader::decode(signature.identifier_header.clone()).unwrap_or_default();
+    let consenter = config.and_then(|config| config.orderer().consenter(named.identifier));
+    let identity = consenter.map(bft::serialized_identity).unwrap_or_default();
     BlockSignature {
-        signer: signer.unwrap_or_default(),
-        consenter: Some(header.identifier),
+        signer: validated(&identity, &signature.identifier_header),
+        consenter: Some(named.identifier),
     }
 }
 
 /// Returns a page of envelopes starting at index `from`.
-pub(crate) fn page(app: &App, block: &Block, from: usize) -> EnvelopePage {
+pub(crate) async fn page(app: &App, sealed: &SealedBlock, from: usize) -> Result<EnvelopePage, Refusal> {
+    let config = app.signing_config(sealed).await;
+    let block = sealed.decode().map_err(Refusal::unreadable)?;
     let entries = block.data.as_ref().map_or(&[][..], |data| &data.data[..]);
-    let verdicts = Verdicts::from_block(block, app.source.service);
+    let verdicts = Verdicts::from_block(&block, app.source.service);
     let items = entries.iter().enumerate().skip(from).take(ITEMS_MAX);
-    EnvelopePage {
+    Ok(EnvelopePage {
         items: items
-            .map(|(index, entry)| EnvelopeLine::from_entry(index, entry, &verdicts))
+            .map(|(index, entry)| EnvelopeLine::from_entry(index, entry, &verdicts, config.as_deref()))
             .collect(),
         more: entries.len() > from.saturating_add(ITEMS_MAX),
-    }
+    })
 }

@@ -3,15 +3,16 @@
 use client::config_change::{Change, ChangeKind, Detail, changes};
 use configtx::Bundle;
 use configtx::config_block::ConfigBlock;
+use configtx::identity::AnyIdentity;
 use configtx::tree::Kind;
 use prost::Message as _;
 use protos::SealedBlock;
 use protos::envelope::Opened;
-use protos::wire::common::{ConfigUpdateEnvelope, Envelope, SignatureHeader};
+use protos::wire::common::Envelope;
 use serde::Serialize;
 use transaction_index::EnvelopeHead;
 
-use super::{Signer, time, visible};
+use super::{name, time, update_signers, visible};
 use crate::app::App;
 use crate::refusal::Refusal;
 
@@ -25,7 +26,7 @@ const SIGNERS_MAX: usize = 100;
 pub(crate) struct ConfigChange {
     pub(crate) block: u64,
     time: Option<String>,
-    /// Signers of the update.
+    /// Valid signers of the update.
     pub(crate) by: Vec<String>,
     pub(crate) changes: Vec<String>,
 }
@@ -84,7 +85,10 @@ pub(super) fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: Optio
     ConfigChange {
         block: sealed.number().0,
         time: entry.and_then(|entry| time(EnvelopeHead::read(entry).time_ms)),
-        by: update.map(|update| signers(&update)).unwrap_or_default(),
+        by: update
+            .zip(before)
+            .map(|(update, before)| signers(&update, before))
+            .unwrap_or_default(),
         changes: match before.zip(after) {
             None if sealed.number().0 == 0 => vec!["The channel was created.".to_owned()],
             None => vec![
@@ -98,28 +102,13 @@ pub(super) fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: Optio
     }
 }
 
-/// Returns the signers of a config update, omitting any that cannot be parsed.
-fn signers(update: &Envelope) -> Vec<String> {
-    let opened = Opened::open(update.encode_to_vec().into());
-    let update = opened
-        .ok()
-        .and_then(|opened| ConfigUpdateEnvelope::decode(opened.data).ok());
-    let signatures = update
-        .unwrap_or_default()
-        .signatures
-        .into_iter()
-        .take(SIGNERS_MAX);
-    let creators =
-        signatures.filter_map(|signature| SignatureHeader::decode(signature.signature_header).ok());
-    creators
-        .map(|header| signer_text(&Signer::from_serialized(&header.creator)))
-        .collect()
-}
-
-fn signer_text(signer: &Signer) -> String {
-    let subject = signer.subject.as_deref().unwrap_or("an unknown signer");
-    let msp_id = signer.msp_id.as_deref().unwrap_or("an unknown organisation");
-    format!("{subject} of {msp_id}")
+/// Returns the valid signers of a config update.
+fn signers(update: &Envelope, config: &Bundle) -> Vec<String> {
+    let data = Opened::open(update.encode_to_vec().into()).map(|opened| opened.data);
+    let signers = update_signers(data.unwrap_or_default(), config);
+    let text =
+        |signer: &AnyIdentity| format!("{} of {}", name(&signer.name().subject), name(signer.msp_id()));
+    signers.iter().take(SIGNERS_MAX).map(text).collect()
 }
 
 /// Formats each change as one line. Omits groups whose only change is their version, because their changed members are

@@ -3,10 +3,10 @@
 use axum::http::StatusCode;
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::{AnyIdentity, IdentityError};
 use protos::envelope::Opened;
 use protos::wire::common::{Block, BlockMetadataIndex, HeaderType};
 use sdk::deliver::DeliverService;
+use sdk::verify::envelope_signer;
 use serde::Serialize;
 use transaction_index::EnvelopeHead;
 
@@ -26,9 +26,12 @@ pub(crate) struct EnvelopeLine {
     pub(crate) tx_id: Option<String>,
     #[serde(rename = "type")]
     pub(crate) kind: String,
+    /// Organisation of the validated signer.
     pub(crate) msp_id: Option<String>,
-    /// Subject of the sender's certificate.
+    /// Subject of the validated signer's certificate.
     creator: Option<String>,
+    /// The organisation that the envelope names, without validation.
+    claimed_msp_id: Option<String>,
     time: Option<String>,
     chaincode: Option<String>,
     function: Option<String>,
@@ -78,8 +81,17 @@ impl Verdicts {
 }
 
 impl EnvelopeLine {
-    pub(crate) fn from_entry(index: usize, entry: &Bytes, verdicts: &Verdicts) -> Self {
+    /// `config` is the config before the block.
+    pub(crate) fn from_entry(
+        index: usize,
+        entry: &Bytes,
+        verdicts: &Verdicts,
+        config: Option<&Bundle>,
+    ) -> Self {
         let opened = Opened::open(entry.clone()).ok();
+        let signer = opened.as_ref().zip(config);
+        let signer = signer.and_then(|(opened, config)| envelope_signer(opened, config).ok());
+        let signer = signer.as_ref().map(Signer::new).unwrap_or_default();
         let head = opened
             .as_ref()
             .map_or_else(|| EnvelopeHead::read(entry), EnvelopeHead::from_opened);
@@ -95,8 +107,9 @@ impl EnvelopeLine {
             bytes: entry.len(),
             tx_id: head.tx_id.map(|id| id.to_string()),
             kind: head.kind,
-            creator: Signer::from_serialized(&head.creator).subject,
-            msp_id: head.msp_id.as_deref().map(name),
+            creator: signer.subject,
+            msp_id: signer.msp_id,
+            claimed_msp_id: head.msp_id.as_deref().map(name),
             time: time(head.time_ms),
             chaincode: head.chaincode.as_deref().map(name),
             function: fabric.and_then(transaction::function),
@@ -119,7 +132,7 @@ pub(crate) struct EnvelopeView {
     block: u64,
     /// The id in the header, if it is not the one computed from nonce and creator.
     header_tx_id: Option<String>,
-    /// `None` if the previous block is unknown, or the envelope has no creator.
+    /// `None` if the config is unavailable, or the envelope has no creator.
     pub(crate) signature: Option<Check>,
     pub(crate) transaction: Option<FabricTransaction>,
     agent: Option<AgentMessage>,
@@ -128,22 +141,28 @@ pub(crate) struct EnvelopeView {
 
 pub(crate) async fn envelope(app: &App, number: u64, index: usize) -> Result<EnvelopeView, Refusal> {
     let (block, entry) = entry(app, number, index).await?;
-    let before = app.config_before(number).await.ok().flatten();
+    let config = app.signing_config(&app.source.block(number).await?).await;
+    let config = config.as_deref();
     let opened = Opened::open(entry.clone()).ok();
-    let signature = opened.as_ref().zip(before.as_ref());
+    let signature = opened.as_ref().zip(config);
     let agent = opened.as_ref().and_then(AgentMessage::read);
     let data = opened
         .as_ref()
         .filter(|opened| agent.is_none() && has_type(Some(opened), HeaderType::EndorserTransaction));
-    let line = EnvelopeLine::from_entry(index, &entry, &Verdicts::from_block(&block, app.source.service));
+    let line = EnvelopeLine::from_entry(
+        index,
+        &entry,
+        &Verdicts::from_block(&block, app.source.service),
+        config,
+    );
     let header_tx_id = opened.as_ref().map(|opened| name(&opened.channel_header.tx_id));
     Ok(EnvelopeView {
         header_tx_id: header_tx_id.filter(|id| !id.is_empty() && Some(id) != line.tx_id.as_ref()),
         line,
         block: number,
         agent,
-        signature: signature.and_then(|(opened, (_, (_, config)))| check_signature(opened, config)),
-        transaction: data.and_then(|opened| FabricTransaction::read(&opened.data)),
+        signature: signature.and_then(|(opened, config)| check_signature(opened, config)),
+        transaction: data.and_then(|opened| FabricTransaction::read(&opened.data, config)),
         payload: opened
             .as_ref()
             .map_or_else(|| Payload::from_bytes(&entry), Payload::from_opened),
@@ -172,28 +191,13 @@ fn check_signature(opened: &Opened, config: &Bundle) -> Option<Check> {
     if creator.is_empty() {
         return None;
     }
-    let identity = match read_creator(&creator, config) {
-        Ok(identity) => identity,
-        Err(error) => return Some(Check::fails(super::block::sentence(error))),
-    };
-    let (msp_id, subject) = (name(identity.msp_id()), name(&identity.name().subject));
-    Some(if identity.verify(&opened.payload, &opened.signature) {
-        Check::passes(format!("Signed by {subject} of {msp_id}."))
-    } else {
-        Check::fails(format!(
-            "The signature does not match the claimed creator, {subject} of {msp_id}."
-        ))
+    Some(match envelope_signer(opened, config) {
+        Ok(signer) => {
+            let (msp_id, subject) = (name(signer.msp_id()), name(&signer.name().subject));
+            Check::passes(format!("Signed by {subject} of {msp_id}."))
+        }
+        Err(reason) => Check::fails(super::block::sentence(reason)),
     })
-}
-
-/// Anyone can sign with a pseudonym. Only the credential proof ties the pseudonym to an organisation.
-fn read_creator(creator: &[u8], config: &Bundle) -> Result<AnyIdentity, IdentityError> {
-    let identity = config.msps().any_identity(creator)?;
-    if matches!(identity, AnyIdentity::Idemix(_)) {
-        identity.validate()?;
-        identity.check_pseudonym()?;
-    }
-    Ok(identity)
 }
 
 #[cfg(test)]
@@ -218,6 +222,24 @@ mod tests {
             !mismatch.ok && mismatch.text.contains("a different pseudonym"),
             "{mismatch:?}"
         );
+    }
+
+    #[test]
+    fn only_a_validated_signer_is_named() {
+        let config = Bundle::from_block(&Block::decode(idemix_vector("genesis.block")).unwrap()).unwrap();
+        let line =
+            |file, config| EnvelopeLine::from_entry(0, &idemix_vector(file), &Verdicts(Bytes::new()), config);
+        assert_eq!(
+            line("message-member.pb", Some(&config)).msp_id.unwrap(),
+            "IdemixMSP"
+        );
+        for unnamed in [
+            line("message-mismatch.pb", Some(&config)),
+            line("message-member.pb", None),
+        ] {
+            assert_eq!((unnamed.msp_id, unnamed.creator), (None, None));
+            assert_eq!(unnamed.claimed_msp_id.unwrap(), "IdemixMSP");
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use configtx::Bundle;
 use serde::Serialize;
 
 use super::changes::lines;
-use super::{name, policy};
+use super::{name, policy, update_signers};
 use crate::app::App;
 use crate::refusal::Refusal;
 
@@ -68,10 +68,9 @@ fn evaluate(config: &Bundle, update: &UpdateEnvelope) -> Result<Explanation, Ref
     };
     Ok(Explanation {
         changes: lines(&explained.changes),
-        signed: explanation
-            .counted
+        signed: update_signers(update.data(), config)
             .iter()
-            .map(|signer| name(&signer.to_string()))
+            .map(|signer| name(&signer.name().to_string()))
             .collect(),
         missing,
         sentence,

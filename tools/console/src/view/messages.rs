@@ -58,6 +58,7 @@ pub(crate) async fn messages(app: &App, start: Start) -> Result<MessagePage, Ref
             sealed => sealed?,
         };
         bytes += sealed.bytes().len();
+        let config = app.signing_config(&sealed).await;
         let decoded = sealed.decode().map_err(Refusal::unreadable)?;
         let verdicts = Verdicts::from_block(&decoded, app.source.service);
         let entries = decoded.data.unwrap_or_default().data;
@@ -69,7 +70,7 @@ pub(crate) async fn messages(app: &App, start: Start) -> Result<MessagePage, Ref
                     next: next(Some(index)),
                 });
             }
-            let envelope = EnvelopeLine::from_entry(index, entry, &verdicts);
+            let envelope = EnvelopeLine::from_entry(index, entry, &verdicts, config.as_deref());
             items.push(Message { block, envelope });
         }
     }

@@ -31,10 +31,12 @@ pub(crate) mod search;
 mod spelling;
 pub(crate) mod transaction;
 
-use configtx::identity::Certificate;
+use bytes::Bytes;
+use configtx::Bundle;
+use configtx::identity::AnyIdentity;
+use configtx::policy::SignedData;
+use configtx::update::Update;
 use jiff::Timestamp;
-use prost::Message as _;
-use protos::wire::msp::SerializedIdentity;
 use serde::Serialize;
 
 /// Maximum size of a value in bytes. Longer values are truncated.
@@ -180,6 +182,7 @@ pub(crate) fn time(milliseconds: Option<i64>) -> Option<String> {
     Some(format!("{time:.3}"))
 }
 
+/// A validated signer. Both fields are `None` if there is none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Signer {
@@ -189,22 +192,29 @@ pub(crate) struct Signer {
 }
 
 impl Signer {
-    /// Parses as much of a serialized identity as possible.
-    pub(crate) fn from_serialized(serialized: &[u8]) -> Self {
-        let Ok(identity) = SerializedIdentity::decode(serialized) else {
-            return Self::default();
-        };
+    fn new(identity: &AnyIdentity) -> Self {
         Self {
-            msp_id: Some(name(&identity.mspid)).filter(|name| !name.is_empty()),
-            subject: subject(&identity.id_bytes),
+            msp_id: Some(name(identity.msp_id())),
+            subject: match identity {
+                AnyIdentity::X509(identity) => Some(name(identity.certificate().subject())),
+                AnyIdentity::Idemix(_) => None,
+            },
         }
+    }
+
+    /// Names the signer only if it is valid in `config` and its signature verifies.
+    fn validated(signed: &SignedData<'_>, config: Option<&Bundle>) -> Self {
+        let identity = config.and_then(|config| config.signer(signed).ok());
+        identity.as_ref().map(Self::new).unwrap_or_default()
     }
 }
 
-/// Returns the subject of a PEM certificate.
-pub(crate) fn subject(pem: &[u8]) -> Option<String> {
-    let certificate = Certificate::from_pem(pem).ok()?;
-    Some(name(certificate.subject()))
+/// Returns the valid signers of a serialized `common.ConfigUpdateEnvelope`.
+fn update_signers(update: Bytes, config: &Bundle) -> Vec<AnyIdentity> {
+    let signers = Update::read(update).and_then(|update| update.signers(config.msps()));
+    let mut accepted = signers.map(|signers| signers.accepted).unwrap_or_default();
+    accepted.retain(|signer| signer.validate().and(signer.check_pseudonym()).is_ok());
+    accepted
 }
 
 #[cfg(test)]

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use configtx::Bundle;
 use protos::SealedBlock;
+use protos::block::last_config;
 use protos::envelope::Opened;
 use sdk::deliver::DeliverService;
 use serde::{Deserialize, Serialize};
@@ -86,6 +88,8 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
     let (started_at, service) = (Instant::now(), app.source.service);
     let mut blocks = app.source.range(to).await;
     let mut first = query.envelope;
+    let mut config = None;
+    let mut config_key = None;
     for number in query.from..=to {
         if number > query.from && started_at.elapsed() >= TIME_SLICE {
             page.next = Some(Position {
@@ -102,8 +106,17 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
             }
             block => block?,
         };
+        let key = Some(signing_config_key(&block));
+        if key != config_key {
+            // The range holds one of the few permits that fetching the config needs.
+            drop(blocks);
+            (config, config_key) = (app.signing_config(&block).await, key);
+            blocks = app.source.range(to).await;
+        }
+        let config = config.clone();
         let (needle, limit) = (Arc::clone(&needle), HITS_MAX - page.hits.len());
-        let hits = spawn_blocking(move || needle.hits(&block, first, limit, service)).await;
+        let hits =
+            spawn_blocking(move || needle.hits(&block, first, limit, service, config.as_deref())).await;
         let failed = |error| {
             Refusal::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
@@ -121,6 +134,12 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
         }
     }
     Ok(page)
+}
+
+/// Returns a value that differs between blocks with different signing configs.
+fn signing_config_key(sealed: &SealedBlock) -> Option<(u64, bool)> {
+    let named = last_config(&sealed.decode().ok()?).ok()?;
+    Some((named.0, named == sealed.number()))
 }
 
 struct Needle {
@@ -162,6 +181,7 @@ impl Needle {
         first: usize,
         limit: usize,
         service: DeliverService,
+        config: Option<&Bundle>,
     ) -> Result<Vec<Hit>, Refusal> {
         let block = sealed.decode().map_err(Refusal::unreadable)?;
         let verdicts = Verdicts::from_block(&block, service);
@@ -175,7 +195,7 @@ impl Needle {
             Some(Hit {
                 excerpt: self.in_envelope(entry)?,
                 block: sealed.number().0,
-                envelope: EnvelopeLine::from_entry(index, entry, &verdicts),
+                envelope: EnvelopeLine::from_entry(index, entry, &verdicts, config),
             })
         });
         Ok(hits.take(limit).collect())

@@ -3,6 +3,8 @@
 //! Other applications put data of their own into envelopes of the same type. A payload counts as a Fabric transaction if it has a chaincode call.
 
 use bytes::Bytes;
+use configtx::Bundle;
+use configtx::policy::SignedData;
 use serde::Serialize;
 
 use super::fields::{all, at, bytes, number};
@@ -113,7 +115,7 @@ pub(crate) fn arguments_preview(data: &Bytes) -> Option<String> {
 
 impl FabricTransaction {
     /// Returns `None` if the data is not a Fabric transaction.
-    pub(crate) fn read(data: &Bytes) -> Option<Self> {
+    pub(crate) fn read(data: &Bytes, config: Option<&Bundle>) -> Option<Self> {
         let action = action(data)?;
         let call = at(&action, &CALL)?;
         let endorsed = bytes(&action, ENDORSED);
@@ -136,7 +138,13 @@ impl FabricTransaction {
                 Excerpt::from_bytes(&argument)
             }),
             endorsers: not_shown.first("endorsers", all(&endorsed, 2), |endorsement| {
-                Signer::from_serialized(&bytes(&endorsement, 1))
+                let endorser = bytes(&endorsement, 1);
+                let signed = SignedData {
+                    identity: &endorser,
+                    data: &[bytes(&endorsed, 1), endorser.clone()].concat(),
+                    signature: &bytes(&endorsement, 2),
+                };
+                Signer::validated(&signed, config)
             }),
             set: ReadWriteSet::read(&bytes(&effects, 1), &mut not_shown),
             response: Response {
@@ -230,7 +238,7 @@ mod tests {
 
     #[test]
     fn transaction_call_and_writes_are_parsed() {
-        let read = FabricTransaction::read(&transaction(&["Transfer", "car1"], 1000)).unwrap();
+        let read = FabricTransaction::read(&transaction(&["Transfer", "car1"], 1000), None).unwrap();
         assert_eq!((&*read.chaincode, &*read.function), ("basic", "Transfer"));
         assert_eq!(read.arguments, [Excerpt::from_bytes(b"car1")]);
         assert_eq!(serde_json::json!(read)["writes"].as_array().unwrap().len(), 200);
@@ -242,7 +250,7 @@ mod tests {
         let two = [transaction(&["First", "a", "b"], 0), transaction(&["Second"], 0)]
             .concat()
             .into();
-        let read = FabricTransaction::read(&two).unwrap();
+        let read = FabricTransaction::read(&two, None).unwrap();
         assert_eq!(read.function, "First");
         assert_eq!(read.not_shown.0, ["1 further actions"]);
         assert_eq!(arguments_preview(&two).unwrap(), "a, b");
@@ -251,7 +259,7 @@ mod tests {
     #[test]
     fn other_application_data_is_not_a_transaction() {
         for data in ["hello", "", "{\"a\":1}", "\u{a}\u{2}\u{12}\u{0}"] {
-            assert!(FabricTransaction::read(&data.into()).is_none(), "{data:?}");
+            assert!(FabricTransaction::read(&data.into(), None).is_none(), "{data:?}");
         }
     }
 }

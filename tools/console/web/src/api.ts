@@ -132,7 +132,7 @@ export interface FabricTransaction {
   version: string | null;
   function: string;
   arguments: Text[];
-  endorsers: { mspId: string; subject: string | null }[];
+  endorsers: { mspId: string | null; subject: string | null }[];
   reads: Read[];
   writes: Write[];
   rangeQueries: { namespace: string; start: Text; end: Text; exhausted: boolean }[];

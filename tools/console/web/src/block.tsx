@@ -70,7 +70,7 @@ const BlockFacts = ({ block }: { block: Block }) => (
         <ul class="plain">
           {block.signatures.map((signer, index) => (
             <li key={index}>
-              {signer.mspId ?? 'unknown organisation'}
+              {signer.mspId ?? 'no verified signer'}
               {signer.consenter !== null && `, consenter ${signer.consenter}`}
               {signer.subject && <small title={signer.subject}>{commonName(signer.subject)}</small>}
             </li>

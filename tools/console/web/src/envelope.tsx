@@ -72,7 +72,7 @@ const EnvelopeFacts = ({ envelope, path }: { envelope: Envelope; path: string })
       {envelope.mspId ? (
         <a href={viewUrl(`/?${new URLSearchParams({ organization: envelope.mspId })}`)}>{envelope.mspId}</a>
       ) : (
-        'not specified'
+        'no verified signer'
       )}
       {envelope.creator && <small>{envelope.creator}</small>}
     </Fact>

@@ -107,7 +107,7 @@ export function Transaction({ transaction }: { transaction: FabricTransaction })
           <ul class="plain">
             {transaction.endorsers.map((endorser, index) => (
               <li key={index}>
-                {endorser.mspId}
+                {endorser.mspId ?? 'no verified signer'}
                 <small>{endorser.subject}</small>
               </li>
             ))}

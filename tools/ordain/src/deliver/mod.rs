@@ -13,8 +13,9 @@ use clap::ValueEnum;
 use client::connection::Connection;
 use client::deliver::{DeliverError, DeliverService, DeliverStream, Position, Resume, Seek};
 use client::envelope::EnvelopeSigner;
+use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
-use sdk::blocks::BlockSource;
+use sdk::blocks::{BlockSource, Signers};
 
 use super::Failure;
 use super::connect::{ConnectionArgs, Wait, choose};
@@ -32,6 +33,8 @@ pub(super) use check::read_block;
 /// Verifies each block's link to its predecessor, its data hash and its orderer signatures against the config active at
 /// that block, starting from the genesis block if the connection file specifies one. The last line reports what was
 /// verified. If no node has a valid copy of a block, the command exits with status 1.
+///
+/// An envelope's organisation is shown only if one of its valid members has signed the envelope.
 ///
 /// Blocks are read from a node that is ordering the channel. If no such node is available, for example after quorum
 /// loss, they are read from any node that stores them, with a warning that newer blocks may exist. --follow then waits
@@ -180,6 +183,7 @@ impl Args {
         let mut printer = Printer {
             format,
             save: self.save,
+            signers: source.signers(),
         };
         let (mut due, mut count) = (first, 0);
         while last.is_none_or(|last| due <= last) {
@@ -187,6 +191,10 @@ impl Args {
             if let Err(failure) = check.next(&block) {
                 check.refuse_fork(&block)?;
                 block = valid_copy(&nodes, due, failure, |copy| check.next(copy)).await?;
+            }
+            if format != Format::Blocks {
+                let entered = printer.signers.enter(&block);
+                Wait::at_most(self.timeout).until("the config", entered).await??;
             }
             printer.print(&block, check.is_on())?;
             (due, count) = (due.next(), count + 1);
@@ -227,11 +235,13 @@ fn default_format() -> Format {
 struct Printer {
     format: Format,
     save: Option<PathBuf>,
+    signers: Signers,
 }
 
 impl Printer {
     fn print(&mut self, block: &SealedBlock, verified: bool) -> Result<(), Failure> {
-        let shown = BlockView::new(block, verified);
+        let signer = |envelope: &Opened| Some(self.signers.signer(envelope)?.msp_id().to_owned());
+        let shown = BlockView::new(block, verified, signer);
         let text = match self.format {
             Format::Table => shown.table(),
             Format::Blocks => shown.head(),

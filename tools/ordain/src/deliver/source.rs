@@ -4,6 +4,7 @@ use client::Address;
 use client::connection_file::ConnectionFile;
 use client::retention::Retention;
 use protos::{BlockNumber, SealedBlock};
+use sdk::blocks::Signers;
 use sdk::{Blocks, Client, Error};
 use tokio::time::timeout;
 
@@ -62,6 +63,10 @@ impl Source {
             is_verified,
             wait,
         })
+    }
+
+    pub(super) fn signers(&self) -> Signers {
+        self.blocks.signers()
     }
 
     /// Receives the next block, whose number is `due`.

@@ -1,5 +1,8 @@
 //! Verifies the blocks of a stream, even if it starts after the genesis block.
 
+use std::sync::Arc;
+
+use configtx::Bundle;
 use configtx::block_verify::verify_content;
 use configtx::chain_verify::{ChainError, ChainVerifier};
 use protos::{BlockNumber, SealedBlock};
@@ -38,6 +41,14 @@ impl BlockVerifier {
         }
         let ancestry = chain.tip().map(Ancestry::new);
         Ok(ancestry.map(|ancestry| Self { ancestry, chain }))
+    }
+
+    /// Returns the config before block `number`, if the verifier is directly before that block.
+    pub(super) fn config_before(&self, number: BlockNumber) -> Option<Arc<Bundle>> {
+        self.chain
+            .bundle()
+            .filter(|_| self.chain.next() == number)
+            .cloned()
     }
 
     pub(super) fn proves_fork(&self, block: &SealedBlock) -> bool {

@@ -4,12 +4,14 @@
 //! safe. [`BlockSource`] is intended for tools that verify blocks themselves or read from peers.
 
 mod check;
+mod signers;
 mod source;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use configtx::Bundle;
 use configtx::block_verify::BlockVerifyError;
 use configtx::chain_verify::ChainError;
 use protos::block::{Hash, is_config_block};
@@ -25,6 +27,8 @@ use crate::cursor::CursorPosition;
 use crate::deliver::{DeliverStream, Position, Resume, Seek};
 use crate::{Backoff, Error};
 use check::BlockVerifier;
+#[doc(hidden)]
+pub use signers::Signers;
 pub use source::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
 
 /// Maximum number of blocks to read ahead. With typical settings, a block is at most 10 MB and usually far smaller.
@@ -52,6 +56,8 @@ pub struct Blocks {
     ahead: mpsc::Receiver<Result<SealedBlock, Error>>,
     channel: Arc<Channel>,
     is_stale: Arc<AtomicBool>,
+    /// The config before the first block, if the verification has established it.
+    first_config: Option<Arc<Bundle>>,
     _reader: JoinSet<()>,
 }
 
@@ -76,6 +82,7 @@ impl Blocks {
         let is_stale = Arc::new(AtomicBool::new(rotation.best_effort()));
         let mut connections = vec![None; channel.targets.len()];
         connections[rotation.node()] = Some(connection);
+        let first_config = check.as_ref().and_then(|check| check.config_before(next));
         let reader = Reader {
             caller_verifies: matches!(first, FirstBlock::Unverified(_)),
             position: match first {
@@ -101,6 +108,7 @@ impl Blocks {
             ahead,
             channel,
             is_stale,
+            first_config,
             _reader: task,
         })
     }
@@ -116,6 +124,12 @@ impl Blocks {
             self.channel = channel;
         }
         next.transpose()
+    }
+
+    /// Returns a tracker that must enter every block of this stream. Not part of the API.
+    #[doc(hidden)]
+    pub fn signers(&self) -> Signers {
+        Signers::new(Arc::clone(&self.channel), self.first_config.clone())
     }
 
     /// The orderer that the client used last.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use configtx::block_verify::verify_signatures;
 use configtx::identity::{Certificate, Identity};
 use configtx::keys::BLOCK_VALIDATION_PATH;
+use configtx::tree::Key;
 use configtx::{Bundle, bft, validator};
 use prost::Message as _;
 use protos::BlockNumber;
@@ -19,7 +20,7 @@ use super::statement::Statement;
 use super::{ProofError, invalid};
 
 /// Distinct orderers whose signatures are sufficient under one config.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Witnesses {
     pub(super) orderers: Vec<Arc<Identity>>,
     pub(super) is_bft: bool,
@@ -32,21 +33,29 @@ pub(super) struct VerifiedConfig {
     pub(super) bundle: Arc<Bundle>,
     /// The orderers that signed the config block.
     pub(super) witnesses: Witnesses,
+    /// False if one orderer's key could have made the config without any administrator.
+    pub(super) may_end_proof: bool,
+}
+
+impl Witnesses {
+    pub(super) fn lack_orderer_role(&self) -> bool {
+        let has_role = |orderer: &Arc<Identity>| orderer.has_orderer_ou() == Some(true);
+        !self.is_bft && !self.orderers.is_empty() && !self.orderers.iter().any(has_role)
+    }
 }
 
 impl VerifiedConfig {
-    pub(super) fn genesis(record: &ConfigRecord, hash: &Hash) -> Result<Self, ProofError> {
-        if record.number != 0 || !record.value.is_empty() || !record.signatures.is_empty() {
-            return Err(ProofError::Malformed);
-        }
-        if block::header_hash(&record.header()) != *hash {
-            return Err(ProofError::OtherGenesis);
-        }
+    pub(super) fn trusted(record: &ConfigRecord) -> Result<Self, ProofError> {
+        let bundle = Bundle::from_block(&record.block()).map_err(invalid)?;
         Ok(Self {
-            number: 0,
-            hash: *hash,
-            bundle: Arc::new(Bundle::from_block(&record.block()).map_err(invalid)?),
-            witnesses: Witnesses::default(),
+            number: record.number,
+            hash: record.hash(),
+            witnesses: Witnesses {
+                orderers: Vec::new(),
+                is_bft: bundle.orderer().has_signature_quorum(),
+            },
+            bundle: Arc::new(bundle),
+            may_end_proof: true,
         })
     }
 
@@ -59,8 +68,11 @@ impl VerifiedConfig {
         let witnesses = self.block_witnesses(&header, number, &record.value, &record.signatures)?;
         let bundle = validator::validate(&self.bundle, &record.block())
             .map_err(|error| invalid(format!("config block {number}: {error}")))?;
+        // An update that writes only orphans needs no signature. A faulty BFT leader can get one committed.
+        let may_end_proof = self.is_bft() || !versions(&bundle).eq(versions(&self.bundle));
         Ok(Self {
             number,
+            may_end_proof,
             hash: block::header_hash(&header),
             bundle: Arc::new(bundle),
             witnesses,
@@ -179,7 +191,7 @@ impl VerifiedConfig {
         let orderer = if self.is_bft() {
             self.consenter_with_key(&signature.signer)?
         } else {
-            let orderer = self.orderer(&signature.signer)?;
+            let orderer = self.node(&signature.signer)?;
             let policy = self.bundle.policy(BLOCK_VALIDATION_PATH)?;
             policy.evaluate_identities(std::slice::from_ref(&orderer)).ok()?;
             orderer
@@ -199,9 +211,10 @@ impl VerifiedConfig {
             let id = IdentifierHeader::decode(signature.signer.clone())
                 .ok()?
                 .identifier;
-            self.orderer(&bft::serialized_identity(self.bundle.orderer().consenter(id)?))?
+            let consenter = bft::serialized_identity(self.bundle.orderer().consenter(id)?);
+            Arc::clone(self.bundle.roster().signer(&consenter)?)
         } else {
-            self.orderer(&SignatureHeader::decode(signature.signer.clone()).ok()?.creator)?
+            self.node(&SignatureHeader::decode(signature.signer.clone()).ok()?.creator)?
         };
         let message = block::signed_bytes(value, &signature.signer, header);
         has_signed(&orderer, &message, signature).then_some(orderer)
@@ -211,19 +224,25 @@ impl VerifiedConfig {
     fn consenter_with_key(&self, serialized: &[u8]) -> Option<Arc<Identity>> {
         let certificate =
             Certificate::from_pem(&SerializedIdentity::decode(serialized).ok()?.id_bytes).ok()?;
-        let listed = self.bundle.orderer().consenters.iter();
-        listed
-            .filter_map(|consenter| self.orderer(&bft::serialized_identity(consenter)))
+        let entries = self.bundle.roster().entries().iter();
+        entries
+            .filter_map(|entry| entry.signer.clone())
             .find(|orderer| orderer.public_key().as_bytes() == certificate.public_key().as_bytes())
     }
 
-    /// Returns a valid member of an orderer organisation.
-    fn orderer(&self, serialized: &[u8]) -> Option<Arc<Identity>> {
+    /// Returns a valid member of an orderer organisation, unless its MSP shows that it is not an orderer. The roster has
+    /// no signing keys for Raft and solo, and the default `BlockValidation` policy also accepts users.
+    fn node(&self, serialized: &[u8]) -> Option<Arc<Identity>> {
         let identity = self.bundle.identify(serialized).ok()?;
         let mut organizations = self.bundle.orderer().organizations.values();
-        let is_orderer = organizations.any(|organization| organization.msp_id == identity.msp_id());
-        (is_orderer && identity.validate().is_ok()).then_some(identity)
+        let is_listed = organizations.any(|organization| organization.msp_id == identity.msp_id());
+        (is_listed && identity.validate().is_ok() && identity.has_orderer_ou() != Some(false))
+            .then_some(identity)
     }
+}
+
+fn versions(config: &Bundle) -> impl Iterator<Item = (&Key, u64)> {
+    config.tree().iter().map(|(key, element)| (key, element.version))
 }
 
 fn has_signed(orderer: &Identity, message: &[u8], signature: &Signature) -> bool {

@@ -3,18 +3,20 @@
 use bytes::Bytes;
 use prost::Message;
 use protos::der;
-use protos::hash::Sha256;
+use protos::hash::{Hash, Sha256};
 use protos::wire::common::{Block, BlockData, BlockHeader};
 
 use super::ProofError;
 
-pub(super) const MAGIC: &[u8] = b"ordain proof 1\n";
+/// Version 1 starts at the genesis block, and version 2 at a later config.
+const MAGIC_1: &[u8] = b"ordain proof 1\n";
+const MAGIC_2: &[u8] = b"ordain proof 2\n";
 /// Enough for thousands of configs, or for the headers of eight million blocks.
 pub(super) const PROOF_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct ProofFile {
-    /// The genesis block and the following config blocks.
+    /// The trusted block and the following config blocks.
     #[prost(message, repeated, tag = "1")]
     pub(super) configs: Vec<ConfigRecord>,
     #[prost(uint64, tag = "2")]
@@ -28,6 +30,9 @@ pub(super) struct ProofFile {
     /// Present instead of the statements.
     #[prost(message, optional, tag = "6")]
     pub(super) whole_block: Option<WholeBlock>,
+    /// Present only if the statements need it, because the first config is not the genesis block.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub(super) genesis_hash: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -52,12 +57,15 @@ pub(super) struct WholeBlock {
     pub(super) value: Bytes,
     #[prost(message, repeated, tag = "2")]
     pub(super) signatures: Vec<Signature>,
-    /// The concatenated data hashes of the blocks from 1 on, which determine their headers.
+    /// The concatenated data hashes of the blocks from [`ProofFile::first_header`] on, which determine their headers.
     #[prost(bytes = "bytes", tag = "3")]
     pub(super) data_hashes: Bytes,
     /// The entries of the block, without the proven one.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub(super) other_entries: Vec<Bytes>,
+    /// The link of the first header. Empty if that header follows the first config.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub(super) previous_hash: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -73,17 +81,49 @@ pub(super) struct Signature {
 impl ProofFile {
     /// Accepts only the canonical encoding.
     pub(super) fn read(bytes: &[u8]) -> Result<Self, ProofError> {
-        let body = bytes
-            .strip_prefix(MAGIC)
-            .filter(|_| bytes.len() <= PROOF_BYTES_MAX);
-        let body = body.ok_or(ProofError::Malformed)?;
+        let (magic, body) = bytes
+            .split_at_checked(MAGIC_1.len())
+            .filter(|(magic, _)| [MAGIC_1, MAGIC_2].contains(magic) && bytes.len() <= PROOF_BYTES_MAX)
+            .ok_or(ProofError::Malformed)?;
         let file = protos::limits::decode::<Self>(Bytes::copy_from_slice(body)).ok();
-        file.filter(|file| file.encode_to_vec() == body)
+        file.filter(|file| file.magic() == magic && file.is_well_formed() && file.encode_to_vec() == body)
             .ok_or(ProofError::Malformed)
     }
 
+    /// Whether each optional field is present exactly if verification uses it.
+    fn is_well_formed(&self) -> bool {
+        let is_hash_if =
+            |field: &Bytes, is_needed| field.len() == if is_needed { size_of::<Hash>() } else { 0 };
+        let has_ending = match &self.whole_block {
+            None => is_hash_if(&self.genesis_hash, self.start() > 0),
+            Some(whole) => {
+                self.statements.is_empty()
+                    && self.genesis_hash.is_empty()
+                    && is_hash_if(&whole.previous_hash, self.block <= self.start())
+            }
+        };
+        let first = self.configs.first();
+        has_ending
+            && self.block > 0
+            && first.is_some_and(|first| first.value.is_empty() && first.signatures.is_empty())
+    }
+
+    /// Returns the number of the first config block.
+    pub(super) fn start(&self) -> u64 {
+        self.configs.first().map_or(0, |first| first.number)
+    }
+
+    /// Returns the number of the first header that links the whole block to the first config.
+    pub(super) fn first_header(&self) -> u64 {
+        self.block.min(self.start().saturating_add(1))
+    }
+
+    pub(super) fn magic(&self) -> &'static [u8] {
+        if self.start() == 0 { MAGIC_1 } else { MAGIC_2 }
+    }
+
     pub(super) fn to_bytes(&self) -> Bytes {
-        [MAGIC, &self.encode_to_vec()].concat().into()
+        [self.magic(), &self.encode_to_vec()].concat().into()
     }
 }
 
@@ -106,6 +146,10 @@ impl ConfigRecord {
             previous_hash: self.previous_hash.clone(),
             data_hash: Bytes::copy_from_slice(&Sha256::digest(&self.entry)),
         }
+    }
+
+    pub(super) fn hash(&self) -> Hash {
+        protos::block::header_hash(&self.header())
     }
 
     /// Returns the block without its metadata.

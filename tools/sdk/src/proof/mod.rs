@@ -1,7 +1,7 @@
 //! Offline proofs that a transaction is at a position of a channel (`docs/spec/proofs.md`).
 //!
 //! [`Client::proof`](crate::Client::proof) fetches a proof. [`verify`] needs only the proof and the hash of the
-//! channel's genesis block.
+//! channel's genesis block, or of a later config block that the proof contains.
 
 mod configs;
 mod fetch;
@@ -19,6 +19,7 @@ use configtx::identity::AnyIdentity;
 use protos::TxId;
 use protos::block::Hash;
 
+pub(crate) use fetch::config_block;
 pub use verification::verify;
 
 /// A proof that was fetched and verified.
@@ -37,7 +38,8 @@ pub struct Proof {
 pub struct Proven {
     /// Name of the channel.
     pub channel: String,
-    /// Header hash of the genesis block.
+    /// Header hash of the genesis block. A proof that starts at a later config and contains the whole block does not
+    /// state it, so [`verify`] returns zeros.
     pub genesis_hash: Hash,
     /// Number of the block.
     pub block: u64,
@@ -57,10 +59,34 @@ pub struct Proven {
     pub is_bft: bool,
     /// Number of the last config block in the proof.
     pub config_block: u64,
-    /// Header hash of that block. Keys that were retired before it cannot forge a proof with this hash.
+    /// Header hash of that block. Keys that this config rejects cannot forge a proof with this hash.
     pub config_hash: Hash,
     /// Whether the proof contains the whole block, because the orderers do not sign statements.
     pub discloses_block: bool,
+    /// Whether a user could have made the proof, because the vouching organisations do not define the orderer OU.
+    pub lacks_orderer_role: bool,
+}
+
+impl Proven {
+    /// Rejects a proof for which one orderer's key is sufficient.
+    pub fn require_bft(self) -> Result<Self, ProofError> {
+        if self.is_bft {
+            Ok(self)
+        } else {
+            Err(ProofError::NotBft)
+        }
+    }
+
+    /// Rejects a proof that does not end at the config block with this header hash.
+    pub fn require_config(self, required: &Hash) -> Result<Self, ProofError> {
+        if self.config_hash == *required {
+            return Ok(self);
+        }
+        Err(ProofError::OtherConfig {
+            found: self.config_hash,
+            required: *required,
+        })
+    }
 }
 
 /// A member of the channel whose signature was verified.
@@ -74,7 +100,7 @@ pub struct Signer {
 }
 
 impl Signer {
-    fn new(identity: &AnyIdentity) -> Self {
+    pub(crate) fn new(identity: &AnyIdentity) -> Self {
         let subject = match identity {
             AnyIdentity::X509(identity) => Some(identity.certificate().subject().to_owned()),
             AnyIdentity::Idemix(_) => None,
@@ -89,11 +115,32 @@ impl Signer {
 #[non_exhaustive]
 pub enum ProofError {
     /// The bytes do not follow the format.
-    #[error("the file is corrupt, or is not a proof of format version 1")]
+    #[error("the file is corrupt, or is not a proof of format version 1 or 2")]
     Malformed,
     /// The proof starts at another genesis block.
     #[error("the proof starts at a different genesis block")]
     OtherGenesis,
+    /// The proof starts after the genesis block, and does not contain the trusted block.
+    #[error("the proof starts at config block {number}, and does not contain the trusted block")]
+    OtherStart {
+        /// Number of the proof's first config block.
+        number: u64,
+    },
+    /// The proof is valid, but fails [`Proven::require_bft`].
+    #[error("the proof is not vouched for by the members of a BFT channel")]
+    NotBft,
+    /// The proof is valid, but fails [`Proven::require_config`].
+    #[error(
+        "the proof ends at a config with the hash {}, not {}",
+        hex::encode(found),
+        hex::encode(required)
+    )]
+    OtherConfig {
+        /// Header hash of the proof's last config block.
+        found: Hash,
+        /// The required hash.
+        required: Hash,
+    },
     /// A signature, hash or config does not verify.
     #[error("the proof is invalid: {reason}")]
     Invalid {

@@ -1,42 +1,49 @@
 //! Verifies a proof (`docs/spec/proofs.md` §3).
 
 use bytes::Bytes;
-use configtx::Bundle;
 use protos::envelope::{Opened, check_entry};
 use protos::hash::{Hash, Sha256};
 use protos::wire::common::BlockHeader;
 use protos::{TxId, block};
 
 use super::configs::{VerifiedConfig, Witnesses};
-use super::format::{ProofFile, WholeBlock};
+use super::format::{ConfigRecord, ProofFile, WholeBlock};
 use super::statement::Statement;
 use super::{ProofError, Proven, Signer, invalid};
+use crate::verify::envelope_signer;
 
-/// Verifies a proof against the header hash of the channel's genesis block, which must come from a trusted source.
+/// Verifies a proof against the header hash of the channel's genesis block, or of a later config block that the proof
+/// contains. The hash must come from a trusted source.
 ///
 /// Uses no network and no clock, so the result never changes.
-pub fn verify(proof: &[u8], genesis_hash: &Hash) -> Result<Proven, ProofError> {
+pub fn verify(proof: &[u8], trusted_hash: &Hash) -> Result<Proven, ProofError> {
     let file = ProofFile::read(proof)?;
-    let (ordered_under, last) = verify_configs(&file, genesis_hash)?;
+    let (ordered_under, last) = verify_configs(&file, trusted_hash)?;
     let index = usize::try_from(file.index).map_err(|_| ProofError::Malformed)?;
+    let genesis_hash = match file.start() {
+        0 => file.configs[0].hash(),
+        _ => Hash::try_from(&file.genesis_hash[..]).unwrap_or_default(),
+    };
     let witnesses = match &file.whole_block {
-        None => last.statement_witnesses(&statement(&file, genesis_hash, &last), &file.statements)?,
-        Some(_) if !file.statements.is_empty() => return Err(ProofError::Malformed),
+        None => last.statement_witnesses(&statement(&file, &genesis_hash, &last), &file.statements)?,
         Some(whole) => {
-            let header = link_headers(&file, whole, &data_hash(&file.entry, index, whole)?, genesis_hash)?;
+            let header = link_headers(&file, whole, &data_hash(&file.entry, index, whole)?)?;
             header_witnesses(&header, whole, &last)?
         }
     };
     let opened = Opened::open(file.entry).map_err(invalid)?;
-    let (tx_id, signer) = verify_transaction(&opened, &ordered_under.bundle)?;
+    // The transaction's own signature keeps orderers from attributing data to a member.
+    let signer = envelope_signer(&opened, &ordered_under.bundle).map_err(invalid)?;
+    let header = opened.signature_header().map_err(invalid)?;
+    let lacks_orderer_role = witnesses.lack_orderer_role();
     let orderers = witnesses.orderers.into_iter();
     Ok(Proven {
         channel: opened.channel_header.channel_id,
-        genesis_hash: *genesis_hash,
+        genesis_hash,
         block: file.block,
         index,
-        tx_id,
-        signer,
+        tx_id: TxId::compute(&header.nonce, &header.creator),
+        signer: Signer::new(&signer),
         time: opened
             .channel_header
             .timestamp
@@ -47,23 +54,33 @@ pub fn verify(proof: &[u8], genesis_hash: &Hash) -> Result<Proven, ProofError> {
         config_block: last.number,
         config_hash: last.hash,
         discloses_block: file.whole_block.is_some(),
+        lacks_orderer_role,
     })
 }
 
-/// Returns the config under which the entry was ordered, and the last config.
+/// Returns the config that validates the entry's signer, and the last config. Ignores those before the trusted one.
 fn verify_configs(
     file: &ProofFile,
-    genesis_hash: &Hash,
+    trusted_hash: &Hash,
 ) -> Result<(VerifiedConfig, VerifiedConfig), ProofError> {
-    let configs = file.configs.split_first().filter(|_| file.block > 0);
-    let (genesis, later) = configs.ok_or(ProofError::Malformed)?;
-    let mut last = VerifiedConfig::genesis(genesis, genesis_hash)?;
+    let mut later = file.configs.iter();
+    let trusted = later.find(|record| record.hash() == *trusted_hash);
+    let mut last = VerifiedConfig::trusted(trusted.ok_or(match file.start() {
+        0 => ProofError::OtherGenesis,
+        number => ProofError::OtherStart { number },
+    })?)?;
     let mut ordered_under = last.clone();
     for record in later {
         last = last.successor(record)?;
         if last.number < file.block {
             ordered_under = last.clone();
         }
+    }
+    if !last.may_end_proof {
+        return Err(invalid(format!(
+            "config block {} changes nothing, so it cannot end a proof",
+            last.number
+        )));
     }
     Ok((ordered_under, last))
 }
@@ -94,17 +111,23 @@ fn data_hash(entry: &Bytes, index: usize, whole: &WholeBlock) -> Result<Hash, Pr
 
 /// Rebuilds the headers, which must include the entry's block and all configs, and returns the last header.
 ///
-/// They start at the genesis block, because block signatures do not name a chain.
+/// They pass through the trusted block, because block signatures do not name a chain.
 fn link_headers(
     file: &ProofFile,
     whole: &WholeBlock,
     block_data_hash: &Hash,
-    genesis_hash: &Hash,
 ) -> Result<BlockHeader, ProofError> {
-    let (mut header, mut hash) = (BlockHeader::default(), *genesis_hash);
-    let mut configs = file.configs.iter().skip(1).peekable();
+    let mut configs = file.configs.iter().peekable();
+    let start = configs
+        .next_if(|start| start.number < file.block)
+        .map(ConfigRecord::hash);
+    let mut hash = start
+        .or_else(|| Hash::try_from(&whole.previous_hash[..]).ok())
+        .ok_or(ProofError::Malformed)?;
+    let mut header = BlockHeader::default();
     let mut has_block = false;
-    for (number, data_hash) in (1..).zip(whole.data_hashes.chunks(size_of::<Hash>())) {
+    let numbers = file.first_header()..=u64::MAX;
+    for (number, data_hash) in numbers.zip(whole.data_hashes.chunks(size_of::<Hash>())) {
         header = BlockHeader {
             number,
             previous_hash: Bytes::copy_from_slice(&hash),
@@ -117,7 +140,7 @@ fn link_headers(
     let unlinked = configs.next().map(|config| config.number);
     match unlinked.or((!has_block).then_some(file.block)) {
         Some(number) => Err(invalid(format!(
-            "block {number} does not link to the genesis block"
+            "block {number} does not link to the trusted block"
         ))),
         None => Ok(header),
     }
@@ -135,29 +158,4 @@ fn header_witnesses(
     } else {
         Err(ProofError::Malformed)
     }
-}
-
-/// Checks the transaction's own signature, so that orderers cannot attribute data to a member.
-fn verify_transaction(opened: &Opened, config: &Bundle) -> Result<(TxId, Signer), ProofError> {
-    if opened.channel_header.channel_id != config.channel_id().as_str() {
-        return Err(invalid("the transaction names another channel"));
-    }
-    let header = opened.signature_header().map_err(invalid)?;
-    let not_member = |error| {
-        invalid(format!(
-            "the transaction's signer is not a member of the channel: {error}"
-        ))
-    };
-    let signer = config.msps().any_identity(&header.creator).map_err(not_member)?;
-    signer
-        .validate()
-        .and(signer.check_pseudonym())
-        .map_err(not_member)?;
-    if !signer.verify(&opened.payload, &opened.signature) {
-        return Err(invalid("the transaction's signature is wrong"));
-    }
-    Ok((
-        TxId::compute(&header.nonce, &header.creator),
-        Signer::new(&signer),
-    ))
 }

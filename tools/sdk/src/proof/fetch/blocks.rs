@@ -39,19 +39,23 @@ impl Source {
         Ok(self.reader.one(seek, self.timeout).await?)
     }
 
-    /// Returns all configs up to `newest`, and the last of them. Reads only blocks that are never pruned.
+    /// Returns the configs from `start` up to `newest`, and the last of them. Reads only blocks that are never pruned.
     pub(super) async fn configs(
         &self,
-        genesis: &SealedBlock,
+        start: &SealedBlock,
         newest: &SealedBlock,
     ) -> Result<(Vec<ConfigRecord>, VerifiedConfig), NodeError> {
         let (mut numbers, mut at) = (Vec::new(), last_config(newest)?);
-        while let Some(before) = at.0.checked_sub(1).map(BlockNumber) {
+        while at > start.number() {
+            let before = BlockNumber(at.0 - 1);
             numbers.push(at.0);
             at = last_config(&self.reader.one(header(before), self.timeout).await?)?.min(before);
         }
-        let mut records = vec![config_record(genesis, None)?];
-        let mut last = VerifiedConfig::genesis(&records[0], genesis.hash())?;
+        let mut records = vec![config_record(start, None)?];
+        let mut last = VerifiedConfig::trusted(&records[0])?;
+        if last.hash != *start.hash() {
+            return Err(invalid("the first config block does not match its header").into());
+        }
         let mut bytes = 0;
         for number in numbers.into_iter().rev() {
             let block = self.block(number).await?;
@@ -64,21 +68,21 @@ impl Source {
         Ok((records, last))
     }
 
-    /// Fetches the headers of blocks 1 to `end`.
+    /// Fetches the headers of blocks `first` to `end`.
     pub(super) async fn whole_block(
         &self,
         other_entries: Vec<Bytes>,
-        end: u64,
+        (first, end): (u64, u64),
         last: &VerifiedConfig,
     ) -> Result<WholeBlock, NodeError> {
-        check_size(end.saturating_mul(size_of::<Hash>() as u64))?;
+        check_size(end.saturating_sub(first).saturating_mul(size_of::<Hash>() as u64))?;
         let seek = Seek {
             stop: Some(Position::Number(BlockNumber(end))),
-            ..header(BlockNumber(1))
+            ..header(BlockNumber(first))
         };
         let mut headers = self.reader.stream(seek, Resume::NEVER);
         let (mut data_hashes, mut signed) = (Vec::new(), Default::default());
-        for number in 1..=end {
+        for number in first..=end {
             let block = headers.next_within(self.timeout).await?;
             data_hashes.extend(block.header().data_hash.iter().take(size_of::<Hash>()));
             if number == end && number > last.number {
@@ -91,6 +95,7 @@ impl Source {
             signatures,
             data_hashes: data_hashes.into(),
             other_entries,
+            previous_hash: Bytes::new(),
         })
     }
 }
@@ -99,7 +104,7 @@ pub(in crate::proof) fn entries(block: &SealedBlock) -> Result<Vec<Bytes>, Proof
     Ok(block.decode().map_err(invalid)?.data.unwrap_or_default().data)
 }
 
-/// `previous` is `None` for the genesis block.
+/// `previous` is `None` for the first config of a proof.
 pub(in crate::proof) fn config_record(
     block: &SealedBlock,
     previous: Option<&VerifiedConfig>,

@@ -6,6 +6,9 @@ mod statements;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+use protos::SealedBlock;
+use protos::block::is_config_block;
 use protos::wire::common::Status;
 use tokio::time::timeout;
 
@@ -14,6 +17,7 @@ use super::verification::statement;
 use super::{Proof, ProofError, verify};
 use crate::channel::{Channel, NodeError};
 use crate::consensus::Consensus;
+use crate::{Client, Error};
 use blocks::Source;
 
 impl From<ProofError> for NodeError {
@@ -32,15 +36,37 @@ fn check_size(bytes: u64) -> Result<(), NodeError> {
         return Ok(());
     }
     let reason = format!(
-        "the proof would exceed {} MiB; orderers that sign statements need no headers in a proof",
+        "the proof would exceed {} MiB; start it at a later config block",
         PROOF_BYTES_MAX >> 20
     );
     Err(refused(Status::RequestEntityTooLarge, reason))
 }
 
+/// Returns the verified config block with this number, so that no faulty member can choose the start of a proof.
+pub(crate) async fn config_block(client: &Client, number: u64) -> Result<SealedBlock, Error> {
+    if number >= client.height().await? {
+        return Err(refused(Status::NotFound, format!("config block {number} does not exist")).into());
+    }
+    let block = client.blocks(number).await?.next().await?;
+    block
+        .filter(|block| block.decode().is_ok_and(|block| is_config_block(&block)))
+        .ok_or_else(|| {
+            refused(
+                Status::BadRequest,
+                format!("block {number} is not a config block"),
+            )
+            .into()
+        })
+}
+
 impl Channel {
-    /// Tries each orderer once as the source of the blocks.
-    pub(crate) async fn proof(self: &Arc<Self>, block: u64, index: usize) -> Result<Proof, NodeError> {
+    /// Tries each orderer once as the source of the blocks. The default `start` is the genesis block.
+    pub(crate) async fn proof(
+        self: &Arc<Self>,
+        start: Option<&SealedBlock>,
+        block: u64,
+        index: usize,
+    ) -> Result<Proof, NodeError> {
         if block == 0 {
             let reason = "block 0 has no proof, because verifiers must trust it".to_owned();
             return Err(refused(Status::BadRequest, reason));
@@ -56,7 +82,7 @@ impl Channel {
                     continue;
                 }
             };
-            match self.proof_from(&source, block, index).await {
+            match self.proof_from(&source, start, block, index).await {
                 Ok(proof) if proof.proven.is_bft || !is_bft => return Ok(proof),
                 Ok(_) => {
                     unreachable =
@@ -72,8 +98,15 @@ impl Channel {
         Err(failure.unwrap_or(unreachable))
     }
 
-    async fn proof_from(&self, source: &Source, block: u64, index: usize) -> Result<Proof, NodeError> {
-        let mut entries = blocks::entries(&source.block(block).await?)?;
+    async fn proof_from(
+        &self,
+        source: &Source,
+        start: Option<&SealedBlock>,
+        block: u64,
+        index: usize,
+    ) -> Result<Proof, NodeError> {
+        let sealed = source.block(block).await?;
+        let mut entries = blocks::entries(&sealed)?;
         if index >= entries.len() {
             let reason = format!(
                 "block {block} has {} envelopes, so none has index {index}",
@@ -85,8 +118,9 @@ impl Channel {
             Some(genesis) => genesis.clone(),
             None => source.block(0).await?,
         };
+        let start = start.unwrap_or(&genesis);
         let newest = source.newest().await?;
-        let configs = timeout(self.options.patience, source.configs(&genesis, &newest)).await;
+        let configs = timeout(self.options.patience, source.configs(start, &newest)).await;
         let (configs, last) =
             configs.map_err(|_| NodeError::Temporary("timed out fetching the configs".to_owned()))??;
         if last.number < self.known_config_block() {
@@ -106,14 +140,29 @@ impl Channel {
             .await?
         {
             file.statements = statements;
+            if file.start() > 0 {
+                file.genesis_hash = Bytes::copy_from_slice(genesis.hash());
+            }
         } else {
             // A block after the last config has the signatures of the current orderers.
-            let end = newest.number().0.min(last.number.saturating_add(1)).max(block);
-            file.whole_block = Some(source.whole_block(entries, end, &last).await?);
+            let end = newest
+                .number()
+                .0
+                .min(last.number.saturating_add(1))
+                .max(last.number)
+                .max(block);
+            let mut whole = source
+                .whole_block(entries, (file.first_header(), end), &last)
+                .await?;
+            if block <= file.start() {
+                whole.previous_hash = sealed.header().previous_hash.clone();
+            }
+            file.whole_block = Some(whole);
         }
         let bytes = file.to_bytes();
         check_size(bytes.len() as u64)?;
-        let proven = verify(&bytes, genesis.hash())?;
+        let mut proven = verify(&bytes, start.hash())?;
+        proven.genesis_hash = *genesis.hash();
         Ok(Proof { bytes, proven })
     }
 }

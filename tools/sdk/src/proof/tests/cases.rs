@@ -8,7 +8,7 @@ use configtx::identity::SigningIdentity;
 use fakeorderer::SignedChain;
 use prost::Message as _;
 use protos::block::{self, SLOT_SIGNATURES};
-use protos::wire::common::{ConfigEnvelope, Envelope, HeaderType, Payload};
+use protos::wire::common::{BlockHeader, ConfigEnvelope, Envelope, HeaderType, Payload, SignatureHeader};
 use protos::{ChannelId, SealedBlock};
 
 use super::vectors;
@@ -24,7 +24,7 @@ fn identity(msp_id: &str, folder: &str, certificate: &str, key: &str) -> Signing
     SigningIdentity::new(msp_id, &read(certificate), &read(key)).unwrap()
 }
 
-fn consenter(number: u32) -> SigningIdentity {
+pub(super) fn consenter(number: u32) -> SigningIdentity {
     let name = format!("o{number}.ord.vec.test");
     let folder = format!("ordererOrganizations/ord.vec.test/orderers/{name}/msp");
     identity(
@@ -35,11 +35,11 @@ fn consenter(number: u32) -> SigningIdentity {
     )
 }
 
-fn user(msp_id: &str, name: &str) -> SigningIdentity {
+pub(super) fn user(msp_id: &str, name: &str) -> SigningIdentity {
     identity(msp_id, &format!("extra/{name}"), "cert.pem", "key.pem")
 }
 
-fn transaction(name: &str, channel: &str) -> Bytes {
+pub(super) fn transaction(name: &str, channel: &str) -> Bytes {
     let signer = EnvelopeSigner::new(
         Arc::new(user("Org1MSP", name)),
         ChannelId::parse(channel).unwrap(),
@@ -50,22 +50,22 @@ fn transaction(name: &str, channel: &str) -> Bytes {
         .bytes
 }
 
-fn hello() -> Bytes {
+pub(super) fn hello() -> Bytes {
     transaction("admin-org1", SignedChain::CHANNEL)
 }
 
 /// Chains with different ports have the same name and keys, but different genesis blocks.
-fn raft(port: u16) -> SignedChain {
+pub(super) fn raft(port: u16) -> SignedChain {
     SignedChain::raft(&[([127, 0, 0, 1], port).into(); 4])
 }
 
-fn with(mut chain: SignedChain, entry: Bytes) -> SignedChain {
+pub(super) fn with(mut chain: SignedChain, entry: Bytes) -> SignedChain {
     chain.append(entry);
     chain
 }
 
 /// Loads a chain that Fabric wrote.
-fn recorded(folder: &str) -> Vec<SealedBlock> {
+pub(super) fn recorded(folder: &str) -> Vec<SealedBlock> {
     let read = |number: u32| std::fs::read(vectors().join(format!("{folder}/o1-{number:03}.block"))).ok();
     (0..)
         .map_while(read)
@@ -76,7 +76,7 @@ fn recorded(folder: &str) -> Vec<SealedBlock> {
 /// Returns an unsigned proof of the first entry of block 1.
 fn unsigned(blocks: &[SealedBlock]) -> (ProofFile, VerifiedConfig) {
     let mut configs = vec![config_record(&blocks[0], None).unwrap()];
-    let mut last = VerifiedConfig::genesis(&configs[0], blocks[0].hash()).unwrap();
+    let mut last = VerifiedConfig::trusted(&configs[0]).unwrap();
     for block in blocks[1..]
         .iter()
         .filter(|block| block::is_config_block(&block.decode().unwrap()))
@@ -93,13 +93,42 @@ fn unsigned(blocks: &[SealedBlock]) -> (ProofFile, VerifiedConfig) {
     (file, last)
 }
 
-fn stated(chain: &SignedChain, signers: &[SigningIdentity]) -> ProofFile {
-    let (mut file, last) = unsigned(&chain.blocks);
-    let statement = statement(&file, chain.blocks[0].hash(), &last);
-    file.statements.extend(signers.iter().map(|signer| Signature {
+pub(super) fn stated(chain: &SignedChain, signers: &[SigningIdentity]) -> ProofFile {
+    sign(unsigned(&chain.blocks).0, signers)
+}
+
+/// Replaces the statements of a proof that starts at the genesis block.
+pub(super) fn sign(mut file: ProofFile, signers: &[SigningIdentity]) -> ProofFile {
+    let last = VerifiedConfig::trusted(file.configs.last().unwrap()).unwrap();
+    let statement = statement(&file, &file.configs[0].hash(), &last);
+    let signatures = signers.iter().map(|signer| Signature {
         signer: signer.serialized().clone(),
         value: signer.sign(&statement.signed_bytes(signer.serialized())).into(),
-    }));
+    });
+    file.statements = signatures.collect();
+    file
+}
+
+/// Makes the second config the first one.
+fn from_later_config(mut file: ProofFile) -> ProofFile {
+    let genesis = Bytes::copy_from_slice(&file.configs.remove(0).hash());
+    file.configs[0].value.clear();
+    file.configs[0].signatures.clear();
+    match &mut file.whole_block {
+        Some(whole) => whole.previous_hash = genesis,
+        None => file.genesis_hash = genesis,
+    }
+    file
+}
+
+/// Returns a proof of block 3 that starts at config block 2.
+fn whole_after_later_config() -> ProofFile {
+    let chain = with(with(raft(1), hello()).migrated(), hello());
+    let mut file = from_later_config(whole(&chain.blocks, 0));
+    (file.block, file.entry) = (3, entries(&chain.blocks[3]).unwrap().remove(0));
+    let whole = file.whole_block.as_mut().unwrap();
+    whole.data_hashes = chain.blocks[3].header().data_hash.clone();
+    whole.previous_hash.clear();
     file
 }
 
@@ -128,12 +157,24 @@ pub(super) fn valid() -> Vec<(&'static str, ProofFile)> {
         ("raft-expired-signer", stated(&expired, &[consenter(1)])),
         ("padded-signatures", with_padded_signatures()),
         ("migrated", stated(&migrated, &[consenter(1), consenter(2)])),
-        ("migrated-block", whole(&migrated.with_data(1, "later").blocks, 0)),
+        (
+            "migrated-block",
+            whole(&migrated.clone().with_data(1, "later").blocks, 0),
+        ),
         ("fabric-bft-block", whole(&recorded("ecdsa/chain/bft-four"), 0)),
         (
             "fabric-raft-block",
             whole(&recorded("ed25519/chain/raft-three")[..4], 2),
         ),
+        (
+            "later-config",
+            from_later_config(stated(&migrated, &[consenter(1), consenter(2)])),
+        ),
+        (
+            "later-config-earlier-block",
+            from_later_config(whole(&migrated.blocks, 0)),
+        ),
+        ("later-config-later-block", whole_after_later_config()),
     ]
 }
 
@@ -163,6 +204,16 @@ pub(super) fn forged() -> Vec<(&'static str, ProofFile, &'static str)> {
             unaccepted,
         ),
         ("bft-raft-signatures", with_raft_signatures(&bft), "block 1"),
+        (
+            "raft-administrator",
+            stated(&plain, &[user("OrdererMSP", "admin-ord")]),
+            unaccepted,
+        ),
+        (
+            "raft-administrator-block",
+            with_block_of_administrator(&plain),
+            "a signature of block 1",
+        ),
         ("raft-client", stated(&plain, &[client]), unaccepted),
         (
             "other-chain-statement",
@@ -235,6 +286,30 @@ fn with_invented_config() -> ProofFile {
     let hashes = &mut file.whole_block.as_mut().unwrap().data_hashes;
     *hashes = [&hashes[..32], &record.header().data_hash].concat().into();
     file
+}
+
+/// The `BlockValidation` policy accepts the signature.
+fn with_block_of_administrator(chain: &SignedChain) -> ProofFile {
+    let mut file = whole(&chain.blocks, 0);
+    let whole = file.whole_block.as_mut().unwrap();
+    whole.signatures = vec![block_signature(
+        &user("OrdererMSP", "admin-ord"),
+        &whole.value,
+        chain.blocks[1].header(),
+    )];
+    file
+}
+
+pub(super) fn block_signature(signer: &SigningIdentity, value: &[u8], header: &BlockHeader) -> Signature {
+    let named = SignatureHeader {
+        creator: signer.serialized().clone(),
+        nonce: Bytes::from_static(b"nonce"),
+    };
+    let named = named.encode_to_vec();
+    Signature {
+        value: signer.sign(&block::signed_bytes(value, &named, header)).into(),
+        signer: named.into(),
+    }
 }
 
 fn with_raft_signatures(bft: &SignedChain) -> ProofFile {

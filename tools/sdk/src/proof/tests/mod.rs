@@ -1,14 +1,17 @@
 mod cases;
+mod readers;
+mod updates;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use prost::Message as _;
-use protos::block::{self, Hash};
+use protos::block::Hash;
 use protos::limits::fields;
 use serde_json::{Value, json};
 
-use super::format::{MAGIC, ProofFile};
+use super::format::ProofFile;
 use super::statement::Statement;
 use super::{ProofError, verify};
 
@@ -20,8 +23,9 @@ fn vector(name: &str) -> PathBuf {
     vectors().join(format!("proofs/{name}.proof"))
 }
 
+/// Returns the hash of the first config, which is the genesis block in version 1.
 fn genesis(file: &ProofFile) -> Hash {
-    block::header_hash(&file.configs[0].header())
+    file.configs[0].hash()
 }
 
 /// Returns the entry of `cases.json` for a proof.
@@ -40,18 +44,24 @@ fn verdict(name: &str, proof: &[u8]) -> Value {
             "config_block": proven.config_block,
             "config_hash": hex::encode(proven.config_hash),
             "discloses_block": proven.discloses_block,
+            "lacks_orderer_role": proven.lacks_orderer_role,
+            "time": proven.time.map(|time| time.duration_since(UNIX_EPOCH).unwrap().as_secs()),
         })
     });
     json!({"name": name, "genesis": hex::encode(genesis), "proven": proven})
 }
 
+fn forged() -> impl Iterator<Item = (&'static str, ProofFile, &'static str)> {
+    cases::forged().into_iter().chain(updates::forged())
+}
+
 #[test]
 fn stored_vectors_keep_their_verdicts() {
     let listing = vectors().join("proofs/cases.json");
-    let forged = cases::forged().into_iter().map(|(name, file, _)| (name, file));
+    let forged = forged().map(|(name, file, _)| (name, file));
     let may_add = std::env::var_os("ORDAIN_ADD_VECTORS").is_some();
     let mut verdicts = Vec::new();
-    for (name, file) in cases::valid().into_iter().chain(forged) {
+    for (name, file) in cases::valid().into_iter().chain(updates::valid()).chain(forged) {
         if may_add && !vector(name).exists() {
             fs::write(vector(name), file.to_bytes()).unwrap();
         }
@@ -66,7 +76,7 @@ fn stored_vectors_keep_their_verdicts() {
 
 #[test]
 fn each_forgery_is_rejected_for_its_own_reason() {
-    for (name, file, reason) in cases::forged() {
+    for (name, file, reason) in forged() {
         let error = verify(&file.to_bytes(), &genesis(&file)).expect_err(name);
         assert!(error.to_string().contains(reason), "{name}: {error}");
     }
@@ -79,7 +89,7 @@ fn alterations(message: &[u8], path: &[u32]) -> Vec<(Vec<u32>, Vec<u8>)> {
     let splice =
         |from: usize, to: usize, new: &[u8]| [&encoded[..from], &[new], &encoded[to..]].concat().concat();
     let mut altered = Vec::new();
-    for number in 1..=7_u8 {
+    for number in 1..=8_u8 {
         let at = fields.partition_point(|field| field.number < u32::from(number));
         for added in [
             &[number << 3, 1][..],
@@ -128,14 +138,46 @@ fn every_altered_field_is_rejected() {
     for (name, file) in cases::valid() {
         let (body, genesis) = (file.encode_to_vec(), genesis(&file));
         let check = |magic: &[u8], body: &[u8]| verify(&[magic, body].concat(), &genesis);
-        check(MAGIC, &body).expect(name);
-        assert_eq!(verify(&file.to_bytes(), &[0; 32]), Err(ProofError::OtherGenesis));
-        for magic in changed_bytes(MAGIC) {
+        check(file.magic(), &body).expect(name);
+        let untrusted = verify(&file.to_bytes(), &[0; 32]).unwrap_err();
+        assert!(matches!(
+            untrusted,
+            ProofError::OtherGenesis | ProofError::OtherStart { .. }
+        ));
+        let mut other_version = file.magic().to_vec();
+        other_version["ordain proof ".len()] ^= b'1' ^ b'2';
+        for magic in changed_bytes(file.magic()).into_iter().chain([other_version]) {
             assert_eq!(check(&magic, &body), Err(ProofError::Malformed));
         }
         for (path, altered) in alterations(&body, &[]) {
-            assert!(check(MAGIC, &altered).is_err(), "{name}: field {path:?}");
+            assert!(check(file.magic(), &altered).is_err(), "{name}: field {path:?}");
         }
+    }
+}
+
+#[test]
+fn later_trusted_config_replaces_the_earlier_ones() {
+    let (_, mut file) = cases::valid()
+        .into_iter()
+        .find(|(name, _)| *name == "migrated")
+        .unwrap();
+    let (genesis, trusted) = (genesis(&file), file.configs[1].hash());
+    file.configs[1].signatures.clear();
+    verify(&file.to_bytes(), &genesis).unwrap_err();
+    assert_eq!(verify(&file.to_bytes(), &trusted).unwrap().genesis_hash, genesis);
+}
+
+#[test]
+fn requirements_reject_raft_and_other_configs() {
+    for (name, file) in cases::valid() {
+        let proven = verify(&file.to_bytes(), &genesis(&file)).unwrap();
+        assert_eq!(proven.clone().require_bft().is_ok(), proven.is_bft, "{name}");
+        let last = file.configs.last().unwrap().hash();
+        assert_eq!(proven.clone().require_config(&last).as_ref(), Ok(&proven));
+        assert!(matches!(
+            proven.require_config(&[0; 32]),
+            Err(ProofError::OtherConfig { .. })
+        ));
     }
 }
 

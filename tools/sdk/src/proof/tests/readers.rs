@@ -1,0 +1,100 @@
+//! Follows and proves transactions through an orderer that serves a signed chain.
+
+use std::path::Path;
+
+use fakeorderer::{FakeOrderer, Faults, SignedChain};
+use prost::Message as _;
+use protos::SealedBlock;
+use protos::wire::common::Envelope;
+
+use super::cases::{hello, raft, transaction, with};
+use super::vectors;
+use crate::connection_file::{IdentityFiles, OrdererAddresses};
+use crate::proof::verify;
+use crate::{Client, ConnectionFile, Error, Options, Start};
+
+async fn client(blocks: &[SealedBlock], genesis: Option<&Path>) -> Client {
+    let (_, address) =
+        FakeOrderer::start_with_blocks(Faults::default(), SignedChain::CHANNEL, blocks.to_vec()).await;
+    let file = ConnectionFile {
+        channel: SignedChain::CHANNEL.to_owned(),
+        genesis: genesis.map(Path::to_owned),
+        identity: IdentityFiles {
+            msp_id: "Org1MSP".to_owned(),
+            msp: vectors().join("ecdsa/crypto/peerOrganizations/org1.vec.test/users/User1@org1.vec.test/msp"),
+        },
+        identities: Vec::new(),
+        tls: None,
+        admin_tls: None,
+        operations_tls: None,
+        orderers: vec![OrdererAddresses {
+            address: address.to_string(),
+            ..OrdererAddresses::default()
+        }],
+    };
+    Client::new(&file, Options::default())
+        .unwrap()
+        .listed_orderers_only()
+}
+
+#[tokio::test]
+async fn follow_names_only_validated_signers() {
+    let mut copy = Envelope::decode(hello()).unwrap();
+    copy.signature = "forged".into();
+    let impostor = transaction("admin-org2", SignedChain::CHANNEL);
+    let entries = [
+        copy.encode_to_vec().into(),
+        impostor,
+        transaction("admin-org1", "other"),
+        hello(),
+        hello(),
+    ];
+    let plain = entries.into_iter().fold(raft(1), with).with_data(1, "unsigned");
+    let migrated = with(
+        plain.clone().migrated(),
+        transaction("expired", SignedChain::CHANNEL),
+    );
+    let folder = tempfile::tempdir().unwrap();
+    let genesis = folder.path().join("genesis.block");
+    std::fs::write(&genesis, plain.blocks[0].bytes()).unwrap();
+    // Block 5 repeats block 4, whereas block 1 only has its ID.
+    let named = [(1, ""), (2, ""), (3, ""), (4, "Org1MSP"), (8, "Org1MSP")];
+    for (chain, genesis) in [
+        (&plain, None),
+        (&plain, Some(&*genesis)),
+        (&migrated, Some(&*genesis)),
+    ] {
+        for first in [0, 1, 4] {
+            let client = client(&chain.blocks, genesis).await;
+            let mut transactions = client.follow(Start::Block(first)).await.unwrap().drop_repeats();
+            let range = first..chain.blocks.len() as u64;
+            for (block, msp_id) in named.into_iter().filter(|(block, _)| range.contains(block)) {
+                let (mut found, mut details) = transactions.next_with_details().await.unwrap().unwrap();
+                if found.data == "unsigned" {
+                    (found, details) = transactions.next_with_details().await.unwrap().unwrap();
+                }
+                assert_eq!((found.block, &*found.msp_id), (block, msp_id));
+                assert_eq!(
+                    details.signer.map(|signer| signer.msp_id).unwrap_or_default(),
+                    msp_id
+                );
+                assert!(details.time.is_some());
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn proof_from_a_later_config_covers_earlier_and_later_blocks() {
+    let chain = with(with(raft(1), hello()).migrated(), hello());
+    let client = client(&chain.blocks, None).await;
+    for block in [1, 3] {
+        let proof = client.proof_from_config(2, block, 0).await.unwrap();
+        assert_eq!(verify(&proof.bytes, chain.blocks[2].hash()).unwrap().block, block);
+        assert!(proof.bytes.len() < client.proof(block, 0).await.unwrap().bytes.len());
+    }
+    for config in [1, 4] {
+        let refused = client.proof_from_config(config, 1, 0).await;
+        assert!(matches!(refused, Err(Error::Refused { .. })), "{refused:?}");
+    }
+}
