@@ -26,7 +26,7 @@ test('export ends and each position has a proof', async () => {
   assert.deepEqual([blocks, last.txId, last.mspId], [[2, 3], receipt.txId, 'Org1MSP']);
   for (const position of [receipt, last]) {
     const { bytes } = await client.proof(position);
-    const { data, signer, time } = verifyProof(bytes, readFileSync(join(process.argv[2], 'mychannel.block')));
+    const { data, signer, time } = verifyProof(bytes, readFileSync(join(process.argv[2], 'genesis.block')));
     assert.deepEqual([`${data}`, signer.subject, time], ['audited', last.signer, last.time]);
   }
   await assert.rejects(client.proof(receipt, { fromConfig: 3 }), /not a config block/);

@@ -25,7 +25,7 @@ class InstalledPackage(unittest.TestCase):
             self.assertEqual((last.tx_id, last.msp_id), (receipt.tx_id, "Org1MSP"))
             for position in (receipt, last):
                 proof = client.proof(position)
-                proven = verify_proof(proof.bytes, (FOLDER / "mychannel.block").read_bytes())
+                proven = verify_proof(proof.bytes, (FOLDER / "genesis.block").read_bytes())
                 self.assertEqual(
                     (proven.data, proven.signer.subject, proven.time), (b"audited", last.signer, last.time)
                 )

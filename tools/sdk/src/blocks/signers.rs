@@ -68,7 +68,7 @@ impl Signers {
 impl Channel {
     /// Reads only config blocks and their predecessors, which are never pruned.
     async fn config_before(
-        self: &Arc<Self>,
+        &self,
         block: &SealedBlock,
         node: usize,
     ) -> Result<Option<Arc<Bundle>>, NodeError> {
@@ -82,9 +82,8 @@ impl Channel {
         let Some(number) = number.filter(|number| *number <= previous) else {
             return Ok(None);
         };
-        let is_bft = self.trust().await?.is_bft();
-        if let Some(genesis) = self.known_genesis().filter(|_| is_bft) {
-            // No single member is trusted, so the administrators must have authorised the config.
+        // The client always knows the genesis block of a BFT channel, where no single member is trusted.
+        if let Some(genesis) = self.known_genesis() {
             let mut chain = self.verifier_after(genesis)?;
             history::advance(
                 &mut chain,
