@@ -18,7 +18,7 @@ use protos::SealedBlock;
 
 use crate::ConnectionFile;
 use crate::connection_file::IdentityFiles;
-use crate::crypto::{Manifest, OrgKind};
+use crate::crypto::{Manifest, ManifestOrg, OrgKind};
 
 /// Returns the administrator of the file's own organisation, unless that administrator is already the file's identity.
 pub fn of_own_organisation(file: &ConnectionFile) -> Option<IdentityFiles> {
@@ -37,20 +37,20 @@ pub fn of_nodes(file: &ConnectionFile, config: Option<&Bundle>) -> Option<Identi
     let certificate = file.admin_tls.as_ref()?.certificate.as_ref()?;
     let msp = certificate.parent()?.parent()?.join("msp");
     match config {
-        Some(config) => member_of(config, &msp),
-        None => in_manifest(&msp).or_else(|| member_of(&genesis_config(file)?, &msp)),
+        Some(config) => member_of(config, &msp, file),
+        None => in_manifest(&msp).or_else(|| member_of(&genesis_config(file)?, &msp, file)),
     }
 }
 
-fn member_of(config: &Bundle, msp: &Path) -> Option<IdentityFiles> {
-    let mut candidates = config
-        .orderer()
-        .organizations
-        .values()
-        .map(|organisation| IdentityFiles {
-            msp_id: organisation.msp_id.clone(),
-            msp: msp.to_owned(),
-        });
+fn member_of(config: &Bundle, msp: &Path, file: &ConnectionFile) -> Option<IdentityFiles> {
+    // Another organisation may list the same CA.
+    let expected = manifest_entry(msp).map_or_else(|| file.identity.msp_id.clone(), |entry| entry.msp_id);
+    let mut organisations: Vec<_> = config.orderer().organizations.values().collect();
+    organisations.sort_by_key(|organisation| organisation.msp_id != expected);
+    let mut candidates = organisations.into_iter().map(|organisation| IdentityFiles {
+        msp_id: organisation.msp_id.clone(),
+        msp: msp.to_owned(),
+    });
     candidates.find(|files| {
         let identity = files.load().ok();
         let identified = identity.and_then(|identity| config.identify(identity.serialized()).ok());
@@ -58,13 +58,17 @@ fn member_of(config: &Bundle, msp: &Path) -> Option<IdentityFiles> {
     })
 }
 
-fn in_manifest(msp: &Path) -> Option<IdentityFiles> {
+/// Returns the organisation of a user's MSP folder, if the folder is in a tree of `ordain crypto`. Not part of the API.
+#[doc(hidden)]
+pub fn manifest_entry(msp: &Path) -> Option<ManifestOrg> {
     // ROOT/ordererOrganizations/DOMAIN/users/NAME/msp
     let (folder, root) = (msp.ancestors().nth(3)?, msp.ancestors().nth(5)?);
     let mut organisations = Manifest::read(root).ok()?.organisations.into_iter();
-    let organisation = organisations.find(|organisation| {
-        organisation.kind == OrgKind::Orderer && organisation.paths(root).root() == folder
-    })?;
+    organisations.find(|organisation| organisation.paths(root).root() == folder)
+}
+
+fn in_manifest(msp: &Path) -> Option<IdentityFiles> {
+    let organisation = manifest_entry(msp).filter(|organisation| organisation.kind == OrgKind::Orderer)?;
     let files = IdentityFiles {
         msp_id: organisation.msp_id,
         msp: msp.to_owned(),

@@ -63,6 +63,8 @@ mod load_tests;
 pub mod lockout;
 pub mod msp_folder;
 pub mod operations;
+#[doc(hidden)]
+pub mod removal;
 pub mod retention;
 pub mod status;
 pub mod yaml;

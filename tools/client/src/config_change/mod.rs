@@ -13,14 +13,16 @@
 //! | [`certificate`] | one-line summaries of certificates and revocation lists |
 //! | [`tree`] | changes as an indented tree, with or without colours |
 //!
-//! Control characters are removed from all texts.
+//! Control characters are removed from all texts. The tree also escapes other characters that could mislead a reader.
 
 pub mod certificate;
 pub mod facts;
 pub mod policy_text;
+mod printable;
 #[cfg(test)]
 mod tests;
 pub mod tree;
+mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,6 +32,10 @@ use protos::wire::common::{ConfigGroup, ConfigPolicy, ConfigValue};
 use serde::{Serialize, Serializer};
 
 use facts::Fact;
+#[doc(hidden)]
+pub use printable::{escaped, printable};
+#[doc(hidden)]
+pub use written::written;
 
 /// A changed element.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -161,6 +167,9 @@ fn pairs<'a, T>(
 }
 
 fn compare_values(path: String, old: Option<&ConfigValue>, new: Option<&ConfigValue>) -> Option<Change> {
+    if old == new {
+        return None;
+    }
     let facts =
         |value: Option<&ConfigValue>| value.map_or_else(Vec::new, |value| facts::value(&path, &value.value));
     let mut details = side_by_side(&facts(old), &facts(new));
@@ -187,6 +196,9 @@ fn encoding(old: &[u8], new: &[u8]) -> Option<Detail> {
 }
 
 fn compare_policies(path: String, old: Option<&ConfigPolicy>, new: Option<&ConfigPolicy>) -> Option<Change> {
+    if old == new {
+        return None;
+    }
     let rule = |policy: Option<&ConfigPolicy>| policy.map_or_else(Vec::new, facts::policy);
     let mut details = side_by_side(&rule(old), &rule(new));
     let message = |policy: Option<&ConfigPolicy>| policy.and_then(|policy| policy.policy.clone());
@@ -228,16 +240,15 @@ fn mod_policy(old: Option<&String>, new: Option<&String>) -> Vec<Detail> {
 
 /// Returns the differences by label: first the old entries in their original order, then the added entries.
 fn side_by_side(old: &[Fact], new: &[Fact]) -> Vec<Detail> {
-    let text_in = |facts: &[Fact], label: &str| {
-        let mut same = facts.iter().filter(|fact| fact.label == label);
-        same.next().map(|fact| fact.text.clone())
-    };
-    let added = new.iter().filter(|fact| text_in(old, &fact.label).is_none());
-    let labels: Vec<_> = old.iter().chain(added).map(|fact| fact.label.clone()).collect();
-    let details = labels.into_iter().map(|label| Detail {
-        old: text_in(old, &label),
-        new: text_in(new, &label),
-        name: label,
+    let [before, after] = [old, new].map(|facts| {
+        let texts = facts.iter().map(|fact| (&fact.label, &fact.text));
+        texts.collect::<BTreeMap<_, _>>()
+    });
+    let added = new.iter().filter(|fact| !before.contains_key(&fact.label));
+    let details = old.iter().chain(added).map(|Fact { label, .. }| Detail {
+        name: label.clone(),
+        old: before.get(label).copied().cloned(),
+        new: after.get(label).copied().cloned(),
     });
     details.filter(|detail| detail.old != detail.new).collect()
 }

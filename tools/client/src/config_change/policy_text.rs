@@ -16,6 +16,8 @@ use super::facts::{fingerprint, plain};
 
 /// Each level of a combined principal is encoded separately, so the decoder does not limit the nesting.
 const COMBINED_DEPTH_MAX: usize = 64;
+/// A rule can refer to a large principal many times. Beyond this size, each principal is written only once.
+const EXPANDED_BYTES_MAX: usize = 1 << 20;
 
 /// Formats a policy, for example as `MAJORITY Admins` or `OR('Org1MSP.admin', 'Org2MSP.admin')`. Principals that this
 /// syntax cannot express, such as a single certificate, are described in words.
@@ -40,12 +42,30 @@ fn implicit(policy: &Policy) -> Option<String> {
 
 fn signature(policy: &Policy) -> Option<String> {
     let envelope = SignaturePolicyEnvelope::decode(policy.value.clone()).ok()?;
-    rule(envelope.rule.as_ref()?, &envelope.identities)
+    let root = envelope.rule.as_ref()?;
+    let principals: Vec<_> = envelope.identities.iter().map(principal).collect();
+    if expanded_bytes(root, &principals)? <= EXPANDED_BYTES_MAX {
+        return rule(root, &principals);
+    }
+    let numbers: Vec<_> = (0..principals.len()).map(|index| format!("#{index}")).collect();
+    let legend: Vec<_> = std::iter::zip(&numbers, &principals)
+        .map(|(number, principal)| format!("{number} is {principal}"))
+        .collect();
+    Some(format!("{} where {}", rule(root, &numbers)?, legend.join(", ")))
 }
 
-fn rule(policy: &SignaturePolicy, principals: &[MspPrincipal]) -> Option<String> {
+fn expanded_bytes(policy: &SignaturePolicy, principals: &[String]) -> Option<usize> {
     match policy.r#type.as_ref()? {
-        Type::SignedBy(index) => principals.get(usize::try_from(*index).ok()?).map(principal),
+        Type::SignedBy(index) => principals.get(usize::try_from(*index).ok()?).map(String::len),
+        Type::NOutOf(gate) => gate.rules.iter().try_fold(0, |sum: usize, inner| {
+            Some(sum.saturating_add(expanded_bytes(inner, principals)?))
+        }),
+    }
+}
+
+fn rule(policy: &SignaturePolicy, principals: &[String]) -> Option<String> {
+    match policy.r#type.as_ref()? {
+        Type::SignedBy(index) => principals.get(usize::try_from(*index).ok()?).cloned(),
         Type::NOutOf(NOutOf { n, rules }) => {
             let inner: Option<Vec<_>> = rules.iter().map(|inner| rule(inner, principals)).collect();
             let (inner, count) = (inner?.join(", "), rules.len());
@@ -105,5 +125,7 @@ fn role_text(role: &MspRole) -> String {
         Ok(role) => role.as_str_name().to_lowercase(),
         Err(_) => format!("role{}", role.role),
     };
-    format!("'{}.{name}'", plain(&role.msp_identifier))
+    // A quote in the MSP ID could otherwise imitate further principals.
+    let msp_id = plain(&role.msp_identifier).replace('\'', "\\u{27}");
+    format!("'{msp_id}.{name}'")
 }

@@ -312,3 +312,29 @@ fn unusual_mod_policy_of_new_element_is_shown() {
     root.policies.insert("Added".to_owned(), added);
     assert!(shown(edited).contains("+ mod_policy: Readers"));
 }
+
+#[test]
+fn large_principal_is_written_once_however_often_it_is_used() {
+    use protos::wire::common::signature_policy::Type;
+    use protos::wire::common::{SignaturePolicyEnvelope, msp_role::MspRoleType};
+
+    let mut policy = configtx::genesis::any_of_roles(&"a".repeat(100_000), &[MspRoleType::Admin]);
+    let mut envelope = SignaturePolicyEnvelope::decode(policy.value).unwrap();
+    let Some(Type::NOutOf(gate)) = &mut envelope.rule.as_mut().unwrap().r#type else {
+        panic!("expected a gate");
+    };
+    gate.rules = vec![gate.rules[0].clone(); 1000];
+    policy.value = envelope.encode_to_vec().into();
+    let text = policy_text::policy(&policy);
+    assert!(text.starts_with("OR(#0, #0") && text.ends_with("a.admin'") && text.len() < 200_000);
+}
+
+#[test]
+fn numbered_label_does_not_hide_an_entry() {
+    let addresses = ["a", "a", "a (entry 2)"].map(str::to_owned).to_vec();
+    let value = protos::wire::common::OrdererAddresses { addresses }.encode_to_vec();
+    let labels = facts::value("Endpoints", &value.into())
+        .into_iter()
+        .map(|fact| fact.label);
+    assert_eq!(labels.collect::<BTreeSet<_>>().len(), 3);
+}

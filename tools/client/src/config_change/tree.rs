@@ -11,9 +11,10 @@
 
 use std::fmt;
 
+use configtx::keys;
 use configtx::tree::Kind;
 
-use super::{Change, ChangeKind, Detail};
+use super::{Change, ChangeKind, Detail, printable};
 
 const STEP: &str = "  ";
 const RED: &str = "31";
@@ -21,6 +22,14 @@ const GREEN: &str = "32";
 const YELLOW: &str = "33";
 /// Old and new text are printed on separate lines if together they exceed this length.
 const LINE_CHARS_MAX: usize = 80;
+/// The values whose author chooses the labels of their parts.
+const FREELY_LABELLED: [&str; 5] = [
+    keys::ACLS,
+    keys::ANCHOR_PEERS,
+    keys::CAPABILITIES,
+    keys::ENDPOINTS,
+    keys::ORDERER_ADDRESSES,
+];
 
 /// Displays changes in the order of [`changes`](super::changes).
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +91,16 @@ impl Tree<'_> {
             self.version_text(change)
         )?;
         for detail in &change.details {
-            self.detail(f, detail, &format!("{indent}{STEP}{STEP}"))?;
+            let mut shown = Detail {
+                name: printable(&detail.name),
+                old: detail.old.as_deref().map(printable),
+                new: detail.new.as_deref().map(printable),
+            };
+            // Without quotes, a label such as `policy Admins` would look like an element.
+            if change.key.kind == Kind::Value && FREELY_LABELLED.contains(&name) && shown.name.contains(' ') {
+                shown.name = format!("\"{}\"", shown.name);
+            }
+            self.detail(f, &shown, &format!("{indent}{STEP}{STEP}"))?;
         }
         Ok(())
     }

@@ -100,7 +100,9 @@ fn remove(mut config: Config, from: &[&str], name: &str) -> Result<Config, EditE
         let consenters: Orderers = parent.value_or_default(keys::ORDERERS)?;
         let own = consenters.consenter_mapping.iter().filter(|one| one.msp_id == id);
         let consenters: Vec<_> = own.map(|one| host_port(&one.host, one.port)).collect();
-        if !consenters.is_empty() {
+        let mut others = parent.content.groups.iter().filter(|(other, _)| *other != name);
+        let is_shared = others.any(|(_, other)| msp_id(&path, other).is_ok_and(|other| other == id));
+        if !consenters.is_empty() && !is_shared {
             return Err(EditError::HasConsenters { path, consenters });
         }
     }

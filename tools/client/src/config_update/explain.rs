@@ -2,6 +2,7 @@
 
 use configtx::Bundle;
 use configtx::explain::{Explanation, explain};
+use configtx::identity::AnyIdentity;
 use configtx::policy::PolicyState;
 use configtx::update::{Update, UpdateError};
 use protos::wire::common::{Config, ConfigGroup};
@@ -22,7 +23,11 @@ impl ExplainedUpdate {
     /// Validates `update` as a node with the config `current` would.
     pub fn new(current: &Bundle, update: &UpdateEnvelope) -> Result<Self, UpdateError> {
         let update = Update::read(update.data())?;
-        let explanation = explain(&update, current)?;
+        let mut explanation = explain(&update, current)?;
+        // A self-made certificate can have a correct signature under any MSP ID.
+        let signers = update.signers(current.msps())?.accepted;
+        let valid = signers.iter().filter(|signer| signer.validate().is_ok());
+        explanation.counted = valid.map(AnyIdentity::name).collect();
         let after = after(&update, current)?;
         let before = current.config().channel_group.clone().unwrap_or_default();
         Ok(Self {

@@ -31,6 +31,7 @@ use crate::diagnostics::channel::authorities;
 use crate::diagnostics::dial::dial;
 use crate::envelope::EnvelopeSigner;
 use crate::participation::keys::KeyStatus;
+use crate::removal;
 use crate::status::NodeAccess;
 use crate::tls::ClientTls;
 
@@ -279,7 +280,8 @@ impl RunningNodes {
                 continue;
             };
             let is_new = before.iter().all(|known| known.addresses != node.addresses);
-            if !is_new && check_signer(old, enrolment).is_err() {
+            let is_leaving = removal::is_in_progress(new, &enrolment.msp_id);
+            if !is_new && (is_leaving || check_signer(old, enrolment).is_err()) {
                 continue;
             }
             let is_tolerated = problem.is_revocation() && !is_new;

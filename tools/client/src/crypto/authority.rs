@@ -212,6 +212,23 @@ impl Authority {
         ))
     }
 
+    /// Issues a certificate for another CA, given its name and public key in DER.
+    pub(super) fn certify_ca(
+        &self,
+        name: &[u8],
+        public_key_info: &[u8],
+        identifier: &[u8],
+    ) -> Result<String, CryptoError> {
+        let mut all = Purpose::Authority.extensions(identifier, None)?;
+        all.push(authority_key_identifier(&self.identifier));
+        let subject = Subject {
+            name,
+            public_key_info,
+            extensions: &extensions(&all),
+        };
+        certify(&self.issuer(), &subject, new_serial(), self.validity)
+    }
+
     fn issuer(&self) -> Issuer<'_> {
         Issuer {
             name: &self.name,

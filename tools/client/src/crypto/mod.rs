@@ -37,6 +37,7 @@ pub use manifest::{Manifest, ManifestError, ManifestOrg};
 pub use organisation::node_ous_yaml;
 pub use paths::OrgPaths;
 pub use renewal::{RenewalError, RenewedCertificate, renew, renew_with_new_key};
+pub(crate) use replacement::cross_certify;
 pub use replacement::{reissue_under, successor_ca};
 pub use requests::signing_requests;
 pub use tree::{Access, FileTree};

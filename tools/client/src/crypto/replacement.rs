@@ -1,5 +1,6 @@
 //! Creates a CA that replaces another, and moves certificates to it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -9,6 +10,9 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::authority::Authority;
 use super::{CryptoError, FileTree, KeyType, RenewalError, SubjectSpec};
+
+/// The length of a SHA-512 hash.
+const KEY_IDENTIFIER_BYTES_MAX: usize = 64;
 
 /// Returns the files of a root CA that succeeds `old`: `ca.pem` and `priv_sk`.
 pub fn successor_ca(old: &Certificate, organisation: &str, now: SystemTime) -> Result<FileTree, CryptoError> {
@@ -34,4 +38,30 @@ pub fn reissue_under(directory: &Path, old: &Certificate, now: SystemTime) -> Re
     Ok(Authority::open(directory, &SubjectSpec::default(), now)?
         .renew(&old, None)?
         .0)
+}
+
+/// Creates a root CA, which certifies the issuer of each certificate and then discards its key. `issued` pairs each
+/// certificate with its issuer. Returns the root and the intermediate CAs, in PEM.
+pub(crate) fn cross_certify(
+    issued: &[(Certificate, &Certificate)],
+    now: SystemTime,
+) -> Result<(String, Vec<String>), CryptoError> {
+    let subject = SubjectSpec::default();
+    let root = Authority::create("temporary CA", "member removal", &subject, KeyType::P256, now)?;
+    let mut intermediates = BTreeMap::new();
+    for (certificate, ca) in issued {
+        let parsed = [certificate, *ca].map(|one| X509Certificate::from_der(one.der()));
+        let [Ok((_, certificate)), Ok((_, parsed_ca))] = parsed else {
+            continue;
+        };
+        let name = certificate.issuer().as_raw();
+        let key = parsed_ca.public_key().raw;
+        let identifier = ca.subject_key_id().unwrap_or_default();
+        let identifier = &identifier[..identifier.len().min(KEY_IDENTIFIER_BYTES_MAX)];
+        intermediates.insert([name, key].concat(), root.certify_ca(name, key, identifier)?);
+    }
+    Ok((
+        root.certificate().to_owned(),
+        intermediates.into_values().collect(),
+    ))
 }

@@ -1,5 +1,7 @@
 //! Changes to an MSP that affect all identities of a CA, including those that the caller does not know.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use configtx::decode::decode;
 use configtx::identity::{Certificate, IDEMIX_MSP, MspLevel};
@@ -16,8 +18,11 @@ use crate::config_change::facts::plain;
 pub(super) fn check(current: &Bundle, new: &Bundle, known: &Known, impact: &mut Impact) {
     for after in Definition::all(new) {
         let before = Definition::find(current, after.msp.name());
+        if before.as_ref().is_some_and(|before| before.is_same(&after)) {
+            continue;
+        }
         check_new_defects(before.as_ref(), &after, impact);
-        let Some(before) = before.filter(|before| !before.is_same(&after)) else {
+        let Some(before) = before else {
             continue;
         };
         let has_admin = known.has_admin(new, after.msp.name());
@@ -151,7 +156,7 @@ fn check_settings(before: &Definition, after: &Definition, impact: &mut Impact) 
 pub fn ineffective_revocation(current: &Bundle, new: &Bundle) -> Option<String> {
     Definition::all(new).find_map(|after| {
         let (id, msp) = (after.msp.name(), &after.msp);
-        let existing = Definition::find(current, id)?.settings.revocation_list;
+        let existing = BTreeSet::from_iter(Definition::find(current, id)?.settings.revocation_list);
         let is_known = |key_id: Vec<u8>| {
             let tls = msp.tls_roots().iter().chain(msp.tls_intermediates());
             let mut cas = after.cas.iter().chain(tls.map(AsRef::as_ref));
@@ -159,7 +164,7 @@ pub fn ineffective_revocation(current: &Bundle, new: &Bundle) -> Option<String> 
         };
         let lists = after.settings.revocation_list.iter().enumerate();
         lists
-            .filter(|(_, list)| !existing.contains(list))
+            .filter(|(_, list)| !existing.contains(*list))
             .find_map(|(index, list)| {
                 let cause = if !msp.has_signed_revocation_list(list) {
                     "no CA of the organisation has validly signed it"

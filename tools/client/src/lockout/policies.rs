@@ -8,7 +8,7 @@ use configtx::Bundle;
 use configtx::decode::decode;
 use configtx::keys::BLOCK_VALIDATION_PATH;
 use configtx::policy::{PolicyState, Requirement};
-use configtx::tree::{Content, Key};
+use configtx::tree::{Content, Key, Kind};
 use configtx::update::Change;
 use protos::wire::common::msp_principal::Classification;
 use protos::wire::common::msp_role::MspRoleType as Role;
@@ -64,7 +64,7 @@ pub(super) fn check(
             ));
         }
     }
-    check_access(&before, &after, impact);
+    check_access(&before.without_groups_missing_in(new), &after, impact);
     check_size_limit(current, new, impact);
 }
 
@@ -113,6 +113,8 @@ fn check_size_limit(current: &Bundle, new: &Bundle, impact: &mut Impact) {
 struct Rules<'a> {
     config: &'a Bundle,
     msps: BTreeMap<String, Definition>,
+    /// The paths of the organisations whose policies admit no signer.
+    ignored: BTreeSet<&'a str>,
 }
 
 /// The signatures that are available for a policy.
@@ -127,6 +129,17 @@ impl<'a> Rules<'a> {
         Self {
             config,
             msps: msps.collect(),
+            ignored: BTreeSet::new(),
+        }
+    }
+
+    /// An organisation could otherwise make its removal look like a lockout, by granting the others more access.
+    fn without_groups_missing_in(self, new: &Bundle) -> Self {
+        let groups = self.config.tree().keys().filter(|key| key.kind == Kind::Group);
+        let missing = groups.filter(|key| new.tree().get(key).is_none());
+        Self {
+            ignored: missing.map(|key| key.path.as_str()).collect(),
+            ..self
         }
     }
 
@@ -177,6 +190,10 @@ impl<'a> Rules<'a> {
     }
 
     fn holds(&self, policy: &PolicyState, signers: &Signers<'_>) -> bool {
+        let (group, _) = policy.path.rsplit_once('/').unwrap_or_default();
+        if self.ignored.contains(group) {
+            return false;
+        }
         if let Requirement::SubPolicies { needed, parts, .. } = &policy.requirement {
             return parts.iter().filter(|part| self.holds(part, signers)).count() >= needed.unwrap_or(0);
         }

@@ -52,9 +52,13 @@ pub fn value(path: &str, bytes: &Bytes) -> Vec<Fact> {
     let mut facts = decode(key, bytes).unwrap_or_else(|| vec![Fact::new("content", fingerprint(bytes))]);
     let mut counts = BTreeMap::<String, usize>::new();
     for fact in &mut facts {
-        let count = counts.entry(fact.label.clone()).or_default();
-        *count += 1;
-        if *count > 1 {
+        // A numbered label may itself be taken.
+        loop {
+            let count = counts.entry(fact.label.clone()).or_default();
+            *count += 1;
+            if *count == 1 {
+                break;
+            }
             fact.label = format!("{} (entry {count})", fact.label);
         }
     }
