@@ -1,11 +1,13 @@
 //! `ordain-agent setup`
 
 use std::fs;
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Subcommand;
-use cli::{Failure, output};
+use cli::{Failure, output, prompt};
+use client::config_change::printable;
 use client::connection_file::{ConnectionFile, IdentityFiles};
 use configtx::Bundle;
 use prost::Message as _;
@@ -87,6 +89,8 @@ enum Action {
     },
     /// Add a signature to a setup file, leaving the rest of the file unchanged.
     ///
+    /// First shows the complete setup that the signature covers and, at a terminal, asks for confirmation.
+    ///
     /// Signs with the MSP directory in the connection file, or the one given by --msp. Use an administrator's identity: a
     /// signature that does not satisfy the policy in the genesis block is added with a warning.
     #[command(after_long_help = "Examples:
@@ -104,6 +108,9 @@ enum Action {
         /// MSP id of the signer's organisation.
         #[arg(long, value_name = "ID")]
         msp_id: Option<String>,
+        /// Do not ask for confirmation.
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Send a signed setup to the channel.
     #[command(after_long_help = "Example:
@@ -138,13 +145,14 @@ impl Args {
                 connection,
                 msp,
                 msp_id,
+                yes,
             } => {
                 let connection = ConnectionFile::read(&connection)?;
                 check_channel(&agent.channel(), &connection.channel)?;
                 let mut identity = connection.identity.clone();
                 identity.msp = msp.unwrap_or(identity.msp);
                 identity.msp_id = msp_id.unwrap_or(identity.msp_id);
-                sign(&file, &connection, &identity)
+                sign(&file, &connection, &identity, yes)
             }
             Action::Submit { file } => submit(agent, &file).await,
         }
@@ -211,7 +219,12 @@ fn make(found: GetSetupResponse, from_block: u64, rules: Option<RulesArg>) -> St
     format!("{HEAD}{raised}{}", setup_file::write(&next))
 }
 
-fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> Result<(), Failure> {
+fn sign(
+    file: &Path,
+    connection: &ConnectionFile,
+    identity: &IdentityFiles,
+    yes: bool,
+) -> Result<(), Failure> {
     let genesis = genesis(connection)?;
     let channel = ChannelTag(*genesis.hash());
     let text = ::settings::pasted::read_to_string(file).map_err(|error| Failure::file(file, &error))?;
@@ -227,6 +240,7 @@ fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> R
              have all administrators sign again",
         ));
     }
+    review(&Setup::decode(setup.body.clone())?, &connection.channel, yes)?;
     let signature = setup::sign(&identity, &channel, &setup.body);
     let signed = setup_file::sign(file, &text, &signature)?;
     fs::write(file, signed).map_err(|error| Failure::file(file, &error))?;
@@ -236,6 +250,19 @@ fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> R
         format_args!("{}: signatures: {count}", file.display()),
         &json!({"file": file.to_string_lossy(), "signatures": count}),
     )
+}
+
+/// Shows the setup as it is signed. Comments and invisible characters can make the file look different.
+fn review(setup: &Setup, channel: &str, yes: bool) -> Result<(), Failure> {
+    eprintln!("# The complete setup for channel {channel}, not compared with the current one:");
+    for line in setup_file::write(setup).lines() {
+        let (indent, text) = line.split_at(line.len() - line.trim_start().len());
+        eprintln!("{indent}{}", printable(text));
+    }
+    if yes || !io::stdin().is_terminal() {
+        return Ok(());
+    }
+    prompt::confirm("sign this setup", "not signed")
 }
 
 /// Warns if the signature would not count. This is not an error, because signing works offline and the config may have

@@ -66,6 +66,10 @@ fn ineffective_signature_is_added_with_warning() {
         ]);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{stderr}");
+        assert!(
+            stderr.contains("\nsequence: "),
+            "the setup is not shown: {stderr}"
+        );
         assert_eq!(
             stderr.contains("does not count"),
             !counts,
