@@ -127,10 +127,10 @@ fn solo_migrates_to_raft_despite_crash_and_adds_node() {
     field.run("kill -9 $PID1; wait $PID1 || true");
     field.start(1);
     field.run("until ordain channel info mychannel | grep -q 'leads in term'; do sleep 0.1; done");
-    let rest = field.run(&format!("ordain config migrate-to-raft {ADMIN}"));
+    let rest = field.migrate();
     assert!(
-        rest.starts_with("maintenance mode off") && rest.lines().count() == 1,
-        "{rest}"
+        rest.len() == 1 && rest[0].starts_with("maintenance mode off"),
+        "{rest:?}"
     );
 
     let second = field.nodes[1].address.clone();

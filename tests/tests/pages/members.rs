@@ -87,11 +87,9 @@ fn change_members(consensus: &str) {
         follow_as(book, &[1], REMOVE, 1);
         follow_as(book, &[2, 3], SIGN, 0);
         let removal = book.follow(REMOVE, 3);
-        assert_eq!(
-            removal.matches("of 6 consenters, down from").count(),
-            1,
-            "{removal}"
-        );
+        let tolerated = if consensus == "bft" { 2 } else { 3 };
+        let warning = format!("down from {tolerated} of 7");
+        assert_eq!(removal.matches(&warning).count(), 1, "{removal}");
         follow_as(book, &[1], REMOVE, 3);
         book.run("refused 'no member Org4MSP' config remove-member Org4MSP --dry-run");
         book.run("refused 'not a copy' config sign ../third.plan");
@@ -144,6 +142,45 @@ fn raft_members_change_under_load() {
 #[test]
 fn bft_members_change_under_load() {
     change_members("bft");
+}
+
+/// Members 1 and 2 have two nodes each, and member 3 has one.
+fn remove_obstructing_member(consensus: &str, leaving: u32) {
+    let mut book = consortium("members.md", consensus);
+    let other = if leaving == 2 { 3 } else { 2 };
+    book.run(&format!("as_member {leaving}; obstruct Org{leaving}MSP"));
+    book.run(&format!(
+        "as_member 1; ordain config remove-member Org{leaving}MSP --output $PLAN"
+    ));
+    follow_as(&mut book, &[other], SIGN, 0);
+    book.run(&format!(
+        "as_member {leaving}; change_own_policy Org{leaving}MSP Later"
+    ));
+    follow_as(&mut book, &[1], REMOVE, 3);
+    book.run("order; ordain config fetch > config.json");
+    book.run(&format!("if grep Org{leaving}MSP config.json; then false; fi"));
+}
+
+#[test]
+fn raft_member_cannot_obstruct_its_removal() {
+    remove_obstructing_member("etcdraft", 2);
+}
+
+#[test]
+fn bft_member_cannot_obstruct_its_removal() {
+    remove_obstructing_member("bft", 3);
+}
+
+#[test]
+fn separate_organisations_migrate_to_bft_with_a_plan() {
+    let mut book = consortium("members.md", "etcdraft");
+    book.run("as_member 1; ordain config migrate-to-bft --output $PLAN");
+    book.run("refused 'signatures are missing' config submit $PLAN --yes");
+    follow_as(&mut book, &[2], SIGN, 0);
+    // Another member resumes the plan in maintenance mode.
+    book.run("sed '/^    \"/{x;s/^/x/;/xx/{x;d};x;s/,$//}' $PLAN > first.plan; ordain config submit first.plan --yes");
+    book.run("as_member 3; ordain config submit $PLAN --yes | grep 'step 1 of 3: no longer pending'");
+    book.run("order; ordain channel info | grep 'BFT member'");
 }
 
 #[test]

@@ -68,3 +68,17 @@ with_previous_hash() {
         sed 's/"previous_hash": *[^, ]*/"previous_hash": "AAAA"/' | ordain encode --type common.Block | base64 | tr -d '\n')
     echo "{\"plan\": \"channel/1\", \"from\": \"mychannel\", \"genesis\": \"$block\", \"signatures\": []}"
 }
+
+# change_own_policy MSPID NAME [RULE]: also raises the version of the member's group if the policy is new.
+change_own_policy() { ordain config set-policy "/Channel/Orderer/$1/$2" "${3:-OR('$1.admin')}" --yes --allow-lockout > /dev/null; }
+
+# obstruct MSPID: lists the first member's TLS CA, and grows until no update that keeps the member's groups fits.
+obstruct() {
+    cp -r crypto/*/*/msp ../claiming
+    cp ../org1/orderer1/tls/ca.crt ../claiming/tlscacerts
+    ordain config set-org-msp "$1" --org-msp ../claiming --yes
+    change_own_policy "$1" Padding "OR($(seq 1500 | sed "s/.*/'$1.admin'/" | paste -sd,))"
+    bytes=$(ordain config fetch --format protobuf | wc -c)
+    ordain config set-batch --absolute-bytes $((bytes + 5000)) --preferred-bytes 1000 --allow-lockout --output ../limit
+    (as_member 1 && ordain config sign ../limit --allow-lockout && ordain config submit ../limit --yes --allow-lockout)
+}

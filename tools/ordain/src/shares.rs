@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::config_change::facts::plain;
+use client::removal::tls_issuer;
 use configtx::identity::Certificate;
-use configtx::validator::consenters::{entries, quorum};
+use configtx::validator::consenters::{address, entries, quorum};
 use configtx::{Bundle, bft};
 use protos::wire::common::Consenter;
 
 /// Returns the MSP ids of the organisations that claim a consenter. A Raft entry names no organisation, and an
 /// organisation can list any TLS CA as its own.
-pub(crate) fn owners(config: &Bundle, entry: &Consenter) -> BTreeSet<String> {
+fn owners(config: &Bundle, entry: &Consenter) -> BTreeSet<String> {
     if config.orderer().is_bft() {
         return BTreeSet::from([entry.msp_id.clone()]);
     }
@@ -19,10 +20,7 @@ pub(crate) fn owners(config: &Bundle, entry: &Consenter) -> BTreeSet<String> {
     };
     let orgs = config.orderer().organizations.values();
     orgs.filter_map(|org| config.msps().msp(&org.msp_id))
-        .filter(|msp| {
-            let mut cas = msp.tls_roots().iter().chain(msp.tls_intermediates());
-            cas.any(|ca| certificate.issuer() == ca.subject() && certificate.is_signed_by(ca))
-        })
+        .filter(|msp| tls_issuer(msp, &certificate).is_some())
         .map(|msp| msp.name().to_owned())
         .collect()
 }
@@ -65,4 +63,24 @@ pub(crate) fn warnings(config: &Bundle) -> Vec<String> {
         .filter(|(_, count)| *count > tolerated)
         .map(|(msp_id, count)| format!("{msp_id} runs {count} of {total} nodes, {effect}"))
         .collect()
+}
+
+/// Returns the [`warnings`] that a change causes, and names the consenters that outlast an organisation which claims them.
+pub(crate) fn new_warnings(before: &Bundle, after: &Bundle) -> Vec<String> {
+    let (known, mut warnings) = (warnings(before), warnings(after));
+    warnings.retain(|warning| !known.contains(warning));
+    if before.msps().msp_ids().all(|id| after.msps().contains(id)) {
+        return warnings;
+    }
+    for entry in entries(after) {
+        let owners = owners(before, &entry);
+        for removed in owners.iter().filter(|owner| !after.msps().contains(owner)) {
+            warnings.push(format!(
+                "consenter {} stays although {removed} leaves, because another member also lists its TLS CA; if \
+                 {removed} runs that node, remove it with ordain config remove-consenter",
+                address(&entry)
+            ));
+        }
+    }
+    warnings
 }

@@ -75,7 +75,8 @@ written to update.pb
         |arguments: &str| -> Value { serde_json::from_str(&succeed(folder.path(), arguments)).unwrap() };
     assert_eq!(run_json(explain)["policies"][0]["missing"][0], "OrdererMSP.admin");
     let sign = format!("config sign update.pb --sign-as {ORG1_ADMIN} --sign-as {ORDERER_ADMIN}");
-    assert_eq!(succeed(folder.path(), &sign), "update.pb: 2 signatures\n");
+    let signed = succeed(folder.path(), &sign);
+    assert!(signed.ends_with("\nupdate.pb: 2 signatures\n"), "{signed}");
     let signed = run_json(explain);
     assert_eq!(
         (&signed["allowed"], &signed["signatures"]),

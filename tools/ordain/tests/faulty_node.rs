@@ -3,6 +3,7 @@
 mod program;
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use tempfile::TempDir;
 struct Network {
     folder: TempDir,
     orderers: Vec<Arc<FakeOrderer>>,
+    addresses: Vec<SocketAddr>,
     raft: SignedChain,
 }
 
@@ -49,6 +51,7 @@ impl Network {
         Self {
             folder,
             orderers,
+            addresses,
             raft,
         }
     }
@@ -184,4 +187,37 @@ async fn config_update_is_refused_only_by_two_of_four() {
         assert_eq!(output.status.success(), expected.is_none(), "{errors}");
         assert!(errors.contains(expected.unwrap_or_default()), "{errors}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn config_of_another_chain_is_not_trusted() {
+    let network = Network::start().await;
+    let folder = network.folder.path();
+    let foreign = network.raft.bft_from_genesis().blocks;
+    network.serve(&foreign, &foreign);
+    succeed(folder, "config set-batch --max-messages 7 --output update.pb");
+    assert!(!succeed(folder, "config explain update.pb").contains("UNVERIFIED"));
+
+    let reversed: Vec<_> = network.addresses.iter().rev().copied().collect();
+    let other = SignedChain::raft(&reversed);
+    fs::write(folder.join("genesis.block"), other.blocks[0].bytes()).unwrap();
+    for command in [
+        "config explain update.pb",
+        "config submit update.pb --yes",
+        "config fetch",
+    ] {
+        let output = ordain(folder, command);
+        assert_eq!(output.status.code(), Some(1), "{command}: {}", stderr(&output));
+    }
+    let signed = succeed(folder, "config sign update.pb");
+    assert!(
+        signed.contains("UNVERIFIED") && signed.contains("max_message_count: 7"),
+        "{signed}"
+    );
+
+    let mut file: serde_json::Value =
+        serde_json::from_slice(&fs::read(folder.join("connection.json")).unwrap()).unwrap();
+    file.as_object_mut().unwrap().remove("genesis");
+    fs::write(folder.join("connection.json"), file.to_string()).unwrap();
+    assert!(succeed(folder, "config explain update.pb").contains("UNVERIFIED"));
 }

@@ -208,7 +208,7 @@ async fn create_by_request(
     check_replaceable(&path, channel)?;
     let genesis = creation::submit(file, request, timeout).await?;
     write_block(&path, &genesis.decode()?)?;
-    let nodes: Vec<_> = entries(&verified_config(&genesis)?).iter().map(address).collect();
+    let nodes: Vec<_> = entries(&config_in_block(&genesis)?).iter().map(address).collect();
     output::result(
         format_args!("created channel {channel}\ngenesis block: {}", path.display()),
         &json!({"channel": channel.as_str(), "nodes": nodes, "genesis": path.to_string_lossy()}),
@@ -279,7 +279,7 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) ->
                 .hint("wait until ordain status shows no lag, and try again"),
         );
     }
-    let config = verified_config(first)?;
+    let config = config_in_block(first)?;
     if config.orderer().consensus_type.state == ConsensusState::Maintenance {
         return Err(Failure::new(format!("channel {source} is in maintenance mode"))
             .hint("disable maintenance mode with ordain config maintenance off, or specify another channel with --from"));
@@ -295,7 +295,8 @@ async fn config_blocks(nodes: &[Node], source: &ChannelId) -> Result<Vec<SealedB
     Ok(blocks)
 }
 
-pub(crate) fn verified_config(block: &SealedBlock) -> Result<Bundle, Failure> {
+/// Returns the config in `block`. Verifies the data hash, but not that the block belongs to any chain.
+pub(crate) fn config_in_block(block: &SealedBlock) -> Result<Bundle, Failure> {
     let block = block.decode()?;
     verify_content(&block)?;
     Ok(Bundle::from_block(&block)?)
@@ -328,8 +329,8 @@ async fn interrupted_genesis(
         return Err(exists());
     }
     let block = await_response(&holder.admin, holder.admin.block(channel, BlockChoice::Config)).await?;
-    let expected = verified_config(&new_genesis(config, channel)?)?;
-    if block.number().0 != 0 || verified_config(&block)?.config() != expected.config() {
+    let expected = config_in_block(&new_genesis(config, channel)?)?;
+    if block.number().0 != 0 || config_in_block(&block)?.config() != expected.config() {
         return Err(exists());
     }
     Ok(block)
@@ -337,7 +338,7 @@ async fn interrupted_genesis(
 
 /// An existing file is replaced only if it holds a block from an earlier channel with the same name.
 pub(crate) fn check_replaceable(path: &Path, channel: &ChannelId) -> Result<(), Failure> {
-    let existing = read_block(path).and_then(|block| verified_config(&block));
+    let existing = read_block(path).and_then(|block| config_in_block(&block));
     if path.exists() && !existing.is_ok_and(|config| config.channel_id() == channel) {
         return Err(Failure::new(format!(
             "{} exists and is not a block of channel {channel}",

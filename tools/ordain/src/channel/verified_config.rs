@@ -1,24 +1,68 @@
-//! Finds a join block through Deliver, which needs no access to other organisations' admin listeners.
+//! Finds and verifies config blocks through Deliver, which needs no access to other organisations' admin listeners.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::Address;
 use client::connection_file::{ConnectionFile, OrdererAddresses};
 use client::diagnostics::channel::authorities;
 use client::diagnostics::dial::dial;
 use configtx::Bundle;
+use configtx::block_verify::verify_content;
 use configtx::validator::consenters::entries;
 use protos::SealedBlock;
 use tokio::time::timeout;
 
-use crate::connect::{in_turn, lists, sdk_client};
+use super::create::config_in_block;
+use crate::connect::{Wait, in_turn, is_same_address, lists, sdk_client};
 use crate::deliver::read_block;
-use crate::output;
+use crate::{Failure, output};
 
 /// Time limit for finding and verifying the newest config.
 const TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(crate) enum Verdict {
+    Verified,
+    /// The block may be genuine; contains the reason that this is unknown.
+    Unverified(String),
+}
+
+/// Verifies a config block from `node`. Another organisation's node could otherwise hide a change, by reporting it as
+/// current. Fails if the block is not in the chain of the connection file's genesis block.
+pub(crate) async fn verify(
+    file: &ConnectionFile,
+    node: &Address,
+    block: &SealedBlock,
+) -> Result<Verdict, Failure> {
+    let mut own = file.orderers.iter().filter(|listed| listed.admin.is_some());
+    if own.any(|listed| is_same_address(&listed.address, &node.to_string())) {
+        return Ok(Verdict::Verified);
+    }
+    if file.genesis.is_none() {
+        let cause = format!("the connection file has no genesis block of {}", file.channel);
+        return Ok(Verdict::Unverified(cause));
+    }
+    let client = match sdk_client(file) {
+        Ok(client) => client,
+        Err(error) => return Ok(Verdict::Unverified(error.to_string())),
+    };
+    verify_content(&block.decode()?)?;
+    let fetch = Box::pin(async { client.blocks(block.number().0).await?.next().await });
+    let mut wait = Wait::at_most(Some(TIMEOUT));
+    let forged = match wait.until("the verification of the config", fetch).await {
+        Ok(Ok(Some(verified))) if verified.hash() == block.hash() => return Ok(Verdict::Verified),
+        Ok(Ok(_)) => format!("{node} sent a config block that is not in the chain"),
+        Ok(Err(error @ sdk::Error::Untrusted { .. })) => {
+            format!("cannot verify the config from {node}: {error}")
+        }
+        Ok(Err(error)) => return Ok(Verdict::Unverified(error.to_string())),
+        Err(timeout) => return Ok(Verdict::Unverified(timeout.to_string())),
+    };
+    Err(Failure::new(forged)
+        .hint("check the connection file's genesis block, or select another node with --orderer"))
+}
 
 /// Returns `given`, which was read from `path`, or the newest config block if the way to reach the members has changed
 /// since. Returns `None` if no config can be verified, as for a new channel.
@@ -61,15 +105,22 @@ async fn newest(file: &ConnectionFile) -> Option<SealedBlock> {
     timeout(TIMEOUT, fetch).await.ok()?
 }
 
-/// Returns the newest config by way of the endpoints in the genesis block, because followers serve no blocks.
-pub(crate) async fn config_from_founders(file: &ConnectionFile) -> Option<Bundle> {
-    let config = |block: SealedBlock| Bundle::from_block(&block.decode().ok()?).ok();
-    let genesis = config(read_block(file.genesis.as_ref()?).ok()?)?;
-    let file = ConnectionFile {
-        orderers: as_orderers(&genesis),
+/// Returns `file` with the endpoints in its genesis block as the orderers. The nodes of a new member serve no blocks
+/// while they only follow.
+pub(crate) fn with_founders(file: &ConnectionFile) -> Option<ConnectionFile> {
+    let saved = || format!("{}.block", file.channel).into();
+    let genesis = file.genesis.clone().unwrap_or_else(saved);
+    let config = config_in_block(&read_block(&genesis).ok()?).ok()?;
+    Some(ConnectionFile {
+        orderers: as_orderers(&config),
+        genesis: Some(genesis),
         ..file.clone()
-    };
-    config(newest(&file).await?)
+    })
+}
+
+/// Returns the newest config by way of [`with_founders`].
+pub(crate) async fn config_from_founders(file: &ConnectionFile) -> Option<Bundle> {
+    config_in_block(&newest(&with_founders(file)?).await?).ok()
 }
 
 fn as_orderers(config: &Bundle) -> Vec<OrdererAddresses> {
@@ -108,11 +159,7 @@ async fn are_untrusted(addresses: &[String], config: &Bundle, file: &ConnectionF
         return false;
     };
     let checks = addresses.iter().map(|address| {
-        let (address, tls, cas) = (
-            address.parse::<client::Address>(),
-            tls.clone(),
-            authorities(config),
-        );
+        let (address, tls, cas) = (address.parse::<Address>(), tls.clone(), authorities(config));
         async move { Some(dial(&address.ok()?, &tls, &cas).await.ok()?.verdict.is_ok()) }
     });
     let verdicts = in_turn(checks, |verdict| *verdict == Some(true)).await;

@@ -10,9 +10,10 @@ use protos::wire::common::Config;
 
 use super::super::Failure;
 use super::super::connect::ConnectionArgs;
-use super::plan::{Plan, Source};
+use super::plan::Plan;
 use super::preflight::{Access, Preflight};
 use super::report::Report;
+use super::review::Source;
 use super::session::{Login, Session};
 use super::show::ShowArgs;
 use super::{file, task};

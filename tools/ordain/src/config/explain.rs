@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use super::super::connect::ConnectionArgs;
 use super::super::{Failure, output};
-use super::plan::{Plan, Source};
+use super::plan::Plan;
 use super::preflight::{Access, Preflight};
-use super::report::Report;
-use super::session::{Login, Session};
+use super::review::{self, Current, Source};
+use super::session::Login;
 use super::show::ShowArgs;
 use super::{creation, file, recovery};
 
@@ -37,10 +37,11 @@ impl Args {
         let content = file::read(&self.file)?;
         if let Some(history) = &self.history {
             let (update, connection) = (file::update(&self.file, &content)?, self.connection.resolve()?);
-            let current = Box::pin(recovery::review(&update, history, &connection)).await?;
-            let report = Report::new(&current, &update)?;
-            self.show.print(&report)?;
-            return self.show.finish(&report);
+            let current = Box::pin(recovery::verify(&update, history, &connection)).await?;
+            if output::is_json() {
+                eprintln!("{}", review::notices(&update).join("\n"));
+            }
+            return self.show.finish(&current.review(&update, &self.show)?);
         }
         if let Some(plan) = Plan::parse(&self.file, &content)? {
             return match &self.config {
@@ -53,19 +54,26 @@ impl Args {
         }
         let update = file::update(&self.file, &content)?;
         if let Some(summary) = creation::Summary::new(&update) {
-            return output::result(summary.text, &summary.json);
+            return output::result(summary.text(&update)?, &summary.json);
         }
-        let (current, session) = if let Some(path) = &self.config {
-            (file::bundle(path, update.channel())?, None)
+        let current = if let Some(path) = &self.config {
+            Current::trusted(file::bundle(path, update.channel())?)
         } else {
-            let session = Session::open(self.connection).await?;
-            (session.config().await?.bundle, Some(session))
+            let read = async {
+                Source::Nodes(&Login::resolve(self.connection)?)
+                    .config(update.channel())
+                    .await
+            };
+            let current = Box::pin(read).await;
+            if current.is_err() {
+                self.show.print_text(&review::unverified(&update)?)?;
+            }
+            current?
         };
-        let report = Report::new(&current, &update)?;
-        self.show.print(&report)?;
-        let access = session.as_ref().map_or(Access::None, Access::Session);
-        if let Err(refusal) = Preflight::default().check(&current, &update, access).await {
-            output::warn(&[format!("ordain config submit will reject this update: {refusal}")]);
+        let report = current.review(&update, &self.show)?;
+        let access = current.session.as_ref().map_or(Access::None, Access::Session);
+        if let Err(refusal) = Preflight::default().check(&current.config, &update, access).await {
+            review::warn(&[format!("ordain config submit will reject this update: {refusal}")]);
         }
         self.show.finish(&report)
     }

@@ -4,15 +4,13 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::ValueEnum;
-use client::config_update::FetchedConfig;
 use client::json;
 use prost::Message as _;
 
 use super::super::connect::ConnectionArgs;
 use super::super::{Failure, output};
 use super::file;
-use super::plan::read_from_founders;
-use super::session::{Login, Session};
+use super::session::Login;
 
 /// Fetch the current config.
 #[derive(Debug, clap::Args)]
@@ -42,7 +40,7 @@ enum Format {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let fetched = Box::pin(fetch(Login::resolve(self.connection)?)).await?;
+        let fetched = Login::resolve(self.connection)?.read().await?.1;
         let (kind, bytes) = if self.block {
             ("common.Block", fetched.block.bytes().clone())
         } else {
@@ -74,14 +72,6 @@ impl Args {
             fetched.block.number()
         );
         Ok(())
-    }
-}
-
-async fn fetch(login: Login) -> Result<FetchedConfig, Failure> {
-    let session = Session::log_in(login.clone()).await?;
-    match session.config().await {
-        Err(failure) => Ok(Box::pin(read_from_founders(login)).await.ok_or(failure)?.1),
-        fetched => fetched,
     }
 }
 

@@ -115,6 +115,19 @@ pub(super) fn update(path: &Path, bytes: &Bytes) -> Result<UpdateEnvelope, Failu
     })
 }
 
+/// Fails if the envelope and the update name different channels. The signatures cover only the update.
+pub(super) fn require_one_channel(update: &UpdateEnvelope) -> Result<(), Failure> {
+    let signed = ConfigUpdate::decode(update.config_update().clone())?.channel_id;
+    if signed == update.channel().as_str() {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "the update is for channel {signed:?}, but its envelope names channel {}",
+        update.channel()
+    ))
+    .hint("do not sign the file; ask its author for a new copy"))
+}
+
 /// Whether `bytes` is a `common.ConfigUpdate` without an envelope.
 fn is_bare_update(bytes: Bytes) -> bool {
     configtx::limits::check_update(&bytes).is_ok()

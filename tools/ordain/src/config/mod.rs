@@ -13,7 +13,7 @@
 //! | `preflight` | the check of the resulting config, which all commands share |
 //! | `plan` | several updates, or a new channel, in one file |
 //! | `replace_ca` | replaces the CAs of an organisation |
-//! | `migrate` | the sequence of updates that changes the consensus type |
+//! | `migrate` | the plans that change the consensus type |
 //! | `creation` | requests that create a channel through the system channel |
 //! | `new_node` | adds a new node as a consenter |
 //! | `rotate` | rotation of node keys in all their channels |
@@ -21,6 +21,7 @@
 //! | `signers` | `--sign-as` |
 //! | `file` | configs and updates in files |
 //! | `report`, `needs` | the changes of an update, and its signatures |
+//! | `review` | what a signer sees of another administrator's file |
 //! | `show` | the report as text or JSON |
 //! | `send` | confirming, submitting, waiting |
 
@@ -39,6 +40,7 @@ mod preflight;
 mod recovery;
 mod replace_ca;
 mod report;
+mod review;
 mod rotate;
 mod send;
 mod session;
@@ -73,7 +75,6 @@ use task::Task;
 
   A change that two organisations must approve:
     ordain config add-org application Org3MSP --org-msp org3/msp -c connection.json --sign-as org1/admin/msp --output add-org3.pb
-    ordain config explain add-org3.pb -c connection.json
     ordain config sign add-org3.pb -c connection.json --sign-as org2/admin/msp
     ordain config submit add-org3.pb -c connection.json
 
@@ -207,6 +208,10 @@ enum Action {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
+        Box::pin(self.dispatch()).await.map_err(review::escape)
+    }
+
+    async fn dispatch(self) -> Result<(), Failure> {
         match self.action {
             Action::Fetch(args) => args.run().await,
             Action::Diff(args) => args.run().await,
@@ -237,4 +242,9 @@ impl Args {
             Action::MigrateToBft(args) => args.run().await,
         }
     }
+}
+
+fn within(context: &str, failure: Failure) -> Failure {
+    let message = format!("{context}: {failure}");
+    failure.with_message(message)
 }

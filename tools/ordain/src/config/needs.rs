@@ -1,11 +1,21 @@
 //! The policies that an update must satisfy, and its signatures, as text or JSON.
 
-use client::config_change::facts::plain;
+use client::config_change::printable;
 use configtx::explain::{ChangedElement, ElementChange, Explanation, GoverningPolicy};
 use configtx::policy::{PolicyState, Requirement};
 use serde_json::{Value, json};
 
 const STEP: &str = "  ";
+/// Each organisation chooses the size of its own rules and certificates.
+const EXCERPT_CHARS_MAX: usize = 1000;
+
+/// Shortens a description of the current config, which could otherwise push the changes out of sight.
+pub(super) fn excerpt(text: &str) -> String {
+    match text.char_indices().nth(EXCERPT_CHARS_MAX) {
+        Some((end, _)) => format!("{}...", printable(&text[..end])),
+        None => printable(text),
+    }
+}
 
 /// Describes each policy and its state, and any changes that no signature can allow.
 pub(super) fn policies(explanation: &Explanation) -> Vec<String> {
@@ -21,7 +31,8 @@ fn unsatisfiable(element: &ChangedElement) -> Option<String> {
     let key = &element.key;
     match &element.policy {
         GoverningPolicy::Missing(path) => Some(format!(
-            "{STEP}{path}, which does not exist: {key} cannot be changed"
+            "{STEP}{}, which does not exist: {key} cannot be changed",
+            excerpt(path)
         )),
         _ if element.change == ElementChange::Lost => Some(format!(
             "{STEP}warning: {key} does not belong to any group and would be lost"
@@ -40,13 +51,13 @@ fn describe(policy: &PolicyState, depth: usize, lines: &mut Vec<String>) {
     };
     match &policy.requirement {
         Requirement::Signatures { rule, signed, .. } => {
-            let names: Vec<_> = signed.iter().map(|one| plain(&one.subject)).collect();
+            let names: Vec<_> = signed.iter().map(|one| excerpt(&one.subject)).collect();
             let by = if names.is_empty() {
                 String::new()
             } else {
                 format!(", signed by {}", names.join(" and "))
             };
-            lines.push(format!("{indent}{path}: {}: {state}{by}", plain(rule)));
+            lines.push(format!("{indent}{path}: {}: {state}{by}", excerpt(rule)));
         }
         Requirement::SubPolicies {
             needed,
@@ -70,7 +81,7 @@ pub(super) fn signatures(explanation: &Explanation) -> Vec<String> {
     if *given == 0 {
         return vec!["no signatures".to_owned()];
     }
-    let name = |(msp_id, subject): (&str, &str)| format!("{STEP}{}, {}", plain(msp_id), plain(subject));
+    let name = |(msp_id, subject): (&str, &str)| format!("{STEP}{}, {}", excerpt(msp_id), excerpt(subject));
     let mut lines = vec!["signed by".to_owned()];
     lines.extend(counted.iter().map(|one| name((&one.msp_id, &one.subject))));
     let ignored = given.saturating_sub(counted.len());

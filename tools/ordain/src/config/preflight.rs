@@ -16,10 +16,11 @@ use configtx::{Bundle, StructureError, known_good};
 use protos::ChannelId;
 use protos::wire::common::Config;
 
+use super::review;
 use super::session::Session;
+use crate::Failure;
 use crate::connect::tls_for;
 use crate::consenters::{refusal, survey};
-use crate::{Failure, output};
 
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Preflight {
@@ -73,9 +74,8 @@ impl Preflight {
         update: &UpdateEnvelope,
         cause: &Failure,
     ) -> Result<(), Failure> {
-        output::warn(&[format!(
-            "cannot check the update against the channel's config: {cause}"
-        )]);
+        let warning = format!("cannot check the update against the channel's config: {cause}");
+        warn_once(update.channel(), &[warning]);
         self.decide(update.channel(), &Impact::without_config(update))
     }
 
@@ -97,7 +97,7 @@ pub(super) fn warn_once(channel: &ChannelId, warnings: &[String]) {
     let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
     let mut new = warnings.to_vec();
     new.retain(|warning| printed.insert((channel.clone(), warning.clone())));
-    output::warn(&new);
+    review::warn(&new);
 }
 
 /// Fails if nodes of this version could not run `config`.

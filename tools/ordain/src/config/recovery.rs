@@ -13,16 +13,17 @@ use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::BlockSource;
 
 use super::file;
+use super::review::Current;
 use crate::deliver::read_block;
 use crate::{Failure, output};
 
-/// Prints which blocks the update keeps, and returns the verified config that it changes.
-pub(super) async fn review(
+/// Returns the verified config that the update changes, and warns about running nodes.
+pub(super) async fn verify(
     update: &UpdateEnvelope,
     history: &Path,
     connection: &ConnectionFile,
-) -> Result<Bundle, Failure> {
-    let (number, hash) = forced_recovery::last_kept(update.config_update()).ok_or_else(|| {
+) -> Result<Current, Failure> {
+    let (number, _) = forced_recovery::last_kept(update.config_update()).ok_or_else(|| {
         Failure::new("the update is not a forced recovery")
             .hint("do not sign it; ask for the files that orderer ledger force-recovery writes")
     })?;
@@ -35,13 +36,8 @@ pub(super) async fn review(
         Failure::new(format!("cannot verify {history} against {genesis}: {error}"))
             .hint("do not sign the update; check that both files belong to this channel")
     })?;
-    eprintln!(
-        "Forced recovery: the channel will continue after block {number}, with hash {}.\n\
-         All later blocks will be LOST. Check that your peers and applications have none.",
-        hex::encode(hash)
-    );
     output::warn(&running_nodes(connection, number).await?);
-    Ok(config)
+    Ok(Current::trusted(config))
 }
 
 /// Verifies that the administrators have authorised each config in `history`.

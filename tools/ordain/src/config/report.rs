@@ -2,19 +2,24 @@
 
 use std::path::PathBuf;
 
-use client::config_change::tree::Tree;
+use client::config_change::printable;
 use client::config_update::{ExplainedUpdate, OrderedUpdate, UpdateEnvelope};
 use configtx::Bundle;
+use configtx::validator::consenters::entries;
 use serde_json::{Value, json};
 
 use super::super::Failure;
-use super::needs;
+use super::{needs, review};
+use crate::network::fingerprint;
+use crate::{consenters, shares};
 
 pub(super) struct Report {
     channel: String,
     /// Sequence number of the current config.
     sequence: u64,
     update: ExplainedUpdate,
+    /// Lines about effects that the changes do not show.
+    notes: Vec<String>,
     /// Whether a node accepted the update.
     pub(super) submitted: bool,
     pub(super) ordered: Option<OrderedUpdate>,
@@ -25,6 +30,10 @@ impl Report {
     /// Validates `update` as a node with the config `current` would.
     pub(super) fn new(current: &Bundle, update: &UpdateEnvelope) -> Result<Self, Failure> {
         let (channel, sequence) = (current.channel_id(), current.sequence());
+        let mut notes = review::notices(update);
+        if let Some(new) = consenters::applied(current, update) {
+            notes.extend(membership(current, &new));
+        }
         let update = ExplainedUpdate::new(current, update).map_err(|error| {
             Failure::new(format!(
                 "the update does not apply to config {sequence} of channel {channel}: {error}"
@@ -34,6 +43,7 @@ impl Report {
             channel: channel.to_string(),
             sequence: sequence.0,
             update,
+            notes,
             submitted: false,
             ordered: None,
             written: None,
@@ -43,7 +53,7 @@ impl Report {
     /// Returns the signers that could complete the update, or `None` if it has enough signatures.
     pub(super) fn missing_signers(&self) -> Option<String> {
         let is_allowed = self.update.explanation.is_allowed();
-        (!is_allowed).then(|| self.update.missing().join(", "))
+        (!is_allowed).then(|| needs::excerpt(&self.update.missing().join(", ")))
     }
 
     /// Fails if signatures are missing. The node would refuse the update too, with a less helpful message.
@@ -65,23 +75,26 @@ impl Report {
         }
         Err(failure.hint(format!(
             "add signatures from {} with {method}",
-            missing.join(", ")
+            needs::excerpt(&missing.join(", "))
         )))
     }
 
     /// Formats the changes, policies and signers as text.
-    pub(super) fn text(&self, versions: bool, colours: bool) -> String {
-        let changes = &self.update.changes;
-        let tree = Tree {
-            changes,
-            versions,
-            colours,
-        };
+    pub(super) fn text(&self, versions: bool) -> String {
+        let tree = review::changes(&self.update.changes, versions);
         let (channel, sequence, next) = (&self.channel, self.sequence, self.sequence.saturating_add(1));
-        let head = format!("channel {channel}, config {sequence} -> {next}\n\n{tree}\nneeds");
+        let head = format!("channel {channel}, config {sequence} -> {next}\n\n{tree}");
         let needs = needs::policies(&self.update.explanation);
         let signatures = needs::signatures(&self.update.explanation);
-        [vec![head], needs, signatures].concat().join("\n")
+        [
+            vec![head],
+            self.notes.clone(),
+            vec!["needs".to_owned()],
+            needs,
+            signatures,
+        ]
+        .concat()
+        .join("\n")
     }
 
     /// Returns the report as JSON.
@@ -120,4 +133,16 @@ impl Report {
         }
         self.submitted.then(|| "submitted".to_owned())
     }
+}
+
+/// Returns the fingerprints of new members, and each member's share if the consenters change.
+fn membership(current: &Bundle, new: &Bundle) -> Vec<String> {
+    let added = new.msps().msp_ids().filter(|id| !current.msps().contains(id));
+    let mut lines: Vec<_> = added
+        .map(|id| format!("fingerprint of {}: {}", printable(id), fingerprint(new, id)))
+        .collect();
+    if entries(current) != entries(new) {
+        lines.push(format!("leaves {}", printable(&shares::summary(new))));
+    }
+    lines
 }

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::super::connect::{NOTICE_DELAY, Wait, in_turn, unreachable};
 use super::super::{Failure, membership, prompt};
 use super::offer::{Offer, Refusal};
+use super::review;
 use super::session::Session;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -34,6 +35,7 @@ pub(super) struct SendArgs {
 
 /// Asks for confirmation. `wants` describes the action.
 pub(super) fn confirm(wants: &str) -> Result<(), Failure> {
+    review::warn_if_long();
     prompt::confirm(wants, "not submitted")
 }
 

@@ -1,6 +1,6 @@
 //! A connection to a channel, and the identity used to access the channel.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use client::administrators;
@@ -9,12 +9,16 @@ use client::connection::{Address, Connection, Target};
 use client::connection_file::{ConnectionFile, OrdererAddresses};
 use client::envelope::EnvelopeSigner;
 use client::participation::{AdminClient, AdminError, ChannelInfo};
+use configtx::Bundle;
 use configtx::identity::SigningIdentity;
+use protos::{ChannelId, SealedBlock};
 use tokio::time::timeout;
 
-use super::super::connect::{ConnectionArgs, Wait, connect_to_read, tls_for};
+use super::super::connect::{ConnectionArgs, Wait, connect_to_read, is_pinned, lists, tls_for};
 use super::super::{Failure, admin_tls};
 use super::creation::SystemChannel;
+use super::preflight::warn_once;
+use crate::channel::verified_config::{self, Verdict, with_founders};
 
 /// Timeout for querying a new node.
 const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,6 +61,8 @@ pub(super) struct Session {
     pub(super) signer: EnvelopeSigner,
     /// The connection file to search for administrators, or `None` if the command line specifies the identity.
     pub(super) origin: Option<ConnectionFile>,
+    /// The config block that was read last, and whether it is verified.
+    last_config: Mutex<Option<(SealedBlock, bool)>>,
 }
 
 /// A connection file with the identity for a [`Session`].
@@ -103,6 +109,63 @@ impl Login {
         }
         self
     }
+
+    /// Connects and reads the current config, from the founders' nodes if the listed ones fail.
+    pub(super) async fn read(self) -> Result<(Session, FetchedConfig), Failure> {
+        match Box::pin(self.clone().read_listed()).await {
+            Err(failure) => Box::pin(self.read_from_founders()).await.ok_or(failure),
+            read => read,
+        }
+    }
+
+    async fn read_listed(self) -> Result<(Session, FetchedConfig), Failure> {
+        let session = Session::log_in(self).await?;
+        let current = session.config().await?;
+        Ok((session, current))
+    }
+
+    async fn read_from_founders(self) -> Option<(Session, FetchedConfig)> {
+        let Self { file: own, origin } = self;
+        let file = with_founders(&own)?;
+        if is_pinned() || file.orderers.iter().all(|node| lists(&own, &node.address)) {
+            return None;
+        }
+        let (mut session, config) = Self { file, origin }.read_listed().await.ok()?;
+        session.file.orderers.extend(own.orderers);
+        Some((session, config))
+    }
+}
+
+/// Connects to `channel`, which need not be the channel of the connection file, and returns its current config. Uses
+/// the nodes' administrator if the connection's identity cannot read the channel.
+pub(super) async fn open(login: &Login, channel: &ChannelId) -> Result<(Session, Bundle), Failure> {
+    let mut login = login.clone();
+    login.file = login.file.for_channel(channel.as_str());
+    let mut read = login.clone().read().await;
+    if read.is_err() {
+        let orderer = login.clone().into_orderer();
+        if orderer.file.identity != login.file.identity {
+            read = orderer.read().await.or(read);
+        }
+    }
+    let (session, current) =
+        read.map_err(|failure| super::within(&format!("cannot read channel {channel}"), failure))?;
+    Ok((session, current.bundle))
+}
+
+/// Returns whether the config that `node` has sent is verified, and warns if it is not. Fails if it is forged.
+pub(super) async fn verify(
+    file: &ConnectionFile,
+    node: &Address,
+    config: &FetchedConfig,
+) -> Result<bool, Failure> {
+    let Verdict::Unverified(cause) = Box::pin(verified_config::verify(file, node, &config.block)).await?
+    else {
+        return Ok(true);
+    };
+    let warning = format!("the config from {node} is not verified: {cause}");
+    warn_once(config.bundle.channel_id(), &[warning]);
+    Ok(false)
 }
 
 impl Session {
@@ -131,6 +194,7 @@ impl Session {
             identity,
             signer,
             origin,
+            last_config: Mutex::default(),
         })
     }
 
@@ -207,12 +271,33 @@ impl Session {
         Ok(Some(file.admins()?.remove(0)))
     }
 
+    /// Returns the current config, after [`verify`].
     pub(super) async fn config(&self) -> Result<FetchedConfig, Failure> {
+        let (node, config) = self.fetch_config().await?;
+        let last = self.last_config().clone();
+        if last.is_none_or(|(block, _)| block.bytes() != config.block.bytes()) {
+            let is_verified = verify(&self.file, &node, &config).await?;
+            *self.last_config() = Some((config.block.clone(), is_verified));
+        }
+        Ok(config)
+    }
+
+    /// Whether the last result of [`config`](Self::config) is verified.
+    pub(super) fn is_verified(&self) -> bool {
+        matches!(*self.last_config(), Some((_, true)))
+    }
+
+    fn last_config(&self) -> MutexGuard<'_, Option<(SealedBlock, bool)>> {
+        self.last_config.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn fetch_config(&self) -> Result<(Address, FetchedConfig), Failure> {
         let config = timeout(CONFIG_TIMEOUT, newest_config(&self.connection, &self.signer));
         if let Ok(config) = Wait::default().until("the channel's config", config).await? {
-            return Ok(config?);
+            return Ok((self.address(), config?));
         }
         let reached = Box::pin(connect_to_read(&self.targets, &self.signer)).await?;
-        Ok(newest_config(&reached.connection, &self.signer).await?)
+        let config = newest_config(&reached.connection, &self.signer).await?;
+        Ok((reached.address, config))
     }
 }

@@ -3,8 +3,9 @@
 use configtx::Bundle;
 use serde_json::json;
 
-use super::super::{Failure, output, table};
+use super::super::{Failure, output};
 use super::report::Report;
+use super::review;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Showing")]
@@ -26,12 +27,32 @@ impl ShowArgs {
         }
     }
 
+    /// Returns the settings that print the review even with --json.
+    pub(super) fn text() -> Self {
+        Self {
+            json: false,
+            versions: false,
+        }
+    }
+
+    /// Returns the settings for a review that precedes a prompt unless `yes` is set. JSON would come too late for it.
+    pub(super) fn before_prompt(&self, yes: bool) -> Self {
+        Self {
+            json: self.json && yes,
+            versions: self.versions,
+        }
+    }
+
     /// Prints the update, unless the result will be printed as JSON at the end.
     pub(super) fn print(&self, report: &Report) -> Result<(), Failure> {
+        self.print_text(&report.text(self.versions))
+    }
+
+    pub(super) fn print_text(&self, text: &str) -> Result<(), Failure> {
         if self.json {
             return Ok(());
         }
-        output::line(report.text(self.versions, table::has_colors()))
+        review::print(text)
     }
 
     pub(super) fn finish(&self, report: &Report) -> Result<(), Failure> {

@@ -5,59 +5,132 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use client::config_update::UpdateEnvelope;
-use configtx::Bundle;
+use configtx::forced_recovery;
 use configtx::identity::SigningIdentity;
 use serde_json::json;
 
 use super::super::connect::{ConnectionArgs, Wait};
 use super::super::{Failure, output};
-use super::plan::{Plan, Signers, Source};
+use super::plan::{Plan, Signers};
 use super::preflight::{Access, Preflight};
-use super::session::{Login, Session};
+use super::review::{self, Current, Source};
+use super::session::Login;
+use super::show::ShowArgs;
 use super::signers::{self, SignAs};
-use super::{creation, file};
+use super::{creation, file, recovery};
 
 /// Signing works offline, so the command does not wait long for a node.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Sign a config update file or a plan.
+/// Review and sign a config update file or a plan.
 ///
-/// The update and its existing signatures are preserved byte for byte, as are the file's permissions. The command
-/// checks the update against the channel's config, and prints a warning if no node is reachable. A node is required only
-/// to look up the MSP id of an MSP directory, or to determine which administrators in the connection file must sign.
+/// The command shows the changes to the channel's verified config. Without such a config, for example when no node is
+/// reachable, it shows everything that the file writes, marked as unverified. At a terminal, it then asks for
+/// confirmation.
 ///
-/// For a plan, the command shows the pending steps and signs only those. This requires the channel's config.
+/// The update and its existing signatures are preserved byte for byte, as are the file's permissions. Of a plan, only
+/// the pending steps are signed. A node is required only to look up the MSP id of an MSP directory, or to determine
+/// which administrators in the connection file must sign.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config sign update.pb --sign-as Org2MSP=org2/admin/msp
   ordain config sign update.pb -c connection.json --sign-as org2/admin/msp")]
 pub(super) struct Args {
-    /// The update file, as written by commands such as set-batch with --output.
+    #[command(flatten)]
+    signing: Signing,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+#[derive(Debug, clap::Args)]
+struct Signing {
+    /// The update, plan or creation request.
     file: PathBuf,
     /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the connection
     /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY")]
     sign_as: Vec<SignAs>,
-    /// Config block to check a plan against, for a signer that cannot read the channel. Use only a block that you trust.
+    /// Config block to compare the file with, for a signer that cannot read the channel. Use only a block that you trust.
     #[arg(long, value_name = "FILE")]
     channel_config: Option<PathBuf>,
+    /// Config blocks from `orderer ledger force-recovery`. They are verified against the connection file's genesis
+    /// block [default: the update's file name with .history appended, if that file exists].
+    #[arg(long, value_name = "FILE", conflicts_with = "channel_config")]
+    history: Option<PathBuf>,
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     preflight: Preflight,
-    #[command(flatten)]
-    connection: ConnectionArgs,
 }
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let content = file::read(&self.file)?;
-        if let Some(plan) = Plan::parse(&self.file, &content)? {
-            return Box::pin(self.sign_plan(plan)).await;
+        let Self { signing, connection } = self;
+        let content = file::read(&signing.file)?;
+        if signing.history.is_none()
+            && let Some(plan) = Plan::parse(&signing.file, &content)?
+        {
+            return Box::pin(signing.sign_plan(plan, Login::resolve(connection))).await;
         }
-        if self.channel_config.is_some() {
-            return Err(Failure::usage("--channel-config applies only to a plan").hint("omit it"));
+        let update = file::update(&signing.file, &content)?;
+        Box::pin(signing.sign_file(update, Login::resolve(connection))).await
+    }
+}
+
+impl Signing {
+    /// Whether the arguments specify the config to compare the file with.
+    fn names_config(&self) -> bool {
+        self.channel_config.is_some() || self.history.is_some()
+    }
+
+    /// Fails without a connection file, unless the arguments name all that signing needs.
+    fn optional(&self, login: Result<Login, Failure>) -> Result<Result<Login, Failure>, Failure> {
+        let needs_config = self.channel_config.is_none() && self.sign_as.iter().any(SignAs::needs_config);
+        if self.sign_as.is_empty() || needs_config || self.history.is_some() {
+            return login.map(Ok);
         }
-        let mut update = file::update(&self.file, &content)?;
-        let sender = Box::pin(sign(&mut update, &self.sign_as, self.connection, self.preflight)).await?;
+        Ok(login)
+    }
+
+    fn source<'a>(&'a self, login: &'a Result<Login, Failure>) -> Source<'a> {
+        match (&self.channel_config, login) {
+            (Some(path), _) => Source::File(path),
+            (None, Ok(login)) => Source::Nodes(login),
+            (None, Err(failure)) => Source::Offline(format!("{failure}; specify a connection file with -c")),
+        }
+    }
+
+    async fn sign_plan(&self, plan: Plan, login: Result<Login, Failure>) -> Result<(), Failure> {
+        let login = self.optional(login)?;
+        let signers = match &login {
+            Ok(login) => Signers::new(&self.sign_as, login),
+            Err(_) => Signers::Named(&self.sign_as),
+        };
+        plan.sign(
+            &self.file,
+            &self.source(&login),
+            &signers,
+            self.preflight,
+            self.yes,
+        )
+        .await
+    }
+
+    async fn sign_file(
+        &self,
+        mut update: UpdateEnvelope,
+        login: Result<Login, Failure>,
+    ) -> Result<(), Failure> {
+        let sender = match creation::Summary::new(&update).filter(|_| !self.names_config()) {
+            Some(summary) => {
+                let sender = creation::sign(&mut update, &self.sign_as, login).await?;
+                review::print(&summary.text(&update)?)?;
+                sender
+            }
+            None => self.sign_update(&mut update, &self.optional(login)?).await?,
+        };
+        review::confirm_signing(&self.file, self.yes)?;
         let sealed = update.try_seal(&sender, rand::random(), SystemTime::now())?;
         file::write(&self.file, &sealed)?;
         let count = match update.signatures() {
@@ -70,90 +143,70 @@ impl Args {
         )
     }
 
-    async fn sign_plan(self, plan: Plan) -> Result<(), Failure> {
-        let offline = self.channel_config.as_deref().map(Source::File);
-        if let Some(source) = offline.as_ref().filter(|_| !self.sign_as.is_empty()) {
-            return plan
-                .sign(&self.file, source, &Signers::Named(&self.sign_as), self.preflight)
-                .await;
-        }
-        let login = Login::resolve(self.connection)?;
-        let source = offline.unwrap_or(Source::Nodes(&login));
-        plan.sign(
-            &self.file,
-            &source,
-            &Signers::new(&self.sign_as, &login),
-            self.preflight,
-        )
-        .await
-    }
-}
-
-/// Signs and checks the update, and returns the identity that signs the enclosing envelope.
-async fn sign(
-    update: &mut UpdateEnvelope,
-    named: &[SignAs],
-    connection: ConnectionArgs,
-    preflight: Preflight,
-) -> Result<Arc<SigningIdentity>, Failure> {
-    if creation::Summary::new(update).is_some() {
-        return creation::sign(update, named, Login::resolve(connection)).await;
-    }
-    let needs_config = named.iter().any(SignAs::needs_config);
-    let mut identities = Vec::new();
-    let channel = match Login::resolve(connection) {
-        Ok(login) => {
-            if named.is_empty() {
-                identities.push(Arc::new(login.file.signing_identity()?));
+    /// Signs, shows and checks the update, and returns the identity that signs the enclosing envelope.
+    async fn sign_update(
+        &self,
+        update: &mut UpdateEnvelope,
+        login: &Result<Login, Failure>,
+    ) -> Result<Arc<SigningIdentity>, Failure> {
+        let current = match Box::pin(self.current(update, login)).await {
+            Err(failure) if self.names_config() || self.sign_as.iter().any(SignAs::needs_config) => {
+                return Err(failure);
             }
-            fetch_config(login, update).await
+            current => current,
+        };
+        let default = login.as_ref().ok().filter(|_| self.sign_as.is_empty());
+        let mut identities = Vec::new();
+        if let Some(login) = default {
+            identities.push(Arc::new(login.file.signing_identity()?));
         }
-        Err(failure) if named.is_empty() || needs_config => return Err(failure),
-        Err(failure) => Err(failure.append("; specify a connection file with -c")),
-    };
-    let channel = if needs_config { Ok(channel?) } else { channel };
-    for one in named {
-        identities.push(Arc::new(
-            one.load(channel.as_ref().ok().map(|(_, current)| current))?,
-        ));
-    }
-    signers::sign(update, &identities)?;
-    // The update may be meant for a later config.
-    match channel.and_then(|channel| Ok(update.applied_to(&channel.1).map(|_| channel)?)) {
-        Ok((session, current)) => {
-            if let Some(origin) = session.origin.as_ref().filter(|_| named.is_empty()) {
-                signers::add_administrators(update, origin, &current)?;
+        for one in &self.sign_as {
+            let config = current.as_ref().ok().map(|current| &current.config);
+            identities.push(Arc::new(one.load(config)?));
+        }
+        signers::sign(update, &identities)?;
+        // The update may be meant for a later config.
+        match current.and_then(|current| Ok(update.applied_to(&current.config).map(|_| current)?)) {
+            Ok(current) => {
+                if let Some(origin) = default.and_then(|login| login.origin.as_ref()) {
+                    signers::add_administrators(update, origin, &current.config)?;
+                }
+                current.review(update, &ShowArgs::text())?;
+                let access = current.session.as_ref().map_or(Access::None, Access::Session);
+                self.preflight.check(&current.config, update, access).await?;
             }
-            preflight
-                .check(&current, update, Access::Session(&session))
-                .await?;
+            Err(mut cause) => {
+                if default.is_some() {
+                    cause = cause.append("; pass --sign-as if an administrator must sign");
+                }
+                review::print(&review::unverified(update)?)?;
+                self.preflight.check_without_config(update, &cause)?;
+            }
         }
-        Err(cause) if named.is_empty() => {
-            let cause = cause.append("; pass --sign-as if an administrator must sign");
-            preflight.check_without_config(update, &cause)?;
-        }
-        Err(cause) => preflight.check_without_config(update, &cause)?,
+        identities
+            .pop()
+            .ok_or_else(|| Failure::usage("no signing identity specified"))
     }
-    identities
-        .pop()
-        .ok_or_else(|| Failure::usage("no signing identity specified"))
-}
 
-/// Fetches the config of the update's channel, as the nodes' administrator if the connection's identity cannot read it.
-async fn fetch_config(mut login: Login, update: &UpdateEnvelope) -> Result<(Session, Bundle), Failure> {
-    login.file = login.file.for_channel(update.channel().as_str());
-    let fetch = async |login| {
-        let session = Session::log_in(login).await?;
-        let current = session.config().await?.bundle;
-        Ok::<_, Failure>((session, current))
-    };
-    let either = async {
-        match fetch(login.clone()).await {
-            Err(failure) => fetch(login.into_orderer()).await.or(Err(failure)),
-            fetched => fetched,
+    async fn current(
+        &self,
+        update: &UpdateEnvelope,
+        login: &Result<Login, Failure>,
+    ) -> Result<Current, Failure> {
+        if let (Some(history), Ok(login)) = (self.history(update), login) {
+            let file = login.file.for_channel(update.channel().as_str());
+            return recovery::verify(update, &history, &file).await;
         }
-    };
-    Wait::at_most(Some(CONFIG_TIMEOUT))
-        .until("the channel's config", Box::pin(either))
-        .await?
+        let source = self.source(login);
+        Wait::at_most(Some(CONFIG_TIMEOUT))
+            .until("the channel's config", Box::pin(source.config(update.channel())))
+            .await?
+    }
+
+    fn history(&self, update: &UpdateEnvelope) -> Option<PathBuf> {
+        let is_recovery = forced_recovery::last_kept(update.config_update()).is_some();
+        let beside = Some(self.file.with_added_extension("history"))
+            .filter(|path| is_recovery && self.channel_config.is_none() && path.is_file());
+        self.history.clone().or(beside)
+    }
 }

@@ -1,5 +1,6 @@
 //! `--sign-as`: the identities that sign an update.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -62,19 +63,36 @@ fn find_owner(folder: &Path, channel: Option<&Bundle>) -> Result<SigningIdentity
                 .hint("specify the identity as MSPID=DIR, or pass a connection file for the channel with -c"),
         );
     };
+    let expected = administrators::manifest_entry(folder).map(|entry| entry.msp_id);
+    let mut owners = BTreeMap::new();
     for msp in bundle.msps().msps() {
         let identity = msp_folder::signing_identity(folder, msp.name())?;
         let read = bundle.identify(identity.serialized());
         if read.is_ok_and(|read| read.validate().is_ok()) {
-            return Ok(identity);
+            owners.insert(msp.name(), identity);
         }
     }
-    Err(Failure::new(format!(
-        "the certificate in {0} was not issued by any organisation of channel {1}",
-        folder.display(),
-        bundle.channel_id()
-    ))
-    .hint("to sign for an organisation anyway, specify its MSP id: --sign-as MSPID=DIR"))
+    if let Some(identity) = expected.and_then(|msp_id| owners.remove(msp_id.as_str())) {
+        return Ok(identity);
+    }
+    // Any organisation can list another's CA as its own.
+    if owners.len() > 1 {
+        let names: Vec<_> = owners.into_keys().collect();
+        let text = format!(
+            "the certificate in {} is valid for {}",
+            folder.display(),
+            names.join(" and ")
+        );
+        return Err(Failure::new(text).hint("specify its MSP id: --sign-as MSPID=DIR"));
+    }
+    owners.into_values().next().ok_or_else(|| {
+        Failure::new(format!(
+            "the certificate in {0} was not issued by any organisation of channel {1}",
+            folder.display(),
+            bundle.channel_id()
+        ))
+        .hint("to sign for an organisation anyway, specify its MSP id: --sign-as MSPID=DIR")
+    })
 }
 
 /// Signs with the `--sign-as` identities. If there are none, signs with the session's identity and with each of the
@@ -99,11 +117,11 @@ pub(super) fn sign_as(
 /// Loads the administrators associated with `file` on demand. An administrator's directory may lack the key.
 pub(super) fn load_administrators(
     file: &ConnectionFile,
-    current: &Bundle,
+    current: Option<&Bundle>,
 ) -> impl Iterator<Item = SigningIdentity> + use<> {
     let found = [
         administrators::of_own_organisation(file),
-        administrators::of_nodes(file, Some(current)),
+        administrators::of_nodes(file, current),
     ];
     found.into_iter().flatten().filter_map(|files| files.load().ok())
 }
@@ -122,7 +140,7 @@ pub(super) fn add_administrators(
     if missing(update).is_none() {
         return Ok(());
     }
-    for identity in load_administrators(file, current) {
+    for identity in load_administrators(file, Some(current)) {
         let mut signed = update.clone();
         signed.try_sign(&identity, rand::random())?;
         if missing(&signed) != missing(update) {

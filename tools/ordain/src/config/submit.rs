@@ -8,11 +8,10 @@ use super::super::connect::ConnectionArgs;
 use super::super::{Failure, output};
 use super::plan::{Plan, Submission};
 use super::preflight::{Access, Preflight};
-use super::report::Report;
 use super::send::{self, SendArgs};
 use super::session::{Login, Session};
 use super::show::ShowArgs;
-use super::{creation, file};
+use super::{creation, file, review};
 
 /// Submit a signed update, and wait until it is ordered.
 ///
@@ -66,8 +65,8 @@ impl Args {
             )));
         }
         let current = session.config().await?.bundle;
-        let mut report = Report::new(&current, &update)?;
-        self.show.print(&report)?;
+        let show = self.show.before_prompt(self.yes);
+        let mut report = review::update(&current, session.is_verified(), &update, &show)?;
         self.preflight
             .check(&current, &update, Access::Session(&session))
             .await?;
@@ -86,7 +85,7 @@ impl Args {
 
     async fn create(self, request: &UpdateEnvelope, summary: creation::Summary) -> Result<(), Failure> {
         let channel = request.channel();
-        output::step(&summary.text)?;
+        review::print(&summary.text(request)?)?;
         if !self.yes {
             send::confirm(&format!("create channel {channel}"))?;
         }

@@ -112,7 +112,9 @@ impl ChangeArgs {
             .check(&current, &update, Access::Session(session))
             .await?;
         let mut report = Report::new(&current, &update)?;
-        self.show.print(&report)?;
+        self.show
+            .before_prompt(self.yes || !self.submits())
+            .print(&report)?;
         if let Some(path) = &self.output {
             write(path, &update, session)?;
             report.written = Some(path.clone());

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::member::{Directory, PUBLIC_MODE};
 use super::{DEFAULT_CHANNEL, read_member};
-use crate::channel::create::{check_replaceable, new_genesis, verified_config};
+use crate::channel::create::{check_replaceable, config_in_block, new_genesis};
 use crate::channel::join_listed;
 use crate::deliver::read_block;
 use crate::{Failure, files, output, shares};
@@ -110,7 +110,7 @@ impl Join {
             ));
         }
         files::replace(&genesis, block.bytes(), PUBLIC_MODE)?;
-        directory.connection.channel = verified_config(&block)?.channel_id().to_string();
+        directory.connection.channel = config_in_block(&block)?.channel_id().to_string();
         directory.connection.genesis = Some(genesis);
         directory.connection.write(&connection)?;
         Box::pin(join_listed(connection, self.timeout)).await
@@ -120,7 +120,7 @@ impl Join {
         let members = founders(directory, &self.members)?;
         let expected = self.terms.block(&members)?;
         if given.bytes() != expected.bytes() {
-            let difference = difference(&verified_config(&expected)?, given);
+            let difference = difference(&config_in_block(&expected)?, given);
             return Err(Failure::new(format!(
                 "{} does not match the member files, so no node was joined: {}",
                 self.block.display(),
@@ -167,7 +167,7 @@ fn verify_hash(given: &SealedBlock, hash: &Hash, msp_id: &str) -> Result<SealedB
         ))
         .hint(advice));
     }
-    let config = verified_config(given).map_err(|failure| failure.hint(advice))?;
+    let config = config_in_block(given).map_err(|failure| failure.hint(advice))?;
     if config.msps().contains(msp_id) {
         return Err(Failure::new(format!("{msp_id} is a founder of this channel, and must verify its content"))
             .hint("pass the other founders' member files instead of --hash; to join again later, run ordain channel join"));
@@ -179,7 +179,7 @@ fn verify_hash(given: &SealedBlock, hash: &Hash, msp_id: &str) -> Result<SealedB
 }
 
 fn difference(expected: &Bundle, given: &SealedBlock) -> String {
-    let Ok(given) = verified_config(given) else {
+    let Ok(given) = config_in_block(given) else {
         return "it is not a valid config block".to_owned();
     };
     if given.channel_id() != expected.channel_id() {
@@ -209,7 +209,7 @@ fn difference(expected: &Bundle, given: &SealedBlock) -> String {
 
 /// Shows the votes of each member, since a member chooses its own number of nodes.
 fn describe(block: &SealedBlock, members: &[Member]) -> Result<(), Failure> {
-    let config = verified_config(block)?;
+    let config = config_in_block(block)?;
     let (total, needed) = (entries(&config).len(), quorum(&config));
     let kind = &config.orderer().consensus_type.kind;
     output::step(format_args!(

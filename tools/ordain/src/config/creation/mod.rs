@@ -7,9 +7,8 @@ mod submit;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::config_change::changes;
 use client::config_change::facts::plain;
-use client::config_change::tree::Tree;
+use client::config_change::{changes, printable};
 use client::config_update::{UpdateEnvelope, newest_config};
 use client::envelope::EnvelopeSigner;
 use client::{ConnectionFile, administrators};
@@ -27,9 +26,10 @@ pub(crate) use plan::RequestArgs;
 pub(super) use plan::only_consortium;
 pub(crate) use submit::submit;
 
-use super::session::Login;
+use super::review;
+use super::session::{self, Login};
 use super::signers::{self, SignAs};
-use crate::{Failure, admin_tls, table};
+use crate::{Failure, admin_tls};
 
 /// How long to wait for the first node that responds. After that, a busy network looks like an unreachable one.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -71,15 +71,18 @@ async fn first_response<T>(
 async fn readable_config(file: &ConnectionFile, channel: &ChannelId) -> Option<Bundle> {
     let signer = EnvelopeSigner::new(Arc::new(file.signing_identity().ok()?), channel.clone());
     let targets = file.targets().ok()?;
-    let requests = targets
-        .iter()
-        .map(async |target| newest_config(&target.connect().await.ok()?, &signer).await.ok());
+    let file = file.for_channel(channel.as_str());
+    let requests = targets.iter().map(async |target| {
+        let config = newest_config(&target.connect().await.ok()?, &signer).await.ok()?;
+        session::verify(&file, &target.address, &config).await.ok()?;
+        Some(config)
+    });
     Some(first_response(LOOKUP_TIMEOUT, requests).await?.bundle)
 }
 
 /// The content of a creation request.
 pub(super) struct Summary {
-    pub(super) text: String,
+    heading: String,
     pub(super) json: Value,
 }
 
@@ -100,21 +103,26 @@ impl Summary {
             .collect();
         let (channel, changes, signatures) =
             (update.channel(), changes(&read, &written), update.signatures());
-        let tree = Tree {
-            changes: &changes,
-            versions: false,
-            colours: table::has_colors(),
-        };
         Some(Self {
-            text: format!(
-                "new channel {channel} for {} of consortium {consortium}\n\n{tree}\nsignatures: {signatures}",
-                names.join(", ")
+            heading: format!(
+                "new channel {channel} for {} of consortium {}",
+                printable(&names.join(", ")),
+                printable(&consortium)
             ),
             json: json!({
                 "channel": channel.as_str(), "consortium": consortium, "organisations": names,
                 "changes": changes, "signatures": signatures,
             }),
         })
+    }
+
+    /// Returns the review of `request`. Nothing in the file distinguishes it from an update of an existing channel.
+    pub(super) fn text(&self, request: &UpdateEnvelope) -> Result<String, Failure> {
+        Ok(format!(
+            "{}\nIf a channel with this name exists, the signatures also apply to it.\n\n{}",
+            self.heading,
+            review::unverified(request)?
+        ))
     }
 }
 

@@ -2,13 +2,13 @@
 
 use std::str::FromStr;
 
+use client::config_change::printable;
 use client::config_edit::bft_consenter::{self, move_to_bft};
 use client::config_edit::settings::{CapabilityGroup, remove_global_addresses, set_capabilities};
 use client::connection::Address;
 use client::consenters::{RunningNode, RunningNodes};
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
 use configtx::identity::Certificate;
-use configtx::orderer_config::ConsensusState;
 use configtx::validator::consenters::{address, entries, quorum};
 use configtx::{Bundle, bft};
 use protos::wire::common::Consenter;
@@ -16,7 +16,7 @@ use protos::wire::common::Consenter;
 use super::super::super::{Failure, consenters};
 use super::super::file;
 use super::super::session::Session;
-use super::{MigrationArgs, Step, remaining};
+use super::{Migration, MigrationArgs};
 use crate::enrolment::Enrolment;
 
 const LIST_ADMIN: &str = "list its admin listener in the connection file";
@@ -28,7 +28,8 @@ const LIST_ADMIN: &str = "list its admin listener in the connection file";
 ///
 /// It then submits up to four config updates, each after the previous one is committed: channel capability `V3_0` if
 /// missing, maintenance mode on, the consensus type with the consenters' identities, and maintenance mode off. Clients
-/// are rejected from the second update until the end. If the command is interrupted, run it again to resume.
+/// are rejected from the second update until the end. If the command is interrupted, run it again to resume. If other
+/// organisations must sign, write the plan to a file with --output.
 ///
 /// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator
 /// if the connection file refers to one; otherwise pass --msp and --msp-id. The channel cannot be migrated back to
@@ -37,6 +38,7 @@ const LIST_ADMIN: &str = "list its admin listener in the connection file";
 #[command(after_long_help = "Examples:
   ordain config migrate-to-bft -c connection.json --dry-run
   ordain config migrate-to-bft -c connection.json
+  ordain config migrate-to-bft -c connection.json --output bft.plan
   ordain config migrate-to-bft -c connection.json --msp-id OrdererMSP --msp ordererorg/admin/msp")]
 pub(in crate::config) struct Args {
     /// A consenter's address in the config, its organisation, and its enrolment certificate (PEM). May be repeated [default: the
@@ -80,30 +82,25 @@ type Identities = Vec<(Address, bft_consenter::Enrolment)>;
 
 impl Args {
     pub(in crate::config) async fn run(self) -> Result<(), Failure> {
-        let (migration, current) = self.how.open().await?;
+        let mut migration = self.how.open().await?;
+        let current = migration.draft.latest();
         if current.has_consortiums() {
             return Err(Failure::new("a system channel cannot use BFT")
                 .hint("select an application channel with --channel"));
         }
         let mut identities = Identities::new();
         if current.orderer().consensus_type.kind == ETCDRAFT {
-            super::refuse_outsider(&migration.session, &current)?;
+            super::refuse_outsider(&migration.session, current)?;
             identities = read_given(&self.identities)?;
-            add_missing(&mut identities, &migration.session, &current).await?;
+            add_missing(&mut identities, &migration.session, current).await?;
             print(&identities);
+            enable_capability(&mut migration)?;
         }
-        let change = || {
-            Ok(Step {
-                description: format!("consensus type {BFT}, {} consenters", identities.len()),
-                edit: Box::new(move |config| Ok(move_to_bft(config, &identities)?)),
-                is_in_maintenance: true,
-            })
-        };
-        let mut steps = remaining(&current.orderer().consensus_type, (ETCDRAFT, BFT), change)?;
-        if let Some(step) = missing_capability(&current) {
-            steps.insert(0, step);
-        }
-        migration.run(&current, &steps).await
+        migration.add_stages((ETCDRAFT, BFT), |migration| {
+            let description = format!("consensus type {BFT}, {} consenters", identities.len());
+            migration.step(description, |config| move_to_bft(config, &identities))
+        })?;
+        migration.propose().await
     }
 }
 
@@ -112,8 +109,8 @@ fn print(identities: &Identities) {
         if let Ok(certificate) = Certificate::from_pem(&enrolment.certificate) {
             eprintln!(
                 "{address} signs as {} of {}",
-                certificate.common_name(),
-                enrolment.msp_id
+                printable(certificate.common_name()),
+                printable(&enrolment.msp_id)
             );
         }
     }
@@ -145,7 +142,7 @@ async fn add_missing(
         let Some(enrolment) = require_running(&nodes, &entry, current)?.enrolment() else {
             let unknown = format!("cannot get the enrolment certificate of consenter {at} from its node");
             return Err(
-                Failure::new(unknown).hint(format!("{LIST_ADMIN}, or pass --identity {at}=MSPID:FILE"))
+                Failure::new(unknown).hint(format!("{LIST_ADMIN}, or pass --identity {at}=MSPID:FILE; on a new channel, submitting one envelope also suffices"))
             );
         };
         identities.push((at, enrolment.clone()));
@@ -193,7 +190,7 @@ fn require_running<'a>(
 }
 
 /// Verifies the update from `current` to the BFT config `next` against the nodes, and returns warnings.
-pub(super) async fn verify(
+pub(in crate::config) async fn verify(
     session: &Session,
     current: &Bundle,
     next: &Bundle,
@@ -227,22 +224,20 @@ pub(super) async fn verify(
     Ok(warnings)
 }
 
-/// Returns the step that enables `V3_0`, if needed. Without this capability, peers reject BFT blocks.
-fn missing_capability(current: &Bundle) -> Option<Step> {
-    let consensus = &current.orderer().consensus_type;
-    let is_missing = consensus.kind == ETCDRAFT && !current.capabilities().v3();
-    is_missing.then(|| Step {
-        description: if current.channel().orderer_addresses.is_empty() {
-            "channel capability V3_0".to_owned()
-        } else {
-            "channel capability V3_0, without the global orderer addresses".to_owned()
-        },
-        edit: Box::new(|config| {
-            let names = ["V3_0".to_owned()].into();
-            let config = set_capabilities(config, CapabilityGroup::Channel, &names)?;
-            Ok(remove_global_addresses(config)?)
-        }),
-        is_in_maintenance: consensus.state == ConsensusState::Maintenance,
+/// Adds the step that enables `V3_0`, if needed. Without this capability, peers reject BFT blocks.
+fn enable_capability(migration: &mut Migration) -> Result<(), Failure> {
+    let current = migration.draft.latest();
+    if current.capabilities().v3() {
+        return Ok(());
+    }
+    let description = if current.channel().orderer_addresses.is_empty() {
+        "channel capability V3_0"
+    } else {
+        "channel capability V3_0, without the global orderer addresses"
+    };
+    migration.step(description.to_owned(), |config| {
+        let names = ["V3_0".to_owned()].into();
+        remove_global_addresses(set_capabilities(config, CapabilityGroup::Channel, &names)?)
     })
 }
 

@@ -1,5 +1,5 @@
-//! Consensus type migration as a sequence of updates. Each update is computed from the current config, so an
-//! interrupted migration can be resumed.
+//! Consensus type migrations, as plans. A plan starts from the current config, so an interrupted migration can be
+//! resumed.
 //!
 //! ```text
 //! old type ─▶ old type, maintenance ─▶ new type, maintenance ─▶ new type
@@ -13,30 +13,27 @@
 mod bft;
 mod raft;
 
-use std::time::Duration;
-
+use client::config_edit::EditError;
 use client::config_edit::settings::set_maintenance;
-use client::config_update::{OrderedUpdate, UpdateEnvelope};
 use configtx::Bundle;
 use configtx::orderer_config::{ConsensusState, ConsensusType};
 use protos::wire::common::Config;
 use serde_json::json;
 
 use super::super::connect::ConnectionArgs;
-use super::super::{Failure, consenters, output, prompt};
-use super::preflight::{Access, Preflight};
+use super::super::{Failure, output};
+use super::plan::sequence::Draft;
+use super::plan::updates;
 use super::report::Report;
-use super::send::{self, SendArgs};
-use super::session::{Login, Session};
-use super::signers::{self, SignAs};
-use super::task;
+use super::session::{self, Login, Session};
+use super::task::ChangeArgs;
 
-pub(super) use bft::Args as ToBft;
+pub(super) use bft::{Args as ToBft, verify as verify_bft_consenters};
 pub(super) use raft::Args as ToRaft;
 
 /// Appended to the error message while the channel is rejecting clients.
-const IN_MAINTENANCE: &str = "; the channel is in maintenance mode: run the command again, or leave maintenance mode with ordain config \
-     maintenance off";
+const IN_MAINTENANCE: &str =
+    "; the channel is in maintenance mode until then, or until you run ordain config maintenance off";
 /// The advice shown if the new BFT members fail to order anything.
 const NOT_ORDERING: &str = "the consensus type is now BFT, so a quorum of nodes must be running BFT; restart any Fabric nodes. Run \
      ordain doctor to check for other causes; for incorrect identities, see \
@@ -44,69 +41,37 @@ const NOT_ORDERING: &str = "the consensus type is now BFT, so a quorum of nodes 
 
 #[derive(Debug, clap::Args)]
 struct MigrationArgs {
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the connection
-    /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
-    #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
-    sign_as: Vec<SignAs>,
-    /// Verify everything, show the steps and exit.
-    #[arg(long, conflicts_with = "yes")]
-    dry_run: bool,
-    /// Do not ask for confirmation.
-    #[arg(short, long)]
-    yes: bool,
-    /// How long to retry each update while the node is not ready to accept it, and how long to wait for its block
-    /// afterwards.
-    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
-    wait_max: Duration,
     #[command(flatten)]
-    preflight: Preflight,
+    how: ChangeArgs,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
 
 struct Migration {
+    how: ChangeArgs,
+    login: Login,
     session: Session,
-    sign_as: Vec<SignAs>,
-    dry_run: bool,
-    yes: bool,
-    wait_max: Duration,
-    preflight: Preflight,
+    draft: Draft,
+    /// One for each step of the draft.
+    descriptions: Vec<String>,
 }
 
-type Edit = Box<dyn Fn(Config) -> Result<Config, Failure>>;
-
-/// One config update.
-struct Step {
-    description: String,
-    edit: Edit,
-    /// Whether the channel is in maintenance mode at this step.
-    is_in_maintenance: bool,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    MaintenanceOn,
+    ChangeType,
+    MaintenanceOff,
 }
 
-impl Step {
-    fn maintenance(on: bool) -> Self {
-        Self {
-            description: format!("maintenance mode {}", if on { "on" } else { "off" }),
-            edit: Box::new(move |config| Ok(set_maintenance(config, on)?)),
-            is_in_maintenance: !on,
-        }
-    }
-}
-
-/// Returns the remaining steps from type `from` to type `to`. `change` builds the step that changes the type.
-fn remaining(
-    now: &ConsensusType,
-    (from, to): (&str, &str),
-    change: impl FnOnce() -> Result<Step, Failure>,
-) -> Result<Vec<Step>, Failure> {
+/// Returns the remaining stages from type `from` to type `to`.
+fn remaining(now: &ConsensusType, from: &str, to: &str) -> Result<&'static [Stage], Failure> {
+    const ALL: &[Stage] = &[Stage::MaintenanceOn, Stage::ChangeType, Stage::MaintenanceOff];
     let (kind, state) = (&now.kind[..], now.state);
     match state {
-        ConsensusState::Normal if kind == from => {
-            Ok(vec![Step::maintenance(true), change()?, Step::maintenance(false)])
-        }
-        ConsensusState::Maintenance if kind == from => Ok(vec![change()?, Step::maintenance(false)]),
-        ConsensusState::Maintenance if kind == to => Ok(vec![Step::maintenance(false)]),
-        ConsensusState::Normal if kind == to => Ok(Vec::new()),
+        ConsensusState::Normal if kind == from => Ok(ALL),
+        ConsensusState::Maintenance if kind == from => Ok(&ALL[1..]),
+        ConsensusState::Maintenance if kind == to => Ok(&ALL[2..]),
+        ConsensusState::Normal if kind == to => Ok(&[]),
         _ => Err(Failure::new(format!(
             "cannot migrate a channel of consensus type {kind} in state {state} to {to}"
         ))),
@@ -115,152 +80,103 @@ fn remaining(
 
 impl MigrationArgs {
     /// Connects and reads the current config.
-    async fn open(self) -> Result<(Migration, Bundle), Failure> {
-        if !self.dry_run {
-            let instead = "pass --yes to migrate without confirmation, or --dry-run to see the steps";
-            prompt::require_terminal(self.yes, "submit", instead)?;
-        }
-        let session = Session::log_in(Login::resolve(self.connection)?.into_orderer()).await?;
-        let current = session.config().await?.bundle;
-        let migration = Migration {
+    async fn open(self) -> Result<Migration, Failure> {
+        self.how.require_confirmation()?;
+        let login = Login::resolve(self.connection)?.into_orderer();
+        let (session, current) = session::open(&login, &login.file.channel_id()?).await?;
+        Ok(Migration {
+            how: self.how,
+            login,
             session,
-            sign_as: self.sign_as,
-            dry_run: self.dry_run,
-            yes: self.yes,
-            wait_max: self.wait_max,
-            preflight: self.preflight,
-        };
-        Ok((migration, current))
+            draft: Draft::new(current),
+            descriptions: Vec::new(),
+        })
     }
 }
 
 impl Migration {
-    async fn run(&self, current: &Bundle, steps: &[Step]) -> Result<(), Failure> {
-        let ordered = self.submit_all(current, steps).await?;
-        let steps = steps.iter().enumerate().map(|(index, step)| {
-            let ordered = ordered.get(index).copied().flatten();
-            json!({
-                "description": step.description,
-                "block": ordered.map(|ordered| ordered.number.0),
-                "new_sequence": ordered.map(|ordered| ordered.sequence.0),
-            })
-        });
-        output::summary(&json!({
-            "channel": current.channel_id().as_str(),
-            "steps": steps.collect::<Vec<_>>(),
-            "submitted": !ordered.is_empty(),
-        }))
+    fn step(
+        &mut self,
+        description: String,
+        edit: impl FnOnce(Config) -> Result<Config, EditError>,
+    ) -> Result<(), Failure> {
+        self.descriptions.push(description);
+        self.draft.step(edit)
     }
 
-    /// Submits each step after the previous one is committed. Returns their blocks.
-    async fn submit_all(
-        &self,
-        current: &Bundle,
-        steps: &[Step],
-    ) -> Result<Vec<Option<OrderedUpdate>>, Failure> {
-        let mut ordered = Vec::new();
-        if steps.is_empty() {
-            let kind = &current.orderer().consensus_type.kind;
-            eprintln!("nothing to change: the consensus type is {kind}");
-            return Ok(ordered);
-        }
-        refuse_outsider(&self.session, current)?;
-        self.rehearse(current, steps).await?;
-        if self.dry_run {
-            steps
-                .iter()
-                .try_for_each(|step| output::step(&step.description))?;
-            return Ok(ordered);
-        }
-        if !self.yes {
-            for step in steps {
-                eprintln!("  {}", step.description);
-            }
-            send::confirm(&format!("apply these steps to channel {}", current.channel_id()))?;
-        }
-        for step in steps {
-            let block = self.submit(step).await.map_err(|failure| {
-                if step.is_in_maintenance {
-                    failure.append(IN_MAINTENANCE)
-                } else {
-                    failure
-                }
-            })?;
-            ordered.push(block);
-        }
-        Ok(ordered)
-    }
-
-    /// Builds and validates every update up front, so that a migration that cannot finish never locks clients out.
-    async fn rehearse(&self, current: &Bundle, steps: &[Step]) -> Result<(), Failure> {
-        let mut config = Bundle::new(current.channel_id().clone(), current.config().clone())?;
-        for step in steps {
-            let Some(update) = self.prepare(step, &config)? else {
-                continue;
-            };
-            let next = Bundle::new(config.channel_id().clone(), update.applied_to(&config)?)?;
-            if is_move_to_bft(&config, &next) {
-                self.preflight.check(&config, &update, Access::None).await?;
-                output::warn(&bft::verify(&self.session, &config, &next).await?);
-            } else {
-                self.preflight
-                    .check(&config, &update, Access::Session(&self.session))
-                    .await?;
-            }
-            config = next;
+    /// Adds the remaining steps. `change` adds the one that changes the type.
+    fn add_stages(
+        &mut self,
+        (from, to): (&str, &str),
+        change: impl Fn(&mut Self) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        for stage in remaining(&self.draft.latest().orderer().consensus_type, from, to)? {
+            match stage {
+                Stage::MaintenanceOn => self.step("maintenance mode on".to_owned(), |config| {
+                    set_maintenance(config, true)
+                }),
+                Stage::ChangeType => change(self),
+                Stage::MaintenanceOff => self.step("maintenance mode off".to_owned(), |config| {
+                    set_maintenance(config, false)
+                }),
+            }?;
         }
         Ok(())
     }
 
-    /// Returns the signed update for a step, or `None` if `current` already includes the change.
-    fn prepare(&self, step: &Step, current: &Bundle) -> Result<Option<UpdateEnvelope>, Failure> {
-        let edited = (step.edit)(current.config().clone())?;
-        let Some(mut update) = task::compute(current, &edited)? else {
-            return Ok(None);
-        };
-        signers::sign_as(&mut update, &self.sign_as, &self.session, current)?;
-        Report::new(current, &update)?.refuse_incomplete()?;
-        Ok(Some(update))
-    }
-
-    /// Submits one update, computed from the current config, and waits for its block.
-    async fn submit(&self, step: &Step) -> Result<Option<OrderedUpdate>, Failure> {
-        let current = self.session.config().await?.bundle;
-        let Some(update) = self.prepare(step, &current)? else {
-            return Ok(None);
-        };
-        let next = consenters::applied(&current, &update);
-        if let Some(next) = next.filter(|next| is_move_to_bft(&current, next)) {
-            // This step cannot be undone, and a node may have stopped or changed its keys since the rehearsal.
-            bft::verify(&self.session, &current, &next).await?;
+    /// Shows, writes or submits the plan.
+    async fn propose(self) -> Result<(), Failure> {
+        let channel = self.draft.latest().channel_id().clone();
+        let mut reports = Vec::new();
+        if self.descriptions.is_empty() {
+            let kind = &self.draft.latest().orderer().consensus_type.kind;
+            eprintln!("nothing to change: the consensus type is {kind}");
+        } else {
+            let summary = Box::pin(updates::propose(vec![self.draft], &self.login, &self.how));
+            reports = summary.await?.reports;
         }
-        let send = SendArgs::waiting(self.wait_max);
-        let ordered = send.send(&self.session, current.sequence(), &update).await;
-        let ordered = ordered.map_err(|failure| {
-            if current.orderer().is_bft() {
-                failure.hint(NOT_ORDERING)
-            } else {
-                failure
+        if self.how.dry_run {
+            reports.iter().try_for_each(Report::refuse_incomplete)?;
+        }
+        // Another administrator may have applied the first steps meanwhile.
+        let pending = &self.descriptions[self.descriptions.len() - reports.len()..];
+        let mut steps = Vec::new();
+        for (description, report) in pending.iter().zip(&reports) {
+            if let Some(outcome) = report.outcome() {
+                output::step(format_args!("{description}: {outcome}"))?;
+            } else if self.how.dry_run {
+                output::step(description)?;
             }
-        });
-        let Some(ordered) = ordered? else {
-            return Ok(None);
-        };
-        output::step(format!(
-            "{}: config {} is in block {}",
-            step.description, ordered.sequence, ordered.number
-        ))?;
-        Ok(Some(ordered))
+            steps.push(json!({
+                "description": description,
+                "block": report.ordered.map(|ordered| ordered.number.0),
+                "new_sequence": report.ordered.map(|ordered| ordered.sequence.0),
+            }));
+        }
+        let is_submitted = reports.iter().any(|report| report.submitted);
+        output::summary(&json!({"channel": channel.as_str(), "steps": steps, "submitted": is_submitted}))
     }
 }
 
-fn is_move_to_bft(current: &Bundle, next: &Bundle) -> bool {
-    next.orderer().is_bft() && !current.orderer().is_bft()
+pub(super) fn is_in_maintenance(config: &Bundle) -> bool {
+    config.orderer().consensus_type.state == ConsensusState::Maintenance
+}
+
+/// Adds advice to the failure of a step that starts from `config`, if that config rejects clients.
+pub(super) fn advise(failure: Failure, config: &Bundle) -> Failure {
+    if !is_in_maintenance(config) {
+        return failure;
+    }
+    let failure = failure.append(IN_MAINTENANCE);
+    if config.orderer().is_bft() {
+        return failure.hint(NOT_ORDERING);
+    }
+    failure
 }
 
 /// Rejects identities outside the orderer organisations. An identity that cannot read the channel in maintenance mode
 /// could not finish the migration.
-fn refuse_outsider(session: &Session, current: &Bundle) -> Result<(), Failure> {
+pub(super) fn refuse_outsider(session: &Session, current: &Bundle) -> Result<(), Failure> {
     let own = session.identity.msp_id();
     let organisations = &current.orderer().organizations;
     if organisations.values().any(|org| org.msp_id == own) {
@@ -290,22 +206,14 @@ mod tests {
                 metadata: bytes::Bytes::new(),
                 state,
             };
-            let change = || {
-                Ok(Step {
-                    description: "the change".to_owned(),
-                    edit: Box::new(Ok),
-                    is_in_maintenance: true,
-                })
-            };
-            let steps = remaining(&consensus, (ETCDRAFT, BFT), change).ok()?;
-            Some(steps.into_iter().map(|step| step.description).collect::<Vec<_>>())
+            remaining(&consensus, ETCDRAFT, BFT).ok()
         };
         let (normal, maintenance) = (ConsensusState::Normal, ConsensusState::Maintenance);
-        let steps = ["maintenance mode on", "the change", "maintenance mode off"].map(str::to_owned);
-        assert_eq!(left(ETCDRAFT, normal).unwrap(), steps);
-        assert_eq!(left(ETCDRAFT, maintenance).unwrap(), steps[1..]);
-        assert_eq!(left(BFT, maintenance).unwrap(), steps[2..]);
-        assert_eq!(left(BFT, normal), Some(Vec::new()));
+        let stages = [Stage::MaintenanceOn, Stage::ChangeType, Stage::MaintenanceOff];
+        assert_eq!(left(ETCDRAFT, normal).unwrap(), stages);
+        assert_eq!(left(ETCDRAFT, maintenance).unwrap(), &stages[1..]);
+        assert_eq!(left(BFT, maintenance).unwrap(), &stages[2..]);
+        assert!(left(BFT, normal).unwrap().is_empty());
         assert_eq!(left(SOLO, normal), None);
     }
 }

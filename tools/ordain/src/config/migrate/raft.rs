@@ -6,14 +6,14 @@ use configtx::consensus_metadata::{ETCDRAFT, SOLO};
 
 use super::super::super::Failure;
 use super::super::edits::CertificateArgs;
-use super::{MigrationArgs, Step, remaining};
+use super::MigrationArgs;
 
 /// Migrate a single-node (solo) channel to Raft, so that more nodes can join it.
 ///
 /// Submits three config updates, each after the previous one is committed: maintenance mode on, the consensus type with
 /// this node as the only consenter, and maintenance mode off. Clients are rejected in the meantime. If the command is
-/// interrupted, run it again to resume. By default, the consenter's TLS certificate is the one that the node presents
-/// on the connection.
+/// interrupted, run it again to resume. If other organisations must sign, write the plan to a file with --output. By
+/// default, the consenter's TLS certificate is the one that the node presents on the connection.
 ///
 /// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator
 /// if the connection file refers to one; otherwise pass --msp and --msp-id. After the migration, add nodes with ordain
@@ -33,20 +33,18 @@ pub(in crate::config) struct Args {
 
 impl Args {
     pub(in crate::config) async fn run(self) -> Result<(), Failure> {
-        let (migration, current) = self.how.open().await?;
-        let change = || {
+        let mut migration = self.how.open().await?;
+        migration.add_stages((SOLO, ETCDRAFT), |migration| {
             let certificates = self.certificates.read_or_shown(&migration.session)?;
-            let address = match self.address {
-                Some(address) => address,
-                None => migration.session.address(),
-            };
-            Ok(Step {
-                description: format!("consensus type {ETCDRAFT}, consenter {address}"),
-                edit: Box::new(move |config| Ok(move_to_raft(config, &address, &certificates)?)),
-                is_in_maintenance: true,
+            let address = self
+                .address
+                .clone()
+                .unwrap_or_else(|| migration.session.address());
+            let description = format!("consensus type {ETCDRAFT}, consenter {address}");
+            migration.step(description, |config| {
+                move_to_raft(config, &address, &certificates)
             })
-        };
-        let steps = remaining(&current.orderer().consensus_type, (SOLO, ETCDRAFT), change)?;
-        migration.run(&current, &steps).await
+        })?;
+        migration.propose().await
     }
 }

@@ -1,15 +1,18 @@
 //! Submits one step of a plan when the nodes are ready for it.
 
-use client::config_update::OrderedUpdate;
+use std::time::Duration;
+
+use client::config_update::{OrderedUpdate, UpdateEnvelope};
 use client::connection::Address;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries, quorum};
 
+use super::Submission;
 use super::sequence::{Sequence, Step};
-use super::{Submission, open};
-use crate::config::preflight::Access;
+use crate::config::migrate;
+use crate::config::preflight::{Access, Preflight, warn_once};
 use crate::config::rotate::wait_for;
-use crate::config::session::{Login, Progress, Session};
+use crate::config::session::{Login, Progress, Session, open};
 use crate::connect::is_same_address;
 use crate::{Failure, admin_tls};
 
@@ -40,12 +43,49 @@ pub(super) async fn apply(
     if sequence.applied(&current) > step.index {
         return Ok(Outcome::Applied(None));
     }
-    let (before, after) = (addresses(&current), addresses(&step.after));
+    let is_same_type = current.orderer().consensus_type.kind == step.after.orderer().consensus_type.kind;
+    if is_same_type
+        && let Some(node) = await_consenters(&session, login, (&current, &step.after), timeout).await?
+    {
+        return Ok(Outcome::LeftToOperator(node));
+    }
+    check_with_nodes(&session, (&current, &step.after), update, how.preflight).await?;
+    let ordered = how.send.send(&session, current.sequence(), update).await?;
+    how.send
+        .wait_for_members(&session, &current, update, ordered)
+        .await;
+    Ok(Outcome::Applied(ordered))
+}
+
+/// Checks `update`, which leads from `current` to `new`, against the running nodes.
+pub(super) async fn check_with_nodes(
+    session: &Session,
+    (current, new): (&Bundle, &Bundle),
+    update: &UpdateEnvelope,
+    preflight: Preflight,
+) -> Result<(), Failure> {
+    if current.orderer().is_bft() || !new.orderer().is_bft() {
+        return preflight.check(current, update, Access::Session(session)).await;
+    }
+    preflight.check(current, update, Access::None).await?;
+    let warnings = migrate::verify_bft_consenters(session, current, new).await?;
+    warn_once(update.channel(), &warnings);
+    Ok(())
+}
+
+/// Waits until the consenters of `new` can order. Returns a new consenter that only its own operator can check.
+async fn await_consenters(
+    session: &Session,
+    login: &Login,
+    (current, new): (&Bundle, &Bundle),
+    timeout: Duration,
+) -> Result<Option<String>, Failure> {
+    let (before, after) = (addresses(current), addresses(new));
     for added in after.iter().filter(|one| !before.contains(one)) {
         let mut listed = login.file.orderers.iter();
         let Some(own) = listed.find(|node| node.admin.is_some() && is_same_address(&node.address, added))
         else {
-            return Ok(Outcome::LeftToOperator(added.clone()));
+            return Ok(Some(added.clone()));
         };
         let own: Address = own.address.parse()?;
         wait_for(&format!("{added} to catch up"), timeout, async || {
@@ -58,18 +98,11 @@ pub(super) async fn apply(
     }
     if before != after {
         wait_for("a quorum of the new consenters", timeout, async || {
-            check_quorum(&session, &step.after).await
+            check_quorum(session, new).await
         })
         .await?;
     }
-    how.preflight
-        .check(&current, update, Access::Session(&session))
-        .await?;
-    let ordered = how.send.send(&session, current.sequence(), update).await?;
-    how.send
-        .wait_for_members(&session, &current, update, ordered)
-        .await;
-    Ok(Outcome::Applied(ordered))
+    Ok(None)
 }
 
 fn addresses(config: &Bundle) -> Vec<String> {

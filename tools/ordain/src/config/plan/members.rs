@@ -3,21 +3,23 @@
 use std::path::PathBuf;
 
 use client::config_edit::bft_consenter::Enrolment;
-use client::config_edit::consenter::{TlsCertificates, add_node, remove_consenter};
-use client::config_edit::organisation::{Part, add_organisation, remove_organisation};
-use client::connection::Address;
+use client::config_edit::consenter::{TlsCertificates, add_node};
+use client::config_edit::organisation::{Part, add_organisation};
 use client::genesis::Member;
+use client::removal::{self, RemovalError};
 use configtx::validator::consenters::{address, entries};
 use configtx::{Bundle, keys};
 use protos::wire::common::ConfigGroup;
 
 use super::sequence::{Draft, root};
-use super::{open, updates};
-use crate::config::session::Login;
+use super::updates;
+use crate::channel::create::config_in_block;
+use crate::config::session::{Login, open};
 use crate::config::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
+use crate::deliver::read_block;
 use crate::network::read_member;
-use crate::{Failure, output, shares};
+use crate::{Failure, output};
 
 /// Admit an organisation together with its nodes.
 ///
@@ -40,14 +42,15 @@ pub(in crate::config) struct Add {
 impl Add {
     pub(in crate::config) async fn run(self) -> Result<(), Failure> {
         let member = read_member(&self.file)?;
-        propose(&self.how, self.connection, |draft| add(draft, &member)).await
+        propose(&self.how, self.connection, |draft, _| add(draft, &member)).await
     }
 }
 
 /// Remove an organisation together with its consenters.
 ///
-/// The plan removes one consenter after another, and then the organisation. With the default policies it needs a
-/// majority of the current members, which need not include the organisation itself.
+/// The first step removes the organisation, so that it cannot obstruct the plan. On Raft, each further consenter takes
+/// another step. With the default policies the plan needs a majority of the current members, which need not include the
+/// organisation itself.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config remove-member Org4MSP --output remove.plan
@@ -65,21 +68,29 @@ pub(in crate::config) struct Remove {
 
 impl Remove {
     pub(in crate::config) async fn run(self) -> Result<(), Failure> {
-        let msp_id = self.organisation;
-        propose(&self.how, self.connection, |draft| remove(draft, &msp_id)).await
+        propose(&self.how, self.connection, |draft, login| {
+            let block = login
+                .file
+                .genesis
+                .as_deref()
+                .and_then(|path| read_block(path).ok());
+            let genesis = block.and_then(|block| config_in_block(&block).ok());
+            remove(draft, &self.organisation, genesis.as_ref())
+        })
+        .await
     }
 }
 
 async fn propose(
     how: &ChangeArgs,
     connection: ConnectionArgs,
-    add_steps: impl FnOnce(&mut Draft) -> Result<(), Failure>,
+    add_steps: impl FnOnce(&mut Draft, &Login) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     how.require_confirmation()?;
     let login = Login::resolve(connection)?;
     let mut draft = Draft::new(open(&login, &login.file.channel_id()?).await?.1);
-    add_steps(&mut draft)?;
-    output::summary(&updates::propose(vec![draft], &login, how).await?)
+    add_steps(&mut draft, &login)?;
+    output::summary(&updates::propose(vec![draft], &login, how).await?.json())
 }
 
 /// Omits the steps that an earlier plan has applied.
@@ -123,46 +134,16 @@ fn is_admitted(config: &Bundle, name: &str, group: &ConfigGroup) -> bool {
     existing.is_some_and(|existing| msp(existing) == msp(group))
 }
 
-pub(super) fn remove(draft: &mut Draft, msp_id: &str) -> Result<(), Failure> {
-    let groups = groups(draft.latest(), msp_id);
-    if groups.is_empty() {
-        let known: Vec<_> = draft.latest().msps().msp_ids().collect();
-        return Err(Failure::new(format!("the channel has no member {msp_id}"))
-            .hint(format!("its members are {}", known.join(", "))));
-    }
-    let has_nodes = groups.iter().any(|(part, _)| *part == Part::Orderer);
-    for entry in entries(draft.latest()) {
-        // The leaving member must not be able to take another member's consenter with it.
-        if has_nodes
-            && shares::owners(draft.latest(), &entry)
-                .iter()
-                .all(|owner| owner == msp_id)
-        {
-            let node: Address = address(&entry).parse()?;
-            draft.step(|config| remove_consenter(config, &node))?;
+pub(super) fn remove(draft: &mut Draft, msp_id: &str, genesis: Option<&Bundle>) -> Result<(), Failure> {
+    let steps = removal::steps(draft.latest(), msp_id, genesis).map_err(|error| match error {
+        RemovalError::NoMember(_) => {
+            let known: Vec<_> = draft.latest().msps().msp_ids().collect();
+            Failure::new(error).hint(format!("its members are {}", known.join(", ")))
         }
-    }
-    draft.step(|config| {
-        groups.iter().try_fold(config, |config, (part, name)| {
-            remove_organisation(config, *part, name)
-        })
-    })
-}
-
-/// Returns the names under which the config lists an MSP.
-fn groups(config: &Bundle, msp_id: &str) -> Vec<(Part, String)> {
-    let orderers = config
-        .orderer()
-        .organizations
-        .iter()
-        .map(|(name, org)| (Part::Orderer, name, &org.msp_id));
-    let applications = config
-        .application()
+        RemovalError::Edit(error) => error.into(),
+        _ => Failure::new(error),
+    })?;
+    steps
         .into_iter()
-        .flat_map(|application| &application.organizations);
-    orderers
-        .chain(applications.map(|(name, org)| (Part::Application, name, &org.msp_id)))
-        .filter(|(_, _, id)| *id == msp_id)
-        .map(|(part, name, _)| (part, name.clone()))
-        .collect()
+        .try_for_each(|config| draft.step(|_| Ok::<_, Failure>(config)))
 }

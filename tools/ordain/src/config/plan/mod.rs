@@ -6,7 +6,6 @@
 //! | file | contents |
 //! |---|---|
 //! | `format` | the file |
-//! | `current` | the current config, from a source that the signer can trust |
 //! | `sequence` | the updates of one channel: their order, and which of them are pending |
 //! | `updates` | reviewing, signing and submitting the updates of all channels |
 //! | `apply` | submitting one step, and waiting for it |
@@ -14,7 +13,6 @@
 //! | `new_channel` | the genesis block of another channel |
 
 mod apply;
-mod current;
 mod format;
 pub(super) mod members;
 pub(super) mod new_channel;
@@ -25,17 +23,15 @@ use std::path::Path;
 
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
-use protos::ChannelId;
+use serde_json::Value;
 
 use super::preflight::Preflight;
+use super::review::{self, Source};
 use super::send::SendArgs;
 use super::session::Login;
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
-use crate::channel::create::verified_config;
-use crate::deliver::read_block;
 use crate::{Failure, output};
-pub(super) use current::{open, read_from_founders};
 use new_channel::NewChannel;
 use sequence::Sequence;
 
@@ -44,44 +40,10 @@ pub(super) enum Plan {
     NewChannel(Box<NewChannel>),
 }
 
-/// The source of the configs that a plan is compared with.
-pub(super) enum Source<'a> {
-    Nodes(&'a Login),
-    /// A config block, which unlike a config names its channel.
-    File(&'a Path),
-}
-
-impl Source<'_> {
-    async fn config(&self, channel: &ChannelId) -> Result<Bundle, Failure> {
-        match self {
-            Self::Nodes(login) => Ok(open(login, channel).await?.1),
-            Self::File(path) => {
-                let block = verified_config(&read_block(path)?)?;
-                if block.channel_id() != channel {
-                    return Err(Failure::new(format!(
-                        "{} is not a config block of channel {channel}",
-                        path.display()
-                    )));
-                }
-                Ok(block)
-            }
-        }
-    }
-}
-
-fn within(context: &str, failure: Failure) -> Failure {
-    let message = format!("{context}: {failure}");
-    failure.with_message(message)
-}
-
 impl Plan {
     pub(super) async fn explain(mut self, source: &Source<'_>, show: &ShowArgs) -> Result<(), Failure> {
         let lenient = Preflight { allow_lockout: true };
-        let review = match &mut self {
-            Self::Updates(sequences) => updates::review(sequences, source, None, lenient, show).await?,
-            Self::NewChannel(channel) => channel.review(&source.config(&channel.from).await?)?,
-        };
-        output::summary(&review)
+        output::summary(&self.review(source, None, lenient, show).await?)
     }
 
     /// Shows, checks and signs the plan, and writes it to `path`.
@@ -91,31 +53,34 @@ impl Plan {
         source: &Source<'_>,
         signers: &Signers<'_>,
         preflight: Preflight,
+        yes: bool,
     ) -> Result<(), Failure> {
-        let review = match &mut self {
-            Self::Updates(sequences) => {
-                updates::review(
-                    sequences,
-                    source,
-                    Some(signers),
-                    preflight,
-                    &ShowArgs::inherited(),
-                )
-                .await?
-            }
-            Self::NewChannel(channel) => {
-                let current = source.config(&channel.from).await?;
-                channel.sign(&current, signers)?;
-                channel.review(&current)?
-            }
-        };
+        let summary = self
+            .review(source, Some(signers), preflight, &ShowArgs::text())
+            .await?;
+        review::confirm_signing(path, yes)?;
         self.write(path)?;
-        output::summary(&review)
+        output::summary(&summary)
+    }
+
+    async fn review(
+        &mut self,
+        source: &Source<'_>,
+        signers: Option<&Signers<'_>>,
+        preflight: Preflight,
+        show: &ShowArgs,
+    ) -> Result<Value, Failure> {
+        match self {
+            Self::Updates(sequences) => Ok(updates::review(sequences, source, signers, preflight, show)
+                .await?
+                .json()),
+            Self::NewChannel(channel) => channel.review_with(source, signers).await,
+        }
     }
 
     pub(super) async fn submit(self, login: &Login, how: &Submission<'_>) -> Result<(), Failure> {
         output::summary(&match self {
-            Self::Updates(sequences) => updates::submit(&sequences, login, how).await?,
+            Self::Updates(sequences) => updates::submit(&sequences, login, how).await?.json(),
             Self::NewChannel(channel) => channel.submit(login, how.yes).await?,
         })
     }
@@ -144,9 +109,9 @@ impl<'a> Signers<'a> {
         }
     }
 
-    fn load(&self, config: &Bundle) -> Result<Vec<SigningIdentity>, Failure> {
+    fn load(&self, config: Option<&Bundle>) -> Result<Vec<SigningIdentity>, Failure> {
         match self {
-            Self::Named(named) => named.iter().map(|one| one.load(Some(config))).collect(),
+            Self::Named(named) => named.iter().map(|one| one.load(config)).collect(),
             Self::Default(login) => {
                 let admins = login
                     .origin

@@ -9,22 +9,23 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use client::ConnectionFile;
-use client::config_change::changes;
 use client::config_change::facts::plain;
-use client::config_change::tree::Tree;
+use client::config_change::{changes, printable};
 use configtx::genesis::genesis_block_like;
 use configtx::policy::SignedData;
+use configtx::tree::Tree;
 use configtx::{Bundle, keys};
 use protos::envelope::Opened;
 use protos::{ChannelId, SealedBlock};
 use serde_json::{Value, json};
 
 use super::sequence::{Draft, root};
-use super::{Plan, Signers, Source, members, open};
-use crate::channel::create::{join_own_nodes, new_genesis, verified_config};
-use crate::config::session::Login;
+use super::{Plan, Signers, members};
+use crate::channel::create::{config_in_block, join_own_nodes, new_genesis};
+use crate::config::review::{self, Current, Source};
+use crate::config::session::{Login, open};
 use crate::config::{Preflight, SignAs, send};
-use crate::{Failure, output, shares, table};
+use crate::{Failure, output, shares};
 
 /// No protobuf message begins with a zero byte, so an approval cannot be reused as a signature of anything else.
 const APPROVAL_PREFIX: &str = "\0ordain channel plan 1\0";
@@ -59,6 +60,7 @@ pub(crate) async fn plan_channel(
         &Source::Nodes(&login),
         &Signers::new(sign_as, &login),
         Preflight::default(),
+        true,
     )
     .await
 }
@@ -66,7 +68,7 @@ pub(crate) async fn plan_channel(
 fn derive(existing: &Bundle, channel: &ChannelId, without: &[String]) -> Result<Draft, Failure> {
     let mut draft = Draft::new(Bundle::new(channel.clone(), existing.config().clone())?);
     for msp_id in without {
-        members::remove(&mut draft, msp_id)?;
+        members::remove(&mut draft, msp_id, None)?;
     }
     Ok(draft)
 }
@@ -84,7 +86,7 @@ fn rebuild(given: &SealedBlock, config: &Bundle) -> Option<SealedBlock> {
 impl NewChannel {
     pub(super) fn new(from: ChannelId, genesis: Bytes) -> Result<Self, Failure> {
         let genesis = SealedBlock::from_bytes(genesis)?;
-        let config = verified_config(&genesis)?;
+        let config = config_in_block(&genesis)?;
         if genesis.number().0 != 0 || *config.channel_id() == from {
             return Err(
                 Failure::new("the block does not start a new channel").hint("choose another channel name")
@@ -125,22 +127,66 @@ impl NewChannel {
             .collect()
     }
 
-    /// Approves the block if it differs from the existing channel only by omitting members.
-    pub(super) fn sign(&mut self, existing: &Bundle, signers: &Signers<'_>) -> Result<(), Failure> {
+    /// Shows the plan, after adding the approvals of `signers`. Without them, a missing config is an error.
+    pub(super) async fn review_with(
+        &mut self,
+        source: &Source<'_>,
+        signers: Option<&Signers<'_>>,
+    ) -> Result<Value, Failure> {
+        let cause = match source.config(&self.from).await {
+            Ok(existing) => {
+                if let Some(signers) = signers {
+                    self.require_copy(&existing.config)?;
+                    self.sign(Some(&existing.config), signers)?;
+                }
+                return self.review(&existing);
+            }
+            Err(failure) if source.is_file() => return Err(failure),
+            Err(failure) => failure,
+        };
+        self.print_unverified()?;
+        let Some(signers) = signers else {
+            return Err(cause);
+        };
+        self.require_genesis_of(&self.config)?;
+        review::warn(&[format!(
+            "cannot check that the new channel is a copy of {}: {cause}",
+            self.from
+        )]);
+        self.sign(None, signers)?;
+        let hash = hex::encode(self.genesis.hash());
+        output::step(format_args!("genesis hash: {hash}"))?;
+        Ok(json!({"channel": self.config.channel_id().as_str(), "from": self.from.as_str(), "hash": hash}))
+    }
+
+    fn print_unverified(&self) -> Result<(), Failure> {
+        let listing = review::listing(&self.from, &Tree::default(), &root(&self.config))?;
+        review::print(&format!("new channel {}\n{listing}", self.config.channel_id()))
+    }
+
+    /// Fails unless the block differs from the existing channel only by omitting members.
+    fn require_copy(&self, existing: &Bundle) -> Result<(), Failure> {
         let omitted = existing
             .msps()
             .msp_ids()
             .filter(|id| !self.config.msps().contains(id));
         let omitted: Vec<_> = omitted.map(str::to_owned).collect();
         let expected = derive(existing, self.config.channel_id(), &omitted)?;
-        if rebuild(&self.genesis, expected.latest()).is_none_or(|block| block.bytes() != self.genesis.bytes())
-        {
+        self.require_genesis_of(expected.latest())
+    }
+
+    fn require_genesis_of(&self, config: &Bundle) -> Result<(), Failure> {
+        if rebuild(&self.genesis, config).is_none_or(|block| block.bytes() != self.genesis.bytes()) {
             return Err(Failure::new(format!(
                 "the new channel is not a copy of the current config of {}",
                 self.from
             ))
             .hint("ordain config explain shows the differences; ask the author for a new plan"));
         }
+        Ok(())
+    }
+
+    fn sign(&mut self, existing: Option<&Bundle>, signers: &Signers<'_>) -> Result<(), Failure> {
         for identity in signers.load(existing)? {
             let signature = identity.try_sign(&self.message())?.into();
             let identity = identity.serialized().clone();
@@ -150,17 +196,19 @@ impl NewChannel {
         Ok(())
     }
 
-    pub(super) fn review(&self, existing: &Bundle) -> Result<Value, Failure> {
+    fn review(&self, current: &Current) -> Result<Value, Failure> {
+        if !current.is_verified() {
+            self.print_unverified()?;
+        }
+        let existing = &current.config;
         let (channel, from) = (self.config.channel_id(), &self.from);
-        let copy = verified_config(&new_genesis(existing, channel)?)?;
+        let copy = config_in_block(&new_genesis(existing, channel)?)?;
         let changes = changes(&root(&copy), &root(&self.config));
         if !changes.is_empty() {
-            let tree = Tree {
-                changes: &changes,
-                versions: false,
-                colours: table::has_colors(),
-            };
-            output::step(format_args!("differences from {from}\n\n{tree}"))?;
+            review::print(&format!(
+                "differences from {from}\n\n{}",
+                review::changes(&changes, false)
+            ))?;
         }
         let members: Vec<_> = self.config.msps().msp_ids().map(plain).collect();
         let missing = Vec::from_iter(self.missing(existing));
@@ -168,21 +216,21 @@ impl NewChannel {
         let signatures = if missing.is_empty() {
             "signed by all members".to_owned()
         } else {
-            format!("needs the signatures of {}", missing.join(", "))
+            format!("needs the signatures of {}", printable(&missing.join(", ")))
         };
         output::step(format_args!(
             "new channel {channel}, copied from {from}: {}\nmembers: {}\ngenesis hash: {hash}\n{signatures}",
-            shares::summary(&self.config),
-            members.join(", ")
+            printable(&shares::summary(&self.config)),
+            printable(&members.join(", "))
         ))?;
-        output::warn(&shares::warnings(&self.config));
+        review::warn(&shares::warnings(&self.config));
         Ok(
             json!({"channel": channel.as_str(), "from": from.as_str(), "members": members, "changes": changes, "missing": missing, "hash": hash}),
         )
     }
 
     pub(super) async fn submit(&self, login: &Login, yes: bool) -> Result<Value, Failure> {
-        let existing = open(login, &self.from).await?.1;
+        let existing = Source::Nodes(login).config(&self.from).await?;
         let mut review = self.review(&existing)?;
         let channel = self.config.channel_id();
         let operator = login.clone().into_orderer().file.identity.msp_id;
@@ -192,7 +240,7 @@ impl NewChannel {
                     .hint("only the members submit this plan"),
             );
         }
-        if !self.missing(&existing).is_empty() {
+        if !self.missing(&existing.config).is_empty() {
             return Err(Failure::new("signatures are missing, so no node was joined")
                 .hint("have an administrator of every member run ordain config sign"));
         }

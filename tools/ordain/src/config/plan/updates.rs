@@ -1,37 +1,52 @@
 //! Reviews, signs and submits the config updates of a plan.
 
-use client::config_change::facts::plain;
+use client::config_change::printable;
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
-use configtx::validator::consenters::{address, entries};
 use serde_json::{Value, json};
 
-use super::apply::{Outcome, apply};
+use super::apply::{Outcome, apply, check_with_nodes};
 use super::sequence::{Draft, Sequence, Step};
-use super::{Plan, Signers, Source, Submission, open, within};
+use super::{Plan, Signers, Submission};
 use crate::config::preflight::{Access, Preflight};
 use crate::config::report::Report;
-use crate::config::send;
-use crate::config::session::Login;
+use crate::config::review::{self, Source};
+use crate::config::session::{Login, open};
 use crate::config::show::ShowArgs;
 use crate::config::task::ChangeArgs;
-use crate::network::fingerprint;
+use crate::config::{migrate, send, within};
 use crate::{Failure, output, shares};
+
+/// The pending steps of a plan after a command.
+pub(in crate::config) struct Summary {
+    pub(in crate::config) reports: Vec<Report>,
+    /// The other fields of the JSON result.
+    fields: Value,
+}
+
+impl Summary {
+    pub(in crate::config) fn json(mut self) -> Value {
+        self.fields["steps"] = self.reports.iter().map(Report::json).collect();
+        self.fields
+    }
+}
 
 /// Signs a new plan, and then shows, writes or submits it.
 pub(in crate::config) async fn propose(
     drafts: Vec<Draft>,
     login: &Login,
     how: &ChangeArgs,
-) -> Result<Value, Failure> {
+) -> Result<Summary, Failure> {
     let mut sequences = Sequence::by_channel(drafts.into_iter().flat_map(Draft::into_updates).collect())?;
     if sequences.is_empty() {
         eprintln!("nothing to change: the config already has these settings");
     }
+    let mut pending = Vec::new();
     for sequence in &mut sequences {
         let steps = sequence.pending(open(login, &sequence.channel).await?.1)?;
         sign(sequence, &steps, &Signers::new(&how.sign_as, login))?;
+        pending.push(steps);
     }
     if how.submits() {
         return submit(&sequences, login, &how.submission()).await;
@@ -44,6 +59,9 @@ pub(in crate::config) async fn propose(
         &how.show,
     )
     .await?;
+    for (sequence, steps) in sequences.iter().zip(&pending) {
+        rehearse(sequence, steps, login, how.preflight).await?;
+    }
     if let Some(path) = &how.output {
         Plan::Updates(sequences).write(path)?;
     }
@@ -57,28 +75,73 @@ pub(super) async fn review(
     signers: Option<&Signers<'_>>,
     preflight: Preflight,
     show: &ShowArgs,
-) -> Result<Value, Failure> {
+) -> Result<Summary, Failure> {
     let (mut reports, mut skipped) = (Vec::new(), Vec::new());
-    let channels = sequences.len();
-    for sequence in sequences {
-        let steps = match source.config(&sequence.channel).await {
-            Ok(current) => sequence.pending(current)?,
-            Err(failure) if skipped.len() + 1 == channels => return Err(failure),
-            Err(failure) => {
-                output::warn(&[format!(
-                    "the steps for {} are skipped: {failure}",
-                    sequence.channel
-                )]);
-                skipped.push(sequence.channel.to_string());
-                continue;
+    for sequence in &mut *sequences {
+        match source.config(&sequence.channel).await {
+            Ok(current) => {
+                let is_verified = current.is_verified();
+                let steps = sequence.pending(current.config)?;
+                if let Some(signers) = signers {
+                    sign(sequence, &steps, signers)?;
+                }
+                reports.extend(check(sequence, &steps, is_verified, preflight, show).await?);
             }
-        };
-        if let Some(signers) = signers {
-            sign(sequence, &steps, signers)?;
+            Err(failure) => skipped.push((sequence.channel.to_string(), failure)),
         }
-        reports.extend(check(sequence, &steps, preflight, show).await?);
     }
-    Ok(json!({"steps": reports.iter().map(Report::json).collect::<Vec<_>>(), "skipped": skipped}))
+    if skipped.len() == sequences.len()
+        && let Some((_, cause)) = skipped.pop()
+    {
+        if source.is_file() {
+            return Err(cause);
+        }
+        return review_unverified(sequences, cause, signers, preflight, show);
+    }
+    for (channel, failure) in &skipped {
+        review::warn(&[format!("the steps for {channel} are skipped: {failure}")]);
+    }
+    let skipped: Vec<_> = skipped.into_iter().map(|(channel, _)| channel).collect();
+    let fields = json!({"skipped": skipped});
+    Ok(Summary { reports, fields })
+}
+
+/// Shows all steps without a config, and signs them. Without `signers`, fails with `cause`.
+fn review_unverified(
+    sequences: &mut [Sequence],
+    cause: Failure,
+    signers: Option<&Signers<'_>>,
+    preflight: Preflight,
+    show: &ShowArgs,
+) -> Result<Summary, Failure> {
+    for sequence in &*sequences {
+        for (index, update) in sequence.updates.iter().enumerate() {
+            show.print_text(&format!(
+                "== {}\n{}\n",
+                sequence.name(index),
+                review::unverified(update)?
+            ))?;
+        }
+    }
+    let Some(signers) = signers else {
+        return Err(cause);
+    };
+    let identities = signers.load(None)?;
+    for update in sequences.iter_mut().flat_map(|sequence| &mut sequence.updates) {
+        for identity in &identities {
+            if !update.is_signed_by(identity) {
+                update.try_sign(identity, rand::random())?;
+            }
+        }
+        preflight.check_without_config(update, &cause)?;
+    }
+    output::warn(&[
+        "the order of the steps is not checked; sign only if you accept each step on its own".to_owned(),
+    ]);
+    Ok(Summary {
+        reports: Vec::new(),
+        fields: json!({"skipped": []}),
+    })
 }
 
 fn sign(sequence: &mut Sequence, steps: &[Step], signers: &Signers<'_>) -> Result<(), Failure> {
@@ -86,7 +149,7 @@ fn sign(sequence: &mut Sequence, steps: &[Step], signers: &Signers<'_>) -> Resul
         return Ok(());
     };
     // Only the later config identifies the administrator of a new member.
-    let identities = signers.load(&last.before)?;
+    let identities = signers.load(Some(&last.before))?;
     for step in steps {
         for identity in &identities {
             add_signature(&mut sequence.updates[step.index], identity, &step.before)?;
@@ -117,6 +180,7 @@ fn add_signature(
 async fn check(
     sequence: &Sequence,
     steps: &[Step],
+    is_verified: bool,
     preflight: Preflight,
     show: &ShowArgs,
 ) -> Result<Vec<Report>, Failure> {
@@ -127,9 +191,8 @@ async fn check(
     let mut reports = Vec::new();
     for step in steps {
         let (name, update) = (sequence.name(step.index), &sequence.updates[step.index]);
-        let report = Report::new(&step.before, update)?;
         output::step(format_args!("== {name}"))?;
-        show.print(&report)?;
+        let report = review::compare(&step.before, is_verified, update, show)?;
         output::step("")?;
         let checked = Box::pin(preflight.check(&step.before, update, Access::None)).await;
         checked.map_err(|failure| within(&name, failure))?;
@@ -139,43 +202,45 @@ async fn check(
         let signatures = missing.as_deref().unwrap_or("signed");
         overview.push(format!(
             "{name}: leaves {}; {signatures}",
-            shares::summary(&step.after)
+            printable(&shares::summary(&step.after))
         ));
-        overview.extend(fingerprints(step));
         reports.push(report);
     }
     output::step(overview.join("\n"))?;
     if let (Some(first), Some(last)) = (steps.first(), steps.last()) {
-        output::warn(&share_warnings(&first.before, &last.after));
+        review::warn(&shares::new_warnings(&first.before, &last.after));
     }
     Ok(reports)
 }
 
-fn fingerprints(step: &Step) -> Vec<String> {
-    let added = step
-        .after
-        .msps()
-        .msp_ids()
-        .filter(|id| !step.before.msps().contains(id));
-    added
-        .map(|id| format!("  fingerprint of {}: {}", plain(id), fingerprint(&step.after, id)))
-        .collect()
+fn uses_maintenance(steps: &[Step]) -> bool {
+    let mut configs = steps.iter().flat_map(|step| [&step.before, &step.after]);
+    configs.any(|config| migrate::is_in_maintenance(config))
 }
 
-fn share_warnings(before: &Bundle, after: &Bundle) -> Vec<String> {
-    let (known, mut warnings) = (shares::warnings(before), shares::warnings(after));
-    warnings.retain(|warning| !known.contains(warning));
-    for entry in entries(after) {
-        let owners = shares::owners(before, &entry);
-        for removed in owners.iter().filter(|owner| !after.msps().contains(owner)) {
-            warnings.push(plain(&format!(
-                "consenter {} stays although {removed} leaves, because another member also lists its TLS CA; if \
-                 {removed} runs that node, remove it with ordain config remove-consenter",
-                address(&entry)
-            )));
-        }
+/// Checks the steps of a migration against the nodes in advance, so that one that cannot finish never locks clients out.
+async fn rehearse(
+    sequence: &Sequence,
+    steps: &[Step],
+    login: &Login,
+    preflight: Preflight,
+) -> Result<(), Failure> {
+    if !uses_maintenance(steps) {
+        return Ok(());
     }
-    warnings
+    let (session, current) = open(&login.clone().into_orderer(), &sequence.channel).await?;
+    migrate::refuse_outsider(&session, &current)?;
+    for step in steps {
+        let update = &sequence.updates[step.index];
+        Box::pin(check_with_nodes(
+            &session,
+            (&step.before, &step.after),
+            update,
+            preflight,
+        ))
+        .await?;
+    }
+    Ok(())
 }
 
 /// Submits the pending steps, provided that all of them have their signatures.
@@ -183,15 +248,26 @@ pub(in crate::config) async fn submit(
     sequences: &[Sequence],
     login: &Login,
     how: &Submission<'_>,
-) -> Result<Value, Failure> {
-    let (mut pending, mut reports) = (Vec::new(), Vec::new());
+) -> Result<Summary, Failure> {
+    let (mut channels, mut reports) = (Vec::new(), Vec::new());
+    let show = how.show.before_prompt(how.yes);
     for sequence in sequences {
-        let steps = sequence.pending(open(login, &sequence.channel).await?.1)?;
-        reports.extend(check(sequence, &steps, how.preflight, how.show).await?);
-        pending.extend(steps.into_iter().map(|step| (sequence, step)));
+        let (session, current) = open(login, &sequence.channel).await?;
+        let steps = sequence.pending(current)?;
+        reports.extend(check(sequence, &steps, session.is_verified(), how.preflight, &show).await?);
+        channels.push((sequence, steps));
     }
     for report in &reports {
         report.require_signatures("ordain config sign, in the file that --output writes")?;
+    }
+    let mut login = login.clone();
+    let mut pending = Vec::new();
+    for (sequence, steps) in channels {
+        rehearse(sequence, &steps, &login, how.preflight).await?;
+        if uses_maintenance(&steps) {
+            login = login.into_orderer();
+        }
+        pending.extend(steps.into_iter().map(|step| (sequence, step)));
     }
     if !how.yes && !pending.is_empty() {
         send::confirm("submit these steps")?;
@@ -199,10 +275,12 @@ pub(in crate::config) async fn submit(
     let mut waiting_for = None;
     for ((sequence, step), report) in pending.iter().zip(&mut reports) {
         let name = sequence.name(step.index);
-        let outcome = Box::pin(apply(sequence, step, login, how)).await;
-        match outcome
-            .map_err(|failure| within(&name, failure).append("; repeating the command resumes the plan"))?
-        {
+        let outcome = Box::pin(apply(sequence, step, &login, how)).await;
+        let explain = |failure| {
+            let failure = within(&name, failure).append("; repeating the command resumes the plan");
+            migrate::advise(failure, &step.before)
+        };
+        match outcome.map_err(explain)? {
             Outcome::Applied(ordered) => {
                 (report.submitted, report.ordered) = (true, ordered);
                 output::step(format_args!("{name}: applied"))?;
@@ -216,5 +294,6 @@ pub(in crate::config) async fn submit(
             }
         }
     }
-    Ok(json!({"steps": reports.iter().map(Report::json).collect::<Vec<_>>(), "waiting_for": waiting_for}))
+    let fields = json!({"waiting_for": waiting_for});
+    Ok(Summary { reports, fields })
 }

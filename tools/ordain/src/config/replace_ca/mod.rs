@@ -28,11 +28,11 @@ use protos::ChannelId;
 use serde_json::Value;
 
 use super::file;
-use super::plan::{self, Plan, updates};
+use super::plan::{Plan, updates};
 use super::rotate::wait_for;
-use super::session::Login;
+use super::session::{self, Login};
 use super::task::ChangeArgs;
-use crate::channel::create::verified_config;
+use crate::channel::create::config_in_block;
 use crate::connect::ConnectionArgs;
 use crate::{Failure, admin_tls, output};
 use install::Trust;
@@ -126,7 +126,7 @@ async fn configs(login: &Login, msp_id: &str, named: Vec<ChannelId>) -> Result<V
     }
     let mut configs = Vec::new();
     for channel in &channels {
-        let opened = plan::open(login, channel).await;
+        let opened = session::open(login, channel).await;
         configs.push(
             opened
                 .map_err(|failure| failure.append("; --channels selects the channels"))?
@@ -171,7 +171,7 @@ impl Replacement {
                 "next: restart the organisation's nodes one at a time, then run this command with --finish",
             )?;
         }
-        Ok(summary)
+        Ok(summary.json())
     }
 
     async fn finish(&self, configs: Vec<Bundle>) -> Result<Value, Failure> {
@@ -185,7 +185,7 @@ impl Replacement {
             self.staging.install(Trust::New)?;
             self.staging.close()?;
         }
-        Ok(summary)
+        Ok(summary.json())
     }
 
     async fn wait(&self, what: &str, check: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failure> {
@@ -195,7 +195,7 @@ impl Replacement {
 
     /// Checks that the channel, and each of the operator's nodes in it, accepts the new certificates.
     async fn check_trust(&self, channel: &ChannelId) -> Result<(), Failure> {
-        steps::require_added(&self.staging, &plan::open(&self.login, channel).await?.1)?;
+        steps::require_added(&self.staging, &session::open(&self.login, channel).await?.1)?;
         for (_, admin) in listeners(&self.login).await? {
             if admin
                 .keys()
@@ -204,7 +204,7 @@ impl Replacement {
                 .iter()
                 .any(|one| one.name == channel.as_str())
             {
-                let config = verified_config(&admin.block(channel, BlockChoice::Config).await?)?;
+                let config = config_in_block(&admin.block(channel, BlockChoice::Config).await?)?;
                 steps::require_added(&self.staging, &config)?;
             }
         }

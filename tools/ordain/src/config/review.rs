@@ -1,0 +1,239 @@
+//! The review of a file that another administrator wrote. All kinds of file are shown with these functions.
+//!
+//! Changes are computed against a verified config. A difference from any other config could omit changes, so the review
+//! then lists everything that the file writes.
+
+use std::io::{self, IsTerminal as _};
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use client::config_change::tree::Tree;
+use client::config_change::{Change, ChangeKind, escaped, printable, written};
+use client::config_update::UpdateEnvelope;
+use configtx::tree::{self, Kind};
+use configtx::update::Update;
+use configtx::{Bundle, forced_recovery};
+use prost::Message as _;
+use protos::ChannelId;
+use protos::wire::common::{ConfigGroup, ConfigUpdate};
+
+use super::file;
+use super::report::Report;
+use super::session::{self, Login, Session};
+use super::show::ShowArgs;
+use crate::channel::create::config_in_block;
+use crate::deliver::read_block;
+use crate::{Failure, consenters, output, prompt, shares, table};
+
+/// The width of a small terminal.
+const COLUMNS: usize = 80;
+/// A longer review may have pushed a change out of sight.
+const USUAL_ROWS_MAX: usize = 400;
+
+static PRINTED_ROWS: AtomicUsize = AtomicUsize::new(0);
+
+/// The source of the configs that a file is compared with.
+pub(super) enum Source<'a> {
+    Nodes(&'a Login),
+    /// A config block, which unlike a config names its channel.
+    File(&'a Path),
+    /// No connection is available, for this reason.
+    Offline(String),
+}
+
+/// The config that a file is compared with.
+pub(super) struct Current {
+    pub(super) config: Bundle,
+    /// `None` for a config from a file that the operator trusts.
+    pub(super) session: Option<Session>,
+}
+
+impl Source<'_> {
+    pub(super) async fn config(&self, channel: &ChannelId) -> Result<Current, Failure> {
+        match self {
+            Self::Nodes(login) => {
+                let (session, config) = session::open(login, channel).await?;
+                Ok(Current {
+                    config,
+                    session: Some(session),
+                })
+            }
+            Self::File(path) => {
+                let config = config_in_block(&read_block(path)?)?;
+                if config.channel_id() != channel {
+                    return Err(Failure::new(format!(
+                        "{} is not a config block of channel {channel}",
+                        path.display()
+                    )));
+                }
+                Ok(Current::trusted(config))
+            }
+            Self::Offline(cause) => Err(Failure::new(cause)),
+        }
+    }
+
+    /// Whether the operator has named the config. A failure to read it is then an error, and not an outage.
+    pub(super) fn is_file(&self) -> bool {
+        matches!(self, Self::File(_))
+    }
+}
+
+impl Current {
+    pub(super) fn trusted(config: Bundle) -> Self {
+        Self {
+            config,
+            session: None,
+        }
+    }
+
+    pub(super) fn is_verified(&self) -> bool {
+        self.session.as_ref().is_none_or(Session::is_verified)
+    }
+
+    pub(super) fn review(&self, envelope: &UpdateEnvelope, show: &ShowArgs) -> Result<Report, Failure> {
+        update(&self.config, self.is_verified(), envelope, show)
+    }
+}
+
+/// Shows a file with a single update.
+pub(super) fn update(
+    config: &Bundle,
+    is_verified: bool,
+    update: &UpdateEnvelope,
+    show: &ShowArgs,
+) -> Result<Report, Failure> {
+    let report = compare(config, is_verified, update, show)?;
+    if let Some(new) = consenters::applied(config, update) {
+        warn(&shares::new_warnings(config, &new));
+    }
+    Ok(report)
+}
+
+/// Shows the changes that `update` makes to `config`.
+pub(super) fn compare(
+    config: &Bundle,
+    is_verified: bool,
+    update: &UpdateEnvelope,
+    show: &ShowArgs,
+) -> Result<Report, Failure> {
+    let report = Report::new(config, update)?;
+    show.print(&report)?;
+    if !is_verified {
+        show.print_text(&format!("\n{}", unverified(update)?))?;
+    }
+    Ok(report)
+}
+
+/// Lists everything that `update` writes.
+pub(super) fn unverified(update: &UpdateEnvelope) -> Result<String, Failure> {
+    file::require_one_channel(update)?;
+    let decoded = ConfigUpdate::decode(update.config_update().clone())?;
+    let read_set = decoded.read_set.as_ref().map(tree::Tree::flatten).transpose()?;
+    let write_set = decoded.write_set.unwrap_or_default();
+    let listing = listing(update.channel(), &read_set.unwrap_or_default(), &write_set)?;
+    let signatures = format!("signatures, not verified: {}", update.signatures());
+    Ok([vec![listing], notices(update), vec![signatures]]
+        .concat()
+        .join("\n"))
+}
+
+/// Lists the elements of `write_set` that `read_set` does not have at the same version.
+pub(super) fn listing(
+    channel: &ChannelId,
+    read_set: &tree::Tree,
+    write_set: &ConfigGroup,
+) -> Result<String, Failure> {
+    Ok(format!(
+        "UNVERIFIED: not compared with a verified config of channel {channel}\n\
+         The file writes the following. Each ~ element loses its previous content.\n\n{}",
+        changes(&written(read_set, write_set)?, false)
+    ))
+}
+
+/// Formats changes as a tree. The content of a removed group is omitted, because its owner chooses the size.
+pub(super) fn changes(changes: &[Change], versions: bool) -> String {
+    let mut shown: Vec<Change> = Vec::new();
+    for change in changes {
+        let removed = shown
+            .last()
+            .filter(|last| last.key.kind == Kind::Group && last.what() == ChangeKind::Removed);
+        let rest = removed.and_then(|group| change.key.path.strip_prefix(&group.key.path));
+        if !rest.is_some_and(|rest| rest.starts_with('/')) {
+            shown.push(change.clone());
+        }
+    }
+    let tree = Tree {
+        changes: &shown,
+        versions,
+        colours: table::has_colors(),
+    };
+    tree.to_string()
+}
+
+/// Describes the effects of `update` that are not changes of the config.
+pub(super) fn notices(update: &UpdateEnvelope) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some((number, hash)) = forced_recovery::last_kept(update.config_update()) {
+        lines.push(format!(
+            "Forced recovery: the channel will continue after block {number}, with hash {}.\n\
+             All later blocks will be LOST. Check that your peers and applications have none.",
+            hex::encode(hash)
+        ));
+    }
+    if let Some(field) = Update::read(update.data())
+        .ok()
+        .and_then(|read| read.unknown_field())
+    {
+        let field = printable(&field.to_string());
+        lines.push(format!("NOT SHOWN: {field}, which this version cannot read"));
+    }
+    lines
+}
+
+/// Prints a part of a review; with `--json`, to standard error.
+pub(super) fn print(text: &str) -> Result<(), Failure> {
+    let rows = text.lines().map(|line| line.len() / COLUMNS + 1);
+    PRINTED_ROWS.fetch_add(rows.sum(), Ordering::Relaxed);
+    output::step(text)
+}
+
+/// Prints warnings that may quote a file or a config.
+pub(super) fn warn(warnings: &[String]) {
+    output::warn(&warnings.iter().map(|text| printable(text)).collect::<Vec<_>>());
+}
+
+pub(super) fn warn_if_long() {
+    let rows = PRINTED_ROWS.swap(0, Ordering::Relaxed);
+    if rows > USUAL_ROWS_MAX {
+        output::warn(&[format!(
+            "the review is about {rows} lines long, and any of them may be a change; read it from the start, for \
+             example with ordain config explain FILE | less"
+        )]);
+    }
+}
+
+/// Asks only at a terminal, so that scripts keep working.
+pub(super) fn confirm_signing(path: &Path, yes: bool) -> Result<(), Failure> {
+    warn_if_long();
+    if yes || !io::stdin().is_terminal() {
+        return Ok(());
+    }
+    prompt::confirm(
+        &format!("sign {}", printable(&path.to_string_lossy())),
+        "not signed",
+    )
+}
+
+/// Escapes the text that an error quotes from a file or a config.
+pub(super) fn escape(failure: Failure) -> Failure {
+    if output::is_json() {
+        return failure;
+    }
+    let lines: Vec<_> = failure.to_string().split('\n').map(escaped).collect();
+    let hint = failure.next().map(escaped);
+    let failure = failure.with_message(lines.join("\n"));
+    match hint {
+        Some(hint) => failure.hint(hint),
+        None => failure,
+    }
+}
