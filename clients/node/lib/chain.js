@@ -103,9 +103,24 @@ class Chain {
    * @returns {AsyncGenerator<Block, void>}
    */
   async *follow(number, patience) {
+    try {
+      yield* this.blocks(number, FOR_EVER, patience);
+    } catch (error) {
+      if (!(error instanceof ClosedError)) throw error;
+    }
+  }
+
+  /**
+   * Yields every block from `number` to below `until`, or throws. Waits for blocks that are missing.
+   * @param {number} number
+   * @param {number} until
+   * @param {number} patience
+   * @returns {AsyncGenerator<Block, void>}
+   */
+  async *blocks(number, until, patience) {
     /** @type {Block | undefined} */
     let previous;
-    for (let heard = performance.now(); ;) {
+    for (let heard = performance.now(); number < until;) {
       await this.discovery.poll();
       const { signer } = this;
       let isWaiting = false;
@@ -120,14 +135,15 @@ class Chain {
           );
         }
         isWaiting = number > newest.number;
-        for await (const { block, source } of this.#deliver(orderer, number, isWaiting ? FOR_EVER : newest.number)) {
+        const last = isWaiting ? FOR_EVER : Math.min(newest.number, until - 1);
+        for await (const { block, source } of this.#deliver(orderer, number, last)) {
           await this.#check(previous, block, number, source);
           await this.discovery.poll();
           yield block;
           [previous, number, heard] = [block, number + 1, performance.now()];
+          if (number === until) return;
         }
       } catch (error) {
-        if (error instanceof ClosedError) return;
         if (error instanceof RefusedError && (await this.discovery.hasRenewed(signer))) continue;
         if (!(error instanceof UnavailableError) || (!isWaiting && performance.now() - heard >= patience)) throw error;
         if (error instanceof IdleError) heard = performance.now();

@@ -21,6 +21,14 @@ export class Chain {
      */
     follow(number: number, patience: number): AsyncGenerator<Block, void>;
     /**
+     * Yields every block from `number` to below `until`, or throws. Waits for blocks that are missing.
+     * @param {number} number
+     * @param {number} until
+     * @param {number} patience
+     * @returns {AsyncGenerator<Block, void>}
+     */
+    blocks(number: number, until: number, patience: number): AsyncGenerator<Block, void>;
+    /**
      * Returns a verified block.
      * @param {number} number
      */

@@ -92,16 +92,21 @@ class Chain:
 
     def follow(self, number: int, patience: float) -> Iterator[Block]:
         """Yields the blocks from `number` on, until the client is closed."""
+        with suppress(ClosedError):
+            yield from self.blocks(number, FOR_EVER, patience)
+
+    def blocks(self, number: int, until: int, patience: float) -> Iterator[Block]:
+        """Yields every block from `number` to below `until`, or raises an error. Waits for blocks that are missing."""
         previous: Block | None = None
         heard = time.monotonic()
-        while True:
+        while number < until:
             self.discovery.poll()
             is_waiting, signer = False, self.signer
             try:
                 orderer, newest, is_ordering = self._choose_reader()
                 if number > newest.number + 1:
                     raise UnavailableError(f"block {number} is not available yet: the newest block is {newest.number}")
-                last = newest.number if number <= newest.number else FOR_EVER
+                last = min(newest.number, until - 1) if number <= newest.number else FOR_EVER
                 if last == FOR_EVER and not is_ordering:
                     raise UnavailableError(
                         "no orderer is currently ordering the channel; all available blocks have been read"
@@ -112,8 +117,8 @@ class Chain:
                     self.discovery.poll()
                     yield block
                     previous, number, heard = block, number + 1, time.monotonic()
-            except ClosedError:
-                return
+                    if number == until:
+                        return
             except RefusedError:
                 if not self.discovery.has_renewed(signer):
                     raise
